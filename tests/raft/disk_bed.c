@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "fsm/base/units.h"
+#include "raft/disk_internal.h"
 
 int bed_make_dir(void **state)
 {
@@ -284,6 +285,15 @@ void bed_run_ms(struct disk_bed *node, uint64_t ms)
 {
     uint64_t end_ns = uv_hrtime() + ms_to_ns(ms);
     while (uv_hrtime() < end_ns) {
+        (void)uv_run(&node->loop, UV_RUN_ONCE);
+    }
+}
+
+void bed_tick_at(struct disk_bed *node, uint64_t now_ns, bool append_waits)
+{
+    CHECK(uv_timer_stop(&node->tick) == 0);
+    disk_tick(node->disk, now_ns, append_waits);
+    while (node->disk->job != JOB_NONE) {
         (void)uv_run(&node->loop, UV_RUN_ONCE);
     }
 }

@@ -73,4 +73,8 @@ void bed_write(struct disk_bed *node, unsigned count, size_t len);
 void bed_run_until_applied(struct disk_bed *node, uint64_t applied);
 void bed_run_ms(struct disk_bed *node, uint64_t ms);
 
+/* A tick at a time that the test makes up; the bed's own ticks end with the first. Returns when the
+ * job is done that it began, so that no made-up time passes while a real disk works. */
+void bed_tick_at(struct disk_bed *node, uint64_t now_ns, bool append_waits);
+
 #endif

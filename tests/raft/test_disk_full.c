@@ -88,11 +88,9 @@ static void test_disk__reserve_is_made_while_appends_wait_K4(void **state)
     struct disk_bed *node = bed_create(*state);
     node->options.reserve_len = MIB;
     bed_start(node);
-    CHECK(uv_timer_stop(&node->tick) == 0);
     uint64_t now_ns = uv_hrtime();
     for (unsigned tick = 0; tick < 200 && !bed_file_exists(node->dir, "reserve"); tick++) {
-        disk_tick(node->disk, now_ns + tick * ms_to_ns(BED_TICK_MS), true);
-        bed_run_ms(node, 2);
+        bed_tick_at(node, now_ns + tick * ms_to_ns(BED_TICK_MS), true);
     }
     assert_true(bed_file_exists(node->dir, "reserve"));
     bed_stop(node);

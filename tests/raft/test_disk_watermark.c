@@ -118,16 +118,16 @@ static void test_disk__watermark_is_at_most_a_second_behind(void **state)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
+    uint64_t now_ns = uv_hrtime();
+    bed_tick_at(node, now_ns, false);
     bed_write(node, 10, 104);
-    uint8_t before[8192];
-    size_t before_len = bed_file_read(node->dir, "watermark", before, sizeof(before));
-    uint64_t end_ns = uv_hrtime() + ms_to_ns(1000);
-    uint8_t after[8192];
-    do {
-        (void)uv_run(&node->loop, UV_RUN_ONCE);
-        assert_int_equal(bed_file_read(node->dir, "watermark", after, sizeof(after)), before_len);
-    } while (memcmp(before, after, before_len) == 0 && uv_hrtime() < end_ns);
-    assert_memory_not_equal(before, after, before_len);
+    for (unsigned at_ms = 50; at_ms < 1000; at_ms += 50) {
+        bed_tick_at(node, now_ns + ms_to_ns(at_ms), false);
+    }
+    uint64_t index = 0;
+    uint64_t closed = 0;
+    read_watermark(node->dir, &index, &closed);
+    assert_int_equal(index, raft_last_index(&node->raft));
     bed_stop(node);
     bed_destroy(node);
 }
@@ -137,20 +137,19 @@ static void test_disk__watermark_of_a_busy_log_is_written_twice_a_second(void **
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
-    CHECK(uv_timer_stop(&node->tick) == 0);
     uint8_t last[8192];
     size_t len = bed_file_read(node->dir, "watermark", last, sizeof(last));
     uint64_t now_ns = uv_hrtime();
     unsigned written = 0;
     for (unsigned at_ms = 0; at_ms < 5000; at_ms += 50) {
-        disk_tick(node->disk, now_ns + ms_to_ns(at_ms), false);
+        bed_tick_at(node, now_ns + ms_to_ns(at_ms), false);
         bed_write(node, 1, 104);
         uint8_t now[8192];
         assert_int_equal(bed_file_read(node->dir, "watermark", now, sizeof(now)), len);
         written += memcmp(now, last, len) != 0 ? 1 : 0;
         memcpy(last, now, len);
     }
-    assert_in_range(written, 5, 11);
+    assert_int_equal(written, 9); /* at 550 ms, and each 500 ms from then on */
     bed_stop(node);
     bed_destroy(node);
 }
