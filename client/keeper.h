@@ -55,6 +55,9 @@ bool keeper_wait(struct tenure_keeper *keeper, const struct keeper_time *time);
 /* The call for the node, in the time that is left. */
 struct tenure_call keeper_rest(const struct tenure_call *call, const struct keeper_time *time);
 
+/* Renew until it is stopped. The lock is held, but for calls and while nothing is due. */
+void keeper_renew(struct tenure_keeper *keeper);
+
 /* Watch until it is stopped. The lock is held, but while there is nothing to do. */
 void keeper_watch(struct tenure_keeper *keeper);
 
