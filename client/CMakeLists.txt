@@ -22,6 +22,7 @@ tenure_library(tenure-client SOURCES
     keeping_group.c
     partial.c
     reserve.c
+    seat.c
     session.c
     shutdown.c
     sleeper.c

@@ -1,9 +1,5 @@
-/* Blocking calls over a pool of connections.
- *
- * A call takes a *seat*: a connection (or none yet) with the memory to encode, receive and decode.
- * Seats lie in an array of atomic pointers, so that there is no lock that a fork could leave locked
- * in the child. A seat remembers the process that opened its connection; another process closes its
- * copy and opens its own (hazard C7). The session decides what happens next, io does it. */
+/* Blocking calls, each on a seat of its own (seat.h). The session decides what happens next, io
+ * does it. */
 #include "client/client.h"
 
 #include <stdio.h>
@@ -13,10 +9,10 @@
 
 #include "client/answer.h"
 #include "client/protocol.h"
+#include "client/seat.h"
 #include "client/session.h"
 #include "client/tenure_admin.h"
 
-#define SEAT_LEN_MAX (256u * 1024u) /* a seat that grew beyond gives its memory back */
 #define ANSWER_GRACE_NS                                                                            \
     (50 * NS_PER_MS)          /* a node that gives up at the deadline says so just after it */
 #define HOST_LEN_MAX     200u /* of a host's name in an owner */
@@ -26,14 +22,6 @@
 #define RULE_SETTING     "must be names that cluster_settings shows"
 #define RULE_ONCE        "must be named once"
 #define SOCKET_LEN_MAX   107u
-
-struct seat {
-    pid_t pid; /* that opened the connection */
-    int conn;  /* -1: none */
-    struct buf out;
-    struct buf in;
-    struct proto_decoder *decoder;
-};
 
 /* An owner that the client made for one process; older ones stay, somebody may be using them. */
 struct made_owner {
@@ -86,10 +74,6 @@ static enum session_event perform_receive(struct exchange *exchange, enum status
 static enum status receive_more(struct exchange *exchange);
 static bool read_message(struct exchange *exchange, struct slice message,
                          enum session_event *out_event, enum status *out_status);
-static void seat_disconnect(const struct io *io, struct seat *seat);
-static struct seat *seat_take(struct tenure_client *client);
-static void seat_return(struct tenure_client *client, struct seat *seat);
-static void seat_destroy(const struct io *io, struct seat *seat);
 static const char *owner_of_process(struct tenure_client *client);
 static struct made_owner *owner_make(void);
 static bool read_only(enum proto_method method);
@@ -145,12 +129,7 @@ void tenure_client_destroy(struct tenure_client *client)
     if (client == NULL) {
         return;
     }
-    for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
-        struct seat *seat = atomic_exchange(&client->idle[i], NULL);
-        if (seat != NULL) {
-            seat_destroy(client->io, seat);
-        }
-    }
+    seats_clear(client);
     struct made_owner *made = atomic_load(&client->made);
     while (made != NULL) {
         struct made_owner *older = made->older;
@@ -584,62 +563,6 @@ static bool read_message(struct exchange *exchange, struct slice message,
     *out_status = exchange->reply.status;
     *out_event = whole_connection ? SESSION_EVENT_REFUSED : SESSION_EVENT_ANSWERED;
     return true;
-}
-
-static void seat_disconnect(const struct io *io, struct seat *seat)
-{
-    if (seat->conn >= 0) {
-        io->close(io->ctx, seat->conn, seat->pid == getpid());
-        seat->conn = -1;
-    }
-}
-
-/* An idle seat, or a new one without a connection. */
-static struct seat *seat_take(struct tenure_client *client)
-{
-    for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
-        struct seat *seat = atomic_exchange(&client->idle[i], NULL);
-        if (seat == NULL) {
-            continue;
-        }
-        if (seat->pid != getpid()) {
-            seat_disconnect(client->io, seat);
-        }
-        return seat;
-    }
-    struct seat *seat = calloc(1, sizeof *seat);
-    CHECK(seat != NULL);
-    seat->conn = -1;
-    buf_init(&seat->out, MESSAGE_LEN_MAX);
-    buf_init(&seat->in, MESSAGE_LEN_MAX);
-    seat->decoder = proto_decoder_create();
-    return seat;
-}
-
-static void seat_return(struct tenure_client *client, struct seat *seat)
-{
-    if (seat->in.cap > SEAT_LEN_MAX || seat->out.cap > SEAT_LEN_MAX) {
-        buf_deinit(&seat->in);
-        buf_deinit(&seat->out);
-        proto_decoder_destroy(seat->decoder);
-        seat->decoder = proto_decoder_create();
-    }
-    for (size_t i = 0; i < CLIENT_IDLE_MAX && seat->conn >= 0; i++) {
-        struct seat *nobody = NULL;
-        if (atomic_compare_exchange_strong(&client->idle[i], &nobody, seat)) {
-            return;
-        }
-    }
-    seat_destroy(client->io, seat);
-}
-
-static void seat_destroy(const struct io *io, struct seat *seat)
-{
-    seat_disconnect(io, seat);
-    buf_deinit(&seat->in);
-    buf_deinit(&seat->out);
-    proto_decoder_destroy(seat->decoder);
-    free(seat);
 }
 
 /* The owner that was made for this process; made now if there is none. */

@@ -1,0 +1,34 @@
+/* A client's pool of connections.
+ *
+ * A call takes a *seat*: a connection (or none yet) with the memory to encode, receive and decode.
+ * A seat remembers the process that opened its connection; another process closes its copy and
+ * opens its own (hazard C7). */
+#ifndef CLIENT_SEAT_H_
+#define CLIENT_SEAT_H_
+
+#include <sys/types.h>
+
+#include "client/client.h"
+#include "client/protocol.h"
+
+struct seat {
+    pid_t pid; /* that opened the connection */
+    int conn;  /* -1: none */
+    struct buf out;
+    struct buf in;
+    struct proto_decoder *decoder;
+};
+
+/* Harmless where it has no connection. */
+void seat_disconnect(const struct io *io, struct seat *seat);
+
+/* An idle seat, or a new one without a connection. From any thread, as the next. */
+struct seat *seat_take(struct tenure_client *client);
+
+/* Takes the seat; it is kept if it has a connection and there is room. */
+void seat_return(struct tenure_client *client, struct seat *seat);
+
+/* Ends all that are idle. */
+void seats_clear(struct tenure_client *client);
+
+#endif
