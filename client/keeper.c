@@ -18,6 +18,35 @@
 #define RULE_DESTROY "must not be set: a teardown marker is no lease to be kept"
 #define RULE_PROCESS "belongs to another process: a child inherits no lease"
 
+/* --- the lock --------------------------------------------------------------------------------- */
+
+/* A mutex is not fair: who unlocks and locks it has it again before a waiter is awake. But he does
+ * not get past the gate, which that waiter holds. */
+static void queue_for_lock(struct tenure_keeper *keeper)
+{
+    pthread_mutex_lock(&keeper->gate);
+    pthread_mutex_lock(&keeper->lock);
+    pthread_mutex_unlock(&keeper->gate);
+}
+
+void keeper_lock(struct tenure_keeper *keeper)
+{
+    if (pthread_mutex_trylock(&keeper->lock) != 0) {
+        queue_for_lock(keeper);
+    }
+}
+
+void keeper_unlock(struct tenure_keeper *keeper)
+{
+    pthread_mutex_unlock(&keeper->lock);
+}
+
+void keeper_give_way(struct tenure_keeper *keeper)
+{
+    keeper_unlock(keeper);
+    queue_for_lock(keeper);
+}
+
 /* --- the thread ------------------------------------------------------------------------------- */
 
 void keeper_wake(struct tenure_keeper *keeper)
@@ -42,10 +71,10 @@ static void tell(struct tenure_keeper *keeper, const struct keeping_event *news)
                     .token = news->token,
                     .epoch = news->epoch},
     };
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     keeper->options.on_event(keeper->options.ctx, &event);
     buf_deinit(&id);
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
 }
 
 /* The lock is held. */
@@ -53,13 +82,13 @@ static void end_thread(struct tenure_keeper *keeper)
 {
     keeper->threads--;
     (void)pthread_cond_broadcast(&keeper->changed);
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
 }
 
 static void *run_teller(void *ctx)
 {
     struct tenure_keeper *keeper = ctx;
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     while (!keeper->stopping) {
         struct keeping_event news;
         if (keeping_news(&keeper->keeping, tenure_now_ns(), &news)) {
@@ -74,9 +103,9 @@ static void *run_teller(void *ctx)
             continue;
         }
         uint64_t at_ns = keeping_news_ns(&keeper->keeping);
-        pthread_mutex_unlock(&keeper->lock);
+        keeper_unlock(keeper);
         sleeper_wait(&keeper->teller_sleeper, at_ns);
-        pthread_mutex_lock(&keeper->lock);
+        keeper_lock(keeper);
     }
     end_thread(keeper);
     return NULL;
@@ -85,7 +114,7 @@ static void *run_teller(void *ctx)
 static void *run_renewer(void *ctx)
 {
     struct tenure_keeper *keeper = ctx;
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     keeper_renew(keeper);
     end_thread(keeper);
     return NULL;
@@ -94,7 +123,7 @@ static void *run_renewer(void *ctx)
 static void *run_watcher(void *ctx)
 {
     struct tenure_keeper *keeper = ctx;
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     keeper_watch(keeper);
     end_thread(keeper);
     return NULL;
@@ -110,15 +139,16 @@ static void free_all(struct tenure_keeper *keeper)
     keeping_deinit(&keeper->keeping);
     (void)pthread_cond_destroy(&keeper->changed);
     (void)pthread_mutex_destroy(&keeper->lock);
+    (void)pthread_mutex_destroy(&keeper->gate);
     free(keeper->due);
     free(keeper);
 }
 
 static void stop(struct tenure_keeper *keeper)
 {
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     keeper->stopping = true;
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     keeper_wake(keeper);
     sleeper_wake(&keeper->watcher_sleeper);
 }
@@ -145,13 +175,13 @@ static struct timespec condition_time(uint64_t at_ns)
 bool keeper_stop(struct tenure_keeper *keeper, uint64_t end_ns)
 {
     stop(keeper);
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     while (keeper->threads > 0 && tenure_now_ns() < end_ns) {
         const struct timespec until = condition_time(end_ns);
         (void)pthread_cond_timedwait(&keeper->changed, &keeper->lock, &until);
     }
     bool stopped = keeper->threads == 0;
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     return stopped;
 }
 
@@ -218,6 +248,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     keeper->options = options != NULL ? *options : (struct tenure_keeper_options){0};
     keeper->pid = getpid();
     (void)pthread_mutex_init(&keeper->lock, NULL);
+    (void)pthread_mutex_init(&keeper->gate, NULL);
     init_condition(&keeper->changed);
     keeping_init(&keeper->keeping);
     keeper->threads = KEEPER_THREADS;
@@ -320,7 +351,7 @@ static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_ca
 static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
                   const struct keeper_time *time, struct part *parts, bool *out_reserved)
 {
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     bool waits = any_waits(keeper, call);
     while (waits && keeper_wait(keeper, time)) {
         waits = any_waits(keeper, call);
@@ -337,7 +368,7 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
             parts[i].kept = keeping_acquire(&keeper->keeping, &wish, &parts[i].number);
         }
     }
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     return !waits;
 }
 
@@ -351,7 +382,7 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
                    const struct part *parts, const struct tenure_reply *reply, bool unknown)
 {
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     uint64_t now_ns = tenure_now_ns();
     for (size_t i = 0; i < call->item_count; i++) {
         const struct tenure_item *item = &call->items[i];
@@ -377,7 +408,7 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
         sleeper_wake(&keeper->watcher_sleeper);
     }
     (void)pthread_cond_broadcast(&keeper->changed);
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     keeper_wake(keeper);
 }
 
@@ -447,7 +478,7 @@ static bool any_busy(const struct tenure_keeper *keeper, const struct tenure_cal
 static bool begin_release(struct tenure_keeper *keeper, const struct tenure_call *call,
                           const struct keeper_time *time, struct part *parts, bool *out_reserved)
 {
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     bool busy = any_busy(keeper, call);
     while (busy && keeper_wait(keeper, time)) {
         busy = any_busy(keeper, call);
@@ -461,14 +492,14 @@ static bool begin_release(struct tenure_keeper *keeper, const struct tenure_call
             parts[i].kept = keeping_release(&keeper->keeping, ns, key);
         }
     }
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     return !busy;
 }
 
 static void end_release(struct tenure_keeper *keeper, const struct part *parts, size_t count,
                         const struct tenure_reply *reply)
 {
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     for (size_t i = 0; i < count; i++) {
         bool refused = reply != NULL && reply->outcomes[i].kind == TENURE_OUTCOME_STALE;
         if (parts[i].kept != NULL) {
@@ -476,7 +507,7 @@ static void end_release(struct tenure_keeper *keeper, const struct part *parts, 
         }
     }
     (void)pthread_cond_broadcast(&keeper->changed);
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     keeper_wake(keeper);
 }
 
@@ -527,12 +558,12 @@ uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, co
     if (keeper->pid != getpid()) {
         return 0;
     }
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     const struct kept *kept =
         keeping_find(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
     bool holds = kept != NULL && keeping_believes(kept, tenure_now_ns());
     uint64_t until_ns = holds ? holding_until_ns(&kept->holding) : 0;
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     return until_ns;
 }
 
@@ -542,17 +573,17 @@ bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdic
     if (keeper->pid != getpid()) {
         return false;
     }
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     struct kept *kept = keeping_drop(&keeper->keeping, slice_text(verdict->ns),
                                      slice_text(verdict->key), verdict->epoch);
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     if (kept == NULL) {
         return false;
     }
     drop(ctx);
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     keeping_dropped(&keeper->keeping, kept);
     (void)pthread_cond_broadcast(&keeper->changed);
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     return true;
 }

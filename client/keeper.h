@@ -22,6 +22,7 @@ struct tenure_keeper {
     struct sleeper renewer_sleeper;
     struct sleeper teller_sleeper;
     struct sleeper watcher_sleeper;
+    pthread_mutex_t gate;   /* held by who is next for the lock */
     pthread_mutex_t lock;   /* of all that follows */
     pthread_cond_t changed; /* what a call, a drop or a thread did there has ended */
     struct keeping keeping;
@@ -29,6 +30,12 @@ struct tenure_keeper {
     unsigned threads; /* that have not ended */
     bool stopping;
 };
+
+void keeper_lock(struct tenure_keeper *keeper);
+void keeper_unlock(struct tenure_keeper *keeper);
+
+/* The lock is held. If somebody waits for it, he has it meanwhile. */
+void keeper_give_way(struct tenure_keeper *keeper);
 
 /* Let the threads end, and wait for that until `end_ns`. True: they have, and the table stands
  * still. It is still to be destroyed. */

@@ -1,54 +1,92 @@
-/* Renews what is due, many leases in one call, and lets go of what came too late. */
+/* Renews what is due, many leases in one call, and lets go of what came too late.
+ *
+ * The table's part in a call of 10,000 leases takes milliseconds, before and after it. It is done
+ * in slices, between which others get the lock: neither a loss nor "is it still mine" waits for the
+ * whole. To a lease that looks like a call which takes a little longer. */
 #include <stdlib.h>
 
 #include "client/belief.h"
 #include "client/keeper.h"
 #include "fsm/base/units.h"
 
-#define CALLS_TTL 3u /* a renewal ends before the next one is due */
+#define CALLS_TTL   3u   /* a renewal ends before the next one is due */
+#define SLICE_COUNT 512u /* leases: a quarter of a millisecond */
 
-/* Items for a call. Their keys stay as long as the renewal is under way; what an acquire may
- * replace meanwhile is copied, once for all that are to be established again. */
-static struct tenure_item *make_items(struct kept **due, unsigned count, bool reestablish,
-                                      struct buf *out_bytes)
+/* One call. Its keys stay as long as it is under way; what an acquire may replace meanwhile is
+ * copied. */
+struct renewal {
+    struct keeping_batch batch;
+    uint64_t called_ns;
+    struct buf items;    /* struct tenure_item, one for each of the batch */
+    struct buf attached; /* metadata and identity of each, if it is to be established again */
+};
+
+static void add_item(struct renewal *renewal, const struct kept *kept)
 {
-    struct tenure_item *items = calloc(count, sizeof *items);
-    CHECK(items != NULL);
-    size_t len = 0;
-    for (unsigned i = 0; i < count && reestablish; i++) {
-        len += due[i]->meta.len + due[i]->identity.len;
+    struct tenure_item item = {
+        .key = (const char *)kept->key.base, .has_if_token = true, .if_token = kept->token};
+    if (renewal->batch.reestablish) {
+        item.meta_len = kept->meta.len;
+        item.identity_len = kept->identity.len;
+        buf_append(&renewal->attached, kept->meta.base, kept->meta.len);
+        buf_append(&renewal->attached, kept->identity.base, kept->identity.len);
     }
-    buf_init(out_bytes, len + 1);
-    CHECK(len == 0 || buf_reserve(out_bytes, len) != NULL);
-    for (unsigned i = 0; i < count; i++) {
-        items[i] = (struct tenure_item){
-            .key = (const char *)due[i]->key.base, .has_if_token = true, .if_token = due[i]->token};
-        if (reestablish && due[i]->meta.len > 0) {
-            items[i].meta = out_bytes->base + out_bytes->len;
-            items[i].meta_len = due[i]->meta.len;
-            buf_append(out_bytes, due[i]->meta.base, due[i]->meta.len);
+    buf_append(&renewal->items, &item, sizeof item);
+}
+
+/* The lock is held, but between slices. */
+static void gather(struct tenure_keeper *keeper, struct renewal *renewal)
+{
+    struct keeping_batch *batch = &renewal->batch;
+    for (;;) {
+        unsigned more = keeping_due(&keeper->keeping, tenure_now_ns(), SLICE_COUNT, batch);
+        for (unsigned i = batch->count - more; i < batch->count; i++) {
+            add_item(renewal, batch->kept[i]);
         }
-        if (reestablish && due[i]->identity.len > 0) {
-            items[i].identity = out_bytes->base + out_bytes->len;
-            items[i].identity_len = due[i]->identity.len;
-            buf_append(out_bytes, due[i]->identity.base, due[i]->identity.len);
+        if (more < SLICE_COUNT) {
+            return;
         }
+        keeper_give_way(keeper);
+    }
+}
+
+/* When all are there, so that nothing moves any more. */
+static const struct tenure_item *finish_items(struct renewal *renewal)
+{
+    CHECK(!buf_overflown(&renewal->items) && !buf_overflown(&renewal->attached));
+    struct tenure_item *items = (struct tenure_item *)(void *)renewal->items.base;
+    size_t at = 0;
+    for (unsigned i = 0; i < renewal->batch.count; i++) {
+        items[i].meta = items[i].meta_len > 0 ? renewal->attached.base + at : NULL;
+        at += items[i].meta_len;
+        items[i].identity = items[i].identity_len > 0 ? renewal->attached.base + at : NULL;
+        at += items[i].identity_len;
     }
     return items;
 }
 
-/* `ttl_ms` was asked for: an acquire may have changed that of the lease since. */
-static void take_answers(struct tenure_keeper *keeper, struct kept **due,
-                         const struct tenure_reply *reply, uint64_t called_ns, uint64_t ttl_ms)
+/* The lock is held, but between slices. `reply` counts where there was no error. */
+static void take_answers(struct tenure_keeper *keeper, const struct renewal *renewal,
+                         enum tenure_error error, const struct tenure_reply *reply)
 {
+    const struct keeping_batch *batch = &renewal->batch;
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
-    for (size_t i = 0; i < reply->outcome_count; i++) {
+    for (unsigned i = 0; i < batch->count; i++) {
+        struct kept *kept = batch->kept[i];
+        if (i > 0 && i % SLICE_COUNT == 0) {
+            keeper_give_way(keeper);
+        }
+        if (error != TENURE_ERROR_NONE) {
+            keeping_not_renewed(&keeper->keeping, kept, error == TENURE_ERROR_UNKNOWN,
+                                tenure_now_ns());
+            continue;
+        }
         struct outcome outcome;
         struct holding_answer answer;
-        belief_of(&reply->outcomes[i], called_ns, ttl_ms, &outcome, &answer);
-        answer.number = due[i]->renewal;
+        belief_of(&reply->outcomes[i], renewal->called_ns, batch->ttl_ms, &outcome, &answer);
+        answer.number = kept->renewal;
         answer.owner = owner;
-        keeping_renewed(&keeper->keeping, due[i], &answer, tenure_now_ns());
+        keeping_renewed(&keeper->keeping, kept, &answer, tenure_now_ns());
     }
 }
 
@@ -77,11 +115,11 @@ static bool release_late(struct tenure_keeper *keeper)
                                      .items = items,
                                      .item_count = count};
     struct tenure_reply *reply = NULL;
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     (void)tenure_release(keeper->client, &call, &reply, NULL);
     free(items);
     tenure_reply_free(reply);
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     for (unsigned i = 0; i < count; i++) {
         keeping_late_ended(&keeper->keeping, late[i]);
     }
@@ -89,44 +127,37 @@ static bool release_late(struct tenure_keeper *keeper)
     return true;
 }
 
-/* One call for those who are due. The lock is held, but for the call. False: nobody is. */
+/* One call for those who are due. The lock is held, but meanwhile. False: nobody is. */
 static bool renew_due(struct tenure_keeper *keeper)
 {
-    struct kept **due = keeper->due;
-    bool reestablish = false;
-    uint64_t called_ns = tenure_now_ns();
-    unsigned count = keeping_due(&keeper->keeping, called_ns, due, KEEPING_BATCH_MAX, &reestablish);
-    if (count == 0) {
+    struct renewal renewal = {.batch = {.kept = keeper->due}, .called_ns = tenure_now_ns()};
+    const struct keeping_batch *batch = &renewal.batch;
+    buf_init(&renewal.items, KEEPING_BATCH_MAX * sizeof(struct tenure_item));
+    buf_init(&renewal.attached, KEEPING_BATCH_LEN_MAX);
+    gather(keeper, &renewal);
+    if (batch->count == 0) {
         return false;
     }
-    struct buf bytes;
-    uint64_t ttl_ms = due[0]->group->ttl_ms;
-    struct tenure_item *items = make_items(due, count, reestablish, &bytes);
+    keeper_unlock(keeper);
     const struct tenure_call call = {
-        .ns = (const char *)due[0]->ns.base,
-        .deadline_ms = call_ms(ttl_ms),
-        .ttl_ms = ttl_ms,
-        .reestablish = reestablish,
-        .items = items,
-        .item_count = count,
+        .ns = (const char *)batch->kept[0]->ns.base,
+        .deadline_ms = call_ms(batch->ttl_ms),
+        .ttl_ms = batch->ttl_ms,
+        .reestablish = batch->reestablish,
+        .items = finish_items(&renewal),
+        .item_count = batch->count,
     };
     struct tenure_reply *reply = NULL;
-    pthread_mutex_unlock(&keeper->lock);
     enum tenure_error error = tenure_renew(keeper->client, &call, &reply, NULL);
-    free(items);
-    buf_deinit(&bytes);
-    pthread_mutex_lock(&keeper->lock);
-    bool answered = error == TENURE_ERROR_NONE;
-    if (answered) {
-        take_answers(keeper, due, reply, called_ns, ttl_ms);
-    }
-    for (unsigned i = 0; i < count && !answered; i++) {
-        keeping_not_renewed(&keeper->keeping, due[i], error == TENURE_ERROR_UNKNOWN,
-                            tenure_now_ns());
-    }
+    buf_deinit(&renewal.items);
+    buf_deinit(&renewal.attached);
+    keeper_lock(keeper);
+    take_answers(keeper, &renewal, error, reply);
     (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
     sleeper_wake(&keeper->teller_sleeper);
-    tenure_reply_free(reply);
+    tenure_reply_free(reply); /* megabytes go back to the kernel */
+    keeper_lock(keeper);
     return true;
 }
 
@@ -137,8 +168,8 @@ void keeper_renew(struct tenure_keeper *keeper)
             continue;
         }
         uint64_t at_ns = keeping_due_ns(&keeper->keeping);
-        pthread_mutex_unlock(&keeper->lock);
+        keeper_unlock(keeper);
         sleeper_wait(&keeper->renewer_sleeper, at_ns);
-        pthread_mutex_lock(&keeper->lock);
+        keeper_lock(keeper);
     }
 }

@@ -87,7 +87,7 @@ void keeper_watch(struct tenure_keeper *keeper)
     while (!keeper->stopping) {
         keeper->watches = !list_empty(&keeper->keeping.groups);
         bool watches = keeper->watches;
-        pthread_mutex_unlock(&keeper->lock);
+        keeper_unlock(keeper);
         const struct tenure_change *change = NULL;
         if (watches && watch == NULL) {
             CHECK(tenure_watch_create(keeper->client, &options, &watch, NULL) == TENURE_ERROR_NONE);
@@ -99,7 +99,7 @@ void keeper_watch(struct tenure_keeper *keeper)
             watch = NULL;
             sleeper_wait(&keeper->watcher_sleeper, UINT64_MAX);
         }
-        pthread_mutex_lock(&keeper->lock);
+        keeper_lock(keeper);
         if (change != NULL) {
             take_change(keeper, change);
         }

@@ -467,29 +467,17 @@ static void begin_renewal(struct keeping *keeping, struct kept *kept, uint64_t n
     settle(keeping, kept);
 }
 
-unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, struct kept **out_kept,
-                     unsigned kept_max, bool *out_reestablish)
+unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, unsigned more_max,
+                     struct keeping_batch *batch)
 {
     expire(keeping, now_ns);
-    struct kept_group *group = keeping_group_next(keeping);
-    if (group == NULL || keeping_group_first(group)->due_ns > now_ns) {
-        return 0;
+    const struct kept_group *group = keeping_group_of_batch(keeping, batch, now_ns);
+    unsigned more = 0;
+    while (group != NULL && more < more_max && keeping_group_pick(group, now_ns, batch)) {
+        begin_renewal(keeping, batch->kept[batch->count - 1], now_ns);
+        more++;
     }
-    uint64_t until_ns = now_ns + ms_to_ns(group->ttl_ms) / KEEPING_EARLY_PARTS;
-    unsigned count = 0;
-    size_t len = 0;
-    *out_reestablish = keeping_group_first(group)->lapsed;
-    while (count < kept_max) {
-        struct kept *kept = keeping_group_first(group);
-        len += kept->id.len + kept->meta.len + kept->identity.len;
-        if (kept->due_ns > until_ns || kept->lapsed != *out_reestablish ||
-            (count > 0 && len > KEEPING_BATCH_LEN_MAX)) {
-            break;
-        }
-        begin_renewal(keeping, kept, now_ns);
-        out_kept[count++] = kept;
-    }
-    return count;
+    return more;
 }
 
 /* Is that our own lease under a token that an acquire of ours may have drawn? */

@@ -50,14 +50,16 @@ struct kept_group {
 };
 
 struct kept {
+    /* Side by side: a step in a heap of many leases then misses the cache once, not twice. */
+    struct heap_node end; /* in keeping.ends */
+    uint64_t end_ns;      /* when it can't be believed any more */
+    struct heap_node due; /* in group->due */
+    uint64_t due_ns;      /* when to renew it */
+
     struct tree_node node;    /* in keeping.all */
-    struct heap_node end;     /* in keeping.ends */
     struct list news;         /* in keeping.news */
     struct list late;         /* in keeping.late */
-    struct heap_node due;     /* in group->due */
     struct kept_group *group; /* NULL: it was never granted */
-    uint64_t end_ns;          /* when it can't be believed any more */
-    uint64_t due_ns;          /* when to renew it */
     struct holding holding;
     struct buf id;   /* namespace and key, C strings behind each other */
     struct slice ns; /* into `id`, as the next */
@@ -170,10 +172,20 @@ bool keeping_is_claimed(const struct keeping *keeping, struct slice ns, struct s
 
 /* --- Renewing. */
 
-/* Leases that are due, or nearly, and may be asked for in one call: all to be renewed, or all to be
- * established again. Returns how many; 0: nobody is due. Each gets one answer. */
-unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, struct kept **out_kept,
-                     unsigned kept_max, bool *out_reestablish);
+/* Leases that may be asked for in one call: of one namespace and TTL, and all to be renewed or all
+ * to be established again. It begins with nothing but `kept`. */
+struct keeping_batch {
+    struct kept **kept; /* borrowed; room for all that are added, at most KEEPING_BATCH_MAX */
+    unsigned count;
+    size_t len; /* of keys and metadata */
+    uint64_t ttl_ms;
+    bool reestablish;
+};
+
+/* Adds at most `more_max` leases that are due, or nearly, and returns how many; 0: the batch is
+ * whole. Anything may happen to the table between two calls. Each lease gets one answer. */
+unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, unsigned more_max,
+                     struct keeping_batch *batch);
 
 /* `answer->number` is the renewal's. */
 void keeping_renewed(struct keeping *keeping, struct kept *kept,

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/units.h"
+
 static bool due_before(const struct heap_node *a, const struct heap_node *b)
 {
     return CONTAINER_OF_CONST(a, struct kept, due)->due_ns <
@@ -62,12 +64,12 @@ void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl
     heap_insert(&group->due, &kept->due);
 }
 
-struct kept *keeping_group_first(const struct kept_group *group)
+static struct kept *first_of(const struct kept_group *group)
 {
     return CONTAINER_OF(heap_min(&group->due), struct kept, due);
 }
 
-struct kept_group *keeping_group_next(const struct keeping *keeping)
+static struct kept_group *next_group(const struct keeping *keeping)
 {
     struct kept_group *first = NULL;
     struct list *link;
@@ -75,18 +77,44 @@ struct kept_group *keeping_group_next(const struct keeping *keeping)
     LIST_FOR_EACH(link, after, &keeping->groups)
     {
         struct kept_group *group = CONTAINER_OF(link, struct kept_group, link);
-        if (first == NULL ||
-            keeping_group_first(group)->due_ns < keeping_group_first(first)->due_ns) {
+        if (first == NULL || first_of(group)->due_ns < first_of(first)->due_ns) {
             first = group;
         }
     }
     return first;
 }
 
+const struct kept_group *keeping_group_of_batch(const struct keeping *keeping,
+                                                const struct keeping_batch *batch, uint64_t now_ns)
+{
+    if (batch->count > 0) {
+        return find_group(keeping, batch->kept[0]->ns, batch->ttl_ms);
+    }
+    return keeping_due_ns(keeping) <= now_ns ? next_group(keeping) : NULL;
+}
+
+bool keeping_group_pick(const struct kept_group *group, uint64_t now_ns,
+                        struct keeping_batch *batch)
+{
+    struct kept *kept = first_of(group);
+    size_t len = batch->len + kept->id.len + kept->meta.len + kept->identity.len;
+    bool fits = batch->count < KEEPING_BATCH_MAX && len <= KEEPING_BATCH_LEN_MAX &&
+                kept->lapsed == batch->reestablish;
+    if (kept->due_ns > now_ns + ms_to_ns(group->ttl_ms) / KEEPING_EARLY_PARTS ||
+        (batch->count > 0 && !fits)) {
+        return false;
+    }
+    batch->kept[batch->count++] = kept;
+    batch->len = len;
+    batch->ttl_ms = group->ttl_ms;
+    batch->reestablish = kept->lapsed;
+    return true;
+}
+
 uint64_t keeping_due_ns(const struct keeping *keeping)
 {
-    const struct kept_group *group = keeping_group_next(keeping);
-    return group != NULL ? keeping_group_first(group)->due_ns : UINT64_MAX;
+    const struct kept_group *group = next_group(keeping);
+    return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
 }
 
 /* A key that is being acquired has its turn when that has ended: it may be granted once more. */

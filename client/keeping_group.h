@@ -12,10 +12,12 @@ void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl
 /* Harmless where it is in none. The last one takes the group with it. */
 void keeping_group_leave(struct kept *kept);
 
-/* Who is due first there. */
-struct kept *keeping_group_first(const struct kept_group *group);
+/* Where its next leases come from; for an empty one the group that is due first. NULL: none. */
+const struct kept_group *keeping_group_of_batch(const struct keeping *keeping,
+                                                const struct keeping_batch *batch, uint64_t now_ns);
 
-/* The group of whoever is due first of all; NULL: there is none. */
-struct kept_group *keeping_group_next(const struct keeping *keeping);
+/* Adds the lease that is due first. False: it is not due yet, or is for another call. */
+bool keeping_group_pick(const struct kept_group *group, uint64_t now_ns,
+                        struct keeping_batch *batch);
 
 #endif

@@ -20,7 +20,7 @@ struct tenure_reservation {
 static void unlock_changed(struct tenure_keeper *keeper)
 {
     (void)pthread_cond_broadcast(&keeper->changed);
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
 }
 
 struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, const char *ns,
@@ -30,16 +30,16 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     if (keeper->pid != getpid()) {
         return NULL;
     }
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     struct kept *kept =
         keeping_ask_idle(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     if (kept == NULL) {
         return NULL;
     }
     bool idle = is_idle == NULL || is_idle(ctx);
     struct tenure_reservation *reservation = idle ? calloc(1, sizeof *reservation) : NULL;
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     if (reservation != NULL) {
         *reservation = (struct tenure_reservation){.keeper = keeper, .kept = kept};
         keeping_reserve(&keeper->keeping, kept);
@@ -57,7 +57,7 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
         return false;
     }
     struct slice space = keeper_space(keeper, ns);
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     const struct kept *kept = keeping_find(&keeper->keeping, space, slice_text(key));
     while (kept != NULL && kept->mark == KEPT_MARK_ASKED) {
         (void)pthread_cond_wait(&keeper->changed, &keeper->lock);
@@ -65,7 +65,7 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
     }
     bool reusable =
         kept != NULL && kept->mark == KEPT_MARK_NONE && keeping_believes(kept, tenure_now_ns());
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     return reusable;
 }
 
@@ -75,7 +75,7 @@ void tenure_reservation_end(struct tenure_reservation *reservation)
         return;
     }
     struct tenure_keeper *keeper = reservation->keeper;
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     keeping_unreserve(&keeper->keeping, reservation->kept);
     unlock_changed(keeper);
     free(reservation);
@@ -94,7 +94,7 @@ static bool begin_claim(struct tenure_reservation *reservation, const struct kee
 {
     struct tenure_keeper *keeper = reservation->keeper;
     const struct kept *kept = reservation->kept;
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     bool busy = keeping_busy(&keeper->keeping, kept->ns, kept->key);
     while (busy && keeper_wait(keeper, time)) {
         busy = keeping_busy(&keeper->keeping, kept->ns, kept->key);
@@ -102,7 +102,7 @@ static bool begin_claim(struct tenure_reservation *reservation, const struct kee
     if (!busy) {
         (void)keeping_release(&keeper->keeping, kept->ns, kept->key);
     }
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     return !busy;
 }
 
@@ -118,7 +118,7 @@ static void end_claim(struct tenure_reservation *reservation, uint64_t called_ns
         belief_of(&reply->outcomes[0], called_ns, ttl_ms, &outcome, &answer);
     }
     answer.owner = slice_text(tenure_client_owner(keeper->client));
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     keeping_claimed(&keeper->keeping, reservation->kept, &answer, tenure_now_ns());
     unlock_changed(keeper);
     keeper_wake(keeper);

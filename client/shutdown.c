@@ -163,9 +163,9 @@ static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
 {
     size_t count = 0;
     bool stopped = keeper_stop(keeper, ending->end_ns);
-    pthread_mutex_lock(&keeper->lock);
+    keeper_lock(keeper);
     struct kept **leases = list_held(&keeper->keeping, &count);
-    pthread_mutex_unlock(&keeper->lock);
+    keeper_unlock(keeper);
     if (!stopped) {
         ending->left = count;
     } else if (ending->how->stop == NULL) {

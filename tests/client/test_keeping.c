@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "fsm/base/units.h"
+#include "tests/client/keeping_bed.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -53,7 +54,7 @@ static unsigned renew(struct keeping *keeping, uint64_t now_ns, const struct out
 {
     static struct kept *due[KEEPING_BATCH_MAX];
     bool reestablish = false;
-    unsigned count = keeping_due(keeping, now_ns, due, KEEPING_BATCH_MAX, &reestablish);
+    unsigned count = gather_due(keeping, now_ns, due, KEEPING_BATCH_MAX, &reestablish);
     for (unsigned i = 0; i < count; i++) {
         if (outcome == NULL) {
             keeping_not_renewed(keeping, due[i], true, now_ns);
@@ -213,7 +214,7 @@ static void test_keeping__short_leases_work(void **state)
         struct kept *due = NULL;
         bool reestablish = false;
         sent_ns = max_u64(keeping_due_ns(&keeping), now_ns);
-        assert_int_equal(keeping_due(&keeping, sent_ns, &due, 1, &reestablish), 1);
+        assert_int_equal(gather_due(&keeping, sent_ns, &due, 1, &reestablish), 1);
         now_ns = sent_ns + ROUND_TRIP * NS_PER_MS;
         expect_count(&keeping, now_ns, 0);
         answer = answer_of(due->renewal, sent_ns, &renewed_5);
@@ -275,7 +276,7 @@ static void test_keeping__danger_loss_and_return_are_told_once(void **state)
     expect_news(&keeping, S(13), HOLDING_STATE_LOST);
     bool reestablish = true;
     struct kept *due = NULL;
-    assert_int_equal(keeping_due(&keeping, S(13), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&keeping, S(13), &due, 1, &reestablish), 1);
     assert_false(reestablish); /* its owner counts it as lost: nobody wants a new one */
     struct holding_answer answer = answer_of(due->renewal, S(13), &renewed_5);
     keeping_renewed(&keeping, due, &answer, S(13));
@@ -299,7 +300,7 @@ static void test_keeping__what_the_table_has_lost_is_established_again(void **st
     expect_count(&keeping, S(1), 1);
     assert_int_equal(renew(&keeping, S(5), &lapsed), 1);
     expect_news(&keeping, S(5), HOLDING_STATE_JEOPARDY);
-    assert_int_equal(keeping_due(&keeping, S(5), &due, 1, &reestablish), 1); /* at once */
+    assert_int_equal(gather_due(&keeping, S(5), &due, 1, &reestablish), 1); /* at once */
     assert_true(reestablish);
     assert_true(slice_equal(buf_slice(&due->meta), slice_text("url")));
     keeping_not_renewed(&keeping, due, false, S(5));
@@ -327,7 +328,7 @@ static void test_keeping__after_its_deadline_nothing_is_established_again(void *
     expect_news(&keeping, S(1), HOLDING_STATE_SAFE);
     assert_int_equal(renew(&keeping, S(12), &lapsed), 1);
     expect_news(&keeping, S(13), HOLDING_STATE_LOST); /* before that could be said */
-    assert_int_equal(keeping_due(&keeping, S(17), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&keeping, S(17), &due, 1, &reestablish), 1);
     assert_false(reestablish);
     keeping_not_renewed(&keeping, due, true, S(17));
     keeping_deinit(&keeping);
@@ -386,7 +387,7 @@ static void test_keeping__so_it_may_be_where_an_acquire_failed_during_a_renewal(
     acquire(&keeping, "a", 5, S(1));
     struct keeping_wish wish = wish_of("a", S(5));
     struct kept *kept = keeping_acquire(&keeping, &wish, &number);
-    assert_int_equal(keeping_due(&keeping, S(5), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&keeping, S(5), &due, 1, &reestablish), 1);
     keeping_not_acquired(&keeping, kept, number, true, S(5));
     struct holding_answer answer = answer_of(due->renewal, S(5), &renewed_5);
     keeping_renewed(&keeping, due, &answer, S(5));
@@ -473,7 +474,7 @@ static void test_keeping__what_is_dropped_is_not_revived(void **state)
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HOLDING_STATE_SAFE);
     assert_true(keeping_news(&keeping, S(13), &event));
-    assert_int_equal(keeping_due(&keeping, S(13), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&keeping, S(13), &due, 1, &reestablish), 1);
     struct kept *kept = keeping_drop(&keeping, slice_text("default"), slice_text("a"), event.epoch);
     assert_non_null(kept);
     struct holding_answer answer = answer_of(due->renewal, S(13), &renewed_5);
@@ -500,7 +501,7 @@ static void test_keeping__a_release_ends_belief_before_it_is_sent(void **state)
         struct kept *kept = keeping_release(&keeping, ns, key);
         assert_true(keeping_busy(&keeping, ns, key));
         assert_false(keeping_believes(kept, S(2)));
-        assert_int_equal(keeping_due(&keeping, S(9), &due, 1, &reestablish), 0);
+        assert_int_equal(gather_due(&keeping, S(9), &due, 1, &reestablish), 0);
         keeping_released(&keeping, kept, round == 0);
         assert_int_equal(keeping.all.count, round == 0 ? 1 : 0);
         assert_false(keeping_busy(&keeping, ns, key));
@@ -508,7 +509,7 @@ static void test_keeping__a_release_ends_belief_before_it_is_sent(void **state)
     assert_null(keeping_find(&keeping, ns, key));
     /* One that is renewed meanwhile stays until the answer is there. */
     acquire(&keeping, "a", 6, S(1));
-    assert_int_equal(keeping_due(&keeping, S(5), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&keeping, S(5), &due, 1, &reestablish), 1);
     keeping_released(&keeping, keeping_release(&keeping, ns, key), false);
     assert_int_equal(keeping.all.count, 1);
     struct holding_answer answer = answer_of(due->renewal, S(5), &renewed_5);
@@ -559,7 +560,7 @@ static void test_keeping__many_leases_take_turns(void **state)
     for (uint64_t now_ns = S(5); now_ns < S(60); now_ns += S(1) / 2) {
         bool reestablish = false;
         size_t len = 0;
-        unsigned count = keeping_due(&keeping, now_ns, due, KEEPING_BATCH_MAX, &reestablish);
+        unsigned count = gather_due(&keeping, now_ns, due, KEEPING_BATCH_MAX, &reestablish);
         for (unsigned i = 0; i < count; i++) {
             struct holding_answer answer = answer_of(due[i]->renewal, now_ns, &renewed_5);
             len += due[i]->meta.len;

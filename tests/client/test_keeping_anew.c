@@ -8,6 +8,7 @@
 
 #include "client/keeping.h"
 #include "fsm/base/units.h"
+#include "tests/client/keeping_bed.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -44,7 +45,7 @@ static struct kept *begin_renewal(struct keeping *keeping, uint64_t now_ns)
 {
     struct kept *due = NULL;
     bool reestablish = false;
-    assert_int_equal(keeping_due(keeping, now_ns, &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(keeping, now_ns, &due, 1, &reestablish), 1);
     return due;
 }
 

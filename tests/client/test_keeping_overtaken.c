@@ -8,6 +8,7 @@
 
 #include "client/keeping.h"
 #include "fsm/base/units.h"
+#include "tests/client/keeping_bed.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -60,7 +61,7 @@ static void renew(struct table *table, uint64_t now_ns, const struct outcome *ou
 {
     struct kept *due = NULL;
     bool reestablish = false;
-    assert_int_equal(keeping_due(&table->keeping, now_ns, &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&table->keeping, now_ns, &due, 1, &reestablish), 1);
     const struct holding_answer answer = answer_of(due->renewal, now_ns, outcome, index);
     keeping_renewed(&table->keeping, due, &answer, now_ns);
 }

@@ -10,6 +10,7 @@
 #include "client/keeping.h"
 #include "fsm/base/rng.h"
 #include "fsm/base/units.h"
+#include "tests/client/keeping_bed.h"
 
 #define ROUNDS    100000u
 #define STEPS_MAX 24u
@@ -61,7 +62,7 @@ static void acquire(struct race *race)
 static void send_renewal(struct race *race)
 {
     if (race->renewed == NULL &&
-        keeping_due(&race->keeping, race->now_ns, &race->renewed, 1, &race->reestablish) == 1) {
+        gather_due(&race->keeping, race->now_ns, &race->renewed, 1, &race->reestablish) == 1) {
         race->sent_ns = race->now_ns;
         race->done = false;
         race->renewals++;

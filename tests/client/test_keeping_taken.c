@@ -8,6 +8,7 @@
 
 #include "client/keeping.h"
 #include "fsm/base/units.h"
+#include "tests/client/keeping_bed.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -96,7 +97,7 @@ static void test_keeping__who_is_taken_from_asks_nobody(void **state)
         struct kept *due = NULL;
         bool reestablish = false;
         set_up(&table);
-        assert_int_equal(keeping_due(&table.keeping, S(5), &due, 1, &reestablish), 1);
+        assert_int_equal(gather_due(&table.keeping, S(5), &due, 1, &reestablish), 1);
         hear_of_loss(&table, indexes[i % 2]);
         assert_false(keeping_believes(table.kept, S(1)));
         expect_told(&table, HOLDING_STATE_LOST, true);
@@ -163,7 +164,7 @@ static void test_keeping__what_we_had_back_before_a_loss_was_heard_is_ours(void 
     set_up(&table);
     (void)begin_acquire(&table, &number);
     keeping_not_acquired(&table.keeping, table.kept, number, true, S(1));
-    assert_int_equal(keeping_due(&table.keeping, S(1), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&table.keeping, S(1), &due, 1, &reestablish), 1);
     const struct holding_answer answer = answer_of(due->renewal, &stale, 30);
     keeping_renewed(&table.keeping, due, &answer, S(1));
     hear_of_loss(&table, 20);

@@ -9,6 +9,7 @@
 
 #include "client/keeping.h"
 #include "fsm/base/units.h"
+#include "tests/client/keeping_bed.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -94,7 +95,7 @@ static void renew(struct bed *bed, uint64_t now_ns, bool reestablish, const stru
 {
     struct kept *due = NULL;
     bool reestablishes = !reestablish;
-    assert_int_equal(keeping_due(&bed->keeping, now_ns, &due, 1, &reestablishes), 1);
+    assert_int_equal(gather_due(&bed->keeping, now_ns, &due, 1, &reestablishes), 1);
     assert_int_equal(reestablishes, reestablish);
     const struct holding_answer answer = answer_of(bed, due->renewal, now_ns, outcome);
     keeping_renewed(&bed->keeping, due, &answer, now_ns);
@@ -220,7 +221,7 @@ static void test_keeping__a_lost_acquire_excuses_one_token(void **state)
     uint64_t number = begin_acquire(bed, S(5), TTL_MS);
     keeping_not_acquired(&bed->keeping, bed->kept, number, true, S(5));
     renew(bed, S(5), false, &ours);
-    assert_int_equal(keeping_due(&bed->keeping, S(5), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&bed->keeping, S(5), &due, 1, &reestablish), 1);
     assert_int_equal(due->token, 9);
     keeping_not_renewed(&bed->keeping, due, false, S(5));
     renew(bed, S(6), false, &elsewhere);
@@ -298,7 +299,7 @@ static void test_keeping__what_comes_back_too_late_is_let_go(void **state)
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
     renew(bed, S(12), false, &lapsed);
-    assert_int_equal(keeping_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
     expect_late(bed, 0);
     const struct holding_answer answer = answer_of(bed, due->renewal, S(12), &again);
     keeping_renewed(&bed->keeping, due, &answer, S(13));
@@ -324,7 +325,7 @@ static void test_keeping__what_may_have_come_back_unheard_is_let_go(void **state
         .kind = OUTCOME_KIND_STALE,
         .holder = {.owner = slice_text("me"), .state = LEASE_STATE_OWN, .token = 8}};
     renew(bed, S(12), false, &lapsed);
-    assert_int_equal(keeping_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
     keeping_not_renewed(&bed->keeping, due, true, S(13));
     renew(bed, S(14), false, &stale);
     assert_true(bed->kept->holding.is_final);
@@ -344,7 +345,7 @@ static void test_keeping__what_is_renewed_too_late_is_let_go(void **state)
     uint64_t number = begin_acquire(bed, S(5), TTL_MS);
     keeping_not_acquired(&bed->keeping, bed->kept, number, true, S(5));
     renew(bed, S(12), false, &stale);
-    assert_int_equal(keeping_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
     const struct holding_answer answer = answer_of(bed, due->renewal, S(12), &renewed_9);
     keeping_renewed(&bed->keeping, due, &answer, S(13));
     expect_news(bed, S(13), HOLDING_STATE_LOST, 5);
@@ -367,7 +368,7 @@ static void test_keeping__a_grant_is_heard_behind_its_own_renewal(void **state)
     keeping_not_acquired(&bed->keeping, bed->kept, lost, true, S(11));
     const struct holding_answer first = answer_of(bed, number, S(11), &granted);
     renew(bed, S(11), false, &stale);
-    assert_int_equal(keeping_due(&bed->keeping, S(11), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&bed->keeping, S(11), &due, 1, &reestablish), 1);
     const struct holding_answer answer = answer_of(bed, due->renewal, S(11), &renewed_9);
     keeping_renewed(&bed->keeping, due, &answer, S(13));
     keeping_acquired(&bed->keeping, bed->kept, &first, NULL, first.sent_ns);
@@ -384,7 +385,7 @@ static void test_keeping__what_is_acquired_again_is_not_let_go(void **state)
     struct kept *due = NULL;
     bool reestablish = false;
     renew(bed, S(12), false, &lapsed);
-    assert_int_equal(keeping_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
+    assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
     uint64_t number = begin_acquire(bed, S(13), TTL_MS);
     const struct holding_answer answer = answer_of(bed, due->renewal, S(12), &again);
     keeping_renewed(&bed->keeping, due, &answer, S(13));

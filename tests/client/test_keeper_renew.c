@@ -1,0 +1,113 @@
+/* Renewals of more leases than a slice, at a real node whose program the first argument names. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/keeper.h"
+#include "client/tenure_admin.h"
+#include "fsm/base/units.h"
+#include "tests/client/keeper_bed.h"
+
+#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
+#define LEASES          1200u
+
+static bool had_the_lock;
+
+static void *want_the_lock(void *ctx)
+{
+    keeper_lock(ctx);
+    had_the_lock = true;
+    keeper_unlock(ctx);
+    return NULL;
+}
+
+static void test_keeper_renew__who_waits_for_the_lock_has_it_between_slices(void **state)
+{
+    (void)state;
+    struct tenure_keeper keeper = {.gate = PTHREAD_MUTEX_INITIALIZER,
+                                   .lock = PTHREAD_MUTEX_INITIALIZER};
+    pthread_t waiter;
+    keeper_lock(&keeper);
+    assert_int_equal(pthread_create(&waiter, NULL, want_the_lock, &keeper), 0);
+    while (pthread_mutex_trylock(&keeper.gate) == 0) { /* until he waits */
+        (void)pthread_mutex_unlock(&keeper.gate);
+        sleep_ms(1);
+    }
+    keeper_give_way(&keeper);
+    bool had = had_the_lock;
+    keeper_unlock(&keeper);
+    assert_int_equal(pthread_join(waiter, NULL), 0);
+    assert_true(had);
+}
+
+static uint64_t count_leases(struct tenure_client *client)
+{
+    struct tenure_reply *reply = NULL;
+    assert_int_equal(tenure_count(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    uint64_t count = reply->count;
+    tenure_reply_free(reply);
+    return count;
+}
+
+static void test_keeper_renew__each_lease_comes_back_with_its_own_metadata(void **state)
+{
+    struct fixture *fixture = *state;
+    static char keys[LEASES][12];
+    static struct tenure_item items[LEASES];
+    static struct tenure_item names[LEASES];
+    for (unsigned i = 0; i < LEASES; i++) {
+        (void)snprintf(keys[i], sizeof keys[i], "%u-box", i);
+        names[i].key = keys[i];
+        items[i] = (struct tenure_item){.key = keys[i],
+                                        .meta = i % 5 != 0 ? keys[i] : NULL,
+                                        .meta_len = i % 5,
+                                        .identity = i % 3 != 0 ? keys[i] + 1 : NULL,
+                                        .identity_len = i % 3};
+    }
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    struct tenure_call call = {.ttl_ms = WAIT_MS, .items = items, .item_count = LEASES};
+    assert_int_equal(tenure_keeper_create(fixture->other, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    keeper_lock(keeper); /* so that all are gone when it asks */
+    assert_int_equal(tenure_purge(fixture->client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    keeping_doubt_all(&keeper->keeping, tenure_now_ns());
+    keeper_unlock(keeper);
+    keeper_wake(keeper);
+    uint64_t end_ns = tenure_now_ns() + ms_to_ns(WAIT_MS);
+    while (count_leases(fixture->client) < LEASES && tenure_now_ns() < end_ns) {
+        sleep_ms(1);
+    }
+    tenure_keeper_destroy(keeper);
+    call = (struct tenure_call){.items = names, .item_count = LEASES};
+    assert_int_equal(tenure_owner(fixture->client, &call, &reply, NULL), TENURE_ERROR_NONE);
+    for (unsigned i = 0; i < LEASES; i++) {
+        const struct tenure_lease *lease = &reply->leases[i];
+        assert_non_null(lease->key);
+        assert_int_equal(lease->meta_len, items[i].meta_len);
+        assert_memory_equal(lease->meta, items[i].meta, lease->meta_len);
+        assert_int_equal(lease->identity_len, items[i].identity_len);
+        assert_memory_equal(lease->identity, items[i].identity, lease->identity_len);
+    }
+    tenure_reply_free(reply);
+}
+
+int main(int argc, char **argv)
+{
+    if (argc > 1) {
+        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
+    }
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices),
+        WITH_NODE(test_keeper_renew__each_lease_comes_back_with_its_own_metadata),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
