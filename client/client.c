@@ -380,7 +380,7 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
         request->id = atomic_fetch_add(&client->last_id, 1) + 1;
     } while (request->id == 0);
     struct exchange exchange = {.client = client, .request = request, .cancel_fd = end.cancel_fd};
-    exchange.seat = seat_take(client);
+    exchange.seat = seat_take(client, request->op.key_count);
     buf_clear(&exchange.seat->out);
     proto_encode_request(request, &exchange.seat->out);
     if (buf_overflown(&exchange.seat->out)) {

@@ -22,6 +22,7 @@ struct tenure_client {
     _Atomic(struct made_owner *) made;
     _Atomic uint32_t last_id;
     _Atomic(struct seat *) idle[CLIENT_IDLE_MAX];
+    _Atomic(struct seat *) idle_bulk; /* see seat.h */
 };
 
 /* How long a call may last that is given this long; 0: the client says it. INVALID: nobody may. */

@@ -5,8 +5,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define SEAT_LEN_MAX (256u * 1024u) /* a seat that grew beyond gives its memory back */
-
+static struct seat *seat_create(void);
+static bool seat_fits(const struct seat *seat, size_t len_max);
+static bool seat_leave(_Atomic(struct seat *) *place, struct seat *seat);
 static void seat_destroy(const struct io *io, struct seat *seat);
 
 void seat_disconnect(const struct io *io, struct seat *seat)
@@ -17,18 +18,51 @@ void seat_disconnect(const struct io *io, struct seat *seat)
     }
 }
 
-struct seat *seat_take(struct tenure_client *client)
+struct seat *seat_take(struct tenure_client *client, uint32_t key_count)
 {
-    for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
-        struct seat *seat = atomic_exchange(&client->idle[i], NULL);
-        if (seat == NULL) {
-            continue;
-        }
-        if (seat->pid != getpid()) {
-            seat_disconnect(client->io, seat);
-        }
-        return seat;
+    bool bulk = key_count >= SEAT_BULK_KEYS_MIN;
+    struct seat *seat = bulk ? atomic_exchange(&client->idle_bulk, NULL) : NULL;
+    for (size_t i = 0; i < CLIENT_IDLE_MAX && seat == NULL; i++) {
+        seat = atomic_exchange(&client->idle[i], NULL);
     }
+    if (seat == NULL) {
+        seat = seat_create();
+    } else if (seat->pid != getpid()) {
+        seat_disconnect(client->io, seat);
+    }
+    seat->bulk = bulk;
+    return seat;
+}
+
+void seat_return(struct tenure_client *client, struct seat *seat)
+{
+    if (seat->bulk && seat_fits(seat, SEAT_BULK_LEN_MAX) && seat_leave(&client->idle_bulk, seat)) {
+        return;
+    }
+    if (!seat_fits(seat, SEAT_LEN_MAX)) {
+        buf_deinit(&seat->in);
+        buf_deinit(&seat->out);
+        proto_decoder_destroy(seat->decoder);
+        seat->decoder = proto_decoder_create();
+    }
+    for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
+        if (seat_leave(&client->idle[i], seat)) {
+            return;
+        }
+    }
+    seat_destroy(client->io, seat);
+}
+
+void seats_clear(struct tenure_client *client)
+{
+    seat_destroy(client->io, atomic_exchange(&client->idle_bulk, NULL));
+    for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
+        seat_destroy(client->io, atomic_exchange(&client->idle[i], NULL));
+    }
+}
+
+static struct seat *seat_create(void)
+{
     struct seat *seat = calloc(1, sizeof *seat);
     CHECK(seat != NULL);
     seat->conn = -1;
@@ -38,35 +72,23 @@ struct seat *seat_take(struct tenure_client *client)
     return seat;
 }
 
-void seat_return(struct tenure_client *client, struct seat *seat)
+static bool seat_fits(const struct seat *seat, size_t len_max)
 {
-    if (seat->in.cap > SEAT_LEN_MAX || seat->out.cap > SEAT_LEN_MAX) {
-        buf_deinit(&seat->in);
-        buf_deinit(&seat->out);
-        proto_decoder_destroy(seat->decoder);
-        seat->decoder = proto_decoder_create();
-    }
-    for (size_t i = 0; i < CLIENT_IDLE_MAX && seat->conn >= 0; i++) {
-        struct seat *nobody = NULL;
-        if (atomic_compare_exchange_strong(&client->idle[i], &nobody, seat)) {
-            return;
-        }
-    }
-    seat_destroy(client->io, seat);
+    return seat->in.cap <= len_max && seat->out.cap <= len_max;
 }
 
-void seats_clear(struct tenure_client *client)
+/* True: it is there for the next call. */
+static bool seat_leave(_Atomic(struct seat *) *place, struct seat *seat)
 {
-    for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
-        struct seat *seat = atomic_exchange(&client->idle[i], NULL);
-        if (seat != NULL) {
-            seat_destroy(client->io, seat);
-        }
-    }
+    struct seat *nobody = NULL;
+    return seat->conn >= 0 && atomic_compare_exchange_strong(place, &nobody, seat);
 }
 
 static void seat_destroy(const struct io *io, struct seat *seat)
 {
+    if (seat == NULL) {
+        return;
+    }
     seat_disconnect(io, seat);
     buf_deinit(&seat->in);
     buf_deinit(&seat->out);

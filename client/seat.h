@@ -2,7 +2,10 @@
  *
  * A call takes a *seat*: a connection (or none yet) with the memory to encode, receive and decode.
  * A seat remembers the process that opened its connection; another process closes its copy and
- * opens its own (hazard C7). */
+ * opens its own (hazard C7).
+ *
+ * An idle seat keeps little memory, but for one, which serves calls of many keys: a keeper makes
+ * these again and again, and fresh pages for each cost more than encoding and decoding it. */
 #ifndef CLIENT_SEAT_H_
 #define CLIENT_SEAT_H_
 
@@ -11,9 +14,17 @@
 #include "client/client.h"
 #include "client/protocol.h"
 
+#define SEAT_BULK_KEYS_MIN 1024u
+
+/* A seat whose request or reply grew beyond gives its memory back. The second is room for the reply
+ * to KEYS_MAX renewals; decoded, that takes about four times as much again. */
+#define SEAT_LEN_MAX      (256u * 1024u)
+#define SEAT_BULK_LEN_MAX (2048u * 1024u)
+
 struct seat {
     pid_t pid; /* that opened the connection */
     int conn;  /* -1: none */
+    bool bulk; /* its call has at least SEAT_BULK_KEYS_MIN keys */
     struct buf out;
     struct buf in;
     struct proto_decoder *decoder;
@@ -23,7 +34,7 @@ struct seat {
 void seat_disconnect(const struct io *io, struct seat *seat);
 
 /* An idle seat, or a new one without a connection. From any thread, as the next. */
-struct seat *seat_take(struct tenure_client *client);
+struct seat *seat_take(struct tenure_client *client, uint32_t key_count);
 
 /* Takes the seat; it is kept if it has a connection and there is room. */
 void seat_return(struct tenure_client *client, struct seat *seat);
