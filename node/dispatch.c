@@ -101,6 +101,8 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
     if (op_kind_format(call->request->op.kind) > dispatch_format(dispatch)) {
         return STATUS_INCOMPATIBLE;
     }
+    /* Who watches wants to hear of a takeover at once, also beside his own renewals. */
+    router_cut_finely(dispatch->router, dispatch_is_watched(dispatch));
     struct request *request = NULL;
     enum status st =
         router_submit(dispatch->router, call->request, call->deadline_ns, call, &request);

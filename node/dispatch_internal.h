@@ -217,6 +217,9 @@ void dispatch_query_free(struct remote_query *query);
 
 /* --- dispatch_watch.c */
 
+/* Whether anybody has a stream here now. */
+bool dispatch_is_watched(const struct dispatch *dispatch);
+
 /* Inside the replica: as dispatch_on_applied. */
 void dispatch_watch_applied(struct dispatch *dispatch, uint64_t index,
                             const struct changes *changes);

@@ -55,6 +55,15 @@ void dispatch_unwatch(struct dispatch *dispatch, struct dispatch_watch *watch)
     }
 }
 
+bool dispatch_is_watched(const struct dispatch *dispatch)
+{
+    struct watchers_stats stats = {0};
+    if (dispatch->watchers != NULL) {
+        watchers_stats(dispatch->watchers, &stats);
+    }
+    return stats.watchers > 0;
+}
+
 void dispatch_watch_applied(struct dispatch *dispatch, uint64_t index,
                             const struct changes *changes)
 {
@@ -94,9 +103,7 @@ void dispatch_watch_turn(struct dispatch *dispatch)
             break;
         }
     }
-    struct watchers_stats stats;
-    watchers_stats(dispatch->watchers, &stats);
-    if (stats.watchers > 0) {
+    if (dispatch_is_watched(dispatch)) {
         dispatch->watched_ns = dispatch->now_ns;
     } else if (dispatch->now_ns - dispatch->watched_ns >= KEPT_NS) {
         watchers_destroy(dispatch->watchers);

@@ -41,8 +41,8 @@ static void join_keys(struct request *request, const struct op *op, struct joine
 static uint32_t joiner_find_or_add(struct joiner *joiner, const struct key_item *keys,
                                    struct slice key, uint32_t place);
 static void cut_parts(struct request *request, const struct op *op);
-static uint32_t count_parts(const struct key_item *keys, uint32_t count);
-static uint32_t part_end(const struct key_item *keys, uint32_t count, uint32_t first);
+static uint32_t count_parts(const struct request *request);
+static uint32_t part_end(const struct request *request, uint32_t first);
 static struct slice keep_bytes(struct request *request, uint32_t idx, struct slice bytes);
 static bool is_verdict(enum status status);
 static void take_result(struct request *request, uint32_t idx, const struct result *result);
@@ -289,7 +289,7 @@ static uint32_t joiner_find_or_add(struct joiner *joiner, const struct key_item 
 
 static void cut_parts(struct request *request, const struct op *op)
 {
-    request->part_count = count_parts(request->keys, request->key_count);
+    request->part_count = count_parts(request);
     request->parts = &request->part_one;
     request->outcomes = &request->outcome_one;
     if (request->part_count > 1) {
@@ -303,7 +303,7 @@ static void cut_parts(struct request *request, const struct op *op)
     uint32_t first = 0;
     struct op of_part = *op;
     for (uint32_t i = 0; i < request->part_count; i++) {
-        uint32_t end = part_end(request->keys, request->key_count, first);
+        uint32_t end = part_end(request, first);
         request->parts[i] = (struct request_part){.first = first, .count = end - first};
         of_part.key_count = end - first;
         request->result_len_max += result_len_max(&of_part);
@@ -312,23 +312,26 @@ static void cut_parts(struct request *request, const struct op *op)
     CHECK(first == request->key_count);
 }
 
-static uint32_t count_parts(const struct key_item *keys, uint32_t count)
+static uint32_t count_parts(const struct request *request)
 {
     uint32_t parts = 0;
     uint32_t first = 0;
     do {
-        first = part_end(keys, count, first);
+        first = part_end(request, first);
         parts++;
-    } while (first < count);
+    } while (first < request->key_count);
     return parts;
 }
 
 /* The end of the part that begins with this key: as many as fit, at least one. */
-static uint32_t part_end(const struct key_item *keys, uint32_t count, uint32_t first)
+static uint32_t part_end(const struct request *request, uint32_t first)
 {
+    const struct key_item *keys = request->keys;
+    uint64_t stop =
+        min_u64(request->key_count, first + (request->fine ? REQUEST_FINE_KEYS_MAX : KEYS_MAX));
     size_t len = HEAD_LEN_MAX;
     uint32_t end = first;
-    while (end < count && (end == first || len + item_len_max(&keys[end]) <= ENTRY_LEN_TARGET)) {
+    while (end < stop && (end == first || len + item_len_max(&keys[end]) <= ENTRY_LEN_TARGET)) {
         len += item_len_max(&keys[end]);
         end++;
     }

@@ -27,6 +27,10 @@
 
 #define REQUEST_BYTES_INLINE 448u /* a result of one key with the longest owner fits */
 
+/* Applying costs by the key, not by the byte, and others wait behind the parts that are under way:
+ * with so many keys in each these take a replica less than a millisecond together. */
+#define REQUEST_FINE_KEYS_MAX 256u
+
 enum request_state {
     REQUEST_STATE_QUEUED,
     REQUEST_STATE_HELD,
@@ -61,6 +65,7 @@ struct request {
     void *owner; /* whoever handed it in: the router does not look at it */
     bool read;
     bool no_hop; /* came from a peer: answer it here or not at all */
+    bool fine;   /* set before it begins: a part has at most REQUEST_FINE_KEYS_MAX keys */
 
     /* Keys as submitted to the state machine: the request's own where none repeats. */
     const struct key_item *keys;

@@ -92,6 +92,7 @@ enum status router_submit(struct router *router, const struct proto_request *ask
     if (st != STATUS_OK) {
         return st;
     }
+    request->fine = router->cuts_finely;
     st = request_begin(request, asked, deadline_ns);
     if (st != STATUS_OK) {
         request_put(router, request);
@@ -184,6 +185,11 @@ void router_read_done(struct router *router, struct request *request)
 void router_hold_forwards(struct router *router, bool hold)
 {
     router->forwards_held = hold;
+}
+
+void router_cut_finely(struct router *router, bool finely)
+{
+    router->cuts_finely = finely;
 }
 
 void router_tick(struct router *router, uint64_t now_ns)

@@ -140,6 +140,10 @@ void router_read_done(struct router *router, struct request *request);
  * was certainly not done at its deadline. */
 void router_hold_forwards(struct router *router, bool hold);
 
+/* True: what is submitted from now on is cut into small parts (request.h). A write of many keys
+ * takes longer then, and others wait less behind it. */
+void router_cut_finely(struct router *router, bool finely);
+
 /* Timers that are due. */
 void router_tick(struct router *router, uint64_t now_ns);
 uint64_t router_next_timer_ns(const struct router *router);

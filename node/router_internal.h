@@ -102,6 +102,7 @@ struct router {
 
     struct route route;
     bool forwards_held;
+    bool cuts_finely;
     struct reads reads;
     struct waiters *waiters; /* owned */
     struct rng rng;

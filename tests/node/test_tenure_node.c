@@ -19,11 +19,14 @@
 
 #include <cmocka.h>
 
+#include "node/request.h"
 #include "tests/node/host_bed.h"
 #include "tests/node/silent_name.h"
 
 #define CYCLES 10u
 #define WARM   2u /* until libuv's pool and the libraries have what they keep */
+
+#define PART_KEYS 1000u /* short ones, which fit one entry */
 
 static char folder[64];
 
@@ -291,6 +294,46 @@ static void *watch_for_two(void *ctx)
     return NULL;
 }
 
+/* How many keys of a long renewal are done together with the first. */
+static unsigned first_part_count(struct tenure_client *client)
+{
+    char keys[PART_KEYS][8];
+    struct tenure_item items[PART_KEYS];
+    for (unsigned i = 0; i < PART_KEYS; i++) {
+        (void)snprintf(keys[i], sizeof keys[i], "%u", i);
+        items[i] = (struct tenure_item){.key = keys[i]};
+    }
+    const struct tenure_call call = {.ttl_ms = 1000, .items = items, .item_count = PART_KEYS};
+    struct tenure_reply *reply = NULL;
+    assert_int_equal(tenure_renew(client, &call, &reply, NULL), TENURE_ERROR_NONE);
+    const struct tenure_outcome *done = reply->outcomes;
+    unsigned count = 0;
+    for (unsigned i = 0; i < PART_KEYS; i++) {
+        count += done[i].index == done[0].index && done[i].place == done[0].place ? 1 : 0;
+    }
+    tenure_reply_free(reply);
+    return count;
+}
+
+static void test_tenure_node__cuts_long_writes_finely_while_somebody_watches(void **state)
+{
+    (void)state;
+    struct host_node *host = host_start(folder, "a", NULL);
+    host_found(host);
+    assert_int_equal(first_part_count(host->client), PART_KEYS);
+    struct tenure_watch *watch = NULL;
+    const struct tenure_change *change = NULL;
+    const struct tenure_watch_options options = {.key = "box"};
+    assert_int_equal(tenure_watch_create(host->client, &options, &watch, NULL), TENURE_ERROR_NONE);
+    while (metric(host->client, "tenure_watching") == 0) {
+        assert_int_equal(tenure_watch_next(watch, 10, &change, NULL), TENURE_ERROR_NONE);
+    }
+    assert_int_equal(first_part_count(host->client), REQUEST_FINE_KEYS_MAX);
+    tenure_watch_destroy(watch);
+    assert_int_equal(first_part_count(host->client), PART_KEYS);
+    host_stop(host);
+}
+
 static void test_tenure_node__who_watches_hears_of_a_takeover(void **state)
 {
     (void)state;
@@ -356,6 +399,7 @@ int main(int argc, char **argv)
         TEST(test_tenure_node__a_client_may_outlive_it),
         TEST(test_tenure_node__stops_while_a_name_server_is_silent),
         TEST(test_tenure_node__a_keeper_needs_no_socket_either),
+        TEST(test_tenure_node__cuts_long_writes_finely_while_somebody_watches),
         TEST(test_tenure_node__who_watches_hears_of_a_takeover),
         TEST(test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves),
     };
