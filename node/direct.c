@@ -7,11 +7,18 @@
  *   receive: wait for `in`          ◄────────── on_reply: `in`, signal
  *   close: `left`, into `rung`, wake ────────►  api_direct_close(), free
  *
+ * To fall asleep and be woken costs several times what a stale read does. So a caller whose last
+ * answer came promptly, and from another core, spins before he sleeps, for about as long as that
+ * would cost (Karlin et al., "Empirical Studies of Competitive Spinning for a Shared-Memory
+ * Multiprocessor", 1991). What waits for a disk or a peer is never prompt. Likewise the loop goes
+ * on turning for a moment for a caller on another core who has asked again at once the last time.
+ *
  * Who watches leases is told without having asked again. What he leaves unread is bounded: beyond
  * that his connection ends, and he resumes with another one. */
 #include "node/direct.h"
 
 #include <pthread.h>
+#include <sched.h>
 #include <semaphore.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -27,6 +34,10 @@
 #define CONN_BASE    (1 << 30) /* above every descriptor */
 #define KEEP_LEN_MAX 65536u    /* a buffer that is empty keeps at most this much memory */
 
+/* A sleep and its wake-up take 10 to 15 us of two cores in a virtual machine. */
+#define PROMPT_NS 15000u
+#define EAGER_NS  5000u /* less than the loop's share of that */
+
 /* Beside the last message, which may be as long as any; see watchers.h. */
 #define UNREAD_LEN_MAX (1024u * 1024u)
 
@@ -37,7 +48,8 @@ struct direct {
     pid_t pid;
     atomic_int users; /* the node, and clients */
     uv_async_t bell;
-    struct buf taken; /* the loop's: what is being said */
+    struct buf taken;        /* the loop's: what is being said */
+    uint64_t awake_until_ns; /* the loop's: for an eager caller */
     pthread_mutex_t mutex;
     struct list rung;    /* connections that the loop has to look at */
     struct list waiting; /* that the API had no room for */
@@ -54,6 +66,11 @@ struct direct_conn {
     int heard_fd;         /* the same for who waits for a file, too; -1: he never did */
     struct buf out;       /* of the caller, not taken yet */
     struct buf in;        /* for him, not fetched yet */
+    uint64_t asked_ns;    /* when he sent last */
+    uint64_t answered_ns; /* when he was answered last */
+    int loop_core;        /* from which */
+    bool prompt;          /* that was within PROMPT_NS of his question */
+    bool eager;           /* he asked within EAGER_NS of the answer before, from another core */
     bool bound;           /* the API has a connection for it */
     bool ended;           /* by the node */
     bool deaf;            /* he waits no longer */
@@ -68,6 +85,7 @@ static void direct_close(void *ctx, int number, bool ours);
 static enum io_event direct_await(void *ctx, int number, int cancel_fd, uint64_t until_ns);
 static void direct_count(void *ctx, int change);
 static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns);
+static bool spin(struct direct_conn *conn, uint64_t until_ns);
 static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns);
 static bool has_news(const struct direct_conn *conn);
 static void ring(struct direct_conn *conn);
@@ -186,7 +204,10 @@ static enum status direct_send(void *ctx, int number, struct slice bytes, uint64
     bool ended = conn->ended;
     if (!ended) {
         buf_append(&conn->out, bytes.base, bytes.len);
+        conn->eager =
+            loop_clock_ns() - conn->answered_ns <= EAGER_NS && conn->loop_core != sched_getcpu();
         ring(conn);
+        conn->asked_ns = loop_clock_ns();
     }
     (void)pthread_mutex_unlock(&direct->mutex);
     return ended ? STATUS_NOT_CONNECTED : STATUS_OK;
@@ -313,10 +334,24 @@ static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns)
             (uint64_t)until.tv_sec * NS_PER_S + (uint64_t)until.tv_nsec + (deadline_ns - now_ns);
         until = (struct timespec){.tv_sec = (time_t)(until_ns / NS_PER_S),
                                   .tv_nsec = (long)(until_ns % NS_PER_S)};
+        bool spins = conn->prompt && conn->loop_core != sched_getcpu();
         (void)pthread_mutex_unlock(&direct->mutex);
-        (void)sem_clockwait(&conn->heard, CLOCK_MONOTONIC, &until);
+        if (!spins || !spin(conn, conn->asked_ns + PROMPT_NS)) {
+            (void)sem_clockwait(&conn->heard, CLOCK_MONOTONIC, &until);
+        }
         (void)pthread_mutex_lock(&direct->mutex);
     }
+}
+
+/* Without the mutex. True: he was woken before he slept, of which the kernel knows nothing. */
+static bool spin(struct direct_conn *conn, uint64_t until_ns)
+{
+    while (loop_clock_ns() < until_ns) {
+        if (sem_trywait(&conn->heard) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* With the mutex. */
@@ -363,8 +398,8 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     }
 }
 
-/* True if there was anybody: then the next turn looks again before it sleeps, since who has just
- * been answered often asks again at once, and needs not ring. */
+/* True if there was anybody, or somebody is expected: then the loop looks again before it sleeps,
+ * and nobody needs to ring. */
 static bool look_at(struct direct *direct, struct list *conns)
 {
     struct list now;
@@ -374,7 +409,7 @@ static bool look_at(struct direct *direct, struct list *conns)
     while ((link = list_pop(conns)) != NULL) {
         list_append(&now, link);
     }
-    bool any = !list_empty(&now);
+    bool any = !list_empty(&now) || loop_now_ns(direct->loop) < direct->awake_until_ns;
     while ((link = list_pop(&now)) != NULL) {
         serve(CONTAINER_OF(link, struct direct_conn, link));
     }
@@ -428,6 +463,12 @@ static bool on_reply(void *ctx, struct slice reply)
     bool heard = !conn->deaf && !conn->left && !conn->ended;
     if (heard) {
         buf_append(&conn->in, reply.base, reply.len);
+    }
+    conn->answered_ns = loop_clock_ns();
+    conn->prompt = conn->answered_ns - conn->asked_ns <= PROMPT_NS;
+    conn->loop_core = sched_getcpu();
+    if (conn->prompt && conn->eager) {
+        direct->awake_until_ns = conn->answered_ns + EAGER_NS;
     }
     int heard_fd = conn->heard_fd;
     (void)pthread_mutex_unlock(&direct->mutex);

@@ -1,6 +1,7 @@
 /* What a call costs where the node is in the same process, beside the same call of another process,
  * which has a socket in between: system calls everywhere, times with an argument, on a machine that
  * does nothing else (`tests/bench/run direct`). */
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdbool.h>
@@ -19,6 +20,8 @@
 
 #define CALLS  2000u
 #define BLOCKS 10u /* of each kind, in turns; the best one counts, as others share the machine */
+
+#define ANY_CORE (-1)
 
 static bool times_count;
 
@@ -114,12 +117,29 @@ static void take_better(struct cost *best, struct cost cost)
     best->median_ns = cost.median_ns < best->median_ns ? cost.median_ns : best->median_ns;
 }
 
-static void test_direct_cost__a_wake_up_and_seven_tenths_of_a_socket(void **state)
+/* This thread, and what it starts from now on, runs on that one of the allowed cores. */
+static void stay_on(const cpu_set_t *allowed, int core_idx)
 {
-    (void)state;
+    cpu_set_t cores = *allowed;
+    int idx = 0;
+    for (size_t core = 0; core < CPU_SETSIZE && core_idx != ANY_CORE; core++) {
+        if (CPU_ISSET(core, allowed) && idx++ != core_idx % CPU_COUNT(allowed)) {
+            CPU_CLR(core, &cores);
+        }
+    }
+    assert_int_equal(sched_setaffinity(0, sizeof cores, &cores), 0);
+}
+
+/* A wake-up at most, and seven tenths of a socket. */
+static void compare(int node_core_idx, int caller_core_idx)
+{
+    cpu_set_t allowed;
+    assert_int_equal(sched_getaffinity(0, sizeof allowed, &allowed), 0);
     char folder[64];
     host_open(folder);
+    stay_on(&allowed, node_core_idx);
     struct host_node *host = host_start(folder, "a", NULL);
+    stay_on(&allowed, caller_core_idx);
     host_found(host);
     host_take(host->client, "box", "one");
 
@@ -136,6 +156,7 @@ static void test_direct_cost__a_wake_up_and_seven_tenths_of_a_socket(void **stat
     }
     host_stop(host);
     host_close(folder);
+    stay_on(&allowed, ANY_CORE);
 
     print_message(
         "a call of another process: %.1f us of cpu, median %.1f us; of this one: %.1f, %.1f, "
@@ -150,6 +171,25 @@ static void test_direct_cost__a_wake_up_and_seven_tenths_of_a_socket(void **stat
     assert_true(!times_count || direct.median_ns <= socket.median_ns);
 }
 
+static void test_direct_cost__where_the_scheduler_puts_them(void **state)
+{
+    (void)state;
+    compare(ANY_CORE, ANY_CORE);
+}
+
+static void test_direct_cost__on_one_core(void **state)
+{
+    (void)state;
+    compare(0, 0);
+}
+
+/* Here a wake-up costs most: a core has to be woken, too. */
+static void test_direct_cost__on_two_cores(void **state)
+{
+    (void)state;
+    compare(0, 1);
+}
+
 int main(int argc, char **argv)
 {
     (void)argv;
@@ -159,7 +199,9 @@ int main(int argc, char **argv)
     return 77;
 #endif
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_direct_cost__a_wake_up_and_seven_tenths_of_a_socket),
+        cmocka_unit_test(test_direct_cost__where_the_scheduler_puts_them),
+        cmocka_unit_test(test_direct_cost__on_one_core),
+        cmocka_unit_test(test_direct_cost__on_two_cores),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
