@@ -70,6 +70,7 @@ static void tell(struct tenure_keeper *keeper, const struct keeping_event *news)
                     .key = (const char *)id.base + news->kept->ns.len + 1,
                     .token = news->token,
                     .epoch = news->epoch},
+        .present_token = news->present_token,
     };
     keeper_unlock(keeper);
     keeper->options.on_event(keeper->options.ctx, &event);

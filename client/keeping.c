@@ -646,10 +646,12 @@ bool keeping_news(struct keeping *keeping, uint64_t now_ns, struct keeping_event
     struct kept *kept = CONTAINER_OF(next, struct kept, news);
     enum holding_state state;
     CHECK(holding_news(&kept->holding, now_ns, &state));
+    bool succeeded = kept->holding.is_final && kept->named > kept->holding.token;
     *out_event = (struct keeping_event){
         .kept = kept,
         .state = state,
         .token = kept->holding.told_token,
+        .present_token = succeeded ? kept->named : 0,
         .epoch = kept->epoch,
         .is_final = kept->holding.is_final,
     };

@@ -233,6 +233,7 @@ struct keeping_event {
     struct kept *kept; /* borrowed until the next call */
     enum holding_state state;
     uint64_t token;
+    uint64_t present_token; /* as in struct tenure_event */
     uint64_t epoch;
     bool is_final;
 };

@@ -405,6 +405,9 @@ struct tenure_event {
     enum tenure_event_kind kind;
     bool final; /* LOST: it will not be SAFE again */
     struct tenure_verdict verdict;
+    /* Final LOST: the later token that the cluster has named for the key, such as a peer's or that
+     * of another process under our name; 0: none. */
+    uint64_t present_token;
 };
 
 /* Events come on a thread of the keeper, one after the other. Anything may be called from there but

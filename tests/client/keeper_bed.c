@@ -30,6 +30,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
     *told = (struct told){.kind = event->kind,
                           .final = event->final,
                           .token = event->verdict.token,
+                          .present_token = event->present_token,
                           .epoch = event->verdict.epoch};
     (void)snprintf(told->key, sizeof told->key, "%s", event->verdict.key);
     (void)pthread_cond_signal(&fixture->more);

@@ -18,6 +18,7 @@ struct told {
     bool final;
     char key[32];
     uint64_t token;
+    uint64_t present_token;
     uint64_t epoch;
 };
 

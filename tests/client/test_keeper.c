@@ -173,8 +173,9 @@ static void test_keeper__of_two_namesakes_the_last_one_holds(void **state)
     assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_GRANTED);
     assert_true(reply->outcomes[0].token > token);
-    tenure_reply_free(reply);
     struct told told = next_event(fixture);
+    assert_int_equal(told.present_token, reply->outcomes[0].token);
+    tenure_reply_free(reply);
     assert_true(told.kind == TENURE_EVENT_LOST && told.final && told.token == token);
     for (unsigned i = 0; i < 10; i++) { /* twice as long as a lease lasts */
         assert_true(tenure_keeper_holds(keeper, NULL, "box"));

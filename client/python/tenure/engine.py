@@ -130,7 +130,8 @@ class Engine:
         if self._on_event is not None:
             verdict = Verdict(kept.namespace, kept.key, news.token, news.epoch)
             self._is_telling = True
-            self._events.put(Event(_KINDS[news.standing], news.is_final, verdict))
+            kind = _KINDS[news.standing]
+            self._events.put(Event(kind, news.is_final, verdict, news.present_token))
         elif news.is_final and kept.acquires == 0:
             # Nobody will ever drop it.
             dropped = self.keeping.drop(kept.namespace, kept.key, news.epoch)

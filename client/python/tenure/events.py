@@ -33,8 +33,11 @@ class Verdict:
 
 @dataclass(frozen=True)
 class Event:
-    """``is_final``: LOST, and it will not be SAFE again."""
+    """``is_final``: LOST, and it will not be SAFE again. ``present_token`` is then the later token
+    that the cluster has named for the key, such as a peer's or that of another process under our
+    name; 0: none."""
 
     kind: EventKind
     is_final: bool
     verdict: Verdict
+    present_token: int = 0

@@ -122,6 +122,7 @@ class News:
     token: int
     epoch: int
     is_final: bool
+    present_token: int
 
 
 class Keeping:
@@ -430,7 +431,8 @@ class Keeping:
         kept = first[1]
         self._settle(kept)
         holding = kept.holding
-        return News(kept, standing, holding.told_token, kept.epoch, holding.is_final)
+        present = kept.named if holding.is_final and kept.named > holding.token else 0
+        return News(kept, standing, holding.told_token, kept.epoch, holding.is_final, present)
 
     def drop(self, namespace: str, key: str, epoch: int) -> Kept | None:
         """Closed until ``dropped``, if somebody may act upon the verdict of that epoch."""

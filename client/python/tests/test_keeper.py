@@ -133,6 +133,13 @@ def test_a_grant_to_our_name_elsewhere_is_a_loss(gateway: Gateway, socket_path: 
         assert gateway.expect_loss("box").is_final
 
 
+def test_a_loss_names_the_present_token(gateway: Gateway) -> None:
+    gateway.claim("box")
+    assert gateway.expect(EventKind.SAFE, "box").present_token == 0
+    taken = gateway.other.take("box", ttl_ms=LONG_MS)
+    assert gateway.expect_loss("box").present_token == taken.token
+
+
 def test_a_node_that_shows_no_changes_is_left_alone(fake: FakeNode) -> None:
     def refuse(peer: Peer, number: int, method: str, names: dict[str, Any]) -> None:
         if method == "watch":
