@@ -107,6 +107,7 @@ tenure_library(node-side SOURCES
     service_call.c
     service_task.c
     service_watch.c
+    shared_owners.c
     small_file.c
     token_floor.c
     LIBS node-core node-credentials node-gossip node-members PkgConfig::UV PkgConfig::LIBCONFIG

@@ -82,6 +82,10 @@ void node_report_status(void *ctx, struct fields *out_fields)
     fields_add_text(out_fields, "gossip_key", key);
     fields_add_bool(out_fields, "insecure_network", node->config.insecure_network);
     node_report_members_status(node, out_fields);
+    struct service_stats service;
+    service_stats(node->service, &service);
+    fields_add_u64(out_fields, "owners_shared", service.owners_shared);
+    fields_add_text(out_fields, "owner_shared", service.owner_shared);
     add_table(node, out_fields);
 }
 

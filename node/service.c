@@ -49,6 +49,7 @@ struct service *service_create(const struct service_config *config)
     buf_init(&service->reply, REPLY_LEN_MAX);
     list_init(&service->pool);
     list_init(&service->watchings);
+    shared_owners_init(&service->owners);
     return service;
 }
 
@@ -77,12 +78,15 @@ void service_destroy(struct service *service)
     }
     proto_decoder_destroy(service->decoder);
     buf_deinit(&service->reply);
+    shared_owners_deinit(&service->owners);
     free(service);
 }
 
 void service_stats(const struct service *service, struct service_stats *out_stats)
 {
     *out_stats = service->stats;
+    out_stats->owners_shared = shared_owners_count(
+        &service->owners, loop_now_ns(service->config.loop), &out_stats->owner_shared);
 }
 
 static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *peer,
@@ -183,6 +187,11 @@ static void handle(struct service_call *call, const struct api_peer *peer)
     if (st != STATUS_OK) {
         call_answer_error(call, st, detail, &violation);
         return;
+    }
+    const struct op *op = &call->request.op;
+    if (proto_method_op(call->request.method) != 0 && op->owner.len > 0) {
+        shared_owners_see(&service->owners, op->ns, op->owner, peer->pid,
+                          loop_now_ns(service->config.loop));
     }
     if (proto_method_op(call->request.method) != 0 || proto_method_reads(call->request.method)) {
         submit(call);

@@ -97,6 +97,8 @@ struct service_stats {
     uint64_t invalid;
     uint64_t denied;
     uint64_t in_flight; /* gauge */
+    uint64_t owners_shared;   /* gauge; see shared_owners.h */
+    const char *owner_shared; /* one of them, or ""; borrowed until the next message */
 };
 void service_stats(const struct service *service, struct service_stats *out_stats);
 

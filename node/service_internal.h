@@ -14,6 +14,7 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/list.h"
 #include "node/service.h"
+#include "node/shared_owners.h"
 
 /* Bytes of a message kept inside the call; a single-key request with metadata fits. */
 #define MESSAGE_INLINE_LEN 2048u
@@ -66,6 +67,7 @@ struct service {
     uint32_t pool_count;
     uint32_t tasks; /* that the node has not ended yet */
     struct list watchings;
+    struct shared_owners owners;
     struct service_stats stats;
 };
 

@@ -60,6 +60,11 @@ static const struct rule {
     {"name_shared", true, "name_shared", SIGN_FILLED, 0, NULL,
      "Two members have one name. At its next start one of them may end with exit code 3.",
      "Start one of them with another --name, or take it out with `tenure cluster remove`."},
+    {"owner_shared", false, "owner_shared", SIGN_FILLED, 0, NULL,
+     "Processes on this host write under one owner's name at the same time, so that none of them "
+     "keeps the others out.",
+     "Unless that is meant, give each a name of its own, made after any fork, or leave the name to "
+     "the library."},
     {"no_packets", true, "members_tcp_only", SIGN_NOT_ZERO, 0, NULL,
      "Members are reached by TCP and not by UDP, so that deaths are found late.",
      "Let UDP through on the port of the nodes."},

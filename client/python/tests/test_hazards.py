@@ -130,6 +130,23 @@ def test_d8_ones_own_teardown_is_not_unwound(client: Client) -> None:
     assert (after.state, after.token, after.since_ms) == (State.DEL, before.token, before.since_ms)
 
 
+# --- D18: one owner in two processes ---
+
+
+def test_d18_status_counts_an_owner_of_two_processes(
+    client: Client, node: Node, space: str
+) -> None:
+    before = node.status()["owners_shared"]
+    client.take("a", ttl_ms=1000)
+    tenure = os.path.join(os.environ["TENURE_BUILD"], "tenure")
+    subprocess.run([tenure, "take", "a", "--socket", node.socket_path, "--namespace", space,
+                    "--owner", "me"], check=True, timeout=60)
+    assert node.status()["owners_shared"] == before  # it may be a restart
+    client.take("a", ttl_ms=1000)
+    status = node.status()
+    assert (status["owners_shared"], status["owner_shared"]) == (before + 1, "me")
+
+
 # --- I5: keys ---
 
 
