@@ -18,6 +18,10 @@
 #define RULE_DESTROY "must not be set: a teardown marker is no lease to be kept"
 #define RULE_PROCESS "belongs to another process: a child inherits no lease"
 
+#define TELLER_IDX (KEEPER_THREADS - 1u) /* the last, so that he can join all others */
+
+static void free_all(struct tenure_keeper *keeper);
+
 /* --- the lock --------------------------------------------------------------------------------- */
 
 /* A mutex is not fair: who unlocks and locks it has it again before a waiter is awake. But he does
@@ -108,7 +112,11 @@ static void *run_teller(void *ctx)
         sleeper_wait(&keeper->teller_sleeper, at_ns);
         keeper_lock(keeper);
     }
+    bool abandoned = keeper->abandoned;
     end_thread(keeper);
+    if (abandoned) {
+        free_all(keeper);
+    }
     return NULL;
 }
 
@@ -154,6 +162,11 @@ static void stop(struct tenure_keeper *keeper)
     sleeper_wake(&keeper->watcher_sleeper);
 }
 
+static bool in_listener(const struct tenure_keeper *keeper)
+{
+    return pthread_equal(pthread_self(), keeper->thread[TELLER_IDX]) != 0;
+}
+
 /* So many of its threads are there. */
 static void stop_and_join(struct tenure_keeper *keeper, unsigned count)
 {
@@ -177,11 +190,12 @@ bool keeper_stop(struct tenure_keeper *keeper, uint64_t end_ns)
 {
     stop(keeper);
     keeper_lock(keeper);
-    while (keeper->threads > 0 && tenure_now_ns() < end_ns) {
+    unsigned own = in_listener(keeper) ? 1 : 0;
+    while (keeper->threads > own && tenure_now_ns() < end_ns) {
         const struct timespec until = condition_time(end_ns);
         (void)pthread_cond_timedwait(&keeper->changed, &keeper->lock, &until);
     }
-    bool stopped = keeper->threads == 0;
+    bool stopped = keeper->threads == own;
     keeper_unlock(keeper);
     return stopped;
 }
@@ -240,7 +254,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
                                        struct tenure_keeper **out_keeper,
                                        struct tenure_failure *out_failure)
 {
-    static void *(*const runs[KEEPER_THREADS])(void *ctx) = {run_renewer, run_teller, run_watcher};
+    static void *(*const runs[KEEPER_THREADS])(void *ctx) = {run_renewer, run_watcher, run_teller};
     struct tenure_keeper *keeper = calloc(1, sizeof *keeper);
     if (keeper == NULL) {
         return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
@@ -277,6 +291,12 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
 void tenure_keeper_destroy(struct tenure_keeper *keeper)
 {
     if (keeper == NULL || keeper->pid != getpid()) {
+        return;
+    }
+    if (in_listener(keeper)) {
+        stop_and_join(keeper, TELLER_IDX);
+        CHECK(pthread_detach(pthread_self()) == 0);
+        keeper->abandoned = true;
         return;
     }
     stop_and_join(keeper, KEEPER_THREADS);

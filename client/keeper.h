@@ -29,6 +29,7 @@ struct tenure_keeper {
     bool watches; /* while there is a lease; else its thread has to be woken for the first one */
     unsigned threads; /* that have not ended */
     bool stopping;
+    bool abandoned; /* destroyed by its listener: that thread frees it when he returns */
 };
 
 void keeper_lock(struct tenure_keeper *keeper);
@@ -37,8 +38,8 @@ void keeper_unlock(struct tenure_keeper *keeper);
 /* The lock is held. If somebody waits for it, he has it meanwhile. */
 void keeper_give_way(struct tenure_keeper *keeper);
 
-/* Let the threads end, and wait for that until `end_ns`. True: they have, and the table stands
- * still. It is still to be destroyed. */
+/* Let the threads end, and wait for that until `end_ns`. True: they have, but for the caller's
+ * own, and the table stands still. It is still to be destroyed. */
 bool keeper_stop(struct tenure_keeper *keeper, uint64_t end_ns);
 
 /* After anything that may be due or news now. The lock is held, or just was. */

@@ -410,9 +410,10 @@ struct tenure_event {
     uint64_t present_token;
 };
 
-/* Events come on a thread of the keeper, one after the other. Anything may be called from there but
- * tenure_keeper_destroy. A lease that was lost for good stays known until it is dropped, released
- * or acquired again; without a listener it is forgotten. */
+/* Events come on a thread of the keeper, one after the other. Anything may be called from there; an
+ * event in which the keeper is destroyed or shut down is the last. A lease that was lost for good
+ * stays known until it is dropped, released or acquired again; without a listener it is forgotten.
+ */
 struct tenure_keeper_options {
     void (*on_event)(void *ctx, const struct tenure_event *event); /* NULL: nobody listens */
     void *ctx;

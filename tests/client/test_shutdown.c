@@ -8,8 +8,10 @@
 #include <cmocka.h>
 
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "tests/client/keeper_bed.h"
 
@@ -173,6 +175,45 @@ static void test_shutdown__without_a_keeper_the_client_ends(void **state)
     assert_null(fixture->other);
 }
 
+struct quitter {
+    struct tenure_client *client;
+    struct tenure_keeper *keeper;
+    size_t left;
+    atomic_bool may; /* no call of the two is under way any more */
+    atomic_int thread; /* that has done it */
+};
+
+static void on_event_quit(void *ctx, const struct tenure_event *event)
+{
+    (void)event;
+    struct quitter *quitter = ctx;
+    const struct tenure_shutdown how = {.deadline_ms = WAIT_MS};
+    while (!atomic_load(&quitter->may)) {
+        sleep_ms(1);
+    }
+    quitter->left = tenure_client_shutdown(&quitter->client, &quitter->keeper, &how);
+    atomic_store(&quitter->thread, gettid());
+}
+
+static void test_shutdown__works_from_a_listener_C8(void **state)
+{
+    struct quitter quitter = {.client = gateway_connect(*state, "gateway-c")};
+    const struct tenure_keeper_options options = {.on_event = on_event_quit, .ctx = &quitter};
+    assert_int_equal(tenure_keeper_create(quitter.client, &options, &quitter.keeper, NULL),
+                     TENURE_ERROR_NONE);
+    const struct tenure_item items[] = {{.key = "box"}, {.key = "never-told"}};
+    const struct tenure_call call = {.ttl_ms = 3 * WAIT_MS, .items = items, .item_count = 2};
+    struct tenure_reply *reply = NULL;
+    assert_int_equal(tenure_keeper_claim(quitter.keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    atomic_store(&quitter.may, true);
+    while (atomic_load(&quitter.thread) == 0 || tgkill(getpid(), quitter.thread, 0) == 0) {
+        sleep_ms(1); /* until that thread is gone, too */
+    }
+    assert_true(quitter.left == 0 && quitter.keeper == NULL && quitter.client == NULL);
+    assert_int_equal(claimed_by_other(*state, "box"), TENURE_OUTCOME_GRANTED);
+}
+
 int main(int argc, char **argv)
 {
 #define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
@@ -181,6 +222,7 @@ int main(int argc, char **argv)
         WITH_NODE(test_shutdown__sandboxes_are_stopped_one_by_one_under_claim),
         WITH_NODE(test_shutdown__what_a_peer_has_by_then_is_left_alone),
         WITH_NODE(test_shutdown__another_process_of_our_name_keeps_its_lease_D18),
+        WITH_NODE(test_shutdown__works_from_a_listener_C8),
         WITH_NODE(test_shutdown__a_silent_node_costs_the_deadline_and_no_more),
         WITH_NODE(test_shutdown__without_a_keeper_the_client_ends),
     };

@@ -5,6 +5,7 @@ takes a lease away."""
 from __future__ import annotations
 
 import queue
+import threading
 from functools import partial
 from typing import Callable
 
@@ -55,6 +56,7 @@ class Engine:
         self._is_renewing = False
         self._is_telling = False
         self._is_stopping = False
+        self._teller: threading.Thread | None = None  # while it counts as one of those threads
 
     @property
     def is_ours(self) -> bool:
@@ -80,7 +82,9 @@ class Engine:
             raise
 
     def stop(self, until_ns: int) -> bool:
-        """Lets the threads end. True: they have, and the table stands still."""
+        """Lets the threads end. True: they have, and the table stands still. A listener who
+        asks does not wait for himself."""
+        self._end_teller()
         self.desk.do(self._stop)
         return self.desk.ended.wait(until_ns)
 
@@ -199,6 +203,7 @@ class Engine:
         return outcomes, False
 
     def _tell(self) -> None:
+        self._teller = threading.current_thread()
         while (event := self._events.get()) is not None:
             try:
                 if self._on_event is not None:
@@ -206,4 +211,9 @@ class Engine:
             except BaseException as error:  # SystemExit would end the thread without a word
                 report(error)
             self.desk.do(self._told)
-        self.desk.do(self._end_thread)
+        self._end_teller()
+
+    def _end_teller(self) -> None:
+        if self._teller is threading.current_thread():
+            self._teller = None
+            self.desk.do(self._end_thread)

@@ -40,7 +40,7 @@ class Keeper:
     release and an acquire of one key wait for each other. A child process inherits no lease: there
     acquires raise InvalidError, and questions are answered with no.
 
-    All methods may be called from any thread, and from ``on_event``, except that ``close`` may not.
+    All methods may be called from any thread, and from ``on_event``, also ``close``.
     Signal handlers may ask ``holds``; for the rest they set a flag. Errors are those of the client.
 
     Args:

@@ -390,6 +390,22 @@ def test_a_listener_that_fails_hears_the_next_event(
     assert reported == [failure, failure]
 
 
+def test_c8_a_listener_may_close_its_keeper(gateway: Gateway) -> None:
+    closed = threading.Event()
+
+    def close(_: object) -> None:
+        keeper.close()
+        closed.set()
+
+    before = set(threading.enumerate())
+    keeper = Keeper(gateway.client, on_event=close)
+    teller, = (each for each in set(threading.enumerate()) - before if each.name == "tenure-events")
+    keeper.claim("box", ttl_ms=LONG_MS)
+    assert closed.wait(WAIT_S) and keeper.is_closed
+    teller.join(WAIT_S)
+    assert not teller.is_alive()
+
+
 def test_a_closed_keeper_holds_nothing_and_leaves_no_thread(socket_path: str, ns: str) -> None:
     before = set(threading.enumerate())
     with Client(socket_path, namespace=ns) as client:
