@@ -517,13 +517,19 @@ static bool begin_release(struct tenure_keeper *keeper, const struct tenure_call
     return !busy;
 }
 
+/* A renewal that was gathered before the release is waited for, while there is time: else it could
+ * be sent after the release has returned (hazard D12). */
 static void end_release(struct tenure_keeper *keeper, const struct part *parts, size_t count,
-                        const struct tenure_reply *reply)
+                        const struct tenure_reply *reply, const struct keeper_time *time)
 {
     keeper_lock(keeper);
+    bool waits = reply != NULL;
     for (size_t i = 0; i < count; i++) {
         bool refused = reply != NULL && reply->outcomes[i].kind == TENURE_OUTCOME_STALE;
         if (parts[i].kept != NULL) {
+            while (waits && !refused && parts[i].kept->renewal != 0) {
+                waits = keeper_wait(keeper, time);
+            }
             keeping_released(&keeper->keeping, parts[i].kept, refused);
         }
     }
@@ -557,8 +563,8 @@ enum tenure_error tenure_keeper_release(struct tenure_keeper *keeper,
                                              .reserved = reserved,
                                              .refusal = TENURE_OUTCOME_NOT_OWNER};
         error = partial_ask(&partial, out_reply, out_failure);
-        end_release(keeper, parts, call->item_count,
-                    error == TENURE_ERROR_NONE ? *out_reply : NULL);
+        end_release(keeper, parts, call->item_count, error == TENURE_ERROR_NONE ? *out_reply : NULL,
+                    &time);
     } else {
         error = failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
     }

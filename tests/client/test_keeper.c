@@ -319,7 +319,6 @@ static void test_keeper__what_was_released_is_left_alone(void **state)
         assert_int_equal(pthread_join(threads[i], &failed), 0);
         assert_null(failed);
     }
-    sleep_ms(RACE_REST_MS); /* one may have been under way */
     unsigned before = atomic_load(&renewals);
     assert_true(before > RACES);
     sleep_ms(RACE_REST_MS);

@@ -1,4 +1,4 @@
-/* Renewals of more leases than a slice, at a real node whose program the first argument names. */
+/* Renewals beside other calls, at a real node whose program the first argument names. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,9 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
+#include "client/client.h"
 #include "client/keeper.h"
 #include "client/tenure_admin.h"
 #include "fsm/base/units.h"
@@ -100,6 +102,47 @@ static void test_keeper_renew__each_lease_comes_back_with_its_own_metadata(void 
     tenure_reply_free(reply);
 }
 
+/* A renewer who is held up between his table and the socket; `ctx` says while he is. */
+static enum status send_renewals_late(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+                                      int cancel_fd)
+{
+    if (memmem(bytes.base, bytes.len, "renew", 5) != NULL) {
+        atomic_store((atomic_bool *)ctx, true);
+        sleep_ms(TTL_MS / 5);
+        atomic_store((atomic_bool *)ctx, false);
+    }
+    return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+}
+
+static void test_keeper_renew__nothing_is_sent_after_a_release_D12(void **state)
+{
+    struct fixture *fixture = *state;
+    atomic_bool unsent = false;
+    struct io io = *io_system();
+    io.ctx = &unsent;
+    io.send = send_renewals_late;
+    struct tenure_client *client = NULL;
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_options options = {.socket = fixture->socket, .deadline_ms = WAIT_MS};
+    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    const struct tenure_item item = {.key = "box"};
+    struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    while (!atomic_load(&unsent)) {
+        sleep_ms(1);
+    }
+    call.ttl_ms = 0;
+    assert_int_equal(tenure_keeper_release(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    bool sent_after = atomic_load(&unsent);
+    tenure_reply_free(reply);
+    tenure_keeper_destroy(keeper);
+    tenure_client_destroy(client);
+    assert_false(sent_after);
+}
+
 int main(int argc, char **argv)
 {
     if (argc > 1) {
@@ -108,6 +151,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices),
         WITH_NODE(test_keeper_renew__each_lease_comes_back_with_its_own_metadata),
+        WITH_NODE(test_keeper_renew__nothing_is_sent_after_a_release_D12),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
