@@ -66,6 +66,7 @@ struct request {
     bool read;
     bool no_hop; /* came from a peer: answer it here or not at all */
     bool fine;   /* set before it begins: a part has at most REQUEST_FINE_KEYS_MAX keys */
+    bool slow;   /* the part that was answered last took long */
 
     /* Keys as submitted to the state machine: the request's own where none repeats. */
     const struct key_item *keys;

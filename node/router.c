@@ -493,8 +493,10 @@ static bool may_pass(struct router *router, const struct request *small,
 
 static void feed(struct router *router, struct request *request)
 {
-    while (request->part_next < request->part_count &&
-           request->parts_sending < ROUTER_PARTS_SENDING_MAX) {
+    bool small = request->fine && request->parts[0].count == REQUEST_FINE_KEYS_MAX;
+    uint32_t sending_max =
+        small && request->slow ? ROUTER_SLOW_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;
+    while (request->part_next < request->part_count && request->parts_sending < sending_max) {
         struct request_part *part = &request->parts[request->part_next++];
         if (!part->done) {
             job_feed(router, part->job);

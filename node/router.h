@@ -43,6 +43,11 @@
 #define ROUTER_WAITING_MAX 16384u  /* requests that are not numbered yet, and reads */
 #define ROUTER_PARTS_SENDING_MAX 4u /* of one request, so that large ones let others through */
 
+/* Where a commit takes this long, small parts spare others little and cost their own request its
+ * deadline: then about as many keys go at a time as with full ones. */
+#define ROUTER_SLOW_NS                (20 * NS_PER_MS)
+#define ROUTER_SLOW_PARTS_SENDING_MAX 20u
+
 /* Sending again. A refused sending waits from 5 ms up to 100 ms; an unanswered forward is taken for
  * lost after 500 ms, then 1, 2, 4 s. Another leader ends both at once. */
 #define ROUTER_PAUSE_NS_MIN (5u * NS_PER_MS)

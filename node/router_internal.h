@@ -51,6 +51,7 @@ struct job {
     bool untold;         /* an older one may have been done too; nobody remembers which */
     uint64_t sent_peer; /* of the last sending; 0: here */
     uint64_t sent_term;
+    uint64_t sent_ns;
     void *proposal; /* borrowed: of the last sending while the replica here has it, else NULL */
     uint64_t pause_ns;
     uint64_t silence_ns;

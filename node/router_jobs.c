@@ -451,6 +451,7 @@ static void part_answered(struct router *router, struct job *job, struct router_
     if (st == STATUS_OK) {
         CHECK(job->fed);
         request->parts_sending--;
+        request->slow = now_ns >= job->sent_ns + ROUTER_SLOW_NS;
         if (waits_on(router, request, now_ns)) {
             job_confirm(router, job);
             return;
@@ -617,6 +618,7 @@ static void job_send(struct router *router, struct job *job, uint64_t now_ns,
     sending_begins(job);
     job->sent_peer = here ? 0 : router->route.peer_id;
     job->sent_term = router->route.term;
+    job->sent_ns = now_ns;
     job_move(router, job, JOB_STATE_SENT);
     if (!here) {
         job->silence_ns = job->silence_ns == 0 ? ROUTER_SILENCE_NS_MIN : job->silence_ns;

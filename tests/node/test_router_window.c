@@ -197,6 +197,25 @@ static void test_router__small_ones_pass_a_batch_that_waits(void **state)
     free(keys);
 }
 
+static void test_router__more_small_parts_go_at_a_time_where_commits_are_slow(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    struct key_item *keys = calloc(KEYS_MAX, sizeof *keys);
+    assert_non_null(keys);
+    router_cut_finely(bed->router, true);
+    uint32_t batch = claim_batch(bed, keys, "a", 60000);
+    bed->now_ns += ROUTER_SLOW_NS - 1;
+    bed_serve(bed, 0);
+    assert_int_equal(bed->sending_count, 1 + ROUTER_PARTS_SENDING_MAX);
+    bed->now_ns += 1;
+    bed_serve(bed, 1);
+    assert_int_equal(bed->sending_count, 2 + ROUTER_SLOW_PARTS_SENDING_MAX);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[batch].outcome, OUTCOME_KIND_GRANTED);
+    free(keys);
+}
+
 /* A batch that gives up waiting, or is held back, takes its claim to room with it. */
 static void test_router__a_batch_that_ends_makes_room_for_small_ones(void **state)
 {
@@ -260,6 +279,7 @@ int main(void)
         ROUTER_TEST(a_grant_that_is_given_up_is_settled_before_others_go_on),
         ROUTER_TEST(outcomes_of_4_mib_are_under_way_and_no_more),
         ROUTER_TEST(small_ones_pass_a_batch_that_waits),
+        ROUTER_TEST(more_small_parts_go_at_a_time_where_commits_are_slow),
         ROUTER_TEST(a_batch_that_ends_makes_room_for_small_ones),
         ROUTER_TEST(16384_wait_and_the_next_is_refused),
     };
