@@ -62,8 +62,8 @@ static void test_seat__what_grew_beyond_its_bound_is_given_back(void **state)
     struct seat *plain = use(*state, 1, SEAT_LEN_MAX + 1);
     seat_return(*state, bulk);
     seat_return(*state, plain);
-    assert_int_equal(kept_for(*state, KEYS_MAX), 0);
-    assert_int_equal(kept_for(*state, 1), 0);
+    assert_int_equal(bulk->in.cap, 0);
+    assert_int_equal(plain->in.cap, 0);
 }
 
 static void test_seat__a_child_does_not_use_the_connection_for_many_keys_C7(void **state)
