@@ -17,7 +17,8 @@
 
 #include "tests/node/host_bed.h"
 
-/* Whatever is open in that folder can't be written to any more. */
+/* The segment in use can't be written to any more. Not the next ones: where they are still being
+ * prepared the node would fail by itself, before it is asked. */
 static void break_files_below(const char *path)
 {
     int broken = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -28,7 +29,7 @@ static void break_files_below(const char *path)
         char target[256] = "";
         (void)snprintf(link, sizeof link, "/proc/self/fd/%.10s", file->d_name);
         if (readlink(link, target, sizeof target - 1) > 0 &&
-            strncmp(target, path, strlen(path)) == 0 && strstr(target, "/open-") != NULL) {
+            strncmp(target, path, strlen(path)) == 0 && strstr(target, "/open-1") != NULL) {
             assert_true(dup2(broken, (int)strtol(file->d_name, NULL, 10)) >= 0);
         }
     }

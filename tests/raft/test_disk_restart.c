@@ -39,7 +39,9 @@ static void test_disk__snapshots_are_found_again(void **state)
     node->snapshot_threshold = 8;
     bed_start(node);
     bed_write(node, 50, 104);
-    bed_run_ms(node, 50);
+    while (node->raft.trail.snapshot.index <= 30) { /* none begins while another is written */
+        (void)uv_run(&node->loop, UV_RUN_ONCE);
+    }
     bed_stop(node);
     node->applied = 0;
     bed_start(node);
