@@ -16,6 +16,7 @@ tenure_library(tenure-client SOURCES
     holding.c
     io.c
     keeper.c
+    keeper_lock.c
     keeper_renew.c
     keeper_watch.c
     keeping.c

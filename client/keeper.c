@@ -22,35 +22,6 @@
 
 static void free_all(struct tenure_keeper *keeper);
 
-/* --- the lock --------------------------------------------------------------------------------- */
-
-/* A mutex is not fair: who unlocks and locks it has it again before a waiter is awake. But he does
- * not get past the gate, which that waiter holds. */
-static void queue_for_lock(struct tenure_keeper *keeper)
-{
-    pthread_mutex_lock(&keeper->gate);
-    pthread_mutex_lock(&keeper->lock);
-    pthread_mutex_unlock(&keeper->gate);
-}
-
-void keeper_lock(struct tenure_keeper *keeper)
-{
-    if (pthread_mutex_trylock(&keeper->lock) != 0) {
-        queue_for_lock(keeper);
-    }
-}
-
-void keeper_unlock(struct tenure_keeper *keeper)
-{
-    pthread_mutex_unlock(&keeper->lock);
-}
-
-void keeper_give_way(struct tenure_keeper *keeper)
-{
-    keeper_unlock(keeper);
-    queue_for_lock(keeper);
-}
-
 /* --- the thread ------------------------------------------------------------------------------- */
 
 void keeper_wake(struct tenure_keeper *keeper)
@@ -79,7 +50,7 @@ static void tell(struct tenure_keeper *keeper, const struct keeping_event *news)
     keeper_unlock(keeper);
     keeper->options.on_event(keeper->options.ctx, &event);
     buf_deinit(&id);
-    keeper_lock(keeper);
+    keeper_lock_first(keeper);
 }
 
 /* The lock is held. */
@@ -93,7 +64,7 @@ static void end_thread(struct tenure_keeper *keeper)
 static void *run_teller(void *ctx)
 {
     struct tenure_keeper *keeper = ctx;
-    keeper_lock(keeper);
+    keeper_lock_first(keeper);
     while (!keeper->stopping) {
         struct keeping_event news;
         if (keeping_news(&keeper->keeping, tenure_now_ns(), &news)) {
@@ -110,7 +81,7 @@ static void *run_teller(void *ctx)
         uint64_t at_ns = keeping_news_ns(&keeper->keeping);
         keeper_unlock(keeper);
         sleeper_wait(&keeper->teller_sleeper, at_ns);
-        keeper_lock(keeper);
+        keeper_lock_first(keeper);
     }
     bool abandoned = keeper->abandoned;
     end_thread(keeper);
@@ -123,7 +94,7 @@ static void *run_teller(void *ctx)
 static void *run_renewer(void *ctx)
 {
     struct tenure_keeper *keeper = ctx;
-    keeper_lock(keeper);
+    keeper_lock_first(keeper);
     keeper_renew(keeper);
     end_thread(keeper);
     return NULL;
@@ -132,7 +103,7 @@ static void *run_renewer(void *ctx)
 static void *run_watcher(void *ctx)
 {
     struct tenure_keeper *keeper = ctx;
-    keeper_lock(keeper);
+    keeper_lock_first(keeper);
     keeper_watch(keeper);
     end_thread(keeper);
     return NULL;
@@ -149,6 +120,7 @@ static void free_all(struct tenure_keeper *keeper)
     (void)pthread_cond_destroy(&keeper->changed);
     (void)pthread_mutex_destroy(&keeper->lock);
     (void)pthread_mutex_destroy(&keeper->gate);
+    (void)pthread_mutex_destroy(&keeper->door);
     free(keeper->due);
     free(keeper);
 }
@@ -264,6 +236,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     keeper->pid = getpid();
     (void)pthread_mutex_init(&keeper->lock, NULL);
     (void)pthread_mutex_init(&keeper->gate, NULL);
+    (void)pthread_mutex_init(&keeper->door, NULL);
     init_condition(&keeper->changed);
     keeping_init(&keeper->keeping);
     keeper->threads = KEEPER_THREADS;

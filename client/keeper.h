@@ -3,6 +3,7 @@
 #define CLIENT_KEEPER_H_
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <sys/types.h>
 
 #include "client/keeping.h"
@@ -22,7 +23,9 @@ struct tenure_keeper {
     struct sleeper renewer_sleeper;
     struct sleeper teller_sleeper;
     struct sleeper watcher_sleeper;
-    pthread_mutex_t gate;   /* held by who is next for the lock */
+    atomic_bool door_shut; /* see keeper_lock.c, as for the next two */
+    pthread_mutex_t door;
+    pthread_mutex_t gate;
     pthread_mutex_t lock;   /* of all that follows */
     pthread_cond_t changed; /* what a call, a drop or a thread did there has ended */
     struct keeping keeping;
@@ -32,7 +35,9 @@ struct tenure_keeper {
     bool abandoned; /* destroyed by its listener: that thread frees it when he returns */
 };
 
+/* For callers, and for the keeper's own threads, which go before whoever comes later. */
 void keeper_lock(struct tenure_keeper *keeper);
+void keeper_lock_first(struct tenure_keeper *keeper);
 void keeper_unlock(struct tenure_keeper *keeper);
 
 /* The lock is held. If somebody waits for it, he has it meanwhile. */

@@ -9,8 +9,9 @@
 #include "client/keeper.h"
 #include "fsm/base/units.h"
 
-#define CALLS_TTL   3u   /* a renewal ends before the next one is due */
-#define SLICE_COUNT 512u /* leases: a quarter of a millisecond */
+#define CALLS_TTL   3u               /* a renewal ends before the next one is due */
+#define SLICE_COUNT 512u             /* leases: a quarter of a millisecond */
+#define PATIENCE_NS (20 * NS_PER_MS) /* four times what all slices take alone */
 
 /* One call. Its keys stay as long as it is under way; what an acquire may replace meanwhile is
  * copied. */
@@ -34,6 +35,14 @@ static void add_item(struct renewal *renewal, const struct kept *kept)
     buf_append(&renewal->items, &item, sizeof item);
 }
 
+/* On a machine that is overloaded each waiter takes long to wake: then renewing comes first. */
+static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
+{
+    if (tenure_now_ns() - began_ns < PATIENCE_NS) {
+        keeper_give_way(keeper);
+    }
+}
+
 /* The lock is held, but between slices. */
 static void gather(struct tenure_keeper *keeper, struct renewal *renewal)
 {
@@ -46,7 +55,7 @@ static void gather(struct tenure_keeper *keeper, struct renewal *renewal)
         if (more < SLICE_COUNT) {
             return;
         }
-        keeper_give_way(keeper);
+        end_slice(keeper, renewal->called_ns);
     }
 }
 
@@ -71,10 +80,11 @@ static void take_answers(struct tenure_keeper *keeper, const struct renewal *ren
 {
     const struct keeping_batch *batch = &renewal->batch;
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
+    uint64_t began_ns = tenure_now_ns();
     for (unsigned i = 0; i < batch->count; i++) {
         struct kept *kept = batch->kept[i];
         if (i > 0 && i % SLICE_COUNT == 0) {
-            keeper_give_way(keeper);
+            end_slice(keeper, began_ns);
         }
         if (error != TENURE_ERROR_NONE) {
             keeping_not_renewed(&keeper->keeping, kept, error == TENURE_ERROR_UNKNOWN,
@@ -119,7 +129,7 @@ static bool release_late(struct tenure_keeper *keeper)
     (void)tenure_release(keeper->client, &call, &reply, NULL);
     free(items);
     tenure_reply_free(reply);
-    keeper_lock(keeper);
+    keeper_lock_first(keeper);
     for (unsigned i = 0; i < count; i++) {
         keeping_late_ended(&keeper->keeping, late[i]);
     }
@@ -151,13 +161,13 @@ static bool renew_due(struct tenure_keeper *keeper)
     enum tenure_error error = tenure_renew(keeper->client, &call, &reply, NULL);
     buf_deinit(&renewal.items);
     buf_deinit(&renewal.attached);
-    keeper_lock(keeper);
+    keeper_lock_first(keeper);
     take_answers(keeper, &renewal, error, reply);
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     sleeper_wake(&keeper->teller_sleeper);
     tenure_reply_free(reply); /* megabytes go back to the kernel */
-    keeper_lock(keeper);
+    keeper_lock_first(keeper);
     return true;
 }
 
@@ -170,6 +180,6 @@ void keeper_renew(struct tenure_keeper *keeper)
         uint64_t at_ns = keeping_due_ns(&keeper->keeping);
         keeper_unlock(keeper);
         sleeper_wait(&keeper->renewer_sleeper, at_ns);
-        keeper_lock(keeper);
+        keeper_lock_first(keeper);
     }
 }

@@ -99,7 +99,7 @@ void keeper_watch(struct tenure_keeper *keeper)
             watch = NULL;
             sleeper_wait(&keeper->watcher_sleeper, UINT64_MAX);
         }
-        keeper_lock(keeper);
+        keeper_lock_first(keeper);
         if (change != NULL) {
             take_change(keeper, change);
         }

@@ -32,7 +32,8 @@ static void *want_the_lock(void *ctx)
 static void test_keeper_renew__who_waits_for_the_lock_has_it_between_slices(void **state)
 {
     (void)state;
-    struct tenure_keeper keeper = {.gate = PTHREAD_MUTEX_INITIALIZER,
+    struct tenure_keeper keeper = {.door = PTHREAD_MUTEX_INITIALIZER,
+                                   .gate = PTHREAD_MUTEX_INITIALIZER,
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
     pthread_t waiter;
     keeper_lock(&keeper);
@@ -46,6 +47,55 @@ static void test_keeper_renew__who_waits_for_the_lock_has_it_between_slices(void
     keeper_unlock(&keeper);
     assert_int_equal(pthread_join(waiter, NULL), 0);
     assert_true(had);
+}
+
+#define ASKERS 8u
+#define TURNS  50u
+
+struct crowd {
+    struct tenure_keeper keeper;
+    unsigned passed; /* had the lock while a thread of the keeper waited for it */
+    unsigned asked;
+    bool over;
+};
+
+static void *ask_in_a_loop(void *ctx)
+{
+    struct crowd *crowd = ctx;
+    for (bool over = false; !over;) {
+        keeper_lock(&crowd->keeper);
+        crowd->passed += atomic_load(&crowd->keeper.door_shut) ? 1 : 0;
+        crowd->asked++;
+        over = crowd->over;
+        keeper_unlock(&crowd->keeper);
+    }
+    return NULL;
+}
+
+static void test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once(void **state)
+{
+    (void)state;
+    struct crowd crowd = {.keeper = {.door = PTHREAD_MUTEX_INITIALIZER,
+                                     .gate = PTHREAD_MUTEX_INITIALIZER,
+                                     .lock = PTHREAD_MUTEX_INITIALIZER}};
+    pthread_t askers[ASKERS];
+    for (unsigned i = 0; i < ASKERS; i++) {
+        assert_int_equal(pthread_create(&askers[i], NULL, ask_in_a_loop, &crowd), 0);
+    }
+    uint64_t passed_max = 0;
+    for (unsigned turn = 0; turn < TURNS;) {
+        keeper_lock_first(&crowd.keeper);
+        passed_max = max_u64(passed_max, crowd.passed);
+        turn += crowd.asked > 0 ? 1 : 0;
+        crowd.passed = 0;
+        crowd.asked = 0;
+        crowd.over = turn == TURNS;
+        keeper_unlock(&crowd.keeper);
+    }
+    for (unsigned i = 0; i < ASKERS; i++) {
+        assert_int_equal(pthread_join(askers[i], NULL), 0);
+    }
+    assert_in_range(passed_max, 0, ASKERS);
 }
 
 static uint64_t count_leases(struct tenure_client *client)
@@ -150,6 +200,7 @@ int main(int argc, char **argv)
     }
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices),
+        cmocka_unit_test(test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once),
         WITH_NODE(test_keeper_renew__each_lease_comes_back_with_its_own_metadata),
         WITH_NODE(test_keeper_renew__nothing_is_sent_after_a_release_D12),
     };
