@@ -12,8 +12,9 @@
  * again, in this life or the next, and is counted once.
  *
  * A member may ask as well, if it has no certificate yet because the cluster spoke in clear. Its
- * key says that it is one, so no invitation counts and nothing has to be written, and whoever has
- * the authority's key answers: the first member that speaks TLS has no majority to lead. */
+ * key says that it is one, so its invitation is not counted and nothing has to be written, and
+ * whoever has the authority's key answers: the first member that speaks TLS has no majority to
+ * lead. It does need one: an id is 64 bits of a key's hash, too few to keep strangers out. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -506,8 +507,8 @@ void node_on_join(void *ctx, uint64_t number, struct slice payload)
 }
 
 /* May it come in? Its uses are the state machine's to count, but whoever finds none left costs the
- * log nothing; nor is one lost to a cluster that has no room. Only who was invited hears who leads.
- */
+ * log nothing; nor is one lost to a cluster that has no room. Only who was invited hears who leads,
+ * and has his request read. */
 static enum status judge(struct node *node, const struct frame_join *join, struct guest *guest,
                          const char **out_why)
 {
@@ -517,12 +518,12 @@ static enum status judge(struct node *node, const struct frame_join *join, struc
     const struct fsm *fsm = replica_fsm(node->replica);
     const struct invite *invite = invites_find(fsm_invites(fsm), guest->hash);
     guest->invited = invite != NULL;
-    if (certificate_node_id(join->request, &guest->node_id) != STATUS_OK) {
+    if (guest->invited && certificate_node_id(join->request, &guest->node_id) != STATUS_OK) {
         *out_why = "that is no request for a certificate";
         return STATUS_INVALID;
     }
     bool signs = node->credentials.authority_key.len > 0;
-    if (signs && node_is_member(node, guest->node_id)) {
+    if (guest->invited && signs && node_is_member(node, guest->node_id)) {
         return STATUS_OK; /* the request is signed with its key */
     }
     if (!view.leader) {

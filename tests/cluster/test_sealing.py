@@ -8,6 +8,7 @@ from api import ApiError
 from clocks import give_clocks
 from harness import Cluster, TestFailure, check, wait_until
 from test_hostile import SEED
+from test_joining import expect_refused, forged
 
 TTL_MS = 600000
 DAY_S = 24 * 3600
@@ -67,6 +68,8 @@ def case_seal(rounds):
                     wait_until(lambda: all(keys_of(other) == 2 for other in others), "two keys")
                 with Caller(witness) as caller:
                     check(node.stop() == 0, "stops in order")
+                    if node is others[0]:  # X7: a key that has a member's id is not enough
+                        expect_refused(node, forged(token.strip()), 3, "no such invitation")
                     node.start(join=None if node is founder else token.strip())
                     cluster.wait_ready()
                 calls += caller.count
