@@ -49,6 +49,7 @@ tenure_library(node-members SOURCES
 tenure_library(node-tls SOURCES
     tls/certificate.c
     tls/join_token.c
+    tls/key_screen.c
     tls/session.c
     LIBS fsm-base PkgConfig::OPENSSL
 )

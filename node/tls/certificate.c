@@ -13,6 +13,7 @@
 
 #include "fsm/base/units.h"
 #include "node/tls/certificate_internal.h"
+#include "node/tls/key_screen.h"
 
 #define NAME_LEN          58u /* tenure://, 32 digits, a slash, 16 digits */
 #define SERIAL_LEN        16u
@@ -90,7 +91,15 @@ X509 *certificate_take(struct slice *text)
 static X509_REQ *take_request(struct slice text)
 {
     BIO *bio = open_text(text);
-    X509_REQ *request = PEM_read_bio_X509_REQ(bio, NULL, no_password, NULL);
+    uint8_t *der = NULL;
+    long len = 0;
+    X509_REQ *request = NULL;
+    if (PEM_bytes_read_bio(&der, &len, NULL, PEM_STRING_X509_REQ, bio, no_password, NULL) == 1 &&
+        key_screen_request(slice_from(der, (size_t)len))) {
+        const uint8_t *at = der;
+        request = d2i_X509_REQ(NULL, &at, len);
+    }
+    OPENSSL_free(der);
     close_text(bio, &text);
     return request;
 }

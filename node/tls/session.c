@@ -7,17 +7,21 @@
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "fsm/base/units.h"
 #include "node/tls/certificate_internal.h"
+#include "node/tls/key_screen.h"
 
 #define RECORD_LEN_MAX 16384u
 #define HEAD_LEN       9u /* of a record and of the message in it, up to the message's length */
 #define RANDOM_AT      6u /* in a ServerHello */
 #define ALERT_FROM     SSL_AD_REASON_OFFSET /* reasons from here on were said by the other end */
+
+#define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
 
 struct tls {
     SSL_CTX *context;
@@ -155,12 +159,36 @@ static const char *refusal_of(const struct tls *tls, int error)
                  "anew, with a new token and an empty directory";
 }
 
+/* At the first question about a certificate OpenSSL copies its issuer's name for each CRL
+ * distribution point that is named relative to it: hundreds of times hundreds of parts. Authorities
+ * should not use that form (RFC 5280, section 4.2.1.13). */
+static bool has_relative_points(STACK_OF(X509) * sent)
+{
+    bool found = false;
+    for (int idx = 0; idx < sk_X509_num(sent); idx++) {
+        CRL_DIST_POINTS *points =
+            X509_get_ext_d2i(sk_X509_value(sent, idx), NID_crl_distribution_points, NULL, NULL);
+        for (int at = 0; at < sk_DIST_POINT_num(points); at++) {
+            const DIST_POINT_NAME *name = sk_DIST_POINT_value(points, at)->distpoint;
+            found = found || (name != NULL && name->type != POINT_FULL_NAME);
+        }
+        CRL_DIST_POINTS_free(points);
+    }
+    ERR_clear_error();
+    return found;
+}
+
 /* The chain, as OpenSSL does it, and then what it knows nothing of: which cluster, which node. */
 static int verify(X509_STORE_CTX *store, void *ctx)
 {
     const struct tls *tls = ctx;
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct tls_session *session = SSL_get_app_data(ssl);
+    if (has_relative_points(X509_STORE_CTX_get0_untrusted(store))) {
+        certificate_say(&session->why, "a CRL distribution point must have a full name");
+        X509_STORE_CTX_set_error(store, X509_V_ERR_APPLICATION_VERIFICATION);
+        return 0;
+    }
     set_time(tls, store);
     int good = tls->has_fingerprint ? verify_by_fingerprint(tls, store) : X509_verify_cert(store);
     struct certificate_about about;
@@ -183,6 +211,22 @@ static int verify(X509_STORE_CTX *store, void *ctx)
     return 0;
 }
 
+/* Between decrypting certificates and parsing them OpenSSL calls nobody who may say no. It only
+ * shows the message, in the buffer that it goes on to read: so one that must not be parsed is
+ * spoiled there, and fails at its first length. Should a release show a copy instead,
+ * test_tls_session__costly_keys_are_never_read_X7 fails. */
+static void screen_certificates(struct tls_session *session, struct slice body)
+{
+    if (!key_screen_chain(body)) {
+        certificate_say(&session->why, "its certificates must be " KEY_SCREEN_RULE);
+        union {
+            const uint8_t *shown;
+            uint8_t *writable;
+        } buffer = {.shown = body.base};
+        memset(buffer.writable, 0xff, body.len);
+    }
+}
+
 /* Our nodes agree on a key with the first two greetings and keep it: whoever wants more than that
  * only wants to keep us busy. */
 static void on_tls_message(int sent, int version, int type, const void *bytes, size_t len, SSL *ssl,
@@ -194,6 +238,10 @@ static void on_tls_message(int sent, int version, int type, const void *bytes, s
     const uint8_t *message = bytes;
     if (type != SSL3_RT_HANDSHAKE || len == 0) {
         return;
+    }
+    if (!sent && message[0] == SSL3_MT_CERTIFICATE && len >= SSL3_HM_HEADER_LENGTH) {
+        screen_certificates(
+            session, slice_from(message + SSL3_HM_HEADER_LENGTH, len - SSL3_HM_HEADER_LENGTH));
     }
     bool late =
         !sent && (message[0] == SSL3_MT_KEY_UPDATE || message[0] == SSL3_MT_NEWSESSION_TICKET);

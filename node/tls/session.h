@@ -9,8 +9,8 @@
  * that says why: write what came out, then close.
  *
  * Strangers are cheap: a first message of more than TLS_GREETING_LEN_MAX bytes, more than
- * TLS_STRANGER_LEN_MAX bytes before it is known who sends them, and any attempt to agree on keys
- * again end the session. */
+ * TLS_STRANGER_LEN_MAX bytes before it is known who sends them, a key that is costly to read
+ * (key_screen.h), and any attempt to agree on keys again end the session. */
 #ifndef NODE_TLS_SESSION_H_
 #define NODE_TLS_SESSION_H_
 

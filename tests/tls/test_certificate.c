@@ -167,6 +167,19 @@ static void test_certificate__has_exactly_one_name(void **state)
     }
 }
 
+static void test_certificate__request_with_a_costly_key_is_none_X7(void **state)
+{
+    (void)state;
+    struct papers costly = people_found_written("encoding", "explicit");
+    struct buf request;
+    uint64_t node_id = 0;
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    assert_int_equal(certificate_request(buf_slice(&costly.key), &request), STATUS_OK);
+    assert_int_equal(certificate_node_id(buf_slice(&request), &node_id), STATUS_MALFORMED);
+    buf_deinit(&request);
+    people_free(&costly);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -174,6 +187,7 @@ int main(void)
         cmocka_unit_test(test_certificate__ends_with_its_authority),
         cmocka_unit_test(test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key),
         cmocka_unit_test(test_certificate__has_exactly_one_name),
+        cmocka_unit_test(test_certificate__request_with_a_costly_key_is_none_X7),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

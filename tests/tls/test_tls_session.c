@@ -560,6 +560,50 @@ static void test_tls_session__damage_is_never_heard(void **state)
     bench_deinit(&bench);
 }
 
+/* The chain is good but for a certificate that nobody needs: if OpenSSL read it, it would pass. */
+static void test_tls_session__costly_keys_are_never_read_X7(void **state)
+{
+    (void)state;
+    struct bench bench;
+    bench_init(&bench);
+    struct papers costly[] = {people_found_written("encoding", "explicit"),
+                              people_found_written("point-format", "compressed")};
+    struct tls_options good = options_of(&bench.five, &bench.authority);
+    for (size_t i = 0; i < sizeof costly / sizeof costly[0]; i++) {
+        struct papers node = people_admit(&bench.authority, people_cluster, 7, people_now_s());
+        buf_append(&node.certificate, costly[i].certificate.base, costly[i].certificate.len);
+        struct tls_options bad = options_of(&node, &bench.authority);
+        expect_refusal(&bench, &bad, &good, "refused by the other end", "named curves");
+        expect_refusal(&bench, &good, &bad, "named curves", "refused by the other end");
+        people_free(&node);
+        people_free(&costly[i]);
+    }
+    bench_deinit(&bench);
+}
+
+static void test_tls_session__relative_distribution_points_are_refused_X7(void **state)
+{
+    (void)state;
+    struct bench bench;
+    bench_init(&bench);
+    struct papers usual = people_found_odd(NID_crl_distribution_points, "URI:ldap:///list");
+    struct papers costly = people_found_odd(NID_crl_distribution_points, "DER:30063004a002a100");
+    struct tls_options five = options_of(&bench.five, &bench.authority);
+    buf_append(&bench.six.certificate, usual.certificate.base, usual.certificate.len);
+    struct tls_options six = options_of(&bench.six, &bench.authority);
+    meet(&bench, &six, &five);
+    assert_int_equal(tls_session_peer_id(bench.listener.session), 6);
+    part(&bench);
+
+    buf_append(&bench.six.certificate, costly.certificate.base, costly.certificate.len);
+    six = options_of(&bench.six, &bench.authority);
+    expect_refusal(&bench, &six, &five, "refused by the other end", "distribution point");
+    expect_refusal(&bench, &five, &six, "distribution point", "refused by the other end");
+    people_free(&usual);
+    people_free(&costly);
+    bench_deinit(&bench);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -579,6 +623,8 @@ int main(void)
         cmocka_unit_test(test_tls_session__strangers_are_cheap_X7),
         cmocka_unit_test(test_tls_session__keys_are_agreed_on_once_X7),
         cmocka_unit_test(test_tls_session__damage_is_never_heard),
+        cmocka_unit_test(test_tls_session__costly_keys_are_never_read_X7),
+        cmocka_unit_test(test_tls_session__relative_distribution_points_are_refused_X7),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

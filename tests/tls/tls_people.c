@@ -32,11 +32,10 @@ struct papers people_found(const uint8_t cluster_id[CLUSTER_ID_LEN])
     return papers;
 }
 
-struct papers people_found_by(const char *kind)
+/* Frees the key. */
+static struct papers found_with(EVP_PKEY *key)
 {
     struct papers papers = new_papers();
-    EVP_PKEY *key =
-        strcmp(kind, "RSA") == 0 ? EVP_RSA_gen(2048) : EVP_PKEY_Q_keygen(NULL, NULL, kind);
     BIO *text = BIO_new(BIO_s_mem());
     CHECK(key != NULL && PEM_write_bio_PrivateKey(text, key, NULL, NULL, 0, NULL, NULL) == 1);
     char *base = NULL;
@@ -48,6 +47,19 @@ struct papers people_found_by(const char *kind)
     CHECK(certificate_found(buf_slice(&papers.key), people_cluster, people_now_s(),
                             &papers.certificate) == STATUS_OK);
     return papers;
+}
+
+struct papers people_found_by(const char *kind)
+{
+    bool rsa = strcmp(kind, "RSA") == 0;
+    return found_with(rsa ? EVP_RSA_gen(2048) : EVP_PKEY_Q_keygen(NULL, NULL, kind));
+}
+
+struct papers people_found_written(const char *parameter, const char *value)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    CHECK(key != NULL && EVP_PKEY_set_utf8_string_param(key, parameter, value) == 1);
+    return found_with(key);
 }
 
 static X509 *parse(const struct papers *papers)
@@ -137,6 +149,26 @@ struct papers people_admit(const struct papers *authority, const uint8_t cluster
           STATUS_OK);
     buf_deinit(&request);
     return papers;
+}
+
+static void append_length(struct buf *out, size_t len)
+{
+    const uint8_t bytes[] = {(uint8_t)(len >> 16), (uint8_t)(len >> 8), (uint8_t)len};
+    buf_append(out, bytes, sizeof bytes);
+}
+
+struct buf people_chain(struct slice der, unsigned count)
+{
+    struct buf chain;
+    buf_init(&chain, 1u << 20);
+    buf_append_u8(&chain, 0); /* no context */
+    append_length(&chain, count * (3 + der.len + 2));
+    for (unsigned i = 0; i < count; i++) {
+        append_length(&chain, der.len);
+        buf_append(&chain, der.base, der.len);
+        buf_append_u16(&chain, 0); /* no extensions */
+    }
+    return chain;
 }
 
 void people_free(struct papers *papers)
