@@ -1,10 +1,16 @@
-/* Fuzz target: what a member of the gossip says (node/gossip/packet and swim).
+/* Fuzz target: what comes to the port of the gossip (node/gossip/seal, packet and swim).
  *
  * The input is a packet, or behind a byte 0xc1, which begins none, a table. What is read must be
- * the same after it was written again, and a member that hears it goes on with bounded memory. */
+ * the same after it was written again, and a member that hears it goes on with bounded memory.
+ * It is also a stranger's datagram, which is never heard, and the content of a member's, which is
+ * heard once. */
 #include "node/gossip/swim.h"
 
 #include <string.h>
+
+#include "node/gossip/seal.h"
+
+#define DATAGRAM_MARKED_LEN 5u /* version and mark of the key, which anybody can copy */
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -53,8 +59,45 @@ static void listen(struct slice bytes, bool table)
     swim_destroy(swim);
 }
 
+static struct seal *seal_of(uint64_t self_id)
+{
+    static const struct cluster_identity identity = {.id = {1}, .generation = 1};
+    static const struct seal_key key = {{7}};
+    struct seal *seal = seal_create(&identity, self_id, 1);
+    CHECK(seal != NULL);
+    seal_set_keys(seal, &key, 1);
+    return seal;
+}
+
+static void try_datagram(struct slice bytes)
+{
+    struct seal *ours = seal_of(1);
+    struct seal *theirs = seal_of(2);
+    struct slice said = slice_from(bytes.base, bytes.len % (PACKET_LEN_MAX + 1));
+    struct slice heard;
+    struct buf datagram;
+    uint64_t from = 0;
+    uint32_t mark = 0;
+    CHECK(seal_read(ours, bytes, &from, &heard, &mark) != SEAL_VERDICT_OK);
+
+    buf_init(&datagram, SEAL_OVERHEAD + bytes.len);
+    seal_write(theirs, 1, said, &datagram);
+    CHECK(seal_read(ours, buf_slice(&datagram), &from, &heard, &mark) == SEAL_VERDICT_OK);
+    CHECK(from == 2 && slice_equal(heard, said));
+    CHECK(seal_read(ours, buf_slice(&datagram), &from, &heard, &mark) == SEAL_VERDICT_REPLAYED);
+
+    datagram.len = DATAGRAM_MARKED_LEN;
+    buf_append(&datagram, bytes.base, bytes.len);
+    CHECK(seal_read(ours, buf_slice(&datagram), &from, &heard, &mark) ==
+          (datagram.len < SEAL_OVERHEAD ? SEAL_VERDICT_FOREIGN : SEAL_VERDICT_FORGED));
+    buf_deinit(&datagram);
+    seal_destroy(theirs);
+    seal_destroy(ours);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
+    try_datagram(slice_from(data, len));
     bool table = len > 0 && data[0] == 0xc1;
     struct slice bytes = table ? slice_from(data + 1, len - 1) : slice_from(data, len);
     struct mp_reader reader = mp_reader_of(bytes);

@@ -1,13 +1,14 @@
-/* Fuzz target: the bytes of a peer link (node/link_frame).
+/* Fuzz target: the bytes of a peer link (node/link_frame), and addresses in them (node/address).
  *
  * The input is a stream that a peer sent: it is cut into frames as node/link_io.c does, and each
  * greeting and refusal is read. What is read must be written to the same bytes again, less what a
- * later version may have put behind them. */
+ * later version may have put behind them. It is also the address that a peer gives. */
 #include "node/link_frame.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
+#include "node/address.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -17,6 +18,18 @@ static void compare(const struct buf *again, struct slice payload)
                                    again->len - LINK_FRAME_HEADER_LEN);
     CHECK(!buf_overflown(again));
     CHECK(slice_starts_with(payload, body));
+}
+
+static void try_address(struct slice text)
+{
+    struct address address;
+    struct address same;
+    char again[ADDRESS_TEXT_LEN];
+    if (address_parse(text, &address) == STATUS_OK) {
+        address_format(&address, again);
+        CHECK(address_parse(slice_text(again), &same) == STATUS_OK);
+        CHECK(address_equal(&address, &same));
+    }
 }
 
 static void try_frame(const struct link_frame *frame)
@@ -55,6 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         try_frame(&frame);
         rest = slice_from(rest.base + used, rest.len - used);
     }
+    try_address(slice_from(bytes, len));
     free(bytes);
     return 0;
 }

@@ -1,15 +1,44 @@
 /* Fuzz target: messages between replicas (raft/message_codec).
  *
  * Format version and checksum are made right, since a fuzzer would spend its life on them. What
- * decodes must encode to the same bytes again: then nothing in them went unread. */
+ * decodes must encode to the same bytes again: then nothing in them went unread. A piece of a
+ * snapshot goes to a receiver (raft/snapshot_transfer) that waits for a short one. */
 #include "raft/message_codec.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
+#include "raft/snapshot_transfer.h"
+
+#define AWAITED_LEN 48u
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+/* At the offset that it names, and as the next ones. */
+static void try_chunk(struct message_chunk chunk)
+{
+    struct snapshot_receiver receiver;
+    struct message_ack ack;
+    struct message begin = {
+        .kind = MESSAGE_KIND_SNAPSHOT_BEGIN,
+        .transfer = 12,
+        .raft = {.type = RAFT_INSTALL_SNAPSHOT, .install_snapshot = {.data = {.len = AWAITED_LEN}}},
+    };
+    snapshot_receiver_init(&receiver);
+    snapshot_receiver_begin(&receiver, &begin, &ack);
+    for (unsigned i = 0; i < 4; i++) {
+        struct message whole;
+        bool answer = false;
+        if (snapshot_receiver_chunk(&receiver, &chunk, &whole, &ack, &answer)) {
+            CHECK(answer && ack.received == AWAITED_LEN);
+            message_release(&whole);
+        }
+        CHECK(ack.received <= AWAITED_LEN);
+        chunk.offset = ack.received;
+    }
+    snapshot_receiver_stop(&receiver);
+}
 
 static void try_message(uint8_t *bytes, size_t len)
 {
@@ -22,6 +51,9 @@ static void try_message(uint8_t *bytes, size_t len)
     message_encode(&message, &again);
     CHECK(slice_equal(buf_slice(&again), slice_from(bytes, len)));
     buf_deinit(&again);
+    if (message.kind == MESSAGE_KIND_SNAPSHOT_CHUNK) {
+        try_chunk(message.chunk);
+    }
     message_release(&message);
 }
 
