@@ -259,7 +259,10 @@ static void hear(struct sim *sim, unsigned from, unsigned to)
         way->silence_told = false;
         struct sim_arrival heard = {
             .kind = SIM_ARRIVAL_HEARD, .peer = from, .link = listener->link[from]};
-        sim_deliver(listener, sim->clock.now_ns + latency_ns(sim), &heard);
+        uint64_t at_ns = sim->clock.now_ns + latency_ns(sim);
+        if (heard.link != 0) { /* else the silent connection has ended meanwhile */
+            sim_deliver(listener, at_ns, &heard);
+        }
     }
 }
 
