@@ -61,6 +61,7 @@ static void test_key_screen__other_spellings_do_not_pass(void **state)
 {
     (void)state;
     assert_false(passes(BYTES("\x30\x80" EC P384 "\x00\x00" POINT), 1)); /* indefinite */
+    assert_false(passes(BYTES("\x30\x0b" EC "\x05\x80" POINT), 1));      /* which is not 0 */
     assert_false(passes(BYTES("\x30\x0c" EC "\x3f\x10\x00" POINT), 1));  /* a long tag */
     assert_false(passes(BYTES("\x30\x10" EC P384 "\x23\x04" POINT), 1)); /* in pieces */
 }
