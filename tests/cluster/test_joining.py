@@ -11,6 +11,7 @@ import threading
 import time
 
 from clocks import give_clocks
+from credentials_file import crc32c, credentials_of, replace_credential
 from harness import Cluster, check, equal_digests, free_port, wait_until
 from peer import connect, frame, hello
 from test_gossip import metric
@@ -322,28 +323,20 @@ def case_four_commands(_rounds):
     return f"three voters after {took_s:.1f} s"
 
 
-def credentials_of(node):
-    """The texts of the file, by their names; see node/credentials.h."""
-    found = {}
-    with open(os.path.join(node.data, "credentials"), "rb") as file:
-        while words := file.readline().split():
-            if words[0] == b"crc":
-                break
-            if len(words) == 2 and words[0] in (b"key", b"certificate", b"authorities",
-                                                b"authority-key"):
-                found[words[0].decode()] = file.read(int(words[1])).decode()
-                file.readline()
-    return found
-
-
-def take_authority(node):
-    """As if the node, which is down, had never been given the authority's key."""
-    path = os.path.join(node.data, "credentials")
-    with open(path, "rb") as file:
-        text = file.read()
-    text = text[:text.index(b"authority-key ")]
-    with open(path, "wb") as file:
-        file.write(text + b"crc %08x\n" % crc32c(text))
+def case_key_like_text(_rounds):
+    """A gossip key that looks like lines of its file is read, handed on and saved as it is."""
+    key = b"\n\r\n\0\xff\nkey 1\ncrc 00000000".ljust(32, b"\n")
+    with Cluster(2, options=SMALL, ready=False) as cluster:
+        founder, newcomer = cluster.nodes
+        cluster.start([founder])
+        check(founder.stop() == 0, "stops")
+        replace_credential(founder, "gossip-key", key)
+        cluster.restart(founder)
+        newcomer.start(join=cluster.entrance(founder))
+        cluster.wait_ready()
+        check("authority-key" in credentials_of(founder), "what stands behind the key is found")
+        check(credentials_of(newcomer)["gossip-key"] == key, "the newcomer has that very key")
+    return "read, handed on, saved"
 
 
 def case_leader_without_authority(_rounds):
@@ -355,7 +348,7 @@ def case_leader_without_authority(_rounds):
         for node in cluster.up():
             check(node.stop() == 0, "stops")
         for node in others:
-            take_authority(node)
+            replace_credential(node, "authority-key", None)
             node.start()
         cluster.wait_ready(others)
         newcomer.start(join=entrance)
@@ -372,10 +365,10 @@ def case_own_authority(_rounds):
         there = credentials_of(other.nodes[0])
     with Cluster(2, options=SMALL, ready=False) as cluster:
         paths = {}
-        for name, text in there.items():
+        for name in ("key", "certificate", "authorities", "authority-key"):
             paths[name] = os.path.join(cluster.folder, name)
-            with open(paths[name], "w", encoding="ascii") as file:
-                file.write(text)
+            with open(paths[name], "wb") as file:
+                file.write(there[name])
         first, second = cluster.nodes
         first.start()
         wait_until(first.status, "node 1 answers")
@@ -432,15 +425,6 @@ def forged(token):
     raw[48] ^= 1  # behind the cluster's id and the fingerprint
     raw[-4:] = struct.pack("<I", crc32c(raw[:-4]))
     return f"{start}{base64.urlsafe_b64encode(raw).decode().rstrip('=')}"
-
-
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
-    return crc ^ 0xFFFFFFFF
 
 
 def speak(node):

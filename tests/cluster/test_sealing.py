@@ -6,6 +6,7 @@ import threading
 
 from api import ApiError
 from clocks import give_clocks
+from credentials_file import credentials_of
 from harness import Cluster, TestFailure, check, wait_until
 from test_hostile import SEED
 from test_joining import expect_refused, forged
@@ -234,15 +235,12 @@ def rotate(cluster, node, command):
 
 
 def signs(node):
-    with open(os.path.join(node.data, "credentials"), encoding="latin-1") as file:
-        return "\nauthority-key " in file.read()
+    return "authority-key" in credentials_of(node)
 
 
 def authority_of(node):
     """The certificate of the authority that the node trusts; empty while there are two."""
-    with open(os.path.join(node.data, "credentials"), encoding="latin-1") as file:
-        text = file.read()
-    text = text[text.index("\nauthorities "):text.index("\ngossip-key ")]
+    text = credentials_of(node)["authorities"].decode("ascii")
     return text if text.count("BEGIN CERTIFICATE") == 1 else ""
 
 
