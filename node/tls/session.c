@@ -142,14 +142,19 @@ static void say_foreign(struct tls_session *session, const struct certificate_ab
                    ids[1]);
 }
 
-/* OpenSSL has a word for each way in which a chain ends at nobody whom we trust; people need one
- * that says what to do. */
+/* OpenSSL has a word for each way in which a chain ends at nobody whom we trust. */
+static bool ends_at_nobody(int error)
+{
+    return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
+           error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+           error == X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE ||
+           error == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN;
+}
+
+/* People need a word that says what to do. */
 static const char *refusal_of(const struct tls *tls, int error)
 {
-    if (error != X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT &&
-        error != X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY &&
-        error != X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE &&
-        error != X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN) {
+    if (!ends_at_nobody(error)) {
         return X509_verify_cert_error_string(error);
     }
     return tls->has_fingerprint
@@ -321,16 +326,30 @@ static STACK_OF(X509) * take_all(struct slice text)
     return all;
 }
 
-/* Whether others who trust the same authorities will believe us, whatever the time is. */
-static bool is_signed(SSL_CTX *context, STACK_OF(X509) * own)
+/* Why others who trust the same authorities will not believe us, whatever the time is; or NULL. */
+static const char *verify_own(SSL_CTX *context, STACK_OF(X509) * own)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
     CHECK(store != NULL && X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(context),
                                                sk_X509_value(own, 0), own) == 1);
     X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
     bool good = X509_verify_cert(store) == 1;
+    int error = X509_STORE_CTX_get_error(store);
     X509_STORE_CTX_free(store);
-    return good;
+    if (good) {
+        return NULL;
+    }
+    switch (error) {
+    case X509_V_ERR_EC_KEY_EXPLICIT_PARAMS:
+        return "a certificate has explicit curve parameters; only named curves are accepted";
+    case X509_V_ERR_PERMITTED_VIOLATION:
+    case X509_V_ERR_EXCLUDED_VIOLATION:
+    case X509_V_ERR_UNSUPPORTED_NAME_SYNTAX:
+        return "the authority's name constraints do not allow the names of nodes";
+    default:
+        return ends_at_nobody(error) ? "none of the authorities has signed the node's certificate"
+                                     : X509_verify_cert_error_string(error);
+    }
 }
 
 /* Show these behind our own: a newcomer knows one of them by its fingerprint only. */
@@ -354,8 +373,9 @@ static const char *add_authorities(SSL_CTX *context, STACK_OF(X509) * authoritie
     if (authorities == NULL) {
         return "the authorities' certificates can't be read";
     }
-    if (own != NULL && !is_signed(context, own)) {
-        return "none of the authorities has signed the node's certificate";
+    const char *why = own != NULL ? verify_own(context, own) : NULL;
+    if (why != NULL) {
+        return why;
     }
     return own == NULL || show(context, authorities, 0) ? NULL : "an authority's key is too short";
 }

@@ -83,7 +83,8 @@ static void test_credentials__an_authority_is_tried_before_it_counts(void **stat
         {NID_ext_key_usage, "serverAuth,clientAuth", STATUS_OK, ""},
         {NID_ext_key_usage, "serverAuth", STATUS_INVALID, "purpose"},
         {NID_ext_key_usage, "codeSigning", STATUS_INVALID, "purpose"},
-        {NID_name_constraints, "critical,permitted;URI:.example.org", STATUS_INVALID, "signed"},
+        {NID_name_constraints, "critical,permitted;URI:.example.org", STATUS_INVALID,
+         "name constraints"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct papers authority = people_found_odd(cases[i].kind, cases[i].value);
@@ -91,6 +92,20 @@ static void test_credentials__an_authority_is_tried_before_it_counts(void **stat
         assert_int_equal(found_by(&authority, &why), cases[i].status);
         assert_non_null(strstr(why.text, cases[i].why));
         people_free(&authority);
+    }
+}
+
+/* Every member would refuse it in a handshake: see node/tls/key_screen.h. */
+static void test_credentials__no_cluster_is_founded_on_a_costly_key(void **state)
+{
+    (void)state;
+    struct papers costly[] = {people_found_written("encoding", "explicit"),
+                              people_found_written("point-format", "compressed")};
+    for (size_t i = 0; i < sizeof costly / sizeof costly[0]; i++) {
+        struct certificate_why why = {""};
+        assert_int_equal(found_by(&costly[i], &why), STATUS_INVALID);
+        assert_non_null(strstr(why.text, "named curves"));
+        people_free(&costly[i]);
     }
 }
 
@@ -561,6 +576,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_credentials__an_authority_is_tried_before_it_counts),
+        cmocka_unit_test(test_credentials__no_cluster_is_founded_on_a_costly_key),
         cmocka_unit_test(test_credentials__a_node_keeps_its_key_and_its_id),
         cmocka_unit_test(test_credentials__the_text_keeps_all_of_it),
         cmocka_unit_test(test_credentials__others_get_nothing_of_our_own),
