@@ -351,6 +351,8 @@ static void on_dialled(void *arg)
     } else if (possible && !link_up(a, b)) {
         sim->network.dialling[a->idx][b->idx] = true;
         pair_schedule(sim, a->idx, b->idx, REFUSED_NS, on_dialled);
+        sim_trust_refused(a, b);
+        sim_trust_refused(b, a);
     }
     free(event);
 }

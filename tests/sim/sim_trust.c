@@ -31,11 +31,14 @@ struct sim_trust {
     struct credentials stolen; /* some member's, as they were before the last other authority */
     uint64_t removed_ns;       /* when somebody was removed last */
     struct invitation *asked;  /* owned; NULL: none is under way */
+    /* The id by which a leader last had each machine among its members. */
+    uint64_t member_ids[SIM_NODES_MAX];
     /* At the last look: what the leader trusted, and its connections to members. */
     uint64_t version;
     unsigned link[SIM_NODES_MAX];
 };
 
+static void note_members(struct sim *sim, const struct sim_node *leader);
 static void invite(struct sim_node *node);
 static void on_invited(struct dispatch_call *call, const struct proto_reply *reply);
 static void forget(struct invitation *invitation);
@@ -77,6 +80,17 @@ void sim_trust_look(struct sim *sim)
     }
     if (sim->config.sealed && leader >= 0) {
         check_step(sim, &sim->nodes[leader]);
+        note_members(sim, &sim->nodes[leader]);
+    }
+}
+
+static void note_members(struct sim *sim, const struct sim_node *leader)
+{
+    for (unsigned i = 0; i < sim->config.nodes; i++) {
+        uint64_t id = sim->nodes[i].node_id;
+        if (id != sim->trust->member_ids[i] && node_is_member(leader->self, id)) {
+            sim->trust->member_ids[i] = id;
+        }
     }
 }
 
@@ -146,6 +160,25 @@ void sim_trust_doubt(struct sim_node *newcomer)
     }
     sim_kill(newcomer);
     sim_faults_stopped(newcomer);
+}
+
+void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
+{
+    struct sim *sim = node->sim;
+    if (sim_leader(sim) != (int)by->idx || node->self == NULL) {
+        return;
+    }
+    const struct credentials *own = &node->self->credentials;
+    const struct credentials *theirs = &by->self->credentials;
+    bool removed = sim->trust->member_ids[node->idx] == node->node_id &&
+                   !node_is_member(by->self, node->node_id);
+    if (removed && own->trust_version < theirs->trust_version &&
+        !slice_equal(buf_slice(&own->authorities), buf_slice(&theirs->authorities))) {
+        sim_note(sim, "shut_out", node->idx, node->node_id);
+        sim_kill(node);
+        sim_lose_disk(node);
+        sim_faults_stopped(node);
+    }
 }
 
 void sim_trust_died(struct sim_node *node)

@@ -22,6 +22,11 @@ struct slice sim_trust_token(const struct sim *sim);
 /* A newcomer has met a member that its token does not vouch for: it takes another one. */
 void sim_trust_doubt(struct sim_node *newcomer);
 
+/* A handshake of the two has failed. A node that was removed before the authority changed can't be
+ * told so, since it believes nobody: people do what its log says, and empty its directory. For a
+ * member, or a newcomer that never was one, they do nothing: to shut those out is a fault. */
+void sim_trust_refused(struct sim_node *node, const struct sim_node *by);
+
 /* Somebody there wants another gossip key, or another authority. False: it can't be asked. */
 bool sim_trust_rotate(struct sim_node *node);
 
