@@ -28,6 +28,7 @@ static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns);
 static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns);
 static bool links_speak(const struct swim *swim);
 static void ask_next(struct swim *swim, uint64_t now_ns);
+static struct entry *successor_due(struct swim *swim);
 static struct entry *next_in_order(struct swim *swim);
 static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns);
 static struct entry *anybody(struct swim *swim, bool dead);
@@ -434,11 +435,27 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
     struct entry *entry = swim_entry(swim, swim->urgent_id);
     swim->urgent_id = 0;
     if (entry == NULL) {
+        entry = successor_due(swim);
+    }
+    if (entry == NULL) {
         entry = next_in_order(swim);
     }
     if (entry != NULL) {
         (void)probe_begin(swim, entry->member.id, now_ns);
     }
+}
+
+/* Among many, chance leaves one member in 150 unasked by anybody for five periods. So every other
+ * question goes to the next one by id, unless a link watches it: each has somebody who misses it
+ * within two. Who hears nobody has all to ask, and no turn to spend on the same one twice. */
+static struct entry *successor_due(struct swim *swim)
+{
+    swim->successors_turn = !swim->successors_turn;
+    if (!swim->successors_turn || swim->health > 0 || swim_count(swim) < SWIM_RING_MEMBERS_MIN) {
+        return NULL;
+    }
+    struct entry *successor = swim_successor(swim);
+    return successor != NULL && successor->member.link != SWIM_LINK_UP ? successor : NULL;
 }
 
 /* Each once, in an order that is drawn anew each time around: so nobody waits longer than two

@@ -8,6 +8,8 @@
  *     state of the links is told (swim_link); no answer and no link together make a suspect.
  *   - Who hears a member itself does not believe that it is dead, but tells it what is said, so
  *     that it can refute that. One witness alone makes nobody dead.
+ *   - Among many, every other question goes to the successor in the ring of ids, so that chance
+ *     does not decide how long a death goes unnoticed.
  *   - A rumour is kept with its member, one each: whatever happens, memory is that of the members.
  *   - A node that reaches fewer than half of the others itself says so: it lives, and is of little
  *     use to them (swim_isolation.c).
@@ -35,6 +37,9 @@
 #define SWIM_SUSPECT_NS_MAX 1000000000ull /* with one */
 #define SWIM_NEWS_NS        100000000ull  /* between packets that carry nothing but news */
 #define SWIM_FORGET_S       (72u * 3600u)
+
+/* From so many on each watches its successor; among fewer a round is short enough. */
+#define SWIM_RING_MEMBERS_MIN 12u
 
 /* Incarnations that one life of a node may use; the next start begins with the next multiple. */
 #define SWIM_INCARNATIONS (1ull << 20)

@@ -54,7 +54,8 @@ struct swim {
     uint32_t count;
     struct entry **order; /* in which they are asked; shuffled each time around */
     uint32_t order_at;
-    uint64_t urgent_id; /* to be asked next: its link broke */
+    bool successors_turn; /* to be asked, in this period */
+    uint64_t urgent_id;   /* to be asked next: its link broke */
 
     struct probe probes[PROBES_MAX];
     uint32_t number_last;
@@ -86,6 +87,9 @@ struct swim {
 void swim_members_init(struct swim *swim);
 void swim_members_deinit(struct swim *swim);
 struct entry *swim_entry(const struct swim *swim, uint64_t id);
+
+/* The next by id after this node that is alive, the lowest after the highest; NULL: none is. */
+struct entry *swim_successor(const struct swim *swim);
 
 /* This node says something new of itself: that has to reach everybody, not only whom it is told to
  * by chance. */

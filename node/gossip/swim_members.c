@@ -58,6 +58,18 @@ struct entry *swim_entry(const struct swim *swim, uint64_t id)
     return at < swim->count && swim->entries[at]->member.id == id ? swim->entries[at] : NULL;
 }
 
+struct entry *swim_successor(const struct swim *swim)
+{
+    uint32_t start = place_of(swim, swim->self.member.id);
+    for (uint32_t i = 0; i < swim->count; i++) {
+        struct entry *entry = swim->entries[(start + i) % swim->count];
+        if (entry->member.state == MEMBER_STATE_ALIVE) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
 void swim_know(struct swim *swim, uint64_t id, const struct member_about *about, uint32_t gone_s,
                uint64_t now_ns)
 {

@@ -60,6 +60,39 @@ static void test_swim__the_dead_are_found_and_come_back(void **state)
     world_deinit(&world);
 }
 
+/* The member that has so many lower ids before it. */
+static uint32_t ranked(const struct world *world, uint32_t rank)
+{
+    for (uint32_t idx = 0;; idx++) {
+        uint32_t lower = 0;
+        for (uint32_t other = 0; other < world->count; other++) {
+            lower += world_id(other) < world_id(idx) ? 1 : 0;
+        }
+        if (lower == rank) {
+            return idx;
+        }
+    }
+}
+
+/* Whatever chance does: past the dead, and around the end of the ids. */
+static void test_swim__among_many_each_is_missed_by_its_predecessor(void **state)
+{
+    (void)state;
+    const uint32_t count = 4 * SWIM_RING_MEMBERS_MIN;
+    struct world world;
+    start_all(&world, count, 1);
+    uint32_t watcher = ranked(&world, count / 2);
+    for (uint32_t i = 1; i < count - SWIM_RING_MEMBERS_MIN; i++) {
+        uint32_t next = ranked(&world, (count / 2 + i) % count);
+        world_stop(&world, next);
+        world_run(&world, 2 * SWIM_PERIOD_NS + SWIM_DIRECT_NS + SWIM_INDIRECT_NS);
+        assert_int_not_equal(world_view(&world, watcher, next), MEMBER_STATE_ALIVE);
+        world_run(&world, 2 * SECOND);
+    }
+    assert_int_equal(world.deaths_false, 0);
+    world_deinit(&world);
+}
+
 /* Who is doubted says so with a higher incarnation; nobody believes the doubt for long. */
 static void test_swim__a_doubt_is_refuted(void **state)
 {
@@ -643,6 +676,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_swim__the_dead_are_found_and_come_back),
+        cmocka_unit_test(test_swim__among_many_each_is_missed_by_its_predecessor),
         cmocka_unit_test(test_swim__a_doubt_is_refuted),
         cmocka_unit_test(test_swim__a_refutation_is_repeated),
         cmocka_unit_test(test_swim__a_pause_shortens_no_suspicion),
