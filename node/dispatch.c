@@ -68,6 +68,7 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     read_answer_init(&dispatch->answer);
     const struct fsm *fsm = replica_fsm(config->replica);
     agreement_init(&dispatch->agreement, fsm == NULL ? 0 : fsm_index(fsm));
+    dispatch->digests_at_ns = UINT64_MAX;
     dispatch->view_changed = true;
     dispatch->format = FORMAT_VERSION;
     dispatch->tell_at_ns = UINT64_MAX;
@@ -196,11 +197,7 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
 void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
 {
     see_time(dispatch, now_ns);
-    bool known = false;
-    for (uint32_t i = 0; i < dispatch->peer_count; i++) {
-        known = known || dispatch->peers_up[i] == peer_id;
-    }
-    if (!known && dispatch->peer_count < PEERS_UP_MAX) {
+    if (!dispatch_is_linked(dispatch, peer_id) && dispatch->peer_count < PEERS_UP_MAX) {
         dispatch->peers_up[dispatch->peer_count++] = peer_id;
     }
     forwarder_peer_up(dispatch->forwarder, peer_id);
@@ -510,6 +507,15 @@ static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct s
         leadership_heard(&dispatch->leadership, &news, dispatch->now_ns);
         dispatch_see_view(dispatch);
     }
+}
+
+bool dispatch_is_linked(const struct dispatch *dispatch, uint64_t peer_id)
+{
+    bool linked = false;
+    for (uint32_t i = 0; i < dispatch->peer_count; i++) {
+        linked = linked || dispatch->peers_up[i] == peer_id;
+    }
+    return linked;
 }
 
 /* What stands in `frame`. */

@@ -5,11 +5,15 @@
 
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
 
+/* Several tries before a peer that waits for this node's word gives up and stops serving. */
+#define TELL_AGAIN_NS (AGREEMENT_PATIENCE_NS / 5)
+
 _Static_assert(REPLICA_MEMBERS_MAX <= AGREEMENT_VOTERS_MAX, "every voter is heard");
 
 static void say(struct dispatch *dispatch);
 static void tell(struct dispatch *dispatch, uint64_t peer_id, const struct agreement_word *word);
 static void tell_members(struct dispatch *dispatch, const struct agreement_word *word);
+static void tell_again(struct dispatch *dispatch);
 static enum replica_standing standing_of(enum agreement_verdict verdict);
 static void hand_over(struct dispatch *dispatch);
 static void on_handed_over(void *ctx, enum status status);
@@ -49,6 +53,9 @@ void dispatch_agreement_turn(struct dispatch *dispatch)
     if (agreement_quiet(agreement, dispatch->now_ns)) {
         say(dispatch);
     }
+    if (dispatch->now_ns >= dispatch->digests_at_ns) {
+        tell_again(dispatch);
+    }
     struct agreement_word word;
     while (agreement_next_to_tell(agreement, &word)) {
         tell_members(dispatch, &word);
@@ -65,7 +72,8 @@ void dispatch_agreement_turn(struct dispatch *dispatch)
 
 uint64_t dispatch_agreement_timer_ns(const struct dispatch *dispatch)
 {
-    uint64_t next_ns = agreement_next_timer_ns(&dispatch->agreement);
+    uint64_t next_ns =
+        min_u64(agreement_next_timer_ns(&dispatch->agreement), dispatch->digests_at_ns);
     bool leads_wrongly = dispatch->view.leader && !dispatch->view.transferring &&
                          dispatch->agreement.finding.verdict == AGREEMENT_VERDICT_DIFFERS;
     return leads_wrongly ? min_u64(next_ns, dispatch->hand_over_at_ns) : next_ns;
@@ -103,7 +111,11 @@ static void tell(struct dispatch *dispatch, uint64_t peer_id, const struct agree
     struct frame_digest frame = {.index = word->index, .digest = word->digest};
     buf_clear(&dispatch->frame);
     frame_digest_encode(&frame, &dispatch->frame);
-    (void)dispatch_send_frame(dispatch, peer_id, FRAME_TYPE_DIGEST, false);
+    if (!dispatch_send_frame(dispatch, peer_id, FRAME_TYPE_DIGEST, false) &&
+        dispatch_is_linked(dispatch, peer_id)) {
+        dispatch->digests_at_ns =
+            min_u64(dispatch->digests_at_ns, dispatch->now_ns + TELL_AGAIN_NS);
+    }
 }
 
 /* Whoever keeps the log compares, whether it votes or not. */
@@ -116,6 +128,17 @@ static void tell_members(struct dispatch *dispatch, const struct agreement_word 
             members[i].role != REPLICA_MEMBER_ROLE_SPARE) {
             tell(dispatch, members[i].id, word);
         }
+    }
+}
+
+/* A word found a queue full, and may be the last: a leader in doubt appends nothing. */
+static void tell_again(struct dispatch *dispatch)
+{
+    dispatch->digests_at_ns = UINT64_MAX;
+    struct agreement_word words[AGREEMENT_WORDS_MAX];
+    uint32_t word_count = agreement_words(&dispatch->agreement, words);
+    for (uint32_t i = 0; i < word_count; i++) {
+        tell_members(dispatch, &words[i]);
     }
 }
 

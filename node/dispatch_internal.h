@@ -109,6 +109,7 @@ struct dispatch {
     bool standing_changed; /* the state was replaced */
     uint64_t hand_over_at_ns;
     uint32_t hand_overs;
+    uint64_t digests_at_ns; /* when they are told again, since one was dropped; UINT64_MAX: never */
 
     const struct swim *swim; /* borrowed; NULL: no gossip */
     struct members members;
@@ -178,6 +179,9 @@ void dispatch_see_view(struct dispatch *dispatch);
 /* Answer a call; a peer's read has been delivered by that. */
 void dispatch_reply(struct dispatch *dispatch, struct request *request,
                     const struct proto_reply *content);
+
+/* Its link is up, as far as the dispatcher was told. */
+bool dispatch_is_linked(const struct dispatch *dispatch, uint64_t peer_id);
 
 /* What stands in `frame`; false: the peer is out of reach or its queue is full. */
 bool dispatch_send_frame(struct dispatch *dispatch, uint64_t peer_id, enum frame_type type,

@@ -159,6 +159,32 @@ static void test_dispatch__without_a_majority_nobody_serves(void **state)
     assert_int_equal(bed_ask(away, PROTO_METHOD_CLAIM, "k", "you").outcome, OUTCOME_KIND_HELD);
 }
 
+/* Without the third voter's word a sound leader can't know that it is right. It would stop, and
+ * with it the log, so that no further digest came. */
+static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *wrong = bed_follower(sim);
+    struct sim_node *third = &sim->nodes[0 + 1 + 2 - leader->idx - wrong->idx];
+    (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
+    tamper(wrong);
+    while (fsm_index(replica_fsm(third->replica)) < AGREEMENT_STEP - 1) {
+        run_differing(sim, 1);
+    }
+    sim->network.ways[third->idx][leader->idx].refuses = 1000;
+    while (dispatch_agreement(third->dispatch)->told_index == 0) {
+        run_differing(sim, 1);
+    }
+    sim->network.ways[third->idx][leader->idx].refuses = 0;
+    for (unsigned ms = 0; ms < 3000; ms += 10) {
+        run_differing(sim, 10);
+        assert_int_equal(verdict_of(leader), AGREEMENT_VERDICT_EQUAL);
+    }
+    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(bed_ask(leader, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
+}
+
 static void test_dispatch__an_idle_cluster_compares_once(void **state)
 {
     struct sim *sim = *state;
@@ -185,6 +211,7 @@ int main(void)
         DISPATCH_TEST(whose_state_was_replaced_serves_again),
         DISPATCH_TEST(a_wrong_leader_hands_over),
         DISPATCH_TEST(without_a_majority_nobody_serves),
+        DISPATCH_TEST(a_digest_that_was_dropped_is_told_again),
         DISPATCH_TEST(an_idle_cluster_compares_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
