@@ -87,6 +87,7 @@ tenure_library(node-side SOURCES
     log.c
     loop.c
     node.c
+    node_again.c
     node_cluster.c
     node_generation.c
     node_gossip.c

@@ -24,7 +24,6 @@ _Static_assert((int)FRAME_ROLE_SPARE == (int)REPLICA_MEMBER_ROLE_SPARE &&
 static void on_peers_written(void *ctx, int error);
 static void save_peers_now(struct node *node);
 static void write_peers(struct node *node, struct buf *out);
-static void send_peers(struct node *node, uint64_t peer_id);
 static uint8_t role_of(const struct replica_member *members, unsigned count, uint64_t id);
 static void learn_roles(struct node *node, const struct frame_peer *told, uint32_t count);
 static void on_peers_frame(struct node *node, struct slice payload);
@@ -140,7 +139,7 @@ static void on_link_up(void *ctx, uint64_t peer_id)
     }
     dispatch_peer_up(node->dispatch, peer_id, loop_now_ns(node->loop));
     node_gossip_link(node, peer_id, SWIM_LINK_UP);
-    send_peers(node, peer_id);
+    node_tell_peers_to(node, peer_id);
 }
 
 static void on_link_down(void *ctx, uint64_t peer_id)
@@ -325,7 +324,7 @@ void node_learn_peer(struct node *node, uint64_t peer_id, const char *address, b
 
 /* Only the leader's word on roles is worth something; it names itself too, since whoever hears it
  * lists all members. */
-static void send_peers(struct node *node, uint64_t peer_id)
+void node_tell_peers_to(struct node *node, uint64_t peer_id)
 {
     struct replica_view view;
     replica_view(node->replica, &view);
@@ -353,8 +352,7 @@ static void send_peers(struct node *node, uint64_t peer_id)
     struct buf payload;
     buf_init(&payload, FRAME_LEN_MAX);
     frame_peers_encode(known, count, &payload);
-    struct transport transport = links_transport(node->links);
-    (void)transport.send(transport.ctx, peer_id, FRAME_TYPE_PEERS, false, buf_slice(&payload));
+    node_tell(node, peer_id, FRAME_TYPE_PEERS, false, buf_slice(&payload));
     buf_deinit(&payload);
     free(known);
 }
@@ -363,7 +361,7 @@ void node_tell_peers(struct node *node)
 {
     for (uint32_t i = 0; i < node->peers.count; i++) {
         if (links_peer_up(node->links, node->peers.items[i].id)) {
-            send_peers(node, node->peers.items[i].id);
+            node_tell_peers_to(node, node->peers.items[i].id);
         }
     }
 }

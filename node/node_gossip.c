@@ -199,16 +199,21 @@ void node_gossip_link(struct node *node, uint64_t peer_id, enum swim_link link)
 
 static void on_exchange(void *ctx, uint64_t member_id)
 {
-    send_table(ctx, member_id, true);
+    node_gossip_exchange(ctx, member_id);
 }
 
 void node_gossip_compare(struct node *node)
 {
     for (uint32_t i = 0; node->gossips && i < node->peers.count; i++) {
         if (links_peer_up(node->links, node->peers.items[i].id)) {
-            send_table(node, node->peers.items[i].id, true);
+            node_gossip_exchange(node, node->peers.items[i].id);
         }
     }
+}
+
+void node_gossip_exchange(struct node *node, uint64_t peer_id)
+{
+    send_table(node, peer_id, true);
 }
 
 static void send_table(struct node *node, uint64_t peer_id, bool answer)
@@ -226,8 +231,7 @@ static void send_table(struct node *node, uint64_t peer_id, bool answer)
     struct buf payload;
     buf_init(&payload, FRAME_LEN_MAX);
     frame_gossip_encode(&frame, &payload);
-    struct transport transport = links_transport(node->links);
-    (void)transport.send(transport.ctx, peer_id, FRAME_TYPE_GOSSIP, true, buf_slice(&payload));
+    node_tell(node, peer_id, FRAME_TYPE_GOSSIP, true, buf_slice(&payload));
     buf_deinit(&payload);
     buf_deinit(&table);
 }

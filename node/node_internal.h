@@ -139,6 +139,7 @@ struct node {
     struct peers peers;
     struct small_file *peers_file;
     uint64_t peers_saved_ns;
+    uint64_t told_again_ns; /* when peers that missed something were looked for last */
     struct credentials credentials;
     struct small_file *credentials_file;
     bool credentials_unsaved;
@@ -197,8 +198,9 @@ struct service_node node_service_node(struct node *node);
 void node_announce_self(struct node *node);
 void node_ask_to_be_admitted(struct node *node);
 
-/* Tell everybody, as the leader, what each node is to the cluster. */
+/* Tell everybody, or one peer, what each node is to the cluster; nothing unless this one leads. */
 void node_tell_peers(struct node *node);
+void node_tell_peers_to(struct node *node, uint64_t peer_id);
 
 /* A founding was begun, here or before the last end of this node. */
 void node_note_founding(struct node *node);
@@ -265,8 +267,10 @@ void node_gossip_key(const struct node *node, char out_mark[NODE_KEY_MARK_LEN]);
 void node_gossip_link(struct node *node, uint64_t peer_id, enum swim_link link);
 void node_gossip_receive(struct node *node, uint64_t peer_id, struct slice payload);
 
-/* Compare tables, and with them clocks, with everybody whom there is a link to, out of turn. */
+/* Compare tables, and with them clocks, out of turn: with everybody whom there is a link to, or
+ * with one of them. */
 void node_gossip_compare(struct node *node);
+void node_gossip_exchange(struct node *node, uint64_t peer_id);
 
 /* This node, not a member yet, has met one, and nobody who lives has its name. It ends where
  * somebody does. */
@@ -345,6 +349,13 @@ void node_on_trust(struct node *node, uint64_t peer_id, struct slice payload);
 
 /* As the leader, after a change of what is trusted: keep it, use it, and tell all members. */
 void node_spread_trust(struct node *node, const struct replica_view *view);
+
+/* node_again.c: send a GOSSIP or a PEERS frame, and remember it where that is dropped. */
+void node_tell(struct node *node, uint64_t peer_id, enum frame_type type, bool bulk,
+               struct slice payload);
+
+/* Once in a while: make up for those. */
+void node_tell_again(struct node *node, uint64_t now_ns);
 
 /* node_rotation.c: as struct service_node asks for it. */
 enum status node_rotate_keys(void *ctx, const char **out_detail, service_later_cb cb, void *call);

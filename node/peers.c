@@ -119,6 +119,15 @@ void peer_about(const struct peer *peer, struct member_about *out_about)
     memcpy(out_about->zone, peer->zone, sizeof out_about->zone);
 }
 
+void peers_note_missed(struct peers *peers, uint64_t id)
+{
+    bool found = false;
+    uint32_t at = place_of(peers, id, &found);
+    if (found) {
+        peers->items[at].missed = true;
+    }
+}
+
 void peers_forget(struct peers *peers, uint64_t id)
 {
     bool found = false;

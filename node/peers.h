@@ -28,9 +28,10 @@ struct peer {
     uint16_t format_min;
     uint16_t format_max;
     uint32_t gone_s;        /* for how long it has been dead; 0: it was alive */
-    int64_t wall_ahead_ms;  /* its wall clock, as seen last; not in the file, as the next two */
+    int64_t wall_ahead_ms;  /* its wall clock, as seen last; not in the file, as the next three */
     uint64_t wall_at_0_s;   /* what it showed when our loop's clock was 0; 0: not known */
     uint64_t trust_version; /* of the cluster's keys that it has taken over, as it said last */
+    bool missed;            /* a frame to it was dropped that nobody will ask for */
 };
 
 struct peers {
@@ -56,6 +57,9 @@ void peers_describe(struct peers *peers, uint64_t id, const struct member_about 
 
 /* The other way round, for gossip to begin with. */
 void peer_about(const struct peer *peer, struct member_about *out_about);
+
+/* Sets `missed`. Nothing happens where the peer is unknown. */
+void peers_note_missed(struct peers *peers, uint64_t id);
 
 void peers_forget(struct peers *peers, uint64_t id);
 

@@ -72,6 +72,7 @@ tenure_test(test_dispatch_unanswered SOURCES test_dispatch_unanswered.c dispatch
     LIBS sim-nodes)
 tenure_test(test_dispatch_drain SOURCES test_dispatch_drain.c dispatch_bed.c LIBS sim-nodes)
 tenure_test(test_dispatch_peers SOURCES test_dispatch_peers.c dispatch_bed.c LIBS sim-nodes)
+tenure_test(test_node_again SOURCES test_node_again.c dispatch_bed.c LIBS sim-nodes)
 tenure_test(test_node_membership SOURCES test_node_membership.c dispatch_bed.c LIBS sim-nodes)
 tenure_test(test_node_absent SOURCES test_node_absent.c dispatch_bed.c LIBS sim-nodes)
 tenure_test(test_dispatch_agreement SOURCES test_dispatch_agreement.c dispatch_bed.c LIBS sim-nodes)

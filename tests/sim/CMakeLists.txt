@@ -9,8 +9,8 @@ target_link_libraries(sim-nodes PUBLIC node-side raft-bench tenure-client)
 set(node ${PROJECT_SOURCE_DIR}/node)
 add_library(sim-glue OBJECT
     sim_glue.c sim_machine.c sim_seams.c sim_trust.c ${node}/gossip/gossip.c
-    ${node}/node_cluster.c ${node}/node_gossip.c ${node}/node_join.c ${node}/node_membership.c
-    ${node}/node_rotation.c ${node}/node_trust.c)
+    ${node}/node_again.c ${node}/node_cluster.c ${node}/node_gossip.c ${node}/node_join.c
+    ${node}/node_membership.c ${node}/node_rotation.c ${node}/node_trust.c)
 target_compile_options(sim-glue PRIVATE
     "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/sim_seams.h")
 target_compile_definitions(sim-glue PRIVATE TENURE_VERSION="${PROJECT_VERSION}")

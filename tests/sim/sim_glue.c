@@ -182,6 +182,7 @@ static void on_upkeep(void *ctx, uint64_t now_ns)
         node_ask_to_be_admitted(node);
     }
     node_tend_trust(node);
+    node_tell_again(node, now_ns);
     node_await_token(node);
     node_seek_members(node);
     node_tell_unanswered(node, now_ns);

@@ -84,6 +84,7 @@
 #define node_gossip_begin       sim_node_gossip_begin
 #define node_gossip_compare     sim_node_gossip_compare
 #define node_gossip_describe    sim_node_gossip_describe
+#define node_gossip_exchange    sim_node_gossip_exchange
 #define node_gossip_key         sim_node_gossip_key
 #define node_gossip_link        sim_node_gossip_link
 #define node_gossip_may_join    sim_node_gossip_may_join
@@ -125,8 +126,11 @@
 #define node_service_node       sim_node_service_node
 #define node_spread_trust       sim_node_spread_trust
 #define node_stamp_s            sim_node_stamp_s
+#define node_tell               sim_node_tell
+#define node_tell_again         sim_node_tell_again
 #define node_tell_full          sim_node_tell_full
 #define node_tell_peers         sim_node_tell_peers
+#define node_tell_peers_to      sim_node_tell_peers_to
 #define node_tell_unanswered    sim_node_tell_unanswered
 #define node_tend_trust         sim_node_tend_trust
 #define node_use_trust          sim_node_use_trust
