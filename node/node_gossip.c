@@ -329,6 +329,7 @@ void node_gossip_describe(struct node *node)
 
 void node_gossip_upkeep(struct node *node, uint64_t now_ns)
 {
+    node_see_format(node); /* a spare's view does not change with the roles of others */
     if (node->gossips && now_ns - node->peers_saved_ns >= REMEMBER_NS) {
         forget_lost(node);
         node->peers_unsaved = true;
@@ -421,7 +422,7 @@ static void forget_lost(struct node *node)
 static bool has_role(const struct node *node, uint64_t id)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = replica_members(node->replica, members);
+    unsigned count = node_configuration(node, members);
     bool found = false;
     for (unsigned i = 0; i < count; i++) {
         found = found || members[i].id == id;
@@ -440,7 +441,7 @@ void node_see_members(const struct node *node, struct members_seat out_seats[MEM
     struct replica_view view;
     replica_view(node->replica, &view);
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = replica_members(node->replica, members);
+    unsigned count = node_configuration(node, members);
     if (count == 0) {
         memcpy(members, node->told, sizeof members);
         count = node->told_count;

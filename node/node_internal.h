@@ -225,7 +225,12 @@ void node_add_seed(struct node *node, const char *text);
  * are looked up again in a moment. */
 void node_doubt_names(struct node *node);
 
-/* node_membership.c: nobody else can be admitted, as far as this node knows. */
+/* node_membership.c: the members by this node's log, as replica_members(); none where that log is
+ * not kept up any more. */
+unsigned node_configuration(const struct node *node,
+                            struct replica_member out_members[REPLICA_MEMBERS_MAX]);
+
+/* Nobody else can be admitted, as far as this node knows. */
 #define NODE_WHY_FULL                                                                              \
     "the cluster has 64 members, the most there can be: `tenure cluster remove` makes room"
 bool node_cluster_is_full(const struct node *node);

@@ -86,10 +86,21 @@ static void on_member_written(void *ctx, int error)
     }
 }
 
+/* The log of a spare that was more ends where it lost its role, or before. */
+unsigned node_configuration(const struct node *node,
+                            struct replica_member out_members[REPLICA_MEMBERS_MAX])
+{
+    struct dispatch_view known = {0};
+    if (node->dispatch != NULL) {
+        dispatch_view(node->dispatch, &known);
+    }
+    return known.spare ? 0 : replica_members(node->replica, out_members);
+}
+
 bool node_cluster_is_full(const struct node *node)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = replica_members(node->replica, members);
+    unsigned count = node_configuration(node, members);
     count = count == 0 ? node->told_count : count; /* who has the log was told long ago */
     return (node->kept_out && !node->admitted) || count >= REPLICA_MEMBERS_MAX;
 }

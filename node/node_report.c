@@ -240,7 +240,7 @@ static void take_census(const struct node *node, const struct replica_view *view
                         struct census *out_census)
 {
     *out_census = (struct census){0};
-    out_census->count = replica_members(node->replica, out_census->members);
+    out_census->count = node_configuration(node, out_census->members);
     for (unsigned i = 0; i < out_census->count; i++) {
         const struct replica_member *member = &out_census->members[i];
         bool up = member->id == view->node_id || links_peer_up(node->links, member->id);

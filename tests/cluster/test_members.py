@@ -117,6 +117,28 @@ def case_disk_lost(rounds):
             f"took {longest_s * 1000:.0f} ms at most")
 
 
+def case_former_voter(_rounds):
+    """A voter that was replaced comes back as a spare. Its log ends where it voted: what it says of
+    members and health must not."""
+    with Cluster(6) as cluster:
+        order(cluster, cluster.nodes[0], "set", "replace_after", REPLACE_AFTER)
+        wait_shape(cluster, 3, 2, "three voters, two standbys")
+        former, gone = [node for node in cluster.followers() if node.status()["role"] == "voter"]
+        former_id, gone_id = id_of(former), id_of(gone)
+        former.kill()
+        wait_until(lambda: roles(cluster.leader()).get(former_id) == "spare", "it is replaced", 40)
+        wait_shape(cluster, 3, 2, "the spare has become a standby")
+        former.options = ["--no-vote"]  # so that it stays a spare when the next one is missing
+        cluster.restart(former)
+        wait_until(lambda: roles(former) == roles(cluster.leader()), "it knows the roles of today")
+        check(former.status()["role"] == "spare", f"it is a spare: {former.status()}")
+        order(cluster, gone, "leave")
+        wait_until(lambda: gone_id not in roles(former), "it hears who has left")
+        status = former.status()
+        check(status["role"] == "spare" and not status["degraded"], f"it misses nobody: {status}")
+    return "a spare with a voter's log knew the roles, and missed nobody"
+
+
 def case_leave(rounds):
     """Voters that leave, the leader first: the others go on, and whoever left can't come back."""
     with Cluster(5) as cluster:

@@ -1,4 +1,5 @@
-/* Members of whom the cluster decided while they were away. */
+/* Members of whom the cluster decided while they were away: one that lost its role, and whose log
+ * ends before that; one that was removed. */
 #include "tests/sim/sim_seams.h" /* first: node/ is called as the simulator has it */
 
 #include <setjmp.h>
@@ -7,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "node/dispatch_internal.h"
 #include "node/node_internal.h"
 #include "tests/node/dispatch_bed.h"
 #include "tests/sim/sim_members.h"
@@ -24,6 +26,59 @@ static int set_up(void **state)
     bed_run(sim, 3000);
     *state = sim;
     return 0;
+}
+
+/* A voter is away until it is replaced, and comes back as a spare. */
+static struct sim_node *former_voter(struct sim *sim)
+{
+    struct sim_node *node = bed_follower(sim);
+    sim_kill(node);
+    bed_run(sim, SETTLE_MS);
+    sim_start(node);
+    bed_run(sim, SETTLE_MS);
+    assert_true(dispatch_is_spare(node->dispatch));
+    return node;
+}
+
+static void assert_same_seats(const struct sim_node *node, const struct sim_node *leader)
+{
+    struct members_seat seats[2][MEMBERS_SEATS_MAX];
+    struct members_view here;
+    struct members_view there;
+    node_see_members(node->self, seats[0], &here);
+    node_see_members(leader->self, seats[1], &there);
+    assert_int_equal(here.seat_count, there.seat_count);
+    unsigned same = 0;
+    for (unsigned i = 0; i < here.seat_count; i++) {
+        for (unsigned k = 0; k < there.seat_count; k++) {
+            same += seats[0][i].id == seats[1][k].id && seats[0][i].role == seats[1][k].role;
+        }
+    }
+    assert_int_equal(same, there.seat_count);
+}
+
+static void test_node_absent__a_former_voter_lists_the_members_of_today(void **state)
+{
+    struct sim *sim = *state;
+    const struct sim_node *spare = former_voter(sim);
+    assert_same_seats(spare, bed_leader(sim));
+    struct sim_node *gone = bed_leader(sim);
+    sim_kill(gone);
+    bed_run(sim, SETTLE_MS);
+    sim_members_remove(bed_leader(sim), gone->node_id);
+    bed_run(sim, SETTLE_MS);
+    assert_false(node_is_member(bed_leader(sim)->self, gone->node_id));
+    assert_same_seats(spare, bed_leader(sim));
+}
+
+/* No log tells it that the last voter of an older release is gone, and gossip has no news then. */
+static void test_node_absent__a_spare_finds_its_format_anew(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *spare = former_voter(sim);
+    dispatch_set_format(spare->dispatch, FORMAT_FIRST);
+    bed_run(sim, SETTLE_MS);
+    assert_int_equal(dispatch_format(spare->dispatch), FORMAT_VERSION);
 }
 
 static void on_rotated(void *call, enum status status, const char *detail)
@@ -63,6 +118,8 @@ static void test_node_absent__who_was_removed_before_another_authority_joins_ane
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        ABSENT_TEST(a_former_voter_lists_the_members_of_today),
+        ABSENT_TEST(a_spare_finds_its_format_anew),
         ABSENT_TEST(who_was_removed_before_another_authority_joins_anew),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -76,6 +76,7 @@
 #define node_certificate_left_s sim_node_certificate_left_s
 #define node_check_membership   sim_node_check_membership
 #define node_cluster_is_full    sim_node_cluster_is_full
+#define node_configuration      sim_node_configuration
 #define node_count_start        sim_node_count_start
 #define node_end_founders       sim_node_end_founders
 #define node_end_guests         sim_node_end_guests
