@@ -2,11 +2,12 @@
 
 A `Cluster` owns one folder with a data directory, a socket and a log per node, and every process
 that it started; leaving its `with` block ends them by their ids. When a test fails the folder
-stays and its name is printed, otherwise it is removed. No port is fixed: the kernel picks free
-ones.
+stays and its name is printed, otherwise it is removed. No port is fixed: free ones are
+drawn.
 
 Deadlines in here are for hangs only; what a test measures it asserts itself.
 """
+import collections
 import contextlib
 import json
 import os
@@ -23,6 +24,9 @@ from api import Api, ApiError
 from proxy import Proxy
 
 READY_DEADLINE_S = 20.0
+
+# Sockets that stand for the ports drawn last; far more than a case uses at a time.
+PORT_CLAIMS = collections.deque(maxlen=128)
 
 
 class TestFailure(Exception):
@@ -64,7 +68,8 @@ def free_port():
     """A port of loopback, free for TCP and UDP, below those that the kernel gives to connections.
 
     One of the kernel's own choice could be taken by a connection before the node listens, or
-    while it is down.
+    while it is down. So could one that is drawn again, here or by a case beside this one: each is
+    claimed by an abstract socket named after it, which ends with this process.
     """
     with open("/proc/sys/net/ipv4/ip_local_port_range", encoding="ascii") as limits:
         first_of_kernel = int(limits.read().split()[0])
@@ -74,6 +79,9 @@ def free_port():
               socket.socket(type=socket.SOCK_DGRAM) as gossip):
             links.bind(("127.0.0.1", port))
             gossip.bind(("127.0.0.1", port))
+            claim = socket.socket(socket.AF_UNIX)
+            claim.bind(f"\0tenure-test-port-{port}")
+            PORT_CLAIMS.append(claim)
             return port
 
 
