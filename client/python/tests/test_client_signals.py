@@ -208,15 +208,12 @@ def test_the_release_of_a_grant_that_nobody_will_see_ends_with_the_call(
 
 def test_an_interrupted_call_is_settled_by_a_real_node(client: Client, alarm: Any) -> None:
     """Wherever the signal strikes nothing stays granted, and no later reply is another call's."""
-    took = []
-    for number in range(21):
-        began = time.perf_counter()
-        client.take(f"measured-{number}", ttl_ms=60_000)
-        took.append(time.perf_counter() - began)
-    usual = sorted(took)[len(took) // 2]
-
     interrupted = 0
     for number in range(150):
+        # Measured each time: the pace of a disk changes tenfold with what else the machine does.
+        began = time.perf_counter()
+        client.take(f"measured-{number}", ttl_ms=60_000)
+        usual = time.perf_counter() - began
         key = f"k{number}"
         outcome = None
         try:
