@@ -17,7 +17,7 @@ MODULES = ("test_life", "test_failover", "test_time", "test_network", "test_star
            "test_faulty_disk", "test_hanging_disk", "test_full_disk", "test_riding",
            "test_clocks", "test_takeover", "test_recovery", "test_upgrade", "test_gossip",
            "test_design", "test_joining", "test_members", "test_sealing", "test_hold",
-           "test_paused", "test_waiting", "test_watching", "test_keeping")
+           "test_paused", "test_waiting", "test_watching", "test_keeping", "test_harness")
 SKIPPED = 77
 
 

@@ -1,0 +1,28 @@
+"""What every other case takes for granted of the harness."""
+import os
+import random
+import subprocess
+import sys
+
+from harness import check, free_port
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+
+
+def draw_here(seed):
+    random.seed(seed)
+    return free_port()
+
+
+def draw_beside(seed):
+    """As a case would that runs at the same time."""
+    program = f"import test_harness; print(test_harness.draw_here({seed}))"
+    return int(subprocess.check_output([sys.executable, "-B", "-c", program], cwd=HERE, timeout=20))
+
+
+def case_ports(rounds):
+    """A port that was drawn is nobody else's, though no node listens on it yet."""
+    for seed in random.sample(range(2**32), rounds):
+        ports = [draw_here(seed), draw_here(seed), draw_beside(seed)]
+        check(len(set(ports)) == len(ports), f"seed {seed}: one port twice in {ports}")
+    return "draws from one seed differ, in one process and in two"
