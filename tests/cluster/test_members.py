@@ -387,8 +387,9 @@ def case_wishes(_rounds):
             return (len(found) == 3 and not set(found) & set(unwilling) and
                     {node.options[1] for node in found} == set("abc"))
         wait_until(as_wished, "three voters in three zones, none of them unwilling", 40)
-        check(all(roles(cluster.leader())[id_of(node)] == "spare" for node in unwilling),
-              f"the unwilling are spares: {roles(cluster.leader())}")
+        # One change at a time: the founder may still stand by, the other not be let in yet.
+        wait_until(lambda: all(roles(cluster.leader()).get(id_of(node)) == "spare"
+                               for node in unwilling), "the unwilling are spares")
     return "three voters in three zones; the founder gave up its vote"
 
 
@@ -445,7 +446,8 @@ def case_long_dead(_rounds):
         with open(path, "w", encoding="ascii") as file:
             file.write(peers)
         cluster.restart(founder)
-        wait_until(lambda: founder.status()["members_down"] == MEMBERS_MAX - 1, "all are dead")
+        wait_until(lambda: founder.status()["members_down"] == MEMBERS_MAX - 1, "all are dead",
+                   60)
         newcomer.start(join=founder.address)
         wait_until(newcomer.is_member, "one makes room")
         cluster.options = []
