@@ -3,6 +3,7 @@
 A case is a function `case_NAME(rounds)` of a test_*.py here. Output is cmocka's, so that
 tests/summary counts each case; a case that cannot run here says why and is counted as skipped.
 """
+import glob
 import importlib
 import os
 import sys
@@ -12,12 +13,7 @@ import traceback
 from harness import Skip, TestFailure, leave_on_sigterm
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-MODULES = ("test_life", "test_failover", "test_time", "test_network", "test_start",
-           "test_founding", "test_hostile", "test_agreement", "test_power_cut",
-           "test_faulty_disk", "test_hanging_disk", "test_full_disk", "test_riding",
-           "test_clocks", "test_takeover", "test_recovery", "test_upgrade", "test_gossip",
-           "test_design", "test_joining", "test_members", "test_sealing", "test_hold",
-           "test_paused", "test_waiting", "test_watching", "test_keeping", "test_harness")
+MODULES = sorted(name.removesuffix(".py") for name in glob.glob("test_*.py", root_dir=HERE))
 SKIPPED = 77
 
 
