@@ -2,6 +2,7 @@
 # knows libuv, libraft, a clock or a socket, and nothing here may be linked to one.
 tenure_library(fsm-base SOURCES
     base/buf.c
+    base/check.c
     base/hash.c
     base/heap.c
     base/mp_codec.c

@@ -6,12 +6,25 @@
 #ifndef FSM_BASE_CHECK_H_
 #define FSM_BASE_CHECK_H_
 
-#define CHECK(condition)                           \
-    do {                                           \
-        if (__builtin_expect(!(condition), 0)) {   \
-            __builtin_trap();                      \
-        }                                          \
+/* The name alone where the compiler has it, so that no path of the build ends up in a program. */
+#ifdef __FILE_NAME__
+#define CHECK_FILE __FILE_NAME__
+#else
+#define CHECK_FILE __FILE__
+#endif
+#define CHECK_QUOTE(text) #text
+#define CHECK_PLACE(line) CHECK_FILE ":" CHECK_QUOTE(line)
+
+#define CHECK(condition)                                       \
+    do {                                                       \
+        if (__builtin_expect(!(condition), 0)) {               \
+            check_fail(CHECK_PLACE(__LINE__) ": " #condition); \
+        }                                                      \
     } while (0)
+
+/* Writes one line with `what` to standard error, then traps (SIGILL on x86-64, SIGTRAP on arm64).
+ * Takes no lock and no memory: any thread, a signal handler and a forked child may call it. */
+__attribute__((cold, noreturn)) void check_fail(const char *what);
 
 #define NODISCARD __attribute__((warn_unused_result))
 

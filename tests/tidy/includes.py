@@ -78,6 +78,8 @@ def _library_error(path, header):
 
 
 def _system_error(path, header):
+    if path == "fsm/base/check.c":  # which writes to standard error as the process dies
+        return None
     if path.startswith("fsm/base/") and header not in FREESTANDING:
         return f"fsm/base may not include <{header}>"
     if path.startswith("fsm/") and header not in FREESTANDING and not header.startswith("msgpack"):

@@ -18,13 +18,16 @@ ALLOWED = re.compile(
     r"|ntohs|ntohl|__cpu_model"
     r"|msgpack_\w+|__stack_chk_fail|__mem(cpy|move|set)_chk|_GLOBAL_OFFSET_TABLE_)$"
 )
+# A failed CHECK writes to standard error and never returns, so no state can depend on it.
+ALLOWED_IN = {"check.c.o": {"poll", "__poll_chk", "writev"}}
 
 
 def symbols(archive, option):
-    """The names that nm prints for an archive with that option."""
-    out = subprocess.run(["nm", option, "--format=posix", archive], check=True,
-                         capture_output=True, text=True).stdout
-    return {line.split()[0] for line in out.splitlines() if len(line.split()) >= 2}
+    """The names that nm prints for an archive with that option, but for those of ALLOWED_IN."""
+    out = subprocess.run(["nm", option, "--format=posix", "--print-file-name", archive],
+                         check=True, capture_output=True, text=True).stdout
+    return {name for member, name in re.findall(r"\[([^][]+)\]: (\S+)", out)
+            if name not in ALLOWED_IN.get(member, ())}
 
 
 def main():
