@@ -99,6 +99,7 @@ tenure_library(node-side SOURCES
     node_rotation.c
     node_snapshot.c
     node_trust.c
+    node_warnings.c
     offline.c
     options.c
     own_files.c

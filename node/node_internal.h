@@ -419,6 +419,10 @@ void node_report_members(void *ctx, struct fields *out_fields, uint32_t *out_row
 void node_report_members_status(const struct node *node, struct fields *out);
 void node_report_members_metrics(const struct node *node, struct fields *out);
 
+/* node_warnings.c: the standing problems of this node, for status and for metrics. */
+void node_warnings_status(const struct node *node, struct fields *out);
+void node_warnings_metrics(const struct node *node, struct fields *out);
+
 /* At the end of a turn: log what the comparison of states has found. */
 void node_log_agreement(struct node *node);
 

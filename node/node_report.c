@@ -87,6 +87,7 @@ void node_report_status(void *ctx, struct fields *out_fields)
     fields_add_u64(out_fields, "owners_shared", service.owners_shared);
     fields_add_text(out_fields, "owner_shared", service.owner_shared);
     add_table(node, out_fields);
+    node_warnings_status(node, out_fields);
 }
 
 void node_report_metrics(void *ctx, struct fields *out_fields)
@@ -96,6 +97,7 @@ void node_report_metrics(void *ctx, struct fields *out_fields)
     add_request_metrics(node, out_fields);
     add_raft_metrics(node, out_fields);
     node_report_members_metrics(node, out_fields);
+    node_warnings_metrics(node, out_fields);
 }
 
 void node_log_agreement(struct node *node)

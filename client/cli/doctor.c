@@ -1,13 +1,16 @@
 /* doctor: what is wrong with the cluster, as the node that is asked sees it, and what to do.
  *
  * It reads nothing but `status`. Each rule looks at one value of it; where a node does not say that
- * value (an older one, or a spare, which has no table) the rule has nothing to say either. */
+ * value (an older one, or a spare, which has no table) the rule has nothing to say either. The
+ * node's own warnings (`warning_NAME` with `advice_NAME`) are findings as they stand. */
 #include "client/cli/cli.h"
 
 #include <string.h>
 
 #define CERTIFICATE_S_MIN (7 * 24 * 3600ull) /* by then it should have renewed itself long ago */
 #define GRACE_MS_MAX      600000u            /* the longest that tombstones are kept, by default */
+#define WARNING_PREFIX    "warning_"
+#define FIELD_NAME_LEN    128u
 
 enum sign {
     SIGN_NO,
@@ -94,6 +97,10 @@ static const struct rule {
 
 static const struct tenure_field *field_of(const struct tenure_reply *reply, const char *name);
 static bool applies(const struct rule *rule, const struct tenure_reply *reply);
+static bool rule_of_warning(const struct tenure_reply *reply, const struct tenure_field *field,
+                            struct rule *out_rule);
+static void add_finding(const struct cli *cli, const struct rule *rule,
+                        const struct tenure_field *shown, json_t *findings);
 static void show_finding(const struct rule *rule, const struct tenure_field *shown);
 static json_t *json_of_finding(const struct rule *rule, const struct tenure_field *shown);
 
@@ -110,6 +117,13 @@ enum exit_code command_doctor(struct cli *cli)
     }
     bool healthy = true;
     json_t *findings = json_array();
+    for (size_t i = 0; i < reply->field_count; i++) {
+        struct rule warning;
+        if (rule_of_warning(reply, &reply->fields[i], &warning)) {
+            healthy = false;
+            add_finding(cli, &warning, NULL, findings);
+        }
+    }
     for (size_t i = 0; i < RULE_COUNT; i++) {
         if (!applies(&rules[i], reply)) {
             continue;
@@ -117,11 +131,7 @@ enum exit_code command_doctor(struct cli *cli)
         const struct tenure_field *shown =
             field_of(reply, rules[i].shown != NULL ? rules[i].shown : rules[i].field);
         healthy = healthy && !rules[i].problem;
-        if (cli->options.json) {
-            json_array_append_new(findings, json_of_finding(&rules[i], shown));
-        } else {
-            show_finding(&rules[i], shown);
-        }
+        add_finding(cli, &rules[i], shown, findings);
     }
     tenure_reply_free(reply);
     json_t *object = json_object();
@@ -169,16 +179,51 @@ static bool applies(const struct rule *rule, const struct tenure_reply *reply)
     return false;
 }
 
+/* False if the field is no warning. The rule borrows from the reply. */
+static bool rule_of_warning(const struct tenure_reply *reply, const struct tenure_field *field,
+                            struct rule *out_rule)
+{
+    if (field->text == NULL || strncmp(field->name, WARNING_PREFIX, strlen(WARNING_PREFIX)) != 0) {
+        return false;
+    }
+    const char *name = field->name + strlen(WARNING_PREFIX);
+    char advice_name[FIELD_NAME_LEN];
+    (void)snprintf(advice_name, sizeof advice_name, "advice_%s", name);
+    const struct tenure_field *advice = field_of(reply, advice_name);
+    *out_rule = (struct rule){
+        .name = name,
+        .problem = true,
+        .what = field->text,
+        .advice = advice != NULL && advice->text != NULL ? advice->text : "Read the node's log.",
+    };
+    return true;
+}
+
+static void add_finding(const struct cli *cli, const struct rule *rule,
+                        const struct tenure_field *shown, json_t *findings)
+{
+    if (cli->options.json) {
+        json_array_append_new(findings, json_of_finding(rule, shown));
+    } else {
+        show_finding(rule, shown);
+    }
+}
+
 /* One paragraph: a name to search for, the value, what it means, what to do. */
 static void show_finding(const struct rule *rule, const struct tenure_field *shown)
 {
-    printf("%s %s", rule->problem ? "problem" : "note", rule->name);
+    printf("%s ", rule->problem ? "problem" : "note");
+    print_text(stdout, rule->name);
     if (shown != NULL) {
         printf(" (%s: ", shown->name);
         print_field_value(stdout, shown);
         fputc(')', stdout);
     }
-    printf("\n    %s\n    %s\n", rule->what, rule->advice);
+    fputs("\n    ", stdout);
+    print_text(stdout, rule->what);
+    fputs("\n    ", stdout);
+    print_text(stdout, rule->advice);
+    fputc('\n', stdout);
 }
 
 static json_t *json_of_finding(const struct rule *rule, const struct tenure_field *shown)

@@ -1,0 +1,73 @@
+/* Warnings: standing problems of this node that an operator has to see to.
+ *
+ * Each row of the table names a problem, the function that detects it, and the remedy. The
+ * functions are called whenever status or metrics are requested, so a warning ends with its cause.
+ * `tenure doctor` prints whatever warnings it finds in the status; it needs no rule for each. The
+ * part of the node that has the problem writes the log line. */
+#include <stdio.h>
+
+#include "fsm/base/check.h"
+#include "node/node_internal.h"
+
+#define WHAT_LEN  512u
+#define NAMES_LEN 512u
+
+struct warning {
+    const char *name;
+    const char *what_field;
+    const char *advice_field;
+    const char *metric;
+    /* True while the problem stands; then it writes a sentence with the values. */
+    bool (*detect)(const struct node *node, char out_what[WHAT_LEN]);
+    const char *advice;
+};
+
+#define WARNING(name, detect, advice)                                                              \
+    {                                                                                              \
+        name, "warning_" name, "advice_" name, "tenure_warning_" name, detect, advice              \
+    }
+
+static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN]);
+
+static const struct warning warnings[] = {
+    WARNING("disk_full", detect_disk_full,
+            "Make room on that file system, but delete nothing in the data directory. The node "
+            "continues by itself."),
+};
+
+#define WARNING_COUNT (sizeof warnings / sizeof warnings[0])
+
+void node_warnings_status(const struct node *node, struct fields *out)
+{
+    char names[NAMES_LEN] = "";
+    size_t len = 0;
+    for (size_t i = 0; i < WARNING_COUNT; i++) {
+        const struct warning *warning = &warnings[i];
+        char what[WHAT_LEN] = "";
+        if (warning->detect(node, what)) {
+            fields_add_text(out, warning->what_field, what);
+            fields_add_text(out, warning->advice_field, warning->advice);
+            len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", len > 0 ? ", " : "",
+                                    warning->name);
+            CHECK(len < sizeof names);
+        }
+    }
+    fields_add_text(out, "warnings", names);
+}
+
+void node_warnings_metrics(const struct node *node, struct fields *out)
+{
+    for (size_t i = 0; i < WARNING_COUNT; i++) {
+        char what[WHAT_LEN];
+        fields_add_u64(out, warnings[i].metric, warnings[i].detect(node, what) ? 1 : 0);
+    }
+}
+
+static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN])
+{
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    (void)snprintf(out_what, WHAT_LEN, "There is no room for the log in %.400s.",
+                   node->config.data);
+    return view.disk_full;
+}
