@@ -577,6 +577,7 @@ static void test_keeper__a_takeover_is_believed_unasked(void **state)
     const struct tenure_call call = {.ttl_ms = 30 * WAIT_MS, .items = items, .item_count = 3};
     assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
+    wait_until_told(&sent, 3); /* claim, watch, the renewal that a watch begins with */
     take_away(fixture, keys[1]);
     wait_until_told(&listener.final, 1); /* so it watches */
     unsigned before = atomic_load(&sent);
