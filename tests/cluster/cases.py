@@ -40,9 +40,9 @@ def short_rounds():
     return counts
 
 
-def play(name, case, rounds):
+def play(name, case, rounds, folder="cluster"):
     """Runs one case and prints how it went; returns its state."""
-    print(f"[ RUN      ] cluster__{name}")
+    print(f"[ RUN      ] {folder}__{name}")
     began_s = time.monotonic()
     try:
         figure = case(rounds)
@@ -57,7 +57,7 @@ def play(name, case, rounds):
     except Exception:  # a test must end in a verdict, whatever broke
         traceback.print_exc(file=sys.stdout)
         state = " FAILED "
-    print(f"[ {state} ] cluster__{name}")
+    print(f"[ {state} ] {folder}__{name}")
     return state.strip()
 
 

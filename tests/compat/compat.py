@@ -1,0 +1,159 @@
+"""This commit against each release that has a folder here: `compat.py [CASE [ROUNDS]]`."""
+import glob
+import json
+import os
+import shutil
+import subprocess
+import sys
+
+import release
+from cases import SKIPPED, play
+from harness import Cluster, check, leave_on_sigterm, wait_until
+from test_failover import Load, check_present
+
+RELEASES = sorted(os.path.basename(os.path.dirname(path))
+                  for path in glob.glob(os.path.join(release.HERE, "*", "symbols.txt")))
+
+
+def records():
+    """(archive, what it must show) of each format version of each release."""
+    paths = sorted(glob.glob(os.path.join(release.HERE, "*", "format-*.json")))
+    check(paths, "there are no records")
+    for path in paths:
+        with open(path, encoding="ascii") as file:
+            yield path.removesuffix(".json") + ".tar.xz", json.load(file)
+
+
+def unpack(archive, cluster):
+    subprocess.run(["tar", "-x", "--no-same-owner", "-f", archive, "-C", cluster.folder],
+                   check=True)
+
+
+def check_kept(expected, found, what):
+    """Everything expected is there and equal; a later release may add names to an object."""
+    if isinstance(expected, dict):
+        for name, value in expected.items():
+            check_kept(value, found.get(name), f"{what}.{name}")
+    elif isinstance(expected, list):
+        check(len(found) == len(expected), f"{what}: {len(found)} items, not {len(expected)}")
+        for number, (value, other) in enumerate(zip(expected, found)):
+            check_kept(value, other, f"{what}[{number}]")
+    else:
+        check(found == expected, f"{what} is {found!r}, not {expected!r}")
+
+
+def check_tokens_grow(node, expected):
+    with node.api() as api:
+        granted = api.take("new", owner="gateway-a", ttl_ms=60000)
+    check(granted["token"] > expected["snapshot"]["token"], f"a new grant: {granted}")
+
+
+def case_symbols(_rounds):
+    present = set(release.exported(os.environ["TENURE_BUILD"], release.ROOT))
+    released = set()
+    for commit in RELEASES:
+        with open(os.path.join(release.HERE, commit, "symbols.txt"), encoding="ascii") as file:
+            released.update(file.read().splitlines())
+    check(released and released <= present, f"no longer exported: {sorted(released - present)}")
+    return f"{len(released)} names"
+
+
+def case_data(_rounds):
+    leases = 0
+    for archive, expected in records():
+        state = expected["state"]
+        with Cluster(3, ready=False, tls=state["format"] > 1) as cluster:
+            unpack(archive, cluster)
+            for node in cluster.nodes:  # at new addresses
+                node.start(join=cluster.nodes[0].address)
+            cluster.wait_ready()
+            for node in cluster.nodes:
+                check_kept(state, release.state_of(cluster, node), f"{archive}: {node.number}")
+            check_tokens_grow(cluster.nodes[0], expected)
+            cluster.digests()
+        leases += len(state["leases"])
+    return f"{leases} leases as they were stored"
+
+
+def case_snapshots(_rounds):
+    markers = 0
+    for archive, expected in records():
+        with Cluster(1, ready=False) as cluster:
+            node, snapshot = cluster.nodes[0], os.path.join(cluster.folder, "snapshot")
+            unpack(archive, cluster)
+            check_kept(expected["snapshot"], release.inspect(cluster.build, snapshot), archive)
+            shutil.rmtree(node.data)
+            subprocess.run([cluster.program("tenure"), "snapshot", "restore", snapshot, "--data",
+                            node.data], check=True, capture_output=True, timeout=30)
+            cluster.restart(node)
+            # A restore keeps the teardown markers and ends all other leases.
+            kept = [lease for lease in expected["state"]["leases"] if lease["state"] == "del"]
+            check_kept(kept, release.state_of(cluster, node)["leases"], archive)
+            check_tokens_grow(node, expected)
+            markers += len(kept)
+    return f"{markers} markers restored"
+
+
+def check_mixed(cluster, builds):
+    """Each node leads in turn while every release's command line uses every node."""
+    for leader in cluster.nodes:
+        def leads():
+            cluster.cli(leader, "cluster", "transfer", leader.status()["node_id"])
+            return cluster.leader() is leader
+        wait_until(leads, f"node {leader.number} leads")
+        for node in cluster.nodes:
+            for binaries in builds:
+                for words in (["take", "box"], ["renew", "box"], ["hold", "job", "--", "true"]):
+                    done = subprocess.run(
+                        [os.path.join(binaries, "tenure"), words[0], "--owner", "a", *words[1:]],
+                        env={**os.environ, "TENURE_SOCKET": node.socket_path},
+                        capture_output=True, text=True, timeout=30, check=False)
+                    check(done.returncode == 0, f"on {node.program}: {done}")
+    for node in cluster.nodes:
+        seen = node.status()["digest_compared_index"]
+        wait_until(lambda: node.status()["digest_compared_index"] > seen, "a comparison")
+        check(node.status()["digest_equal"], f"node {node.number} differs: {node.status()}")
+
+
+def case_mixed(rounds):
+    exchanged = 0
+    for commit in RELEASES:
+        old, new = release.build(commit), os.environ["TENURE_BUILD"]
+        # Snapshots come often, so that a node that returns may be sent one by the other release.
+        with Cluster(3, program=os.path.join(old, "tenured"),
+                     options=["--snapshot-entries", "500"]) as cluster:
+            loads = [Load(node, f"load-{node.number}") for node in cluster.nodes]
+            for load in loads:
+                load.start()
+            for binaries in [new, old] * rounds + [new]:
+                for node in cluster.nodes:
+                    check(node.stop() == 0, f"node {node.number} stops gracefully")
+                    node.program = os.path.join(binaries, "tenured")
+                    cluster.restart(node)
+                    check_mixed(cluster, (old, new))
+                    exchanged += 1
+            for load in loads:
+                load.end()
+            cluster.digests()
+            for load in loads:
+                check_present(load, rounds)
+    return f"{exchanged} nodes exchanged under load, no grant lost, digests equal"
+
+
+def main():
+    leave_on_sigterm()
+    cases = {name.removeprefix("case_"): case for name, case in globals().items()
+             if name.startswith("case_")}
+    name, argument = (sys.argv[1:] + [None, None])[:2]
+    if name == "record" and argument:
+        release.record(argument)
+        return
+    if name and name not in cases:
+        sys.exit(f"usage: tests/compat/run [{'|'.join(cases)} [ROUNDS]] or record COMMIT")
+    states = [play(one, cases[one], int(argument or 1), "compat")
+              for one in ([name] if name else cases)]
+    sys.exit(1 if "FAILED" in states else 0 if "OK" in states else SKIPPED)
+
+
+if __name__ == "__main__":
+    main()

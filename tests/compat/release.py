@@ -1,0 +1,132 @@
+"""A released commit: its build, and the record of what it exports and stores."""
+import json
+import os
+import subprocess
+import sys
+import tarfile
+import time
+
+from harness import Cluster, Skip, check, wait_until
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+ROOT = os.path.join(HERE, "..", "..")
+FORMATS = (1, 2)
+NAMESPACES = ("default", "jobs")
+DAY_MS = 24 * 3600 * 1000
+
+
+def build(commit):
+    """Builds the commit's programs and libraries, once; returns the folder that has them."""
+    folder = os.path.join(os.environ["TENURE_BUILD"], "releases", commit)
+    source, binaries = os.path.join(folder, "source"), os.path.join(folder, "build")
+    if not os.path.exists(binaries):
+        archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True,
+                                 check=False)
+        if archive.returncode != 0:
+            raise Skip(f"this clone does not have the commit {commit}")
+        os.makedirs(source, exist_ok=True)
+        subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+    for command in (["-G", "Ninja", "-DTENURE_TESTS=OFF", "-S", source, "-B", binaries],
+                    ["--build", binaries]):
+        done = subprocess.run(["cmake", *command], capture_output=True, text=True, check=False)
+        check(done.returncode == 0, f"{commit} does not build: {done.stdout[-2000:]}{done.stderr}")
+    return binaries
+
+
+def exported(binaries, source):
+    """One line for each name that users can link to or import."""
+    names = []
+    for library in ("libtenure.so.0.1", "libtenure-node.so.0.1"):
+        table = subprocess.run(["nm", "-D", "--defined-only", "--with-symbol-versions",
+                                os.path.join(binaries, library)],
+                               capture_output=True, text=True, check=True).stdout
+        names += [f"{library} {line.split()[-1]}" for line in table.splitlines()]
+    for module in ("tenure", "tenure.testing"):
+        listed = subprocess.run(
+            [sys.executable, "-B", "-c", f"import {module}; print(*{module}.__all__)"],
+            cwd=os.path.join(source, "client", "python"), capture_output=True, text=True,
+            check=True).stdout
+        names += [f"{module} {name}" for name in listed.split()]
+    return sorted(names)
+
+
+def state_of(cluster, node):
+    """What a restart must keep, as `tenure --json` shows it through that node."""
+    def ask(*words):
+        code, answer = cluster.cli_json(node, *words)
+        check(code == 0, f"tenure {' '.join(words)}: {answer}")
+        return answer
+    leases = [lease for namespace in NAMESPACES
+              for lease in ask("list", "--namespace", namespace)["leases"]]
+    for lease in leases:
+        del lease["ms_left"]
+    status = node.status()
+    return {"leases": leases, "settings": ask("cluster", "settings"),
+            "invites": ask("cluster", "invites")["invites"],
+            "members": sorted([member["id"], member["role"]]
+                              for member in ask("cluster", "members")["members"]),
+            "cluster_id": status["cluster_id"], "format": status["format"]}
+
+
+def inspect(binaries, path):
+    done = subprocess.run([os.path.join(binaries, "tenure"), "snapshot", "inspect", path, "--json"],
+                          capture_output=True, text=True, timeout=30, check=False)
+    check(done.returncode == 0, f"snapshot inspect {path}: {done}")
+    return json.loads(done.stdout)
+
+
+def write_leases(api, prefix):
+    """Leases in each state, with and without their optional parts, and some that have ended."""
+    for namespace in NAMESPACES:
+        common = {"namespace": namespace, "ttl_ms": DAY_MS}
+        api.take(f"{prefix}-plain", owner="gateway-a", **common)
+        api.take(f"{prefix}-ünïcode box", owner="host:1", meta=b"\xff\x00", identity=b"user",
+                 **common)
+        api.take(f"{prefix}-moved", owner="gateway-a", meta=b"http://sandbox", **common)
+        api.take(f"{prefix}-moved", owner="gateway-b", **common)
+        api.claim(f"{prefix}-marker", owner="gateway-b", destroy=True, **common)
+        api.take(f"{prefix}-released", owner="gateway-a", **common)
+        api.one("release", f"{prefix}-released", owner="gateway-a", namespace=namespace)
+
+
+def record_format(folder, version):
+    # Invitations and changes of settings are what version 2 added; TLS needs an invitation.
+    with Cluster(3, options=["--snapshot-entries", "64"], tls=version > 1) as cluster:
+        first = cluster.nodes[0]
+        with first.api() as api:
+            write_leases(api, "early")
+            if version > 1:
+                api.result("cluster_set", settings={"standbys_wanted": 1})
+                cluster.entrance(first, uses=5)
+            for _ in range(70):
+                api.take("busy", owner="gateway-c", ttl_ms=DAY_MS)
+            for node in cluster.nodes:
+                wait_until(lambda: any(name.endswith(".meta")
+                                       for name in os.listdir(os.path.join(node.data, "raft"))),
+                           f"a snapshot on node {node.number}")
+            write_leases(api, "late")
+        snapshot = os.path.join(cluster.folder, "snapshot")
+        check(cluster.cli(first, "snapshot", "save", snapshot)[0] == 0, "snapshot save")
+        expected = {"state": state_of(cluster, first), "snapshot": inspect(cluster.build, snapshot)}
+        check(expected["state"]["format"] == version, f"the format of {expected}")
+        time.sleep(1.5)  # for the files that are written lazily
+        first.kill()
+        for node in cluster.up():
+            node.stop()
+        with tarfile.open(os.path.join(folder, f"format-{version}.tar.xz"), "w:xz") as archive:
+            archive.add(snapshot, "snapshot")
+            for node in cluster.nodes:
+                archive.add(node.data, f"{node.number}/data")
+    with open(os.path.join(folder, f"format-{version}.json"), "w", encoding="ascii") as file:
+        print(json.dumps(expected, indent=1), file=file)
+
+
+def record(commit):
+    """Makes the commit's folder, with the commit's own programs."""
+    binaries, folder = build(commit), os.path.join(HERE, commit)
+    os.mkdir(folder)
+    with open(os.path.join(folder, "symbols.txt"), "w", encoding="ascii") as file:
+        print(*exported(binaries, os.path.join(binaries, "..", "source")), sep="\n", file=file)
+    os.environ["TENURE_BUILD"] = binaries
+    for version in FORMATS:
+        record_format(folder, version)
