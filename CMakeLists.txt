@@ -15,6 +15,7 @@ if(NOT CMAKE_BUILD_TYPE)
     set(CMAKE_BUILD_TYPE Debug CACHE STRING "Debug or Release" FORCE)
 endif()
 option(TENURE_TESTS "build the tests" ON)
+option(TENURE_QUICK "of tests/rounds, register the quick counts and not the short ones" OFF)
 option(TENURE_FUZZ "build the libFuzzer targets (clang only)" OFF)
 set(TENURE_RAFT_SOURCE "" CACHE PATH "libraft source tree to build with its asserts on")
 
