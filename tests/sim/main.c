@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "tests/sim/sim.h"
+#include "tests/sim/sim_accidents.h"
 
 #define PATH_LEN      1024u
 #define THINK_MS_BUSY 100u /* some 180 calls a second over three nodes */
@@ -25,6 +26,7 @@ struct options {
 
 struct sums {
     uint64_t runs;
+    uint64_t accidents;
     double simulated_s;
     double core_s;
     struct sim_report seen;
@@ -49,7 +51,8 @@ int main(int argc, char **argv)
         (void)fprintf(stderr,
                       "usage: sim [--seed S] [--seeds N | --minutes N] [--seconds N] "
                       "[--nodes N] [--clients N] [--waiting N] [--keys N] [--think MS] [--faults] "
-                      "[--orders] [--histories FOLDER] [--twice] [--trace] [--quiet]\n");
+                      "[--orders] [--accidents all|NAME] [--histories FOLDER] [--twice] [--trace] "
+                      "[--quiet]\n");
         return 2;
     }
     struct sums sums = {0};
@@ -73,11 +76,11 @@ int main(int argc, char **argv)
         }
     }
     (void)printf("%" PRIu64 " runs, %.0f simulated s, %.0f per second of a core; %" PRIu64
-                 " calls, %" PRIu64 " faults, %" PRIu64 " entries, %" PRIu64 " unknown, %" PRIu64
-                 " snapshots installed: %s\n",
+                 " calls, %" PRIu64 " faults, %" PRIu64 " accidents, %" PRIu64 " entries, %" PRIu64
+                 " unknown, %" PRIu64 " snapshots installed: %s\n",
                  sums.runs, sums.simulated_s, sums.simulated_s / sums.core_s, sums.seen.calls,
-                 sums.seen.faults, sums.seen.entries, sums.seen.unknown, sums.seen.snapshots,
-                 well ? "every promise kept" : "BROKEN");
+                 sums.seen.faults, sums.accidents, sums.seen.entries, sums.seen.unknown,
+                 sums.seen.snapshots, well ? "every promise kept" : "BROKEN");
     return well ? 0 : 1;
 }
 
@@ -97,6 +100,9 @@ static bool parse(int argc, char **argv, struct options *out_options)
             out_options->quiet = true;
         } else if (i + 1 == argc) {
             return false;
+        } else if (strcmp(name, "--accidents") == 0 && sim_accidents_known(argv[i + 1])) {
+            out_options->config.accidents = argv[++i];
+            out_options->config.faults = true;
         } else if (strcmp(name, "--histories") == 0) {
             out_options->histories = argv[++i];
         } else {
@@ -196,14 +202,17 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     }
     if (!well) {
         (void)printf("%s\nagain: tests/sim/run --seed %" PRIu64 " --seconds %" PRIu64
-                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s\n",
+                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s\n",
                      sim->failure, seed, options->seconds, config.nodes, config.clients,
                      config.waiting, config.keys, config.think_ms, config.faults ? " --faults" : "",
-                     config.orders ? " --orders" : "");
+                     config.orders ? " --orders" : "",
+                     config.accidents != NULL ? " --accidents " : "",
+                     config.accidents != NULL ? config.accidents : "");
         show_nodes(sim);
     }
     (void)fflush(stdout);
     sums->runs++;
+    sums->accidents += sim->accidents;
     sums->simulated_s += simulated_s;
     sums->core_s += core_s;
     sums->seen.calls += report.calls;

@@ -8,6 +8,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
+#include "tests/sim/sim_accidents.h"
 #include "tests/sim/sim_check.h"
 #include "tests/sim/sim_clients.h"
 #include "tests/sim/sim_faults.h"
@@ -670,9 +671,11 @@ void sim_run(struct sim *sim, uint64_t seconds)
         sim_watch_begin(sim, i);
     }
     sim_faults_begin(sim);
+    sim_accidents_begin(sim);
     for (uint64_t ms = 0; ms < seconds * 1000 && sim->failure[0] == '\0'; ms += 100) {
         steps(sim, 100);
     }
+    sim_accidents_heal(sim);
     if (sim->config.faults) {
         sim_faults_heal(sim);
         check_progress(sim);

@@ -13,6 +13,7 @@
  *   sim_glue.c     a node among others: the product's gossip, peers and joining, on sim_seams.c
  *   sim_machine.c  what the product asks its machine for: chance, and the wall clock
  *   sim_faults.c   what goes wrong, by the seed, and its healing
+ *   sim_accidents.c  what happens to disks behind the back of their nodes
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/holding)
@@ -66,6 +67,7 @@ struct sim_config {
     bool sealed;               /* nodes speak TLS, and nobody joins without an invitation */
     bool faults;               /* things go wrong while there is load */
     bool orders;               /* and members leave, are removed, replaced, and told to lead */
+    const char *accidents;     /* and this one of sim_accidents.h happens, or "all"; NULL: none */
     bool trace;                /* print each event */
     FILE *history;             /* for tests/checker; NULL: none */
 };
@@ -131,6 +133,8 @@ struct sim {
     struct list old_disks;   /* that were lost: their events may still come */
     const char *log_event;   /* borrowed: lines of the nodes' logs that are counted; NULL: none */
     unsigned log_events;     /* so many came */
+    uint64_t accidents;      /* so many have begun */
+    bool accidents_on;       /* more may */
     bool founded;            /* there is a cluster; whoever is new joins it */
     bool loaded;             /* clients are at work */
     bool ending;             /* they begin nothing new */

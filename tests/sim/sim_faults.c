@@ -12,6 +12,7 @@
 #define LONG_RESTART_MS 9000u /* now and then: the log it needs is gone meanwhile */
 #define STRANDED_MS_MAX 500u
 #define FLAPS_MAX       8u
+#define RARE_FACTOR     10u
 #define LONG_RATE       1000 /* ten-thousandths: 10 % */
 #define GOOD_RATE       40   /* 0.4 % */
 #define DISK_FULL_KIB   1024u
@@ -100,6 +101,9 @@ void sim_faults_create(struct sim *sim)
         return;
     }
     faults->pause_ms = 100 + rng_below(&sim->rng, 1500);
+    if (sim->config.accidents != NULL && rng_chance(&sim->rng, 500)) {
+        faults->pause_ms *= RARE_FACTOR; /* the next fault would mend what an accident has left */
+    }
     faults->good_clocks = !rng_chance(&sim->rng, 150);
     faults->from_birth = rng_chance(&sim->rng, 200);
     faults->snapshot_entries = rng_chance(&sim->rng, 500) ? 40 + rng_below(&sim->rng, 300) : 0;
@@ -426,7 +430,7 @@ static bool begin_process(struct fault *fault)
  * somebody has in its log. */
 static bool may_lose_disk(const struct sim *sim)
 {
-    bool may = true;
+    bool may = sim->config.accidents == NULL;
     for (unsigned i = 0; i < sim->config.nodes && may; i++) {
         const struct sim_node *node = &sim->nodes[i];
         may = node->replica != NULL && !node->stopped;
