@@ -42,6 +42,7 @@ tenure_library(node-members SOURCES
     namesakes.c
     orders.c
     roles.c
+    twin.c
     LIBS node-gossip
 )
 
@@ -84,6 +85,7 @@ tenure_library(node-side SOURCES
     link_greet.c
     link_io.c
     link_peers.c
+    link_twin.c
     log.c
     loop.c
     node.c
@@ -99,6 +101,7 @@ tenure_library(node-side SOURCES
     node_rotation.c
     node_snapshot.c
     node_trust.c
+    node_twin.c
     node_warnings.c
     offline.c
     options.c

@@ -182,6 +182,7 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
     case FRAME_TYPE_REFUSED:
     case FRAME_TYPE_PING:
     case FRAME_TYPE_REST:
+    case FRAME_TYPE_TWIN:
     case FRAME_TYPE_PEERS:
     case FRAME_TYPE_ADMIT:
     case FRAME_TYPE_ADMIT_REPLY:

@@ -55,6 +55,7 @@ enum status links_open(struct loop *loop, const struct link_config *config,
     uint64_t random[2];
     CHECK(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random);
     links->instance = random[0];
+    links->started_ns = loop_now_ns(loop);
     rng_init(&links->rng, random[1]);
     link_targets_init(&links->targets);
     list_init(&links->all);
@@ -433,6 +434,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
         }
     }
     links_step_targets(links, now_ns);
+    links_step_twin_probe(links, now_ns);
 }
 
 static void step_link(struct link *link, uint64_t now_ns)

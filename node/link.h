@@ -13,6 +13,9 @@
  * one would come to light when the link breaks. So it is tried at once, by connections that ask
  * who is there and are closed (hazard M7).
  *
+ * A link is never given up for another process of the same node that started later: that one waits
+ * until the link has broken, or is told to stop (twin.h).
+ *
  * Sealed links speak TLS (tls/session.h): a peer is then who its certificate says, and a greeting
  * that claims anything else is refused. A node in clear that could prove who it is takes both, so
  * that a cluster can leave that behind node by node; it dials in clear. Of a sealed node and
@@ -70,6 +73,14 @@ struct link_callbacks {
     /* A peer (or a seed at that address) refused us, or was refused by us: a sentence. `dialled`:
      * where this node would go; else somebody has come to it, who may be anybody. */
     void (*on_refused)(void *ctx, const char *address, const char *why, bool dialled);
+
+    /* Two processes run with that node id, perhaps ours: this node has noticed, or a peer has.
+     * `address` is that of the one without a link, or "". Repeats for as long as it lasts. */
+    void (*on_twin)(void *ctx, uint64_t node_id, const char *address);
+
+    /* This process is the later of two with one node id: the owner stops at the end of this turn.
+     * `address` is that of the last links_probe_twin(), or ""; `why` is a sentence. */
+    void (*on_yield)(void *ctx, const char *address, const char *why);
 };
 
 struct link_config {
@@ -119,6 +130,18 @@ void links_add_seed(struct links *links, const char *address);
  * used. */
 bool links_try_seed(struct links *links, const char *address);
 void links_clear_seeds(struct links *links);
+
+/* Ask who is at that address, now and then ever less often, until another node answers there: a
+ * process with our own id leads to on_yield at the later of the two. After links_set_self(). An
+ * address that may not be used is ignored. */
+void links_probe_twin(struct links *links, const char *address);
+
+/* The first of these probes has ended, or there is none. */
+bool links_twin_probed(const struct links *links);
+
+/* While held, only the twin probe is dialled and nobody is heard. The uptime that greetings tell
+ * counts from the end of the hold. Before the first link. */
+void links_hold(struct links *links, bool held);
 
 /* NULL when unknown. */
 const char *links_peer_address(const struct links *links, uint64_t peer_id);

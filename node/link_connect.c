@@ -25,7 +25,6 @@ static void on_connection(uv_stream_t *server, int st);
 static void on_connect(uv_connect_t *connect, int st);
 static struct link *create_link(struct links *links, enum link_state state, struct tls *tls);
 static void set_socket_options(struct link *link);
-static void dial(struct links *links, struct link_target *target, uint64_t now_ns);
 static void drop_oldest_stranger(struct links *links);
 static bool mute(const struct links *links);
 static bool lives_no_more(const struct links *links, const struct link_target *target);
@@ -106,7 +105,7 @@ void links_step_targets(struct links *links, uint64_t now_ns)
         if (target->dial_at_ns <= now_ns && lives_no_more(links, target)) {
             link_target_failed(target, true, &links->rng, now_ns);
         } else if (target->dial_at_ns <= now_ns) {
-            dial(links, target, now_ns);
+            links_dial(links, target, now_ns);
         }
         if (target->dial != NULL) {
             links_wake(links, target->dial->deadline_ns);
@@ -226,7 +225,7 @@ static void set_socket_options(struct link *link)
     }
 }
 
-static void dial(struct links *links, struct link_target *target, uint64_t now_ns)
+void links_dial(struct links *links, struct link_target *target, uint64_t now_ns)
 {
     /* A probe speaks as the link does: a node in clear may be linked with one that is sealed. */
     bool sealed = links->sealed || (target->up != NULL && channel_is_sealed(target->up->channel));
@@ -234,7 +233,7 @@ static void dial(struct links *links, struct link_target *target, uint64_t now_n
     struct sockaddr_storage name;
     link->target = target;
     link->probes = target->up != NULL;
-    link->asks = link->probes || (target->once && !target->wanted);
+    link->asks = link->probes || link_is_twin_probe(link) || (target->once && !target->wanted);
     link->address = target->address;
     link->deadline_ns = now_ns + DIAL_NS;
     link->connect.data = link;
@@ -274,10 +273,11 @@ static bool lives_no_more(const struct links *links, const struct link_target *t
            (target->id != 0 && strcmp(target->text, links_address(links)) == 0);
 }
 
-/* It is to speak with TLS, and could not prove yet who it is, or can't say where it is reached. */
+/* It is held, is to speak with TLS and could not prove yet who it is, or can't say where it is
+ * reached. */
 static bool mute(const struct links *links)
 {
-    return (links->sealed && links->tls == NULL) || links->address[0] == '\0';
+    return links->held || (links->sealed && links->tls == NULL) || links->address[0] == '\0';
 }
 
 static void socket_address(const struct address *address, struct sockaddr_storage *out_name)

@@ -39,6 +39,7 @@ size_t link_frame_len_max(enum frame_type type)
     case FRAME_TYPE_WELCOME:
     case FRAME_TYPE_REFUSED:
     case FRAME_TYPE_JOIN:
+    case FRAME_TYPE_TWIN:
         return LINK_FRAME_HELLO_LEN_MAX;
     case FRAME_TYPE_PING:
     case FRAME_TYPE_REST:
@@ -118,7 +119,7 @@ void link_frame_greet(enum frame_type type, const struct link_greeting *greeting
     size_t address_len = strlen(greeting->address);
     CHECK(address_len <= LINK_FRAME_ADDRESS_LEN_MAX);
     size_t len = MAGIC_LEN + 2 + 2 + CLUSTER_ID_LEN + 8 + 8 + 8 + 8 + 1 + address_len;
-    link_frame_head(type, len, out);
+    link_frame_head(type, len + (greeting->has_uptime ? 8 : 0), out);
     buf_append(out, MAGIC, MAGIC_LEN);
     buf_append_u16(out, greeting->version_min);
     buf_append_u16(out, greeting->version_max);
@@ -129,6 +130,9 @@ void link_frame_greet(enum frame_type type, const struct link_greeting *greeting
     buf_append_u64(out, greeting->instance);
     buf_append_u8(out, (uint8_t)address_len);
     buf_append(out, greeting->address, address_len);
+    if (greeting->has_uptime) {
+        buf_append_u64(out, greeting->uptime_ns);
+    }
 }
 
 enum status link_frame_read_greeting(struct slice payload, struct link_greeting *out_greeting)
@@ -153,6 +157,8 @@ enum status link_frame_read_greeting(struct slice payload, struct link_greeting 
     if (cursor.short_ || greeting.version_min > greeting.version_max) {
         return STATUS_MALFORMED;
     }
+    greeting.has_uptime = cursor.len >= 8;
+    greeting.uptime_ns = take_number(&cursor, 8);
     *out_greeting = greeting;
     return STATUS_OK;
 }
@@ -181,6 +187,30 @@ enum status link_frame_read_refused(struct slice payload, struct link_refused *o
         return STATUS_MALFORMED;
     }
     *out_refused = refused;
+    return STATUS_OK;
+}
+
+void link_frame_twin(const struct link_twin_frame *frame, struct buf *out)
+{
+    size_t address_len = strnlen(frame->address, LINK_FRAME_ADDRESS_LEN_MAX);
+    link_frame_head(FRAME_TYPE_TWIN, 1 + 8 + 1 + address_len, out);
+    buf_append_u8(out, (uint8_t)frame->kind);
+    buf_append_u64(out, frame->node_id);
+    buf_append_u8(out, (uint8_t)address_len);
+    buf_append(out, frame->address, address_len);
+}
+
+enum status link_frame_read_twin(struct slice payload, struct link_twin_frame *out_frame)
+{
+    struct cursor cursor = {.base = payload.base, .len = payload.len};
+    struct link_twin_frame frame = {.kind = (enum link_twin_kind)take_number(&cursor, 1)};
+    frame.node_id = take_number(&cursor, 8);
+    size_t address_len = (size_t)take_number(&cursor, 1);
+    take_printable(&cursor, address_len, frame.address, LINK_FRAME_ADDRESS_LEN_MAX);
+    if (cursor.short_) {
+        return STATUS_MALFORMED;
+    }
+    *out_frame = frame;
     return STATUS_OK;
 }
 

@@ -4,15 +4,18 @@
  *   HELLO, WELCOME
  *            "TNRL", u16 lowest and u16 highest protocol version, 16 bytes cluster id, u64
  *            generation, u64 generation's random part, u64 node id, u64 instance, u8 length and
- *            bytes of the address where the sender is reached
+ *            bytes of the address where the sender is reached; then, but for the first release,
+ *            u64 nanoseconds for which the sender has run
  *   REFUSED  "TNRL", u8 code, u16 length and bytes of a sentence
  *   PING, REST
  *            nothing
+ *   TWIN     u8 kind, u64 node id, u8 length and bytes of an address; the last two are 0 and empty
+ *            but in a notice
  *   JOIN, JOIN_REPLY
  *            see peer_frame.h
  *
- * All numbers are little-endian. Bytes behind the last field of HELLO, WELCOME and REFUSED are
- * ignored, so that a later version may add some and still be told apart by its version numbers.
+ * All numbers are little-endian. Bytes behind the last field of HELLO, WELCOME, REFUSED and TWIN
+ * are ignored, so that a later version may add some and still be told apart by its version numbers.
  * Decoding trusts nothing. */
 #ifndef NODE_LINK_FRAME_H_
 #define NODE_LINK_FRAME_H_
@@ -60,6 +63,8 @@ struct link_greeting {
     uint64_t node_id;                 /* 0: none yet */
     uint64_t instance;                /* random, drawn at each start */
     char address[LINK_FRAME_ADDRESS_LEN_MAX + 1];
+    bool has_uptime;
+    uint64_t uptime_ns; /* 0 where there is none */
 };
 
 /* Append a whole frame; `type` is HELLO or WELCOME. */
@@ -79,6 +84,7 @@ enum link_refusal {
     LINK_REFUSAL_MALFORMED = 6,
     LINK_REFUSAL_BUSY = 7, /* no room for another peer */
     LINK_REFUSAL_TLS = 8,  /* one of the two speaks with TLS, the other one without */
+    LINK_REFUSAL_TWIN = 9, /* an older process of the refused node lives: stop */
 };
 
 struct link_refused {
@@ -89,6 +95,22 @@ struct link_refused {
 void link_frame_refuse(enum link_refusal code, const char *why, struct buf *out);
 NODISCARD enum status link_frame_read_refused(struct slice payload,
                                               struct link_refused *out_refused);
+
+/* The values are part of the peer protocol; a kind of a later version is ignored. */
+enum link_twin_kind {
+    LINK_TWIN_CHALLENGE = 1, /* answer, to show that you live */
+    LINK_TWIN_RESPONSE = 2,
+    LINK_TWIN_NOTICE = 3, /* a second process of that node was seen, with that address */
+};
+
+struct link_twin_frame {
+    enum link_twin_kind kind;
+    uint64_t node_id;
+    char address[LINK_FRAME_ADDRESS_LEN_MAX + 1]; /* printable ASCII */
+};
+
+void link_frame_twin(const struct link_twin_frame *frame, struct buf *out);
+NODISCARD enum status link_frame_read_twin(struct slice payload, struct link_twin_frame *out_frame);
 
 /* A cluster's identity for people: 32 hexadecimal digits, '.', generation, '.', 16 digits. */
 #define LINK_IDENTITY_TEXT_LEN 96u

@@ -1,10 +1,10 @@
 /* Who is at the other end: HELLO, WELCOME, REFUSED, and which of two connections of a pair stays.
  *
- * Both ends apply the same rule to the same facts, so they agree without asking: an older link to
- * another run (instance) of the peer is dead; of two that the same end dialled the newer stays; of
- * two that both ends dialled the one of the lower id stays. While the lower id's own HELLO is on
- * its way it refuses the other's at once; that is the usual case of two that dial each other, and
- * no link that was up is lost by it.
+ * Both ends apply the same rule to the same facts, so they agree without asking: of two that the
+ * same end dialled the newer stays; of two that both ends dialled the one of the lower id stays.
+ * While the lower id's own HELLO is on its way it refuses the other's at once; that is the usual
+ * case of two that dial each other, and no link that was up is lost by it. Whether another process
+ * (instance) of the peer may take a link is link_twin.c's.
  *
  * A probe greets as a node that looks for a cluster: it is told who is there, and no more comes of
  * it. So does whoever tries an address that a name led to: it may be another one of a peer that is
@@ -33,7 +33,6 @@ static void take_join(struct link *link, const struct link_frame *frame);
 static void leave(struct link *link);
 static void meet_cluster(struct link *link, const struct link_greeting *greeting);
 static bool judge(struct link *link, const struct link_greeting *greeting);
-static bool proves_id(const struct link *link, uint64_t id);
 static bool judge_cluster(struct link *link, const struct link_greeting *greeting);
 static void meet_generation(struct link *link, const struct link_greeting *greeting);
 static void show_ourselves(struct link *link);
@@ -104,7 +103,7 @@ void link_greet(struct link *link, const struct link_frame *frame)
     bool hello = link->state == LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_HELLO;
     bool welcome = link->state == LINK_STATE_GREETING && frame->type == FRAME_TYPE_WELCOME;
     struct link_greeting greeting;
-    if (link->state == LINK_STATE_GREETING && frame->type == FRAME_TYPE_REFUSED) {
+    if (link->state != LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_REFUSED) {
         take_refused(link, frame->payload);
     } else if (frame->type == FRAME_TYPE_JOIN || frame->type == FRAME_TYPE_JOIN_REPLY) {
         take_join(link, frame);
@@ -168,7 +167,7 @@ void link_end(struct link *link, enum status status)
 {
     struct links *links = link->links;
     bool greeted = link->state != LINK_STATE_GREETING && link->state != LINK_STATE_EXPECTING;
-    if (greeted || status == STATUS_OK || status == STATUS_IO) {
+    if (greeted || link_is_twin_probe(link) || status == STATUS_OK || status == STATUS_IO) {
         link_close(link, false);
         return;
     }
@@ -222,6 +221,9 @@ static void take_hello(struct link *link, const struct link_greeting *greeting)
         tell_refused(link, greeting->address, why);
         return;
     }
+    if (!link_admits(link, greeting)) {
+        return;
+    }
     struct link_target *target =
         link_targets_put(&links->targets, greeting->node_id, &address, loop_now_ns(links->loop));
     if (target == NULL) {
@@ -240,6 +242,10 @@ static void take_welcome(struct link *link, const struct link_greeting *greeting
     struct links *links = link->links;
     if (link_identity_none(&links->self.identity)) {
         meet_cluster(link, greeting);
+        return;
+    }
+    if (link_is_twin_probe(link)) {
+        link_take_twin_welcome(link, greeting);
         return;
     }
     if (link->probes) {
@@ -263,6 +269,9 @@ static void take_welcome(struct link *link, const struct link_greeting *greeting
         memcpy(text, dialled->text, sizeof text);
         link_close(link, true);
         tell_refused(link, text, why);
+        return;
+    }
+    if (!link_admits(link, greeting)) {
         return;
     }
     struct link_target *target = link_targets_find(&links->targets, greeting->node_id);
@@ -294,7 +303,7 @@ static void take_proof(struct link *link, const struct link_greeting *greeting)
 {
     struct link_target *target = link->target;
     bool found = target != NULL && greeting->node_id == target->id &&
-                 proves_id(link, greeting->node_id) &&
+                 link_proves_id(link, greeting->node_id) &&
                  link_identity_equal(&greeting->identity, &link->links->self.identity);
     link_close(link, !found);
     if (found) {
@@ -325,6 +334,9 @@ static void take_refused(struct link *link, struct slice payload)
     if (link_frame_read_refused(payload, &refused) != STATUS_OK) {
         link->links->stats.malformed++;
         link_close(link, true);
+        return;
+    }
+    if (link_take_twin_refusal(link, &refused)) {
         return;
     }
     bool duplicate = refused.code == LINK_REFUSAL_DUPLICATE;
@@ -369,7 +381,7 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
     struct links *links = link->links;
     char why[WHY_LEN];
     /* First: a stranger hears nothing of us. */
-    if (!proves_id(link, greeting->node_id)) {
+    if (!link_proves_id(link, greeting->node_id)) {
         (void)snprintf(why, sizeof why,
                        "node %016" PRIx64 " has shown the certificate of node %016" PRIx64,
                        greeting->node_id, channel_peer_id(link->channel));
@@ -395,6 +407,11 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
         return false;
     }
     bool same_id = greeting->node_id != 0 && greeting->node_id == links->self.node_id;
+    if (same_id && link_identity_none(&greeting->identity) && link->state == LINK_STATE_EXPECTING) {
+        show_ourselves(link); /* to a probe, which concludes for itself */
+        link_take_twin_hello(link, greeting);
+        return false;
+    }
     if (greeting->instance == links->instance || same_id) {
         (void)snprintf(why, sizeof why,
                        greeting->instance == links->instance
@@ -403,13 +420,16 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
                        greeting->node_id);
         link_refuse(link, LINK_REFUSAL_SELF, why);
         tell_refused(link, greeting->address, why);
+        if (link_identity_equal(&greeting->identity, &links->self.identity)) {
+            link_take_twin_hello(link, greeting);
+        }
         return false;
     }
     return judge_cluster(link, greeting);
 }
 
 /* In clear everybody is believed. */
-static bool proves_id(const struct link *link, uint64_t id)
+bool link_proves_id(const struct link *link, uint64_t id)
 {
     bool proves = link->links->sealed || channel_is_sealed(link->channel);
     return !proves || (id != 0 && channel_peer_id(link->channel) == id);
@@ -535,6 +555,7 @@ static void go_up(struct link *link, const struct link_greeting *greeting)
     target->failures = 0;
     link->peer_id = greeting->node_id;
     link->peer_instance = greeting->instance;
+    link_set_incumbent(link, greeting);
     link->received_ns = loop_now_ns(links->loop);
     link->sent_ns = link->received_ns;
     link_move(link, LINK_STATE_UP);
@@ -551,6 +572,8 @@ static void send_greeting(struct link *link, enum frame_type type)
         .version_max = LINK_FRAME_VERSION_MAX,
         .node_id = links->self.node_id,
         .instance = links->instance,
+        .has_uptime = true,
+        .uptime_ns = links_uptime_ns(links),
     };
     if (!link->asks) {
         greeting.identity = links->self.identity;

@@ -22,6 +22,7 @@
 #include "node/link.h"
 #include "node/link_frame.h"
 #include "node/link_peers.h"
+#include "node/twin.h"
 
 /* The first byte of a TLS connection (RFC 8446, section 5.1), and of no greeting. */
 #define LINK_TLS_FIRST 22u
@@ -58,6 +59,8 @@ struct link {
     uint64_t received_ns;   /* when bytes came last */
     uint64_t sent_ns;       /* when bytes were sent last */
     uint64_t written;       /* position in the stream, to count bytes */
+    struct twin_incumbent incumbent; /* while UP, as the next */
+    bool takes_twin_frames;
     bool silence_told;
     bool rests; /* the peer: it said so with the last that it sent */
 };
@@ -87,6 +90,12 @@ struct links {
     uint64_t instance; /* random, of this run: tells a restarted peer from one that dials twice */
     char address[ADDRESS_TEXT_LEN]; /* empty: see links_move() */
     struct link_targets targets;
+    struct link_target twin_probe; /* `wanted` while it is dialled; in no list of `targets` */
+    uint64_t twin_probe_at_ns;
+    struct link_twin_frame twin_notice; /* the last twin that this node has noticed */
+    uint64_t twin_notice_until_ns;      /* links that come up until then are told, too */
+    uint64_t started_ns; /* the uptime counts from then */
+    bool held;           /* see links_hold() */
     struct list all;
     struct list dirty;
     struct list strangers; /* accepted, not UP; oldest first */
@@ -132,6 +141,8 @@ NODISCARD enum status links_bind_server(struct links *links, const struct addres
 /* Dial whoever is due, and wake the timer for the others. */
 void links_step_targets(struct links *links, uint64_t now_ns);
 
+void links_dial(struct links *links, struct link_target *target, uint64_t now_ns);
+
 /* May that address be used here? */
 bool links_address_fine(const struct links *links, struct slice text, struct address *out_address);
 
@@ -141,7 +152,7 @@ void link_text_remote(const struct link *link, char out_text[ADDRESS_TEXT_LEN]);
 /* link_greet.c: who is at the other end. */
 void link_send_hello(struct link *link);
 
-/* A frame that came before the link was UP. */
+/* A frame that came before the link was UP, or a REFUSED at any time. */
 void link_greet(struct link *link, const struct link_frame *frame);
 
 /* Tell the other end why not, then close. */
@@ -152,6 +163,28 @@ void link_end(struct link *link, enum status status);
 
 /* Somebody speaks TLS to a node that does not. */
 void link_refuse_sealed(struct link *link);
+
+/* The other end has shown that node's certificate, or needs none. */
+bool link_proves_id(const struct link *link, uint64_t id);
+
+/* link_twin.c: two processes with one node id. */
+uint64_t links_uptime_ns(const struct links *links);
+void links_step_twin_probe(struct links *links, uint64_t now_ns);
+bool link_is_twin_probe(const struct link *link);
+
+/* The answer to our twin probe; and a HELLO that has our own node id. */
+void link_take_twin_welcome(struct link *link, const struct link_greeting *greeting);
+void link_take_twin_hello(struct link *link, const struct link_greeting *greeting);
+
+/* False: that refusal is not about a twin, and the link is as it was. */
+bool link_take_twin_refusal(struct link *link, const struct link_refused *refused);
+
+/* False: another process of that node keeps its link, and this one is refused. */
+bool link_admits(struct link *link, const struct link_greeting *greeting);
+
+/* The link comes up with that greeting. */
+void link_set_incumbent(struct link *link, const struct link_greeting *greeting);
+void link_take_twin_frame(struct link *link, struct slice payload);
 
 /* link_io.c: frames in and out. */
 extern const struct conn_callbacks link_conn_callbacks;

@@ -239,13 +239,13 @@ static bool may_send(const struct link *link, struct slice bytes)
 static void take_frame(struct link *link, const struct link_frame *frame)
 {
     struct links *links = link->links;
-    if (link->state != LINK_STATE_UP) {
+    if (link->state != LINK_STATE_UP || frame->type == FRAME_TYPE_REFUSED) {
         link_greet(link, frame);
     } else if (link_frame_for_owner(frame->type)) {
         links->callbacks.on_frame(links->callbacks.ctx, link->peer_id, frame->type,
                                   frame->payload);
-    } else if (frame->type == FRAME_TYPE_REFUSED) {
-        link_close(link, false); /* of two connections the peer keeps the other one */
+    } else if (frame->type == FRAME_TYPE_TWIN) {
+        link_take_twin_frame(link, frame->payload);
     } else if (frame->type != FRAME_TYPE_PING && frame->type != FRAME_TYPE_REST) {
         links->stats.malformed++; /* a second greeting: who it is may not change */
         link_close(link, true);

@@ -163,6 +163,10 @@ static enum node_exit open_all(struct node *node)
     if (code != NODE_EXIT_STOPPED) {
         return code;
     }
+    if (!node_twin_check(node)) {
+        return NODE_EXIT_REFUSED;
+    }
+    node_count_start(node);
     node->dispatch = dispatch_create(&(struct dispatch_config){
         .replica = node->replica,
         .transport = links_transport(node->links),
@@ -182,6 +186,7 @@ static enum node_exit open_all(struct node *node)
     if (node->callbacks.catches_signals) {
         loop_catch_signals(node->loop, on_signal, node);
     }
+    node_start_names(node);
     node_announce_self(node);
     for (uint32_t i = 0; i < node->peers.count; i++) {
         links_add_peer(node->links, node->peers.items[i].id, node->peers.items[i].address);
@@ -272,7 +277,6 @@ static enum node_exit open_links(struct node *node)
                   log_text("listen", node->config.listen),
                   log_text("advertise", node->config.advertise));
     }
-    node_count_start(node);
     return NODE_EXIT_STOPPED;
 }
 

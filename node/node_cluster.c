@@ -279,6 +279,8 @@ struct link_callbacks node_link_callbacks(struct node *node)
         .on_join = node_on_join,
         .on_joined = node_on_joined,
         .on_refused = on_link_refused,
+        .on_twin = node_on_twin,
+        .on_yield = node_on_yield,
     };
 }
 

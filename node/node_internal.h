@@ -15,6 +15,7 @@
 #include "node/loop.h"
 #include "node/members.h"
 #include "node/node.h"
+#include "node/node_twin.h"
 #include "node/peers.h"
 #include "node/resolver.h"
 #include "node/service.h"
@@ -153,7 +154,8 @@ struct node {
     enum node_phase phase;
     enum node_exit exit;
     bool failed;        /* fail-stop happened */
-    bool superseded;    /* a recovery has left this node behind: it stops behind this turn */
+    bool superseded;    /* by a recovery or by an older twin: it stops behind this turn */
+    struct node_twin twin;
     struct node_loss loss; /* of what older nodes granted until they met this one */
     bool founding;      /* the birth of a cluster is under way here */
     bool admitted;      /* a leader said that this node is a member, perhaps before this start */
@@ -211,8 +213,9 @@ void node_answer_founders(struct node *node);
 /* Who still waits won't hear how it ends. */
 void node_end_founders(struct node *node);
 
-/* node_names.c: host names are looked up from the first turn of the loop on. */
+/* node_names.c: host names are looked up from node_start_names() on, which needs the dispatcher. */
 void node_open_names(struct node *node);
+void node_start_names(struct node *node);
 void node_close_names(struct node *node);
 
 /* Others are told an address that has to be looked up. */

@@ -50,6 +50,10 @@ void node_open_names(struct node *node)
             endpoint_parse(slice_text(node->config.advertise), &names->items[OWN].endpoint);
         CHECK(st == STATUS_OK); /* the configuration was judged */
     }
+}
+
+void node_start_names(struct node *node)
+{
     if (node_has_name(node)) {
         wake(node, loop_now_ns(node->loop));
     }

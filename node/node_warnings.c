@@ -28,8 +28,13 @@ struct warning {
     }
 
 static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_twin(const struct node *node, char out_what[WHAT_LEN]);
 
 static const struct warning warnings[] = {
+    WARNING("twin", detect_twin,
+            "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
+            "supervisor from starting it. To add a node, start it on an empty directory with "
+            "--join."),
     WARNING("disk_full", detect_disk_full,
             "Make room on that file system, but delete nothing in the data directory. The node "
             "continues by itself."),
@@ -70,4 +75,9 @@ static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN])
     (void)snprintf(out_what, WHAT_LEN, "There is no room for the log in %.400s.",
                    node->config.data);
     return view.disk_full;
+}
+
+static bool detect_twin(const struct node *node, char out_what[WHAT_LEN])
+{
+    return node_twin_describe(node, out_what, WHAT_LEN);
 }

@@ -19,6 +19,7 @@ enum frame_type {
     FRAME_TYPE_JOIN = 5, /* in place of HELLO: a stranger with a join token wants a certificate */
     FRAME_TYPE_JOIN_REPLY = 6,
     FRAME_TYPE_REST = 7, /* a ping of one who speaks seldom now: suspect after 600 ms */
+    FRAME_TYPE_TWIN = 8, /* see twin.h; only to a peer whose greeting told its uptime */
     FRAME_TYPE_REPLICA = 16,
     FRAME_TYPE_FORWARD = 17, /* a command for the leader of a term */
     FRAME_TYPE_FORWARD_REPLY = 18,

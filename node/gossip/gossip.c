@@ -19,6 +19,7 @@ struct gossip {
     struct loop_timer *timer;
     struct swim *swim; /* NULL before gossip_begin, like the next */
     struct seal *seal;
+    uint64_t self_id;
     bool has_key;
     struct buf output;                   /* one datagram */
     uint8_t input[DATAGRAM_LEN_MAX + 1]; /* likewise; a longer one is none of ours */
@@ -97,6 +98,7 @@ void gossip_begin(struct gossip *gossip, const struct gossip_options *options)
     CHECK(gossip->swim == NULL && options->life > 0);
     gossip->seal = seal_create(options->identity, options->self_id, options->life);
     CHECK(gossip->seal != NULL);
+    gossip->self_id = options->self_id;
     struct swim_config config = {
         .self_id = options->self_id,
         .incarnation = options->life * SWIM_INCARNATIONS,
@@ -187,6 +189,10 @@ static void on_timer(void *ctx, uint64_t now_ns)
     struct gossip *gossip = ctx;
     struct swim_effect effect;
     swim_tick(gossip->swim, now_ns);
+    /* After a twin of this node has spoken, the others take our packets for replays. Its life shows
+     * in the incarnation with which this node has refuted it. */
+    uint64_t incarnation = swim_find(gossip->swim, gossip->self_id)->incarnation;
+    seal_outlive(gossip->seal, incarnation / SWIM_INCARNATIONS);
     while (swim_next_effect(gossip->swim, now_ns, &effect)) {
         switch (effect.kind) {
         case SWIM_EFFECT_KIND_SEND:

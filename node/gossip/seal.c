@@ -67,6 +67,13 @@ void seal_set_identity(struct seal *seal, const struct cluster_identity *identit
     put_u64(&seal->bound[9 + CLUSTER_ID_LEN], identity->generation_random);
 }
 
+void seal_outlive(struct seal *seal, uint64_t life)
+{
+    if (life > seal->life) {
+        seal->life = life + 1;
+    }
+}
+
 void seal_destroy(struct seal *seal)
 {
     if (seal == NULL) {

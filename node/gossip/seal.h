@@ -45,6 +45,9 @@ void seal_destroy(struct seal *seal);
 /* The cluster has another generation now: understand its nodes, and nobody of the one before. */
 void seal_set_identity(struct seal *seal, const struct cluster_identity *identity);
 
+/* Another process of this node may have spoken with that life: speak with a later one. */
+void seal_outlive(struct seal *seal, uint64_t life);
+
 /* Understand these, speak with the first. */
 void seal_set_keys(struct seal *seal, const struct seal_key *keys, unsigned count);
 

@@ -34,7 +34,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     (void)now_ns;
     struct link_bed *bed = ctx;
     for (unsigned i = 0; i < BED_NODES; i++) {
-        if (bed->nodes[i].links != NULL) {
+        if (bed->nodes[i].links != NULL && !bed->nodes[i].frozen) {
             links_flush(bed->nodes[i].links);
         }
     }
@@ -137,6 +137,22 @@ static void on_refused(void *ctx, const char *address, const char *why, bool dia
     (void)snprintf(node->refused_address, sizeof node->refused_address, "%s", address);
 }
 
+static void on_twin(void *ctx, uint64_t node_id, const char *address)
+{
+    struct bed_node *node = ctx;
+    (void)address;
+    node->twins++;
+    node->twin_id = node_id;
+}
+
+static void on_yield(void *ctx, const char *address, const char *why)
+{
+    struct bed_node *node = ctx;
+    (void)address;
+    node->yields++;
+    (void)snprintf(node->why, sizeof node->why, "%s", why);
+}
+
 static void on_closed(void *ctx)
 {
     struct bed_node *node = ctx;
@@ -229,6 +245,8 @@ struct bed_node *bed_start(struct link_bed *bed, unsigned idx, uint64_t id,
         .on_joined = on_joined,
         .on_generation = on_generation,
         .on_refused = on_refused,
+        .on_twin = on_twin,
+        .on_yield = on_yield,
     };
     struct link_config config = {.listen = "127.0.0.1:0", .sealed = bed->sealed};
     char why[256];

@@ -8,7 +8,7 @@
 #include "tests/node/drive.h"
 #include "tests/tls/tls_people.h"
 
-#define BED_NODES 3u
+#define BED_NODES 4u
 #define BED_PEERS 32u /* ids are below this */
 #define BED_STRANGER 20u /* the id that a raw socket greets with */
 
@@ -44,6 +44,10 @@ struct bed_node {
     char question[64];
     unsigned answered; /* our own JOIN */
     char answer[64];
+    unsigned twins; /* on_twin */
+    uint64_t twin_id;
+    unsigned yields;
+    bool frozen; /* what it queues is not written, as of a process that is paused or dead */
     bool closed;
 };
 

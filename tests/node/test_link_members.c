@@ -123,7 +123,8 @@ static void test_link__a_restarted_peer_replaces_its_dead_connection(void **stat
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
     /* A second run of node 2, while the first one's connection, dialled by the lower id, still
-     * looks alive: as after a power cut of its machine. */
+     * looks alive: as after a power cut of its machine. The first one sends nothing more. */
+    bed->nodes[1].frozen = true;
     struct bed_node *again = bed_start(bed, 2, 2, &bed_identity);
     bed_introduce(again, a);
     assert_true(bed_linked(again, a));

@@ -97,6 +97,7 @@ static void encode(enum frame_type type, struct buf *out)
     case FRAME_TYPE_REFUSED:
     case FRAME_TYPE_PING:
     case FRAME_TYPE_REST:
+    case FRAME_TYPE_TWIN:
     case FRAME_TYPE_REPLICA:
     case FRAME_TYPE_JOIN: /* from here on: test_trust_frame.c */
     case FRAME_TYPE_JOIN_REPLY:
