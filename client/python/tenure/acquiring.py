@@ -6,12 +6,11 @@ is interrupted ends them all the same, whether they had begun or not.
 
 from __future__ import annotations
 
-from tenure.answers import Outcomes
 from tenure.engine import Engine
 from tenure.holding import NOWHERE, Answer, sent_ns_of
 from tenure.keeping import Kept
 from tenure.process import now_ns
-from tenure.results import Holder, Item, Kind, Outcome, State
+from tenure.results import Holder, Item, Kind, Outcome, Outcomes, State
 
 
 class Acquiring:
@@ -27,7 +26,9 @@ class Acquiring:
         self._items = items
         self._ttl_ms = ttl_ms
         self._parts: list[tuple[Item, Kept, int, int]] = []  # with number and time of the write
+        self._answered: list[tuple[Kept, int]] = []  # with the number of the write
         self._reserved: list[bool] = []
+        self.outcomes = Outcomes()  # one for each key that was asked for, once they are known
 
     @property
     def asked(self) -> tuple[Item, ...]:
@@ -48,61 +49,52 @@ class Acquiring:
                 self._parts.append((item, *begun, sent_ns))
         return True
 
-    def answer(self, outcomes: Outcomes) -> None:
-        """One for each key that was asked for."""
+    def answer(self) -> None:
+        """Enters ``outcomes`` in the table."""
         parts, self._parts = self._parts, []
-        for (item, kept, number, sent_ns), outcome in zip(parts, outcomes):
+        for (item, kept, number, sent_ns), outcome in zip(parts, self.outcomes):
+            self._answered.append((kept, number))
             sent_ns = sent_ns_of(outcome, self._ttl_ms, sent_ns)
             answer = Answer(number, sent_ns, self._ttl_ms, self._engine.owner, outcome)
             self._engine.keeping.acquired(kept, answer, item, now_ns())
 
     def fail(self, is_unknown: bool) -> None:
-        """There was no answer, or it is there already."""
+        """The caller gets no outcomes, whether they are in the table already or not."""
         parts, self._parts = self._parts, []
         for _, kept, number, _ in parts:
             self._engine.keeping.not_acquired(kept, number, is_unknown, now_ns())
+        for kept, number in self._answered:
+            self._engine.keeping.disown(kept, number)
 
-    def join(self, outcomes: Outcomes) -> Outcomes:
+    def join(self) -> Outcomes:
         """The node's answers, and between them our own."""
-        answered = iter(outcomes)
+        answered = iter(self.outcomes)
         holder = Holder(self._engine.owner, State.DEL, 0, 0)
-        return [
+        return Outcomes(
             Outcome(item.key, Kind.TEARDOWN, NOWHERE, holder=holder)
             if is_reserved
             else next(answered)
             for item, is_reserved in zip(self._items, self._reserved)
-        ]
+        )
 
 
 class Closing:
-    """Keys that are to be ours no longer. Until that is decided nobody here acquires them."""
+    """A key whose marker is being claimed. Until that is decided nobody here acquires it."""
 
-    def __init__(self, engine: Engine, namespace: str, keys: list[str]) -> None:
-        self._engine = engine
-        self._namespace = namespace
-        self._keys = keys
-        self._closed: dict[str, Kept] = {}
-        self.is_refused = False  # the marker of a teardown of ours stands
+    def __init__(self, engine: Engine, namespace: str, key: str) -> None:
+        self._keeping = engine.keeping
+        self._place = (namespace, key)
+        self._closed: Kept | None = None
 
     def begin(self) -> bool:
-        """Behind whatever is asked of them now, for that may reach the node later."""
-        keeping = self._engine.keeping
-        if any(keeping.is_busy(self._namespace, key) for key in self._keys):
+        """Behind whatever is asked of it now, for that may reach the node later."""
+        if self._keeping.is_busy(*self._place):
             return False
-        self.is_refused = any(keeping.is_claimed(self._namespace, key) for key in self._keys)
-        for key in self._keys:
-            if key not in self._closed:  # one that is named twice is closed once
-                self._closed[key] = keeping.release(self._namespace, key)
+        self._closed = self._keeping.release(*self._place)
         return True
 
-    def end(self, refused: frozenset[str] = frozenset()) -> None:
-        """``refused``: those are still ours. Harmless where it has ended."""
-        closed, self._closed = self._closed, {}
-        for key, kept in closed.items():
-            self._engine.keeping.released(kept, key in refused)
-
-    def end_claim(self, answer: Answer) -> None:
-        """Likewise, where it was a marker that was claimed."""
-        closed, self._closed = self._closed, {}
-        for kept in closed.values():
-            self._engine.keeping.claimed(kept, answer, now_ns())
+    def end(self, answer: Answer) -> None:
+        """Harmless where it has ended, or never begun."""
+        closed, self._closed = self._closed, None
+        if closed is not None:
+            self._keeping.claimed(closed, answer, now_ns())

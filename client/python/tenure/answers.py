@@ -6,9 +6,8 @@ from typing import TypeVar, Union
 
 from tenure.errors import UnavailableError, UnknownError
 from tenure.protocol import Result
-from tenure.results import Count, Fields, Kind, Lease, Outcome, Page, RenewAll, Value
+from tenure.results import Count, Fields, Kind, Lease, Outcome, Outcomes, Page, RenewAll, Value
 
-Outcomes = list[Outcome]
 Leases = list[Union[Lease, None]]
 Members = list[dict[str, Value]]
 _Answer = TypeVar("_Answer")
@@ -28,7 +27,7 @@ def outcome(result: Result) -> Outcome:
 
 def outcomes(result: Result) -> Outcomes:
     """One for each key."""
-    return [_expect(Outcome, one) for one in _expect(tuple, result)]
+    return Outcomes(_expect(Outcome, one) for one in _expect(tuple, result))
 
 
 def leases(result: Result) -> Leases:

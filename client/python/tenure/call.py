@@ -15,7 +15,7 @@ from typing import Callable, Generic, TypeVar
 from tenure.connection import Connection, wait_until
 from tenure.errors import TenureError
 from tenure.pool import Connections
-from tenure.process import now_ns, process_stamp
+from tenure.process import clock_offset_ns, now_ns, process_stamp
 from tenure.protocol import (
     Reply,
     Request,
@@ -28,9 +28,8 @@ from tenure.protocol import (
 from tenure.reader import BrokenReply, Reader
 from tenure.results import Item, Kind, Outcome
 from tenure.rules import U32_MAX
-from tenure.session import NS_PER_MS, Action, Event, Session
+from tenure.session import ANSWER_GRACE_NS, NS_PER_MS, Action, Event, Session
 
-ANSWER_GRACE_NS = 50 * NS_PER_MS  # a node that gives up at the deadline says so just after it
 _OVERRUN_NS_MAX = 100 * NS_PER_MS  # by which a call may end after its deadline
 _RELEASE_NS_MIN = 40 * NS_PER_MS
 _RELEASE_NS_MAX = 1000 * NS_PER_MS
@@ -61,6 +60,7 @@ class Call(Generic[_Answer]):
         self._request = request
         self._deadline_ns = deadline_ns
         self._number = next(_numbers) % (PROBE_NUMBER - 1) + 1
+        request.clock_offset_ns = clock_offset_ns()
         self._message = encode_request(request, self._number, deadline_ns)
         self._session = Session(deadline_ns, request.read_only)
         self._connection: Connection | None = None

@@ -8,12 +8,14 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Callable, Iterable, Iterator, Sequence, TypeVar, Union
 
 from tenure import answers, rules
-from tenure.answers import Leases, Members, Outcomes
+from tenure.answers import Leases, Members
 from tenure.call import Call
+from tenure.pipeline import Job
+from tenure.pipelined_calls import OnEnded, run_jobs
 from tenure.pool import Pool
-from tenure.process import new_owner, now_ns, process_stamp
+from tenure.process import GeneratedOwner, now_ns
 from tenure.protocol import PROTOCOL_VERSION, Request, Result
-from tenure.results import Count, Fields, Item, Lease, Outcome, Page, RenewAll, State
+from tenure.results import Count, Fields, Item, Lease, Outcome, Outcomes, Page, RenewAll, State
 from tenure.session import NS_PER_MS
 from tenure.shutdown import Stop
 from tenure.teardown import Teardown
@@ -73,7 +75,13 @@ class Client:
             rules.RULE_IDLE_MAX,
         )
         self._pool = Pool(path, connections_idle_max)
-        self._made_owners: dict[tuple[int, int], str] = {}
+        self._generated = GeneratedOwner()
+
+    def __setstate__(self, state: dict[str, object]) -> None:
+        """A pickle of version 0.1.0 has its generated owners in ``_made_owners``: drops them."""
+        self._generated = GeneratedOwner()
+        self.__dict__.update(state)
+        self.__dict__.pop("_made_owners", None)
 
     def __enter__(self) -> Client:
         return self
@@ -92,13 +100,8 @@ class Client:
 
     @property
     def owner_id(self) -> str:
-        """Who asks. Another one after a fork, if the client made it itself."""
-        if self._owner is not None:
-            return self._owner
-        stamp = process_stamp()
-        made = self._made_owners.get(stamp)
-        # Of two threads that make one at the same time the first has made it.
-        return made if made is not None else self._made_owners.setdefault(stamp, new_owner())
+        """Who asks. Another one after a fork or unpickling, if the client made it itself."""
+        return self._generated.get() if self._owner is None else self._owner
 
     @property
     def namespace(self) -> str:
@@ -269,7 +272,8 @@ class Client:
         ``with`` block, however long that takes; see ``Teardown``.
 
         Where the answer was lost it is asked again until the deadline. Refused by HELD, TEARDOWN or
-        the like, which is ``Teardown.outcome``: leave the sandbox alone.
+        the like, which is ``Teardown.outcome``: leave the sandbox alone. TEARDOWN: another teardown
+        of this owner is running, in this process or another.
         """
         teardown = Teardown(self, self._space(namespace), key, rules.check_ttl_ms(ttl_ms))
         try:
@@ -473,6 +477,14 @@ class Client:
         request.check()
         length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
         return Watch(self._pool, request, length_ms)
+
+    def run(self, request: Request, deadline_ms: int, finish: Callable[[Result], object]) -> None:
+        """For the keeper: one call. ``finish`` sees the result even if an interrupt comes next."""
+        self._run(request, deadline_ms, finish)
+
+    def run_jobs(self, jobs: Sequence[Job], on_ended: OnEnded) -> None:
+        """For the keeper: many calls at once, on one connection."""
+        run_jobs(self._pool, jobs, on_ended)
 
     # --- node and cluster ---
 

@@ -29,6 +29,7 @@ SLICE_S = 1.0
 """The longest single wait: the kernel does not count suspend in a wait, and deadlines do."""
 
 _RECEIVE_LEN = 64 * 1024
+_NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # without it: Python ignores SIGPIPE
 _OURS = frozenset((__name__, Reader.__module__, socket.__name__))
 _OPERATIONS = ("__init__", "setblocking", "settimeout", "connect", "send", "recv", "shutdown")
 _NO_DESCRIPTOR = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
@@ -108,11 +109,38 @@ class Connection:
             if not self._wait_until(deadline_ns):
                 return not_submitted()
             try:
-                left = left[self._socket.send(left, socket.MSG_NOSIGNAL) :]
+                left = left[self._socket.send(left, _NO_SIGNAL) :]
             except OSError as error:
                 if not _is_only_late(error):
                     return not_connected()
         return None
+
+    def offer(self, data: bytearray, until_ns: int) -> int:
+        """Sends as much as the socket takes by then, and returns how much. If the connection is
+        broken the reader gets what is left to read, and its end."""
+        try:
+            if self.is_ours:
+                self._allow(until_ns)
+                return self._socket.send(data, _NO_SIGNAL)
+        except OSError as error:
+            if _is_only_late(error):
+                return 0
+        self.last_look()
+        self.reader.feed(b"")
+        return 0
+
+    def collect(self, until_ns: int) -> None:
+        """Gives the reader what has come, also if that instant has passed. May return early."""
+        try:
+            if self.is_ours:
+                self._allow(until_ns)
+                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
+                self._drain()
+                return
+        except OSError as error:
+            if _is_only_late(error):
+                return
+        self.reader.feed(b"")
 
     def receive(self, deadline_ns: int) -> bool:
         """As ``listen``; but where nothing came until then nothing can come any more, as
@@ -177,6 +205,11 @@ class Connection:
             with _ignoring_kernel_errors():
                 self._socket.shutdown(socket.SHUT_RDWR)
         self._socket.close()
+
+    def _allow(self, until_ns: int) -> None:
+        """The next operation may wait until then, and is tried once in any case."""
+        if not self._wait_until(until_ns):
+            self._socket.setblocking(False)
 
     def _wait_until(self, deadline_ns: int) -> bool:
         """Sets how long the next operation may take; False when there is no time left."""

@@ -10,7 +10,6 @@ from functools import partial
 from typing import Callable
 
 from tenure import rules
-from tenure.answers import Outcomes
 from tenure.client import Client
 from tenure.desk import Desk
 from tenure.errors import TenureError, UnknownError
@@ -18,8 +17,11 @@ from tenure.events import Event, EventKind, Verdict
 from tenure.holding import NEVER_NS, Answer, Standing, sent_ns_of
 from tenure.keeping import Batch, Keeping, News
 from tenure.losses import Losses
+from tenure.pipeline import Job
 from tenure.process import now_ns, process_stamp
-from tenure.results import ChangeKind, ListAgain, Position
+from tenure.protocol import Request
+from tenure.results import ChangeKind, ListAgain, Outcomes, Position
+from tenure.session import NS_PER_MS, no_answer
 from tenure.threads import report, start_thread
 from tenure.watch import Told
 
@@ -47,7 +49,7 @@ class Engine:
         self.desk = Desk(self._look)
         self._on_event = on_event
         self._stamp = process_stamp()
-        self._batches: queue.SimpleQueue[Batch | None] = queue.SimpleQueue()
+        self._passes: queue.SimpleQueue[list[Batch] | None] = queue.SimpleQueue()
         self._events: queue.SimpleQueue[Event | None] = queue.SimpleQueue()
         self._losses = Losses(
             client, self.owner, lambda told: self.desk.do(partial(self._doubt, told))
@@ -101,7 +103,7 @@ class Engine:
     def _stop(self) -> None:
         if not self._is_stopping:
             self._is_stopping = True
-            self._batches.put(None)
+            self._passes.put(None)
             self._events.put(None)
             self._losses.stop()
         if self._threads == 0:
@@ -115,11 +117,9 @@ class Engine:
         if self._is_stopping:
             return NEVER_NS
         at_ns = now_ns()
-        if not self._is_renewing:
-            batch = self.keeping.due(at_ns) or self.keeping.late(at_ns)
-            if batch is not None:
-                self._is_renewing = True
-                self._batches.put(batch)
+        if not self._is_renewing and (batches := self.keeping.next_pass(at_ns)):
+            self._is_renewing = True
+            self._passes.put(batches)
         if self.keeping.next_renewal_ns < NEVER_NS:
             self._losses.begin()
         while not self._is_telling and (news := self.keeping.news(at_ns)) is not None:
@@ -158,49 +158,53 @@ class Engine:
     def _told(self) -> None:
         self._is_telling = False
 
-    def _renewed(self, batch: Batch, outcomes: Outcomes | None, is_unknown: bool) -> None:
+    def _end_pass(self) -> None:
         self._is_renewing = False
-        at_ns = now_ns()
-        for index, kept in enumerate(batch.kept):
-            if batch.is_late:
-                self.keeping.late_ended(kept)
-                continue
-            if outcomes is None:
-                self.keeping.not_renewed(kept, is_unknown, at_ns)
-                continue
-            sent_ns = sent_ns_of(outcomes[index], batch.ttl_ms, batch.sent_ns)
-            answer = Answer(kept.renewal, sent_ns, batch.ttl_ms, self.owner, outcomes[index])
-            self.keeping.renewed(kept, answer, at_ns)
+
+    def _renewed(self, ended: list[tuple[Batch, Outcomes | TenureError]]) -> None:
+        for batch, result in ended:
+            at_ns = now_ns()
+            for index, kept in enumerate(batch.kept):
+                if batch.is_late:
+                    self.keeping.late_ended(kept)
+                elif isinstance(result, TenureError):
+                    self.keeping.not_renewed(kept, isinstance(result, UnknownError), at_ns)
+                else:
+                    sent_ns = sent_ns_of(result[index], batch.ttl_ms, batch.sent_ns)
+                    answer = Answer(kept.renewal, sent_ns, batch.ttl_ms, self.owner, result[index])
+                    self.keeping.renewed(kept, answer, at_ns)
 
     # --- the others ---
 
     def _renew(self) -> None:
-        while (batch := self._batches.get()) is not None:
-            outcomes, is_unknown = self._ask(batch)
-            self.desk.do(partial(self._renewed, batch, outcomes, is_unknown))
+        while (batches := self._passes.get()) is not None:
+            self._run_pass(batches)
+            self.desk.do(self._end_pass)
         self.desk.do(self._end_thread)
 
-    def _ask(self, batch: Batch) -> tuple[Outcomes | None, bool]:
-        """The outcomes, or None and whether it may have been done."""
-        length_ms = min(batch.ttl_ms // _CALLS_TTL, _CALL_MS_MAX)
-        ask = self.client.release_many
-        if not batch.is_late:
-            ask = partial(
-                self.client.renew_many, ttl_ms=batch.ttl_ms, reestablish=batch.reestablish
-            )
+    def _run_pass(self, batches: list[Batch]) -> None:
+        """Sends all batches at once, and hands each answer to the desk when it comes."""
+        unanswered = {self._job_of(batch): batch for batch in batches}
+
+        def on_ended(jobs: list[Job]) -> None:
+            ended = [(unanswered.pop(job), job.result) for job in jobs]
+            self.desk.do(partial(self._renewed, ended))
+
         try:
-            outcomes = ask(
-                batch.items,
-                namespace=batch.namespace,
-                owner=self.owner,
-                deadline_ms=max(length_ms, rules.DEADLINE_MS_MIN),
-            )
-        except TenureError as error:
-            return None, isinstance(error, UnknownError)
-        except Exception as error:  # a bug, for which the other leases need not end
+            self.client.run_jobs(list(unanswered), on_ended)
+        except Exception as error:  # a bug, for which the leases need not end
             report(error)
-            return None, True
-        return outcomes, False
+            for job in unanswered:
+                job.result = no_answer()
+            on_ended(list(unanswered))
+
+    def _job_of(self, batch: Batch) -> Job:
+        request = Request("release", batch.namespace, self.owner, tuple(batch.items))
+        if not batch.is_late:
+            request.method, request.ttl_ms = "renew", batch.ttl_ms
+            request.reestablish = batch.reestablish
+        length_ms = max(min(batch.ttl_ms // _CALLS_TTL, _CALL_MS_MAX), rules.DEADLINE_MS_MIN)
+        return Job(request, now_ns() + length_ms * NS_PER_MS)
 
     def _tell(self) -> None:
         self._teller = threading.current_thread()

@@ -34,7 +34,9 @@ NOWHERE = Position(0, 0, 0)
 _EARLY_PARTS = 100  # a hundredth of the TTL is given up: clocks may differ by that much
 _RENEWALS_TTL = 3  # two may fail before the lease is in danger
 _OPEN_MAX = 8  # writes that may still shorten it; more are taken together
-_EXTENDING = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED))
+
+EXTENDING = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED))
+"""Outcomes that give the lease a full TTL."""
 
 
 class Standing(enum.Enum):
@@ -114,7 +116,15 @@ class Holding:
         """Until when it may be believed to be ours; 0: it is not."""
         if not self.is_held:
             return 0
-        return min([self._until_ns, *(one.until_ns for one in self._open)])
+        until_ns = self._until_ns
+        for one in self._open:
+            until_ns = min(until_ns, one.until_ns)
+        return until_ns
+
+    @property
+    def has_open(self) -> bool:
+        """The effect of some write is not known yet."""
+        return bool(self._open)
 
     def ask(self, sent_ns: int, ttl_ms: int) -> int:
         """A write of this key is about to be sent. Returns the number by which its end is told;
@@ -139,7 +149,7 @@ class Holding:
             return
         self.position = answer.outcome.position
         self._heard = self.asked
-        if answer.outcome.kind in _EXTENDING:
+        if answer.outcome.kind in EXTENDING:
             self._extend(answer)
         else:
             self._refuse(answer, answer.outcome.holder)
@@ -161,6 +171,16 @@ class Holding:
         self.standing = self.told = Standing.NONE
         self.token = self.told_token = self._lost_token = 0
         self._let_go = self.asked
+
+    def give_up(self) -> None:
+        """It is lost for good, without a verdict of the node."""
+        self._lose()
+        self.is_final = True
+
+    def extend_open(self, until_ns: int) -> None:
+        """No open write can end the lease before that instant."""
+        for one in self._open:
+            one.until_ns = max(one.until_ns, until_ns)
 
     def expire(self, now_ns: int) -> None:
         """Looks at the deadline: what can't be believed any more is lost from now on. Before an
@@ -249,8 +269,7 @@ class Holding:
             left_ns = believed_ns(holder.ms_left)
             self._until_ns = min(self._until_ns, answer.sent_ns + left_ns)
         elif self.standing is not Standing.NONE:
-            self._lose()
-            self.is_final = True
+            self.give_up()
 
     def _lose(self) -> None:
         if self.is_held and self.told is not Standing.LOST:

@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
-from functools import partial
+import contextlib
 from types import TracebackType
 from typing import Callable
 
-from tenure import rules
-from tenure.acquiring import Acquiring, Closing
-from tenure.answers import Outcomes
+from tenure import answers, rules
+from tenure.acquiring import Acquiring
 from tenure.client import Client, Keys, items_of
 from tenure.engine import Engine, Listener
 from tenure.errors import TenureError, UnknownError
 from tenure.events import Verdict
-from tenure.holding import NEVER_NS, NOWHERE
+from tenure.holding import NEVER_NS
 from tenure.keeping import Kept, Mark
 from tenure.process import now_ns
-from tenure.protocol import Request
+from tenure.protocol import Request, Result
+from tenure.releasing import Release
 from tenure.reservation import Reservation
-from tenure.results import Holder, Item, Kind, Outcome, State
+from tenure.results import Item, Outcome, Outcomes
 from tenure.session import NS_PER_MS, not_submitted
 from tenure.shutdown import Ending, Stop
+
+_UNDO_MS_MIN = 40  # for releasing what an interrupted acquire was granted, as a call does
+_UNDO_MS_MAX = 1000
 
 
 class Keeper:
@@ -42,6 +45,7 @@ class Keeper:
 
     All methods may be called from any thread, and from ``on_event``, also ``close``.
     Signal handlers may ask ``holds``; for the rest they set a flag. Errors are those of the client.
+    An acquire that raises, KeyboardInterrupt included, releases what it alone was granted.
 
     Args:
         client: which must live on; leases are its owner's.
@@ -109,8 +113,7 @@ class Keeper:
         """
         items = (Item(key, None, meta, identity),)
         request = self._request("take", namespace, items, ttl_ms=ttl_ms)
-        one = partial(self._client.take, key, ttl_ms=ttl_ms, meta=meta, identity=identity)
-        return self._acquire(request, deadline_ms, lambda _, **how: [one(**how)])[0]
+        return self._acquire(request, deadline_ms, answers.outcome)[0]
 
     def claim(
         self,
@@ -127,15 +130,7 @@ class Keeper:
         """
         items = (Item(key, None, meta, identity),)
         request = self._request("claim", namespace, items, ttl_ms=ttl_ms, grace_ms=grace_ms)
-        one = partial(
-            self._client.claim,
-            key,
-            ttl_ms=ttl_ms,
-            grace_ms=grace_ms,
-            meta=meta,
-            identity=identity,
-        )
-        return self._acquire(request, deadline_ms, lambda _, **how: [one(**how)])[0]
+        return self._acquire(request, deadline_ms, answers.outcome)[0]
 
     def claim_many(
         self,
@@ -150,8 +145,7 @@ class Keeper:
         are not reserved here."""
         items = items_of(keys)
         request = self._request("claim", namespace, items, ttl_ms=ttl_ms, grace_ms=grace_ms)
-        many = partial(self._client.claim_many, ttl_ms=ttl_ms, grace_ms=grace_ms)
-        return self._acquire(request, deadline_ms, many)
+        return self._acquire(request, deadline_ms, answers.outcomes)
 
     def release(
         self,
@@ -161,35 +155,32 @@ class Keeper:
         namespace: str | None = None,
         deadline_ms: int | None = None,
     ) -> Outcome:
-        """As ``Client.release``. Whatever comes of it the lease is not held any more, unless it is
-        answered STALE. The marker of a teardown of ours is left alone: NOT_OWNER, as long as no
-        ``if_token`` names it."""
+        """Releases the token that the keeper holds, and nothing else of this owner: a teardown
+        marker, or a lease that was not acquired through this keeper, is answered NOT_OWNER.
+        Whatever comes of it, the lease is not held any more.
+
+        With ``if_token`` it is ``Client.release``. If that is answered STALE, or names another
+        token than the keeper's, the keeper goes on holding its lease, also after an error.
+        """
         self._engine.check_process()
         request = self._request("release", namespace, (Item(key, if_token),))
         until_ns = self._until_ns(deadline_ms)
-        space = request.namespace or ""
-        closing = Closing(self._engine, space, [key])
-        refused: frozenset[str] = frozenset()
+        desk, space = self._engine.desk, request.namespace or ""
+        release = Release(self._engine.keeping, self._engine.owner, (space, key), if_token)
         try:
-            if not self._engine.desk.ask(closing.begin, until_ns):
-                refused = frozenset((key,))
+            if not desk.ask(release.begin, until_ns):
+                release.cancel()
                 raise not_submitted()
-            if closing.is_refused and if_token is None:
-                holder = Holder(self._engine.owner, State.DEL, 0, 0)
-                outcome = Outcome(key, Kind.NOT_OWNER, NOWHERE, holder=holder)
-            else:
-                outcome = self._client.release(
-                    key,
-                    if_token=if_token,
-                    namespace=space,
-                    owner=self._engine.owner,
-                    deadline_ms=_left_ms(until_ns),
+            while (outcome := release.outcome) is None:
+                left_ms = _left_ms(until_ns)
+                release.answered(
+                    self._client.release(
+                        key, if_token=release.token, namespace=space, deadline_ms=left_ms
+                    )
                 )
-            if outcome.kind is Kind.STALE:
-                refused = frozenset((key,))
-            self._engine.desk.tell(lambda: closing.end(refused))
+            desk.tell(lambda: release.end(now_ns()))
         except BaseException:  # of a signal handler among it, before that was told
-            self._engine.desk.tell(lambda: closing.end(refused))
+            desk.tell(lambda: release.end(now_ns()))
             raise
         return outcome
 
@@ -313,33 +304,46 @@ class Keeper:
         return now_ns() + length_ms * NS_PER_MS
 
     def _acquire(
-        self,
-        request: Request,
-        deadline_ms: int | None,
-        ask: Callable[..., Outcomes],
+        self, request: Request, deadline_ms: int | None, check: Callable[[Result], object]
     ) -> Outcomes:
-        """``ask`` gets what is not reserved, and by name what the client's verbs have in common."""
+        """Asks for the keys that are not reserved; ``check`` may raise in place of the outcomes.
+
+        Nothing but the return follows the ``try``, so that no signal handler runs there."""
         self._engine.check_process()
         until_ns = self._until_ns(deadline_ms)
         desk, space = self._engine.desk, request.namespace or ""
         acquiring = Acquiring(self._engine, space, request.items, request.ttl_ms or 0)
+
+        def record(result: Result) -> None:
+            check(result)
+            acquiring.outcomes = answers.outcomes(result)
+
         try:
             if not desk.ask(acquiring.begin, until_ns):
                 raise not_submitted()
-            outcomes: Outcomes = []
-            if acquiring.asked:
-                outcomes = ask(
-                    acquiring.asked,
-                    namespace=space,
-                    owner=self._engine.owner,
-                    deadline_ms=_left_ms(until_ns),
-                )
-            desk.ask(lambda: acquiring.answer(outcomes))
+            request.items = acquiring.asked
+            if request.items:
+                self._client.run(request, _left_ms(until_ns), record)
+            desk.ask(acquiring.answer)
+            outcomes = acquiring.join()
         except BaseException as error:
-            is_unknown = isinstance(error, UnknownError) or not isinstance(error, TenureError)
-            desk.tell(lambda: acquiring.fail(is_unknown))
+            is_not_done = isinstance(error, TenureError) and not isinstance(error, UnknownError)
+            desk.tell(lambda: acquiring.fail(len(acquiring.outcomes) > 0 or not is_not_done))
+            self._release_unseen(space, acquiring.outcomes, until_ns)
             raise
-        return acquiring.join(outcomes)
+        return outcomes
+
+    def _release_unseen(self, namespace: str, outcomes: Outcomes, until_ns: int) -> None:
+        """Releases the new leases of an acquire that raised; if that fails their TTL ends them."""
+        items = [
+            Item(one.key, one.token)
+            for one in outcomes
+            if one.ok and not one.held_before and not self.holds(one.key, namespace=namespace)
+        ]
+        if items and self._engine.is_ours:
+            length_ms = min(max(_left_ms(until_ns), _UNDO_MS_MIN), _UNDO_MS_MAX)
+            with contextlib.suppress(TenureError):
+                self._client.release_many(items, namespace=namespace, deadline_ms=length_ms)
 
 
 def _left_ms(until_ns: int) -> int:

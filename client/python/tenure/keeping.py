@@ -10,8 +10,11 @@ An *epoch* is drawn when an acquire of a key begins and when it ends. A verdict 
 it saw: if the key has another by now, somebody here acquired it since, and the verdict says nothing
 any more.
 
-The same machine as client/keeping.h. Pure: time comes in. One thread at a time, but for
-``Kept.shown``.
+Leases of one namespace and TTL form a *group*, which one request renews. A *pass* has the requests
+of all groups that are due, to be sent together.
+
+The same machine as client/keeping.h; tests/golden/keeper holds the two together. Pure: time comes
+in. One thread at a time, but for ``Kept.shown``.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field, replace
 
-from tenure.holding import NEVER_NS, NOWHERE, Answer, Holding, Standing
+from tenure.holding import EXTENDING, NEVER_NS, NOWHERE, Answer, Holding, Standing, believed_ns
 from tenure.results import Change, Holder, Item, Kind, Outcome, Position, State
 from tenure.rules import KEYS_MAX
 from tenure.schedule import Schedule
@@ -68,6 +71,8 @@ class Kept:
     meta: bytes | None = None  # what a table that lost it is given again, as the next
     identity: bytes | None = None
     granted: int = 0  # token of the newest grant, with which these were asked for
+    sole_acquire: int = 0  # number of the only acquire that was granted it; 0: there were more
+    open_ttl_ms: int = 0  # smallest one of the writes that are not answered
     doubt: Position = NOWHERE  # where it was not ours any more, heard during an acquire
     regranted: Position = NOWHERE  # where our name was granted it again, likewise
     named: int = 0  # largest token that an answer has named
@@ -133,8 +138,9 @@ class Keeping:
         self.all: dict[tuple[str, str], Kept] = {}
         self._ends: Schedule[Kept] = Schedule()  # when they can't be believed any more
         self._news: Schedule[Kept] = Schedule()  # of whom there is something to tell, all now
-        self._late: dict[Kept, None] = {}  # whose leftovers nobody lets go yet
+        self._late: dict[str, dict[Kept, None]] = {}  # leftovers not being let go, by namespace
         self._due: dict[tuple[str, int], Schedule[Kept]] = {}  # by namespace and TTL
+        self._groups: Schedule[tuple[str, int]] = Schedule()  # when their first lease is due
         self._epoch = 0
 
     # --- acquiring: each begin has one end, of either kind ---
@@ -145,7 +151,7 @@ class Keeping:
         kept = self.all.get((namespace, key))
         if kept is None or kept.mark in _REFUSING:
             return False
-        is_leaving = kept.leftover != 0 and kept not in self._late
+        is_leaving = kept.leftover != 0 and kept not in self._late.get(namespace, ())
         return kept.is_closed or is_leaving or kept.mark is Mark.ASKED
 
     def is_reserved(self, namespace: str, key: str) -> bool:
@@ -162,7 +168,7 @@ class Keeping:
             raise AssertionError(f"{key} can't be acquired now")
         kept.acquires += 1
         kept.epoch = self._next_epoch()
-        number = kept.holding.ask(sent_ns, ttl_ms)
+        number = _ask(kept, sent_ns, ttl_ms)
         self._settle(kept)
         return kept, number
 
@@ -175,12 +181,14 @@ class Keeping:
         self._expire(now_ns)
         _note_absent(kept, outcome)
         _meet(kept, outcome)
+        if outcome.kind is Kind.GRANTED:
+            kept.sole_acquire = 0 if kept.holding.is_held else answer.number
         if outcome.kind is Kind.GRACE and kept.holding.is_held:
             # Nobody has it: the table has lost it, which its next renewal will find as well.
             kept.holding.not_done(answer.number)
             kept.has_lapsed = True
         else:
-            kept.holding.answered(_placed(kept, answer))
+            _take_answer(kept, answer)
         if outcome.kind is Kind.GRANTED and kept.granted < (outcome.token or 0):
             self._take_grant(kept, answer, item)
         _note_settled(kept, answer)
@@ -201,6 +209,17 @@ class Keeping:
             kept.holding.not_done(number)
             kept.holding.standing = before
         self._end_acquire(kept)
+
+    def disown(self, kept: Kept, number: int) -> None:
+        """The caller of that acquire never saw its grant. Unless another acquire was granted the
+        lease as well, it is lost for good, and the caller's to release."""
+        if self.all.get(kept.place) is not kept or kept.sole_acquire != number:
+            return
+        if kept.holding.standing is not Standing.NONE and not kept.holding.is_final:
+            kept.holding.give_up()
+            kept.has_lapsed = False
+            _tell_again(kept)
+            self._settle(kept)
 
     # --- releasing ---
 
@@ -226,8 +245,7 @@ class Keeping:
         if not is_refused:
             kept.holding.let_go()
             kept.unsettled = 0  # whatever there was of ours went with it
-            if kept in self._late:
-                del self._late[kept]
+            if self._unlist_late(kept):
                 kept.leftover = 0
         self._settle(kept)
 
@@ -260,25 +278,40 @@ class Keeping:
         is_granted = answer.outcome.kind is Kind.GRANTED
         if is_granted and kept.mark is Mark.RESERVED:
             kept.mark = Mark.CLAIMED
-        if not is_granted:
+        if not is_granted and answer.outcome.kind is not Kind.UNAVAILABLE:
             kept.acquires += 1
             # So late it counts whatever was heard meanwhile: a refusal gives nothing back.
-            answer.number = kept.holding.ask(answer.sent_ns, answer.ttl_ms)
+            answer.number = _ask(kept, answer.sent_ns, answer.ttl_ms)
             self.acquired(kept, answer, Item(kept.key), now_ns)
         self.released(kept, is_refused=not is_granted)
 
     # --- renewing ---
 
-    def due(self, now_ns: int) -> Batch | None:
-        """Leases that are due, or nearly; None: nobody is. Each gets one answer."""
+    def next_pass(self, now_ns: int) -> list[Batch]:
+        """What to ask now: a batch for each group that is due, or nearly if one is, and the
+        releases of leftovers. It ends once it has as many leases as one call may."""
+        batches: list[Batch] = []
+        count = 0
+        while count < KEYS_MAX and (batch := self.due(now_ns, joins=count > 0)) is not None:
+            batches.append(batch)
+            count += len(batch.kept)
+        while count < 2 * KEYS_MAX and (batch := self.late(now_ns)) is not None:
+            batches.append(batch)
+            count += len(batch.kept)
+        return batches
+
+    def due(self, now_ns: int, joins: bool = False) -> Batch | None:
+        """Leases of the next group that are due, or nearly; None: nobody is. Each gets one answer.
+        ``joins``: a pass is being sent anyway, so nearly due is enough for the first one, too."""
         self._expire(now_ns)
-        group = min(
-            self._due, key=lambda group: _first_ns(self._due[group]), default=None
-        )
-        if group is None or _first_ns(self._due[group]) > now_ns:
+        next_group = self._groups.first()
+        if next_group is None:
+            return None
+        first_ns, group = next_group
+        until_ns = now_ns + group[1] * NS_PER_MS // _EARLY_PARTS
+        if first_ns > (until_ns if joins else now_ns):
             return None
         schedule, length = self._due[group], 0
-        until_ns = now_ns + group[1] * NS_PER_MS // _EARLY_PARTS
         batch: Batch | None = None
         while (first := schedule.first()) is not None:
             due_ns, kept = first
@@ -322,7 +355,7 @@ class Keeping:
                 kept.retry_ns = _AT_ONCE_NS
         else:
             _meet(kept, outcome)
-            holding.answered(_placed(kept, answer))
+            _take_answer(kept, answer)
             kept.token = holding.token
         _note_settled(kept, answer)
         if holding.is_final and not was_final:
@@ -330,7 +363,7 @@ class Keeping:
         leftover = _leftover_of(kept, outcome, is_ours)
         if leftover:
             kept.leftover = leftover
-            self._late[kept] = None
+            self._late.setdefault(kept.namespace, {})[kept] = None
         self._settle(kept)
 
     def not_renewed(self, kept: Kept, is_unknown: bool, now_ns: int) -> None:
@@ -369,7 +402,7 @@ class Keeping:
         holder = Holder(change.owner, change.state, change.token, 0)
         outcome = Outcome(change.key, Kind.LOST, position, holder=holder)
         # As if it was asked for now: it counts whatever is heard of after it from before.
-        number = kept.holding.ask(now_ns, kept.ttl_ms)
+        number = _ask(kept, now_ns, kept.ttl_ms)
         _meet(kept, outcome)
         kept.holding.answered(Answer(number, now_ns, kept.ttl_ms, "", outcome))
         _tell_again(kept)  # it may have been told lost before, but not for good
@@ -399,20 +432,21 @@ class Keeping:
     def late(self, now_ns: int) -> Batch | None:
         """Leases to be released, by the tokens that their items name; acquires of them wait. None:
         there are none. What is not released then ends by itself."""
-        batch: Batch | None = None
-        length = 0
-        for kept in list(self._late):
-            if kept.acquires > 0:
-                continue  # it has its turn when that has ended: it may be granted once more
-            if batch is None:
-                batch = Batch(kept.namespace, kept.ttl_ms, False, now_ns, is_late=True)
-            length += kept.length
-            is_full = length > BATCH_LEN_MAX or len(batch.kept) == KEYS_MAX
-            if kept.namespace == batch.namespace and (not batch.kept or not is_full):
-                del self._late[kept]
+        for namespace, listed in self._late.items():
+            batch, length = Batch(namespace, 0, False, now_ns, is_late=True), 0
+            # A key that is being acquired has its turn after that: it may be granted once more.
+            for kept in (kept for kept in listed if kept.acquires == 0):
+                length += kept.length
+                if length > BATCH_LEN_MAX or len(batch.kept) == KEYS_MAX:
+                    break
+                batch.ttl_ms = batch.ttl_ms or kept.ttl_ms
                 batch.kept.append(kept)
                 batch.items.append(Item(kept.key, kept.leftover))
-        return batch
+            if batch.kept:
+                for kept in batch.kept:
+                    self._unlist_late(kept)
+                return batch
+        return None
 
     def late_ended(self, kept: Kept) -> None:
         """That call has ended, however it went."""
@@ -456,7 +490,7 @@ class Keeping:
     @property
     def next_renewal_ns(self) -> int:
         """When to ask for ``due`` again."""
-        return min(map(_first_ns, self._due.values()), default=NEVER_NS)
+        return _first_ns(self._groups)
 
     @property
     def next_news_ns(self) -> int:
@@ -508,12 +542,30 @@ class Keeping:
     def _plan(self, kept: Kept, at_ns: int) -> None:
         """When it is to be renewed next."""
         group = (kept.namespace, kept.ttl_ms)
+        schedule = self._due.get(group)
         if at_ns < NEVER_NS:
-            self._due.setdefault(group, Schedule()).move(kept, at_ns)
-        elif group in self._due:
-            self._due[group].remove(kept)
-            if not self._due[group]:
-                del self._due[group]
+            if schedule is None:
+                schedule = self._due[group] = Schedule()
+            schedule.move(kept, at_ns)
+        elif schedule is None:
+            return
+        else:
+            schedule.remove(kept)
+        if (first := schedule.first()) is not None:
+            self._groups.move(group, first[0])
+        else:
+            self._groups.remove(group)
+            del self._due[group]
+
+    def _unlist_late(self, kept: Kept) -> bool:
+        """True: its leftover was waiting to be let go."""
+        listed = self._late.get(kept.namespace, {})
+        if kept not in listed:
+            return False
+        del listed[kept]
+        if not listed:
+            del self._late[kept.namespace]
+        return True
 
     def _take_grant(self, kept: Kept, answer: Answer, item: Item) -> None:
         self._plan(kept, NEVER_NS)  # its TTL may be another one
@@ -523,7 +575,7 @@ class Keeping:
         kept.retry_ns = answer.sent_ns if is_doubted else 0
         kept.has_lapsed = False
         kept.leftover = 0  # it was replaced by that
-        self._late.pop(kept, None)
+        self._unlist_late(kept)
         kept.ttl_ms = answer.ttl_ms
         kept.meta = kept.meta if item.meta is None else bytes(item.meta)
         kept.identity = kept.identity if item.identity is None else bytes(item.identity)
@@ -551,11 +603,11 @@ class Keeping:
         kept.is_restoring = kept.has_lapsed
         kept.has_lapsed = False
         kept.retry_ns = 0
-        kept.renewal = kept.holding.ask(now_ns, kept.ttl_ms)
+        kept.renewal = _ask(kept, now_ns, kept.ttl_ms)
         self._settle(kept)
 
 
-def _first_ns(schedule: Schedule[Kept]) -> int:
+def _first_ns(schedule: Schedule[Kept] | Schedule[tuple[str, int]]) -> int:
     first = schedule.first()
     return NEVER_NS if first is None else first[0]
 
@@ -606,11 +658,22 @@ def _token_in(outcome: Outcome) -> int:
     return max(outcome.token or 0, outcome.holder.token if outcome.holder else 0)
 
 
-def _placed(kept: Kept, answer: Answer) -> Answer:
-    """One with a smaller token than was named may be of a log that has ended, at a higher index."""
+def _ask(kept: Kept, sent_ns: int, ttl_ms: int) -> int:
+    kept.open_ttl_ms = min(kept.open_ttl_ms, ttl_ms) if kept.holding.has_open else ttl_ms
+    return kept.holding.ask(sent_ns, ttl_ms)
+
+
+def _take_answer(kept: Kept, answer: Answer) -> None:
+    """One with a smaller token than was named may be of a log that has ended, at a higher index.
+
+    An open write may wait at the node for longer than its TTL. If it was done before the lease was
+    extended it has no effect any more, and if it is done later it lasts for its TTL from then on.
+    """
     if 0 < _token_in(answer.outcome) < kept.named:
-        return replace(answer, outcome=replace(answer.outcome, position=NOWHERE))
-    return answer
+        answer = replace(answer, outcome=replace(answer.outcome, position=NOWHERE))
+    kept.holding.answered(answer)
+    if kept.holding.has_open and answer.outcome.kind in EXTENDING:
+        kept.holding.extend_open(answer.sent_ns + believed_ns(kept.open_ttl_ms))
 
 
 def _doubt_grants(kept: Kept, position: Position) -> None:

@@ -39,6 +39,10 @@ class Pool:
         self._idle_max = idle_max
         self._idle: deque[Connection] = deque()
 
+    def __reduce__(self) -> tuple[type[Pool], tuple[bytes, int]]:
+        """A pickle or a deep copy starts without connections."""
+        return Pool, (self._path, self._idle_max)
+
     def take(self) -> Connection | None:
         """An idle connection that is fit for use, or None. It is the caller's until given back."""
         while True:

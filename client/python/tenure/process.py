@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import socket
 import time
@@ -9,26 +10,63 @@ import uuid
 
 _HOST_LEN_MAX = 200  # of the host's name in an owner
 
-_generation = 0
+# macOS has no CLOCK_BOOTTIME; its CLOCK_MONOTONIC counts suspend.
+_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+
+_nonce = 0
+_clock_offset_ns = 0
 
 
-def _count_fork() -> None:
-    global _generation  # one number for the whole process is what this is about
-    _generation += 1
+def _start_process() -> None:
+    """At import, and in each forked child, which may be in another time namespace."""
+    global _nonce, _clock_offset_ns  # values of the whole process are what this is about
+    _nonce = uuid.uuid4().int
+    with contextlib.suppress(OSError):  # no /proc, or a kernel without time namespaces
+        # The file describes the namespace of our children, which is ours unless we have unshared.
+        if os.readlink("/proc/self/ns/time") == os.readlink("/proc/self/ns/time_for_children"):
+            with open("/proc/self/timens_offsets", "rb") as offsets:
+                for clock, seconds, nanoseconds in map(bytes.split, offsets):
+                    if clock == b"boottime":
+                        _clock_offset_ns = int(seconds) * 10**9 + int(nanoseconds)
 
 
-os.register_at_fork(after_in_child=_count_fork)
+_start_process()
+os.register_at_fork(after_in_child=_start_process)
+
+
+def clock_offset_ns() -> int:
+    """How far ``now_ns`` is ahead of the host's CLOCK_BOOTTIME; 0 outside a time namespace."""
+    return _clock_offset_ns
 
 
 def process_stamp() -> tuple[int, int]:
-    """Equal in one process only. A pid alone could return among descendants, and the count alone
-    misses a fork that was not Python's."""
-    return (_generation, os.getpid())
+    """Equal in one process only. A pid alone repeats in other PID namespaces and over time, and the
+    random number alone misses a fork that was not Python's."""
+    return (_nonce, os.getpid())
 
 
 def now_ns() -> int:
     """Now on CLOCK_BOOTTIME, in nanoseconds: the clock of deadlines, which counts suspend."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+    return time.clock_gettime_ns(_CLOCK)
+
+
+class GeneratedOwner:
+    """The owner of a client that was given none: one per process. Copies within the process share
+    it. A forked child generates its own, and a pickle does not contain it."""
+
+    def __init__(self) -> None:
+        self._by_stamp: dict[tuple[int, int], str] = {}
+
+    def get(self) -> str:
+        """The owner of this process; of two threads that generate one at once the first wins."""
+        stamp = process_stamp()
+        return self._by_stamp.get(stamp) or self._by_stamp.setdefault(stamp, new_owner())
+
+    def __reduce__(self) -> tuple[type[GeneratedOwner], tuple[()]]:
+        return GeneratedOwner, ()
+
+    def __deepcopy__(self, memo: object) -> GeneratedOwner:
+        return self
 
 
 def new_owner() -> str:

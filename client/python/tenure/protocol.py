@@ -151,6 +151,8 @@ class Request:
     uses: int | None = None
     invite_id: int | None = None
     version: int | None = None
+    clock_offset_ns: int = 0
+    """Of the sender's time namespace, in which its deadline is given."""
 
     @property
     def read_only(self) -> bool:
@@ -246,6 +248,8 @@ def encode_request(request: Request, number: int, deadline_ns: int | None = None
     names = _names_of(request)
     if deadline_ns is not None:
         names["deadline_ns"] = deadline_ns
+        if request.clock_offset_ns != 0:
+            names["host_deadline_ns"] = deadline_ns - request.clock_offset_ns
     data: bytes = msgpack.packb([0, number, request.method, names], use_bin_type=True)
     if len(data) > MESSAGE_LEN_MAX:
         raise InvalidError("larger than a message may be", status="TOO_LARGE")

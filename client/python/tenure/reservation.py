@@ -16,6 +16,7 @@ from tenure.engine import Engine
 from tenure.holding import Answer
 from tenure.keeping import Kept, Mark
 from tenure.process import now_ns
+from tenure.results import Outcome
 from tenure.session import NS_PER_MS, not_submitted
 from tenure.teardown import Teardown
 
@@ -58,22 +59,22 @@ class Reservation:
         began_ns = now_ns()
         until_ns = began_ns + length_ms * NS_PER_MS
         # The lease is let go first, or its next renewal would tell of a loss.
-        closing = Closing(engine, self._namespace, [self._key])
-        teardown = Teardown(engine.client, self._namespace, self._key, ttl_ms, self._let_go)
+        closing = Closing(engine, self._namespace, self._key)
 
-        def end_claim() -> None:
-            closing.end_claim(Answer(0, began_ns, ttl_ms, engine.owner, teardown.outcome))
+        def on_claimed(outcome: Outcome) -> None:
+            answer = Answer(0, began_ns, ttl_ms, engine.owner, outcome)
+            self._is_torn_down = outcome.ok
+            engine.desk.tell(lambda: closing.end(answer))
 
+        teardown = Teardown(engine.client, self._namespace, self._key, ttl_ms)
+        teardown.on_claimed, teardown.on_end = on_claimed, self._let_go
         try:
             if not engine.desk.ask(closing.begin, until_ns):
                 raise not_submitted()
             left_ms = (until_ns - now_ns()) // NS_PER_MS
             teardown.begin(max(left_ms, rules.DEADLINE_MS_MIN))
-            self._is_torn_down = teardown.ok
-            engine.desk.tell(end_claim)
         except BaseException:
             teardown.abandon()
-            engine.desk.tell(end_claim)
             raise
         return teardown
 

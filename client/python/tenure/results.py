@@ -82,6 +82,8 @@ class Holder:
 class Outcome:
     """What became of one key of ``take``, ``claim``, ``renew``, ``heartbeat`` or ``release``.
 
+    Its truth value is ``ok``.
+
     Attributes:
         key: as it was asked.
         kind: the outcome itself.
@@ -114,10 +116,26 @@ class Outcome:
     @property
     def ok(self) -> bool:
         """True for what was asked for: GRANTED, RENEWED, REESTABLISHED, RELEASED."""
-        return self.kind in _DONE
+        return self.kind in DONE
+
+    def __bool__(self) -> bool:
+        return self.ok
 
 
-_DONE = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED, Kind.RELEASED))
+DONE = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED, Kind.RELEASED))
+
+
+class Outcomes(list[Outcome]):
+    """One outcome per key of a call with many, in request order. Its truth value is ``ok``; use
+    ``len`` to ask whether it is empty."""
+
+    @property
+    def ok(self) -> bool:
+        """True if every key got what was asked for. If False, some may still have been granted."""
+        return len(self) > 0 and all(self)
+
+    def __bool__(self) -> bool:
+        return self.ok
 
 
 @dataclass(frozen=True)

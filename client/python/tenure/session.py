@@ -26,6 +26,7 @@ from typing import Callable
 from tenure.errors import TenureError, UnavailableError, UnknownError
 
 NS_PER_MS = 1_000_000
+ANSWER_GRACE_NS = 50 * NS_PER_MS  # a node that gives up at the deadline says so just after it
 PAUSE_NS_MIN = 5 * NS_PER_MS  # a restarting node is back in tens of ms
 PAUSE_NS_MAX = 500 * NS_PER_MS  # an election fits several times into a deadline
 

@@ -10,13 +10,15 @@ import itertools
 from typing import TYPE_CHECKING, Callable, Iterator
 
 from tenure import rules
-from tenure.answers import Outcomes
-from tenure.errors import TenureError
+from tenure.connection import wait_until
+from tenure.errors import TenureError, UnknownError
 from tenure.keeping import Kept, Mark
+from tenure.pipeline import Job
 from tenure.process import now_ns
+from tenure.protocol import Request
 from tenure.results import Item, Kind, Outcome, State
 from tenure.session import NS_PER_MS
-from tenure.teardown import Teardown, release_until
+from tenure.teardown import PAUSE_NS, Teardown
 from tenure.threads import report
 
 if TYPE_CHECKING:
@@ -46,37 +48,28 @@ class Ending:
         return left
 
     def release(self, leases: list[Kept]) -> int:
-        """All of them, in few calls."""
-        left = sum(self._release(namespace, some) for namespace, some in _batches(leases))
+        """All of them, in all namespaces at once; again where the answer was lost."""
+        left, pending = len(leases), leases
+        while pending and (length_ms := self._left_ms()) > 0:
+            deadline_ns = now_ns() + length_ms * NS_PER_MS
+            jobs = {self._job_of(some, deadline_ns): some for some in _batches(pending)}
+            self._client.run_jobs(list(jobs), lambda ended: None)
+            pending = []
+            for job, some in jobs.items():
+                if isinstance(job.result, UnknownError):
+                    pending += some
+                elif not isinstance(job.result, TenureError):
+                    left -= sum(outcome.kind in _GONE for outcome in job.result)
+                    pending += [kept for kept, one in zip(some, job.result) if _rename(kept, one)]
+            if any(isinstance(job.result, UnknownError) for job in jobs):
+                wait_until(min(now_ns() + PAUSE_NS, self._end_ns))
         for kept in leases:
             _forget(kept)
         return left
 
-    def _release(self, namespace: str, leases: list[Kept]) -> int:
-        left = 0
-        while leases:
-            outcomes = self._ask_release(namespace, leases)
-            again = [kept for kept, outcome in zip(leases, outcomes) if _rename(kept, outcome)]
-            gone = sum(outcome.kind in _GONE for outcome in outcomes)
-            left += len(leases) - gone - len(again)
-            leases = again
-        return left
-
-    def _ask_release(self, namespace: str, leases: list[Kept]) -> Outcomes:
-        """Empty: there was no answer."""
-
-        def release(deadline_ms: int) -> Outcomes:
-            return self._client.release_many(
-                [Item(kept.key, kept.token) for kept in leases],
-                namespace=namespace,
-                owner=self._owner,
-                deadline_ms=deadline_ms,
-            )
-
-        try:
-            return release_until(self._end_ns, release) if self._left_ms() > 0 else []
-        except TenureError:
-            return []
+    def _job_of(self, leases: list[Kept], deadline_ns: int) -> Job:
+        items = tuple(Item(kept.key, kept.token) for kept in leases)
+        return Job(Request("release", leases[0].namespace, self._owner, items), deadline_ns)
 
     def _left_ms(self) -> int:
         """For the next call; 0: there is no time for one."""
@@ -85,34 +78,33 @@ class Ending:
 
     def _stop(self, kept: Kept, stop: Stop) -> bool:
         """True: nothing of ours is left under that key, as far as the node can tell."""
-        teardown = Teardown(self._client, kept.namespace, kept.key, kept.ttl_ms)
-        teardown.refresh_end_ns = self._end_ns
-        kind = self._claim(teardown, kept)
-        if kind is not Kind.GRANTED:
-            return kind in _GONE
+        # The token keeps us from what another process has under our name. Where the lease has
+        # lapsed there is none to name.
+        has_lapsed = False
+        while (length_ms := self._left_ms()) > 0:
+            teardown = Teardown(self._client, kept.namespace, kept.key, kept.ttl_ms)
+            try:
+                teardown.begin(length_ms, None if has_lapsed else kept.token)
+                if teardown.ok:
+                    return self._stop_under(teardown, kept, stop)
+            except BaseException as error:
+                teardown.abandon()
+                if not isinstance(error, TenureError):
+                    raise
+                break
+            kind = teardown.outcome.kind
+            if has_lapsed or not (kind is Kind.LAPSED or _rename(kept, teardown.outcome)):
+                return kind in _GONE
+            has_lapsed = kind is Kind.LAPSED
+        return False
+
+    def _stop_under(self, teardown: Teardown, kept: Kept, stop: Stop) -> bool:
+        """The marker is refreshed for as long as the stop runs, also beyond the deadline."""
         try:
             stop(kept.namespace, kept.key, self._end_ns)
         except Exception as error:  # the others are to be stopped all the same
             report(error)
-        finally:
-            left_ms = max(self._left_ms(), rules.DEADLINE_MS_MIN)
-            is_released = teardown.end(deadline_ms=left_ms)
-        return is_released
-
-    def _claim(self, teardown: Teardown, kept: Kept) -> Kind:
-        """The token keeps us from what another process has under our name. Where the lease has
-        lapsed there is none to name."""
-        has_lapsed = False
-        while (length_ms := self._left_ms()) > 0:
-            try:
-                teardown.begin(length_ms, None if has_lapsed else kept.token)
-            except TenureError:
-                break
-            kind = teardown.outcome.kind
-            if has_lapsed or not (kind is Kind.LAPSED or _rename(kept, teardown.outcome)):
-                return kind
-            has_lapsed = kind is Kind.LAPSED
-        return Kind.UNAVAILABLE
+        return teardown.end(deadline_ms=max(self._left_ms(), rules.DEADLINE_MS_MIN))
 
 
 def _rename(kept: Kept, outcome: Outcome) -> bool:
@@ -132,9 +124,9 @@ def _forget(kept: Kept) -> None:
     kept.shown = (0, Mark.NONE)
 
 
-def _batches(leases: list[Kept]) -> Iterator[tuple[str, list[Kept]]]:
+def _batches(leases: list[Kept]) -> Iterator[list[Kept]]:
     """Leases of one namespace, as many as a call takes."""
-    for namespace, group in itertools.groupby(leases, lambda kept: kept.namespace):
+    for _, group in itertools.groupby(leases, lambda kept: kept.namespace):
         some = list(group)
         for index in range(0, len(some), rules.KEYS_MAX):
-            yield namespace, some[index : index + rules.KEYS_MAX]
+            yield some[index : index + rules.KEYS_MAX]

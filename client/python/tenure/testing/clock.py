@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from typing import Protocol
+
+from tenure.process import now_ns
 
 _NS_PER_MS = 1_000_000
 
@@ -20,7 +21,7 @@ class BootClock:
 
     def now_ms(self) -> int:
         """Milliseconds since the host was booted."""
-        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // _NS_PER_MS
+        return now_ns() // _NS_PER_MS
 
 
 class ManualClock:

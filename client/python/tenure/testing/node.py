@@ -26,6 +26,7 @@ from typing import Any
 
 import msgpack  # type: ignore
 
+from tenure import process
 from tenure.errors import DeniedError, TenureError, UnavailableError
 from tenure.results import State
 from tenure.testing import answer, request
@@ -395,7 +396,7 @@ class MemoryNode:
         if self._mode in (_Mode.SILENT, _Mode.SILENT_BUT_DONE) or not self._is_awaited():
             return
         self._tick()
-        now_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        now_ns = process.now_ns()
         can_ask = self._mode is _Mode.SERVING
         for waiter in self._waiters.serve(self._table, now_ns, can_ask=can_ask):
             reply = [1, waiter.request.id, None, waiter.answer.result]
@@ -449,7 +450,7 @@ class MemoryNode:
 
     def _carry_out(self, connection: _Connection, message: Any) -> answer.Answer | None:
         """None: it is answered later."""
-        now_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        now_ns = process.now_ns()
         retention_ms = self._table.limits.tombstone_retention_ms
         asked = request.read_request(message, now_ns)
         if asked.method in request.ADMINISTRATOR_METHODS:
@@ -595,6 +596,8 @@ def _unlink_stale(path: str) -> None:
 
 def _judge_caller(peer: socket.socket) -> None:
     """Root and the node's own user may do what an administrator does."""
+    if not hasattr(socket, "SO_PEERCRED"):
+        return  # macOS: the socket's mode of 0600 admits nobody else
     credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     _, user, _ = struct.unpack("3i", credentials)
     if user not in (0, os.geteuid()):

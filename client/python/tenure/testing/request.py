@@ -15,6 +15,7 @@ import msgpack  # type: ignore
 
 from tenure import rules
 from tenure.errors import IncompatibleError, InvalidError
+from tenure.process import clock_offset_ns
 from tenure.results import State
 from tenure.testing.table import KeyItem
 
@@ -98,6 +99,7 @@ class Request:
     state: State | None = None
     limit: int = rules.LIST_PAGE_MAX
     deadline_ns: int | None = None
+    host_deadline_ns: int | None = None
     token_floor: int | None = None
     voters: int = 0
     node_id: int = 0
@@ -159,6 +161,7 @@ _U64 = _Kind(rules.RULE_U64, _u64)
 
 _REQUEST_PARAMETERS: dict[bytes, _Parameter] = {
     b"deadline_ns": _Parameter(_Kind(RULE_DEADLINE, _u64), METHODS, "deadline_ns"),
+    b"host_deadline_ns": _Parameter(_Kind(RULE_DEADLINE, _u64), METHODS, "host_deadline_ns"),
     b"version": _Parameter(_Kind(RULE_VERSION, _read_whole(0, rules.U32_MAX)), METHODS, "version"),
     b"ns": _Parameter(
         _Kind(rules.RULE_NAMESPACE, _read_bytes), _WRITES | _READS | _WATCH, "namespace"
@@ -235,7 +238,9 @@ def read_request(message: Any, now_ns: int) -> Request:
     """
     request = Request(message[1], _read_method(message[2]))
     seen = _read_parameters(request, message[3])
-    if b"deadline_ns" in seen:
+    if request.host_deadline_ns is not None:
+        request.deadline_ns = max(request.host_deadline_ns + clock_offset_ns(), 1)
+    if request.deadline_ns is not None:
         last_ns = now_ns + rules.DEADLINE_MS_MAX * 1_000_000
         if request.deadline_ns == 0 or (request.deadline_ns or 0) > last_ns:
             raise invalid("deadline_ns", str(request.deadline_ns), RULE_DEADLINE)

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from tenure.results import ChangeKind, Kind, Reason, State
+from tenure.results import DONE, ChangeKind, Kind, Reason, State
 
 _Name = TypeVar("_Name")
 
@@ -112,6 +112,14 @@ class Decision:
     grace_ms_left: int | None = None
     limit: str | None = None
     grant: Grant | None = None
+
+    @property
+    def ok(self) -> bool:
+        """As ``tenure.Outcome.ok``, and likewise the truth value."""
+        return self.kind in DONE
+
+    def __bool__(self) -> bool:
+        return self.ok
 
 
 @dataclass(frozen=True)
@@ -451,7 +459,8 @@ class LeaseTable:
         if lease is not None:
             mismatch = kind is Kind.GRANTED and _identity_differs(lease, item)
             return _refuse(Kind.MISMATCH, lease) if mismatch else None
-        return self._grace(ask, item.key) or self._limit(ask.namespace)
+        grace = self._grace(ask, item.key)
+        return self._limit(ask.namespace) if grace is None else grace
 
     def _is_gone_for_good(self, ask: Ask, key: bytes, if_token: int) -> bool:
         """Whether the guard of an absent key forbids to begin it anew."""
