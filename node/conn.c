@@ -14,6 +14,18 @@
 #define CONN_KEEP_CAP 8192u /* a buffer that is empty keeps at most this much memory */
 #define LOOK_COUNT 64u       /* quiet connections looked at in one go */
 #define LOOK_NS (40 * NS_PER_MS)
+#define STALLED_NS    (50 * NS_PER_MS) /* a sender that is silent for so long loses the overdraft */
+#define BLOCK_LEN     8160u            /* with its header 8 KiB */
+#define WRITE_BLOCKS  64u              /* in one system call: more than a socket takes */
+
+/* Output that waits. All blocks have one size, so a freed one always serves the next reply; buffers
+ * that grow by doubling left as much again in the heap. */
+struct block {
+    struct block *next;
+    uint32_t from; /* the bytes before it are written */
+    uint32_t len;
+    uint8_t bytes[BLOCK_LEN];
+};
 
 struct conn {
     struct conn_pool *pool;
@@ -28,9 +40,10 @@ struct conn {
     uv_write_t write;
     struct list quiet;   /* in the pool's list while nobody reads it */
     struct buf input;    /* kept */
-    struct buf output;   /* not given to the kernel yet */
-    struct buf flying;   /* with the kernel; not to be touched */
-    size_t flying_from;  /* how much of `flying` went out at once */
+    uint64_t input_ns;   /* when the first message of `input` began */
+    struct block *first; /* of the output; NULL: there is none */
+    struct block *last;
+    size_t flying_len;   /* bytes of `first` that libuv is writing */
     uint64_t sent;       /* position of the last byte sent */
     uint64_t written;    /* position up to which the kernel has it */
     bool reading;        /* wanted by the owner */
@@ -47,11 +60,15 @@ static void on_close(uv_handle_t *handle);
 static size_t room_of(const struct conn *conn);
 static void offer(struct conn *conn, struct slice bytes);
 static void starve(struct conn *conn);
+static void grant_overdraft(struct conn_pool *pool, uint64_t now_ns);
+static void end_overdraft(struct conn *conn);
 static void start_reading(struct conn *conn);
 static void stop_reading(struct conn *conn);
 static void look_for_hangup(struct conn_pool *pool);
 static void end(struct conn *conn, enum status status);
-static void written(struct conn *conn, size_t len);
+static void write_output(struct conn *conn, uint64_t reported);
+static int try_write(struct conn *conn);
+static void consume_output(struct conn *conn, size_t len);
 static void shrink(struct buf *buf);
 
 void conn_pool_init(struct conn_pool *pool, struct loop *loop, size_t input_len_max)
@@ -87,6 +104,9 @@ void conn_pool_turn(struct conn_pool *pool)
         }
     }
     uint64_t now_ns = loop_now_ns(pool->loop);
+    if (pool->input_len >= pool->input_len_max) {
+        grant_overdraft(pool, now_ns);
+    }
     if (now_ns - pool->looked_ns >= LOOK_NS) {
         pool->looked_ns = now_ns;
         look_for_hangup(pool);
@@ -103,8 +123,6 @@ struct conn *conn_create(struct conn_pool *pool, enum conn_kind kind,
     conn->ctx = ctx;
     list_init(&conn->quiet);
     buf_init(&conn->input, SIZE_MAX / 2);
-    buf_init(&conn->output, SIZE_MAX / 2);
-    buf_init(&conn->flying, SIZE_MAX / 2);
     int st = kind == CONN_KIND_TCP ? uv_tcp_init(loop_uv(pool->loop), &conn->uv.tcp)
                                    : uv_pipe_init(loop_uv(pool->loop), &conn->uv.pipe, 0);
     CHECK(st == 0);
@@ -152,6 +170,10 @@ void conn_retry(struct conn *conn)
     buf_consume(&conn->input, used);
     shrink(&conn->input);
     conn->pool->input_len -= used;
+    if (used > 0) {
+        conn->input_ns = loop_now_ns(conn->pool->loop);
+        end_overdraft(conn);
+    }
 }
 
 void conn_send(struct conn *conn, struct slice bytes)
@@ -159,9 +181,23 @@ void conn_send(struct conn *conn, struct slice bytes)
     if (conn->closing || conn->ended) {
         return;
     }
-    buf_append(&conn->output, bytes.base, bytes.len);
     conn->sent += bytes.len;
-    conn->pool->output_len += bytes.len;
+    for (size_t at = 0; at < bytes.len;) {
+        if (conn->first == NULL || conn->last->len == BLOCK_LEN) {
+            struct block *block = malloc(sizeof *block);
+            CHECK(block != NULL);
+            block->next = NULL;
+            block->from = 0;
+            block->len = 0;
+            *(conn->first == NULL ? &conn->first : &conn->last->next) = block;
+            conn->last = block;
+            conn->pool->output_len += sizeof *block;
+        }
+        size_t len = min_u64(bytes.len - at, BLOCK_LEN - conn->last->len);
+        memcpy(conn->last->bytes + conn->last->len, bytes.base + at, len);
+        conn->last->len += (uint32_t)len;
+        at += len;
+    }
 }
 
 uint64_t conn_position(const struct conn *conn)
@@ -174,14 +210,9 @@ size_t conn_output_len(const struct conn *conn)
     return (size_t)(conn->sent - conn->written);
 }
 
-/* libuv reports a write when all of it is out, but keeps count of what is left. */
 uint64_t conn_taken(const struct conn *conn)
 {
-    if (!conn->writing) {
-        return conn->written;
-    }
-    size_t left = uv_stream_get_write_queue_size(&conn->uv.stream);
-    return conn->written + (conn->flying.len - conn->flying_from - left);
+    return conn->written;
 }
 
 bool conn_writing(const struct conn *conn)
@@ -191,38 +222,8 @@ bool conn_writing(const struct conn *conn)
 
 void conn_flush(struct conn *conn)
 {
-    if (conn->writing || conn->closing || conn->ended || conn->output.len == 0) {
-        return;
-    }
-    unsigned len = conn->output.len > INT32_MAX ? INT32_MAX : (unsigned)conn->output.len;
-    uv_buf_t buf = uv_buf_init((char *)conn->output.base, len);
-    int done = uv_try_write(&conn->uv.stream, &buf, 1);
-    if (done < 0 && done != UV_EAGAIN) {
-        end(conn, STATUS_IO);
-        return;
-    }
-    size_t out = done > 0 ? (size_t)done : 0;
-    if (out < conn->output.len) {
-        struct buf empty = conn->flying;
-        conn->flying = conn->output;
-        conn->output = empty;
-        conn->flying_from = out;
-        size_t rest = conn->flying.len - out;
-        CHECK(rest <= UINT32_MAX);
-        uv_buf_t left = uv_buf_init((char *)conn->flying.base + out, (unsigned)rest);
-        conn->writing = true;
-        conn->write.data = conn;
-        if (uv_write(&conn->write, &conn->uv.stream, &left, 1, on_write) != 0) {
-            conn->writing = false;
-            end(conn, STATUS_IO);
-            return;
-        }
-    } else {
-        buf_clear(&conn->output);
-        shrink(&conn->output);
-    }
-    if (out > 0) {
-        written(conn, out);
+    if (!conn->writing && !conn->closing && !conn->ended) {
+        write_output(conn, conn->written);
     }
 }
 
@@ -232,8 +233,17 @@ void conn_close(struct conn *conn)
         return;
     }
     conn->closing = true;
-    conn->pool->output_len -= conn_output_len(conn);
-    buf_deinit(&conn->output); /* what flies stays until libuv has let go of it */
+    struct block *flying = conn->writing ? conn->first : NULL; /* until libuv has let go of it */
+    while (conn->first != NULL) {
+        struct block *block = conn->first;
+        conn->first = block->next;
+        conn->pool->output_len -= sizeof *block;
+        if (block != flying) {
+            free(block);
+        }
+    }
+    conn->first = flying;
+    end_overdraft(conn);
     list_remove(&conn->quiet);
     own_files_close_handle(&conn->uv.handle, on_close);
 }
@@ -256,7 +266,7 @@ static size_t room_of(const struct conn *conn)
     if (conn->pool->input_len < conn->pool->input_len_max) {
         return CONN_READ_LEN;
     }
-    return conn->input.len < CONN_SMALL_LEN ? CONN_SMALL_LEN : 0;
+    return conn->input.len < CONN_SMALL_LEN || conn == conn->pool->overdrawn ? CONN_SMALL_LEN : 0;
 }
 
 static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
@@ -277,6 +287,9 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
 /* Bytes go to the owner straight from the scratch buffer unless something is kept already. */
 static void offer(struct conn *conn, struct slice bytes)
 {
+    if (conn == conn->pool->overdrawn) {
+        conn->pool->overdrawn_ns = loop_now_ns(conn->pool->loop);
+    }
     if (conn->input.len > 0) {
         buf_append(&conn->input, bytes.base, bytes.len);
         conn->pool->input_len += bytes.len;
@@ -288,6 +301,7 @@ static void offer(struct conn *conn, struct slice bytes)
     if (!conn->closing && used < bytes.len) {
         buf_append(&conn->input, bytes.base + used, bytes.len - used);
         conn->pool->input_len += bytes.len - used;
+        conn->input_ns = loop_now_ns(conn->pool->loop);
     }
 }
 
@@ -295,6 +309,37 @@ static void starve(struct conn *conn)
 {
     conn->starved = true;
     stop_reading(conn);
+}
+
+/* The pool is full: let the oldest connection that waits for room finish its message. */
+static void grant_overdraft(struct conn_pool *pool, uint64_t now_ns)
+{
+    bool exhausted = pool->input_len >= pool->input_len_max + pool->input_len_max / 4;
+    if (pool->overdrawn != NULL && (exhausted || now_ns - pool->overdrawn_ns < STALLED_NS)) {
+        return;
+    }
+    struct conn *oldest = NULL;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &pool->quiet)
+    {
+        struct conn *conn = CONTAINER_OF(link, struct conn, quiet);
+        if (conn->starved && (oldest == NULL || conn->input_ns < oldest->input_ns)) {
+            oldest = conn;
+        }
+    }
+    if (oldest != NULL) {
+        pool->overdrawn = oldest;
+        pool->overdrawn_ns = now_ns;
+        start_reading(oldest);
+    }
+}
+
+static void end_overdraft(struct conn *conn)
+{
+    if (conn == conn->pool->overdrawn) {
+        conn->pool->overdrawn = NULL;
+    }
 }
 
 static void start_reading(struct conn *conn)
@@ -342,10 +387,7 @@ static void look_for_hangup(struct conn_pool *pool)
 static void on_write(uv_write_t *write, int st)
 {
     struct conn *conn = write->data;
-    size_t len = conn->flying.len - conn->flying_from;
     conn->writing = false;
-    buf_clear(&conn->flying);
-    shrink(&conn->flying);
     if (conn->closing) {
         return;
     }
@@ -353,15 +395,68 @@ static void on_write(uv_write_t *write, int st)
         end(conn, STATUS_IO);
         return;
     }
-    written(conn, len);
+    uint64_t reported = conn->written;
+    consume_output(conn, conn->flying_len);
+    write_output(conn, reported);
 }
 
-static void written(struct conn *conn, size_t len)
+/* Writes until the kernel takes no more, then leaves the rest of one block to libuv, which waits
+ * for room. The owner knows of the stream up to `reported`. */
+static void write_output(struct conn *conn, uint64_t reported)
+{
+    int error = 0;
+    while (error == 0 && conn->first != NULL) {
+        error = try_write(conn);
+    }
+    if (error == UV_EAGAIN) {
+        struct block *block = conn->first;
+        uv_buf_t rest = uv_buf_init((char *)block->bytes + block->from, block->len - block->from);
+        conn->flying_len = rest.len;
+        conn->write.data = conn;
+        error = uv_write(&conn->write, &conn->uv.stream, &rest, 1, on_write);
+        conn->writing = error == 0;
+    }
+    if (conn->written > reported && conn->callbacks.on_written != NULL) {
+        conn->callbacks.on_written(conn->ctx, conn->written);
+    }
+    if (error != 0) {
+        end(conn, STATUS_IO);
+    }
+}
+
+/* One system call. UV_EAGAIN unless the kernel took all that it was offered. */
+static int try_write(struct conn *conn)
+{
+    uv_buf_t parts[WRITE_BLOCKS];
+    unsigned count = 0;
+    size_t len = 0;
+    for (struct block *block = conn->first; block != NULL && count < WRITE_BLOCKS;
+         block = block->next) {
+        parts[count] = uv_buf_init((char *)block->bytes + block->from, block->len - block->from);
+        len += parts[count++].len;
+    }
+    int done = uv_try_write(&conn->uv.stream, parts, count);
+    if (done < 0) {
+        return done;
+    }
+    consume_output(conn, (size_t)done);
+    return (size_t)done < len ? UV_EAGAIN : 0;
+}
+
+static void consume_output(struct conn *conn, size_t len)
 {
     conn->written += len;
-    conn->pool->output_len -= len;
-    if (conn->callbacks.on_written != NULL) {
-        conn->callbacks.on_written(conn->ctx, conn->written);
+    while (len > 0) {
+        struct block *block = conn->first;
+        CHECK(block != NULL);
+        size_t part = min_u64(len, block->len - block->from);
+        block->from += (uint32_t)part;
+        len -= part;
+        if (block->from == block->len) {
+            conn->first = block->next;
+            conn->pool->output_len -= sizeof *block;
+            free(block);
+        }
     }
 }
 
@@ -384,8 +479,7 @@ static void on_close(uv_handle_t *handle)
     void (*on_closed)(void *ctx) = conn->callbacks.on_closed;
     void *ctx = conn->ctx;
     buf_deinit(&conn->input);
-    buf_deinit(&conn->output);
-    buf_deinit(&conn->flying);
+    free(conn->first);
     free(conn);
     on_closed(ctx);
 }

@@ -4,10 +4,14 @@
  * own only for what its owner left over (an incomplete message), grown as bytes arrive and given
  * back when they are gone. An idle connection owns no buffer. Once the pool holds `input_len_max`
  * bytes, connections that keep more than CONN_SMALL_LEN stop reading until there is room; the
- * others read CONN_SMALL_LEN at a time. So the pool never holds more than its maximum and
+ * others read CONN_SMALL_LEN at a time. A pool that is full of incomplete messages would never have
+ * room again, so one connection at a time, the oldest that waits, may overdraw it until its message
+ * is complete. If its sender stalls, the next one takes over while the overdraft is less than a
+ * quarter of the pool. So the pool never holds more than 5/4 of its maximum, one message, and
  * CONN_SMALL_LEN twice for each connection.
  *
- * Output. conn_send copies; conn_flush writes what there is with one system call, and the kernel's
+ * Output. conn_send copies into a queue of equal blocks, each freed once it is written, so that
+ * `output_len` is what the output really takes. conn_flush writes what there is, and the kernel's
  * leftover goes out behind the loop's back, in order. Each byte sent has a position in the stream,
  * counted from 1; on_written tells up to where the kernel has taken it.
  *
@@ -34,7 +38,9 @@ struct conn_pool {
     uint8_t *scratch; /* CONN_READ_LEN bytes */
     size_t input_len_max;
     size_t input_len;  /* kept by all connections */
-    size_t output_len; /* waiting to be written by all connections that are not closing */
+    size_t output_len; /* memory of the output of all connections that are not closing */
+    struct conn *overdrawn; /* may read although the pool is full; NULL: none */
+    uint64_t overdrawn_ns;  /* when it was chosen, or last read anything */
     struct list quiet;  /* connections that are not read from */
     uint64_t looked_ns; /* when quiet ones were looked at for hang-up */
 };
@@ -88,7 +94,7 @@ uint64_t conn_position(const struct conn *conn);
 /* Bytes that the kernel has not taken. */
 size_t conn_output_len(const struct conn *conn);
 
-/* Position up to which the kernel has everything; moves before on_written tells. */
+/* Position up to which the kernel has everything. */
 uint64_t conn_taken(const struct conn *conn);
 
 /* True while a leftover is being written; conn_flush does nothing until it is out. */
