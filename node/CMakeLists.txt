@@ -67,10 +67,12 @@ tenure_library(node-credentials SOURCES
 tenure_library(node-side SOURCES
     address.c
     api.c
+    api_peer.c
     api_socket.c
     channel.c
     config.c
     config_scan.c
+    config_text.c
     config_value.c
     conn.c
     endpoint.c
@@ -107,6 +109,8 @@ tenure_library(node-side SOURCES
     options.c
     own_files.c
     peers.c
+    preflight.c
+    process.c
     request_rules.c
     resolver.c
     service.c

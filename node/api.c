@@ -5,8 +5,7 @@
  * for room to be kept; beyond that its input stays in the socket. What is still sent to somebody
  * who does not read ends the connection at OUTPUT_HARD_LEN. The age of incomplete messages is kept
  * in one list in the order of their beginning, so one timer serves all connections. Those that
- * something waits to be written to are looked at by another, UNREAD_LOOK_NS apart: libuv does not
- * tell of a reply that went out in part.
+ * something waits to be written to are looked at by another, UNREAD_LOOK_NS apart.
  *
  * All that ends with a connection (calls lost, replies not written) is told in its close callback,
  * hence never from within a call of the owner.
@@ -18,13 +17,14 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
 #include <unistd.h>
 #include <uv.h>
 
 #include "client/protocol.h"
 #include "fsm/base/units.h"
+#include "node/api_peer.h"
 #include "node/api_socket.h"
 #include "node/conn.h"
 #include "node/own_files.h"
@@ -33,13 +33,18 @@
 #define OUTPUT_HARD_LEN (32u * 1024u * 1024u)
 #define OUTPUT_ALL_LEN (256u * 1024u * 1024u)
 #define UNREAD_LOOK_NS (250 * NS_PER_MS)
+#define SOCKET_LOOK_NS  (1000 * NS_PER_MS)
 #define SPARE_FILES 64u /* for disk, links and libuv itself */
 
 struct api {
     struct loop *loop;
     struct api_callbacks callbacks;
     struct api_socket socket;
-    uv_pipe_t server;
+    uv_pipe_t *server; /* owned; another one after the socket file was lost */
+    struct log *log;
+    struct loop_timer *socket_timer;
+    char why_unreachable[API_SOCKET_WHY_LEN];
+    uint32_t overflow_uid;
     struct conn_pool pool;
     struct list conns;  /* with a socket */
     struct list direct; /* without */
@@ -86,12 +91,16 @@ struct api_conn {
 
 _Static_assert(MESSAGE_LEN_MAX < API_KEPT_LEN_MAX, "every message fits when nothing is kept");
 
+static void open_server(struct api *api);
+static void on_socket_timer(void *ctx, uint64_t now_ns);
+static void restore_socket(struct api *api);
+static void on_old_server_closed(uv_handle_t *handle);
 static void on_connection(uv_stream_t *server, int st);
 static void accept_one(struct api *api);
 static void turn_away(struct api *api);
 static struct api_conn *create_conn(struct api *api, bool counted);
 static struct api_conn *allocate_conn(struct api *api);
-static bool read_peer(struct conn *conn, struct api_peer *out_peer);
+static bool read_peer(struct api_conn *conn);
 static size_t on_bytes(void *ctx, struct slice bytes);
 static void on_written(void *ctx, uint64_t position);
 static void on_end(void *ctx, enum status status);
@@ -131,6 +140,8 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     api->loop = loop;
     api->callbacks = *callbacks;
     api->socket = socket;
+    api->log = config->log;
+    api->overflow_uid = api_peer_overflow_uid();
     api->connections_max = connections_allowed(config->connections_max);
     list_init(&api->conns);
     list_init(&api->direct);
@@ -141,15 +152,10 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     conn_pool_init(&api->pool, loop, API_INPUT_LEN_MAX);
     api->timer = loop_timer_create(loop, on_timer, api);
     api->unread_timer = loop_timer_create(loop, on_unread_timer, api);
+    api->socket_timer = loop_timer_create(loop, on_socket_timer, api);
+    loop_timer_set(api->socket_timer, loop_now_ns(loop) + SOCKET_LOOK_NS);
     prepare_errors(api);
-
-    CHECK(uv_pipe_init(loop_uv(loop), &api->server, 0) == 0);
-    api->server.data = api;
-    api->server_open = true;
-    CHECK(uv_pipe_open(&api->server, socket.fd) == 0);
-    own_files_add(socket.fd);
-    int error = uv_listen((uv_stream_t *)&api->server, 1024, on_connection);
-    CHECK(error == 0); /* the socket is bound, and listens already */
+    open_server(api);
     *out_api = api;
     return STATUS_OK;
 }
@@ -262,6 +268,11 @@ void api_stats(const struct api *api, struct api_stats *out_stats)
     out_stats->kept_len = api->kept_len;
 }
 
+const char *api_why_unreachable(const struct api *api)
+{
+    return api->why_unreachable[0] != '\0' ? api->why_unreachable : NULL;
+}
+
 void api_close(struct api *api, void (*cb)(void *ctx), void *ctx)
 {
     CHECK(!api->closing);
@@ -271,15 +282,69 @@ void api_close(struct api *api, void (*cb)(void *ctx), void *ctx)
     api_socket_unlink(&api->socket);
     loop_timer_destroy(api->timer);
     loop_timer_destroy(api->unread_timer);
+    loop_timer_destroy(api->socket_timer);
     api->timer = NULL;
     api->unread_timer = NULL;
-    own_files_close_handle((uv_handle_t *)&api->server, on_server_closed);
+    own_files_close_handle((uv_handle_t *)api->server, on_server_closed);
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &api->conns)
     {
         conn_close(CONTAINER_OF(link, struct api_conn, link)->conn);
     }
+}
+
+static void open_server(struct api *api)
+{
+    api->server = malloc(sizeof *api->server);
+    CHECK(api->server != NULL);
+    CHECK(uv_pipe_init(loop_uv(api->loop), api->server, 0) == 0);
+    api->server->data = api;
+    api->server_open = true;
+    api->accept_waits = false;
+    CHECK(uv_pipe_open(api->server, api->socket.fd) == 0);
+    own_files_add(api->socket.fd);
+    int error = uv_listen((uv_stream_t *)api->server, 1024, on_connection);
+    CHECK(error == 0); /* the socket is bound, and listens already */
+    if (api->socket.exposed && api->log != NULL) {
+        LOG_EVENT(api->log, LOG_LEVEL_WARN, "insecure_socket_folder",
+                  log_text("socket", api->socket.path),
+                  log_text("why", "every user who can reach its folder may replace the socket"));
+    }
+}
+
+static void on_socket_timer(void *ctx, uint64_t now_ns)
+{
+    struct api *api = ctx;
+    if (api_socket_lost(&api->socket)) {
+        restore_socket(api);
+    } else if (api->socket.seen.inode == api->socket.file.inode) {
+        api->why_unreachable[0] = '\0'; /* it may have been moved back */
+    }
+    loop_timer_set(api->socket_timer, now_ns + SOCKET_LOOK_NS);
+}
+
+/* Connections that are open stay so. */
+static void restore_socket(struct api *api)
+{
+    char why[API_SOCKET_WHY_LEN] = "";
+    bool restored = api_socket_rebind(&api->socket, why) == STATUS_OK;
+    if (api->log != NULL && restored) {
+        LOG_EVENT(api->log, LOG_LEVEL_WARN, "socket_restored",
+                  log_text("socket", api->socket.path));
+    } else if (api->log != NULL && strcmp(why, api->why_unreachable) != 0) {
+        LOG_EVENT(api->log, LOG_LEVEL_ERROR, "socket_lost", log_text("why", why));
+    }
+    memcpy(api->why_unreachable, why, sizeof why);
+    if (restored) {
+        own_files_close_handle((uv_handle_t *)api->server, on_old_server_closed);
+        open_server(api);
+    }
+}
+
+static void on_old_server_closed(uv_handle_t *handle)
+{
+    free(handle);
 }
 
 /* A connection over the limit is accepted only to be told so, and one at a time: libuv stops to
@@ -302,8 +367,7 @@ static void on_connection(uv_stream_t *server, int st)
 static void accept_one(struct api *api)
 {
     struct api_conn *conn = create_conn(api, true);
-    if (uv_accept((uv_stream_t *)&api->server, conn_stream(conn->conn)) != 0 ||
-        !read_peer(conn->conn, &conn->peer)) {
+    if (uv_accept((uv_stream_t *)api->server, conn_stream(conn->conn)) != 0 || !read_peer(conn)) {
         conn_close(conn->conn);
         return;
     }
@@ -316,7 +380,7 @@ static void turn_away(struct api *api)
     struct api_conn *conn = create_conn(api, false);
     api->turned_away = true;
     api->stats.connections_refused++;
-    if (uv_accept((uv_stream_t *)&api->server, conn_stream(conn->conn)) == 0) {
+    if (uv_accept((uv_stream_t *)api->server, conn_stream(conn->conn)) == 0) {
         conn_send(conn->conn, buf_slice(&api->busy));
         conn_flush(conn->conn);
     }
@@ -355,17 +419,11 @@ static struct api_conn *allocate_conn(struct api *api)
     return conn;
 }
 
-static bool read_peer(struct conn *conn, struct api_peer *out_peer)
+static bool read_peer(struct api_conn *conn)
 {
     uv_os_fd_t fd;
-    struct ucred cred;
-    socklen_t len = sizeof cred;
-    if (uv_fileno((const uv_handle_t *)conn_stream(conn), &fd) != 0 ||
-        getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &len) != 0) {
-        return false;
-    }
-    *out_peer = (struct api_peer){.uid = cred.uid, .gid = cred.gid, .pid = cred.pid};
-    return true;
+    return uv_fileno((const uv_handle_t *)conn_stream(conn->conn), &fd) == 0 &&
+           api_peer_read(fd, conn->api->socket.path, conn->api->overflow_uid, &conn->peer);
 }
 
 static size_t on_bytes(void *ctx, struct slice bytes)
@@ -423,9 +481,6 @@ static void on_written(void *ctx, uint64_t position)
         loop_turn_again(api->loop);
         api->callbacks.on_written(api->callbacks.ctx, call, true);
     }
-    if (conn_output_len(conn->conn) > 0 && !conn_writing(conn->conn)) {
-        mark_dirty(conn);
-    }
     note_taken(conn);
 }
 
@@ -453,7 +508,7 @@ static void on_conn_closed(void *ctx)
         finish_close(api);
     } else if (api->accept_waits) {
         api->accept_waits = false;
-        on_connection((uv_stream_t *)&api->server, 0);
+        on_connection((uv_stream_t *)api->server, 0);
     }
 }
 
@@ -544,6 +599,7 @@ static void on_server_closed(uv_handle_t *handle)
     while ((link = list_first(&api->direct)) != NULL) {
         end_direct(CONTAINER_OF(link, struct api_conn, link));
     }
+    free(handle);
     api->server_open = false;
     finish_close(api);
 }

@@ -2,7 +2,7 @@
  * owner and carries replies back, in any order.
  *
  * Bounded everywhere: a message is at most MESSAGE_LEN_MAX, all input buffers together
- * API_INPUT_LEN_MAX (reading pauses beyond it), a connection has at most API_IN_FLIGHT_MAX calls
+ * API_INPUT_LEN_MAX and the overdraft of conn.h, a connection has at most API_IN_FLIGHT_MAX calls
  * unanswered (the rest waits in its socket), connections are counted. What the owner keeps of calls
  * is counted too: a message waits, and its connection with it, until there is room for as many
  * bytes below API_KEPT_LEN_MAX; small ones have as much again, so that they pass whoever keeps
@@ -18,6 +18,7 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/list.h"
 #include "fsm/base/status.h"
+#include "node/log.h"
 #include "node/loop.h"
 
 #define API_INPUT_LEN_MAX (64u * 1024u * 1024u)
@@ -31,7 +32,7 @@
 struct api;
 struct api_conn;
 
-/* Who is at the other end, by SO_PEERCRED. */
+/* Who is at the other end; see api_peer.h. */
 struct api_peer {
     uint32_t uid;
     uint32_t gid;
@@ -68,12 +69,15 @@ struct api_config {
     const char *path; /* of the unix socket, at most 107 bytes */
     uint32_t mode;    /* 0600 by default */
     int64_t gid;      /* group of the socket, -1: the process' own */
+    bool insecure_folder;     /* every user may write to the socket's folder */
+    struct log *log;          /* borrowed; NULL: none */
     uint32_t connections_max; /* 0: API_CONNECTIONS_MAX or the process' limit less 64 */
 };
 
 /* Bind and listen. Replaces only a dead socket of the same user; never follows a symlink at the
  * path; created with its mode before anybody can connect. On failure a sentence in out_why (256
- * bytes). */
+ * bytes). A socket file that is removed later is made again within two seconds, unless something
+ * else has taken its path. */
 NODISCARD enum status api_open(struct loop *loop, const struct api_config *config,
                                const struct api_callbacks *callbacks, char *out_why,
                                struct api **out_api);
@@ -127,6 +131,9 @@ struct api_stats {
     uint64_t kept_len; /* by calls */
 };
 void api_stats(const struct api *api, struct api_stats *out_stats);
+
+/* Why the path does not lead to this API and can't be bound again; NULL: it does. */
+const char *api_why_unreachable(const struct api *api);
 
 /* Stop accepting; close everything; unlink the socket when it is still ours; then cb. */
 void api_close(struct api *api, void (*cb)(void *ctx), void *ctx);

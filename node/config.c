@@ -16,6 +16,7 @@
 #include "fsm/base/units.h"
 #include "fsm/base/violation.h"
 #include "node/config_scan.h"
+#include "node/config_text.h"
 #include "node/config_value.h"
 #include "node/endpoint.h"
 
@@ -44,6 +45,10 @@ static const struct spec specs[] = {
     {"socket_group", KIND_NAME, AT(socket_group), 0, CONFIG_NAME_LEN_MAX,
      "must be a group's name or number, at most 64 of [A-Za-z0-9._-]",
      "group of the socket; empty: the process' own"},
+    {"insecure_socket_folder", KIND_SWITCH, AT(insecure_socket_folder), 0, 1,
+     "must be true or false",
+     "allow a folder for the socket in which every user may replace files; a mount point always "
+     "is"},
     {"listen", KIND_ADDRESS, AT(listen), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE,
      "where other nodes connect to this one; port 0: any free one; empty: at the port that is "
      "advertised, on all addresses, or on loopback where that is; without both at " LISTEN_DEFAULT},
@@ -91,6 +96,8 @@ static const struct spec specs[] = {
 
 static bool is_negated(const char *option);
 static const struct spec *find_spec(const char *name, char separator);
+static enum status parse_text(struct config *config, const char *name, const char *text,
+                              struct config_error *out_error);
 static enum status read_settings(struct config *config, const char *name, const config_t *parsed,
                                  struct config_error *out_error);
 static struct value value_of(const config_setting_t *setting, struct buf *scratch);
@@ -157,23 +164,37 @@ void node_config_init(struct config *config)
 enum status node_config_text(struct config *config, const char *name, struct slice text,
                              struct config_error *out_error)
 {
-    struct config_scan scan;
-    config_scan(text, CONFIG_TEXT_LEN_MAX, &scan);
-    if (scan.why != NULL) {
-        say_scan(out_error, name, &scan);
+    if (text.len > CONFIG_TEXT_LEN_MAX) {
+        say(out_error, name, 0, "too long for a configuration file");
         return STATUS_INVALID;
     }
-    char *copy = malloc(text.len + 1);
-    CHECK(copy != NULL);
-    if (text.len > 0) {
-        memcpy(copy, text.base, text.len);
+    struct buf plain;
+    buf_init(&plain, 2 * CONFIG_TEXT_LEN_MAX + 2);
+    config_text_decode(text, &plain);
+    struct config_scan scan;
+    config_scan(buf_slice(&plain), plain.len_max, &scan);
+    enum status st = STATUS_INVALID;
+    if (scan.why != NULL) {
+        say_scan(out_error, name, &scan);
+    } else {
+        if (scan.ends_in_comment) {
+            buf_append_u8(&plain, '\n'); /* libconfig knows no comment without a line end */
+        }
+        buf_append_u8(&plain, '\0');
+        CHECK(!buf_overflown(&plain));
+        st = parse_text(config, name, (const char *)plain.base, out_error);
     }
-    copy[text.len] = '\0';
+    buf_deinit(&plain);
+    return st;
+}
 
+static enum status parse_text(struct config *config, const char *name, const char *text,
+                              struct config_error *out_error)
+{
     config_t parsed;
     config_init(&parsed);
     enum status st;
-    if (config_read_string(&parsed, copy) != CONFIG_TRUE) {
+    if (config_read_string(&parsed, text) != CONFIG_TRUE) {
         int line = config_error_line(&parsed);
         say(out_error, name, line > 0 ? (unsigned)line : 0, config_error_text(&parsed));
         st = STATUS_INVALID;
@@ -181,7 +202,6 @@ enum status node_config_text(struct config *config, const char *name, struct sli
         st = read_settings(config, name, &parsed, out_error);
     }
     config_destroy(&parsed);
-    free(copy);
     return st;
 }
 

@@ -35,6 +35,7 @@ struct config {
     char socket[CONFIG_SOCKET_LEN_MAX + 1]; /* of the local API */
     uint32_t socket_mode;
     char socket_group[CONFIG_NAME_LEN_MAX + 1]; /* name or number; empty: the process' own */
+    bool insecure_socket_folder;                /* every user may write to it */
     char listen[CONFIG_ADDRESS_LEN_MAX + 1]; /* host:port of the peer links; empty: to be chosen */
     char advertise[CONFIG_ENDPOINT_LEN_MAX + 1]; /* empty: the address listened on */
     char join[CONFIG_JOIN_MAX][CONFIG_ENDPOINT_LEN_MAX + 1];

@@ -42,11 +42,6 @@ void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan
         out_scan->why = "too long for a configuration file";
         return;
     }
-    if (slice_starts_with(text, slice_text("\xef\xbb\xbf"))) {
-        *out_scan = (struct config_scan){
-            .why = "starts with a byte order mark; save it as UTF-8 without one", .line = 1};
-        return;
-    }
     while (scanner.at < text.len && scanner.why == NULL) {
         uint8_t byte = text.base[scanner.at];
         bool newline = byte == '\n';
@@ -80,6 +75,7 @@ void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan
     *out_scan = (struct config_scan){
         .why = scanner.why,
         .line = scanner.line,
+        .ends_in_comment = scanner.state == SCAN_STATE_LINE_COMMENT,
         .name = scanner.name,
         .number = scanner.number,
     };
@@ -103,6 +99,8 @@ static void scan_code(struct scanner *scanner)
     } else if (byte == '/' && next_is(scanner, '*')) {
         scanner->at++;
         scanner->state = SCAN_STATE_BLOCK_COMMENT;
+    } else if (byte >= 0x80) {
+        scanner->why = "a character that is not ASCII, such as a curly quote or a no-break space";
     } else if (byte == '@') {
         scanner->why = "@include is not supported";
     } else if (byte == '{' || byte == '[' || byte == '(') {

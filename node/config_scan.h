@@ -2,8 +2,7 @@
  *
  * Refuses what the parser would accept in silence or read further files for: integers of more than
  * 9 digits (some versions wrap at 32 bits, all at 64; no option is that large), @include, brackets
- * inside brackets inside brackets, control characters, \x in texts, a byte order mark, too much
- * text. */
+ * inside brackets inside brackets, control characters, \x in texts, too much text. */
 #ifndef NODE_CONFIG_SCAN_H_
 #define NODE_CONFIG_SCAN_H_
 
@@ -12,6 +11,7 @@
 struct config_scan {
     const char *why; /* NULL: nothing found; else a static sentence */
     unsigned line;   /* 0: the whole text */
+    bool ends_in_comment;
 
     /* Where a number was refused: its digits, and the name that came last before it. They borrow
      * from the text. */

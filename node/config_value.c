@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "fsm/base/units.h"
+#include "node/config_text.h"
 #include "node/endpoint.h"
 
 #define DIGITS_MAX  18u /* any such number fits 63 bits */
@@ -45,6 +46,12 @@ enum status config_value_set(struct config *config, const struct spec *spec,
     void *field = (char *)config + spec->offset;
     bool text = value->kind == VALUE_KIND_TEXT;
     bool done = false;
+    if (text && spec->kind != KIND_ENDPOINTS && config_text_has_token(value->text)) {
+        /* Paths and names appear in the log. */
+        violation_set_text(out_violation, spec->name, "a join token",
+                           "belongs to join, or into the file that join_file names");
+        return STATUS_INVALID;
+    }
     switch (spec->kind) {
     case KIND_PATH:
     case KIND_NAME:
@@ -53,7 +60,8 @@ enum status config_value_set(struct config *config, const struct spec *spec,
         done = text && set_text(field, spec, value->text);
         break;
     case KIND_ENDPOINTS:
-        done = text && (set_token(config, value->text) || set_endpoints(config, value->text));
+        done = text && (set_token(config, config_text_trim(value->text)) ||
+                        set_endpoints(config, config_text_trim(value->text)));
         break;
     case KIND_MODE:
         done = text && parse_mode(value->text, field);

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "fsm/base/check.h"
+#include "node/config_text.h"
 #include "node/tls/join_token.h"
 
 #define OPTIONS_MAX 64u
@@ -23,6 +24,8 @@ struct option {
     const char *value;           /* NULL: none */
 };
 
+static enum status read_line(int argc, char **argv, struct config *out_config,
+                             enum options_mode *out_mode, struct config_error *out_error);
 static enum status cut(int argc, char **argv, int *at, struct option *out_option,
                        struct config_error *out_error);
 static enum status take_modes(const struct option *option, enum options_mode *mode,
@@ -37,6 +40,16 @@ static bool find_group(const char *name, int64_t *out_gid);
 
 enum status options_read(int argc, char **argv, struct config *out_config,
                          enum options_mode *out_mode, struct config_error *out_error)
+{
+    enum status st = read_line(argc, argv, out_config, out_mode, out_error);
+    if (st != STATUS_OK) {
+        config_text_redact(out_error->text); /* errors quote what was typed */
+    }
+    return st;
+}
+
+static enum status read_line(int argc, char **argv, struct config *out_config,
+                             enum options_mode *out_mode, struct config_error *out_error)
 {
     struct option options[OPTIONS_MAX];
     unsigned count = 0;
@@ -91,7 +104,7 @@ void options_help(struct buf *out)
         "underscores: `socket_mode = \"0660\"`. The command line goes over the file.\n"
         "\n"
         "  --config FILE\n      read this configuration file\n"
-        "  --check-config\n      validate, print the configuration, and end\n"
+        "  --check-config\n      refuse what a start would, else print the configuration; and end\n"
         "  --help, --version\n      print, and end\n"
         "\n"
         "Or does one of these, while no node runs on the files, and ends; each with --json:\n"

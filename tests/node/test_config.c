@@ -311,8 +311,7 @@ static void test_config__i11_odd_texts(void **state)
     struct config config;
     assert_int_equal(parse("tick = \"20ms\"\r\nelection = \"900ms\"\r\n", &config), STATUS_OK);
     assert_int_equal(config.election_ms, 900);
-    refuses("\xef\xbb\xbftick = \"20ms\"",
-            "t.conf:1: starts with a byte order mark; save it as UTF-8 without one");
+    assert_int_equal(parse("\xef\xbb\xbftick = \"20ms\"", &config), STATUS_OK);
     refuses("tick = \"20ms\"\n\x1b[2J", "t.conf:2: a control character");
     refuses("# \x07", "t.conf:1: a control character");
     node_config_init(&config);
@@ -512,10 +511,6 @@ static void test_config__the_sample_is_taken_and_has_the_defaults(void **state)
     assert_int_equal(mode, OPTIONS_MODE_CHECK);
     node_config_init(&defaults);
     assert_int_equal(node_config_validate(&defaults, &error), STATUS_OK);
-    assert_int_equal(config.join_count, 2);
-    memcpy(defaults.join, config.join, sizeof defaults.join);
-    defaults.join_count = config.join_count;
-    memcpy(defaults.name, config.name, sizeof defaults.name);
     assert_memory_equal(&config, &defaults, sizeof config);
 
     /* Every option is named there: each printed line begins like a line of the sample. */
