@@ -22,6 +22,7 @@ tenure_library(tenure-client SOURCES
     keeping.c
     keeping_group.c
     partial.c
+    process.c
     reserve.c
     seat.c
     session.c

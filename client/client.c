@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/answer.h"
+#include "client/process.h"
 #include "client/protocol.h"
 #include "client/seat.h"
 #include "client/session.h"
@@ -26,7 +27,7 @@
 /* An owner that the client made for one process; older ones stay, somebody may be using them. */
 struct made_owner {
     struct made_owner *older;
-    pid_t pid;
+    uint64_t process;
     char text[HOST_LEN_MAX + 1 + UUID_LEN + 1];
 };
 
@@ -469,7 +470,7 @@ static enum session_event perform_connect(struct exchange *exchange, enum status
         exchange->replied = false;
         return SESSION_EVENT_CONNECT_FAILED;
     }
-    seat->pid = getpid();
+    seat->process = process_stamp();
     return SESSION_EVENT_CONNECTED;
 }
 
@@ -568,16 +569,16 @@ static bool read_message(struct exchange *exchange, struct slice message,
 /* The owner that was made for this process; made now if there is none. */
 static const char *owner_of_process(struct tenure_client *client)
 {
-    pid_t pid = getpid();
+    uint64_t process = process_stamp();
     struct made_owner *newest = atomic_load(&client->made);
-    if (newest != NULL && newest->pid == pid) {
+    if (newest != NULL && newest->process == process) {
         return newest->text;
     }
     struct made_owner *owner = owner_make();
-    owner->pid = pid;
+    owner->process = process;
     owner->older = newest;
     while (!atomic_compare_exchange_strong(&client->made, &newest, owner)) {
-        if (newest->pid == pid) { /* another thread was faster */
+        if (newest->process == process) { /* another thread was faster */
             free(owner);
             return newest->text;
         }

@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "client/answer.h"
 #include "client/belief.h"
 #include "client/client.h"
 #include "client/partial.h"
+#include "client/process.h"
 #include "fsm/base/units.h"
 
 #define CANCEL_NS    (50 * NS_PER_MS) /* a condition can't wait for a file, too: look that often */
@@ -233,7 +233,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     }
     keeper->client = client;
     keeper->options = options != NULL ? *options : (struct tenure_keeper_options){0};
-    keeper->pid = getpid();
+    keeper->process = process_stamp();
     (void)pthread_mutex_init(&keeper->lock, NULL);
     (void)pthread_mutex_init(&keeper->gate, NULL);
     (void)pthread_mutex_init(&keeper->door, NULL);
@@ -263,7 +263,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
 /* In a child the lock may be somebody's who is not there, and the memory is the parent's copy. */
 void tenure_keeper_destroy(struct tenure_keeper *keeper)
 {
-    if (keeper == NULL || keeper->pid != getpid()) {
+    if (keeper == NULL || keeper->process != process_stamp()) {
         return;
     }
     if (in_listener(keeper)) {
@@ -299,7 +299,7 @@ static enum tenure_error refuse(struct tenure_failure *out_failure, const char *
 enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure_call *call,
                                struct tenure_failure *out_failure)
 {
-    if (keeper->pid != getpid()) {
+    if (keeper->process != process_stamp()) {
         return refuse(out_failure, "keeper", "", RULE_PROCESS);
     }
     if (call->owner != NULL && strcmp(call->owner, tenure_client_owner(keeper->client)) != 0) {
@@ -555,7 +555,7 @@ bool tenure_keeper_holds(struct tenure_keeper *keeper, const char *ns, const cha
 
 uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, const char *key)
 {
-    if (keeper->pid != getpid()) {
+    if (keeper->process != process_stamp()) {
         return 0;
     }
     keeper_lock(keeper);
@@ -570,7 +570,7 @@ uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, co
 bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdict *verdict,
                         void (*drop)(void *ctx), void *ctx)
 {
-    if (keeper->pid != getpid()) {
+    if (keeper->process != process_stamp()) {
         return false;
     }
     keeper_lock(keeper);

@@ -4,7 +4,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <sys/types.h>
 
 #include "client/keeping.h"
 #include "client/sleeper.h"
@@ -17,7 +16,7 @@
 struct tenure_keeper {
     struct tenure_client *client;
     struct tenure_keeper_options options;
-    pid_t pid; /* whose threads they are */
+    uint64_t process; /* whose threads they are */
     pthread_t thread[KEEPER_THREADS];
     struct kept **due; /* the renewer's; a child that inherits the keeper knows whose it was */
     struct sleeper renewer_sleeper;

@@ -2,11 +2,11 @@
  * teardown of it, and ends behind the marker's release: there is no moment at which an acquire of
  * our own could come between. */
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "client/answer.h"
 #include "client/belief.h"
 #include "client/keeper.h"
+#include "client/process.h"
 #include "client/teardown.h"
 
 #define RULE_NO_KEYS "must be none: it is the key that was reserved"
@@ -27,7 +27,7 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
                                                  const char *key, bool (*is_idle)(void *ctx),
                                                  void *ctx)
 {
-    if (keeper->pid != getpid()) {
+    if (keeper->process != process_stamp()) {
         return NULL;
     }
     keeper_lock(keeper);
@@ -53,7 +53,7 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
 /* Both at once: between two questions there would be room for a whole teardown. */
 bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const char *key)
 {
-    if (keeper->pid != getpid()) {
+    if (keeper->process != process_stamp()) {
         return false;
     }
     struct slice space = keeper_space(keeper, ns);
@@ -71,7 +71,7 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
 
 void tenure_reservation_end(struct tenure_reservation *reservation)
 {
-    if (reservation == NULL || reservation->keeper->pid != getpid()) {
+    if (reservation == NULL || reservation->keeper->process != process_stamp()) {
         return;
     }
     struct tenure_keeper *keeper = reservation->keeper;

@@ -1,9 +1,9 @@
 /* Seats lie in atomic pointers, so that there is no lock that a fork could leave locked in the
  * child. */
+#include "client/process.h"
 #include "client/seat.h"
 
 #include <stdlib.h>
-#include <unistd.h>
 
 static struct seat *seat_create(void);
 static bool seat_fits(const struct seat *seat, size_t len_max);
@@ -13,7 +13,7 @@ static void seat_destroy(const struct io *io, struct seat *seat);
 void seat_disconnect(const struct io *io, struct seat *seat)
 {
     if (seat->conn >= 0) {
-        io->close(io->ctx, seat->conn, seat->pid == getpid());
+        io->close(io->ctx, seat->conn, seat->process == process_stamp());
         seat->conn = -1;
     }
 }
@@ -27,7 +27,7 @@ struct seat *seat_take(struct tenure_client *client, uint32_t key_count)
     }
     if (seat == NULL) {
         seat = seat_create();
-    } else if (seat->pid != getpid()) {
+    } else if (seat->process != process_stamp()) {
         seat_disconnect(client->io, seat);
     }
     seat->bulk = bulk;

@@ -9,8 +9,6 @@
 #ifndef CLIENT_SEAT_H_
 #define CLIENT_SEAT_H_
 
-#include <sys/types.h>
-
 #include "client/client.h"
 #include "client/protocol.h"
 
@@ -22,9 +20,9 @@
 #define SEAT_BULK_LEN_MAX (2048u * 1024u)
 
 struct seat {
-    pid_t pid; /* that opened the connection */
-    int conn;  /* -1: none */
-    bool bulk; /* its call has at least SEAT_BULK_KEYS_MIN keys */
+    uint64_t process; /* that opened the connection */
+    int conn;         /* -1: none */
+    bool bulk;        /* its call has at least SEAT_BULK_KEYS_MIN keys */
     struct buf out;
     struct buf in;
     struct proto_decoder *decoder;

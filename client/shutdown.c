@@ -2,10 +2,10 @@
  * renewal of its comes behind a release. A lease that lapses while it waits for its turn is claimed
  * all the same, unless somebody else has it by then. */
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "client/client.h"
 #include "client/keeper.h"
+#include "client/process.h"
 #include "client/teardown.h"
 #include "fsm/base/units.h"
 
@@ -187,7 +187,7 @@ size_t tenure_client_shutdown(struct tenure_client **client, struct tenure_keepe
                             .how = how,
                             .end_ns = tenure_now_ns() + ms_to_ns(min_u64(length_ms, TTL_MS_MAX))};
     if (keeper != NULL && *keeper != NULL) {
-        if ((*keeper)->pid == getpid() && !end_keeper(&ending, *keeper)) {
+        if ((*keeper)->process == process_stamp() && !end_keeper(&ending, *keeper)) {
             return ending.left;
         }
         tenure_keeper_destroy(*keeper);

@@ -5,12 +5,12 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "client/answer.h"
 #include "client/belief.h"
 #include "client/client.h"
 #include "client/keeping.h"
+#include "client/process.h"
 #include "client/sleeper.h"
 #include "fsm/base/units.h"
 
@@ -20,7 +20,7 @@
 
 struct tenure_teardown {
     struct tenure_client *client;
-    pid_t pid; /* whose thread it is */
+    uint64_t process; /* whose thread it is */
     char *ns;
     char *key;
     char *owner;
@@ -140,7 +140,7 @@ static struct tenure_teardown *create(struct tenure_client *client, const struct
     struct tenure_teardown *teardown = calloc(1, sizeof *teardown);
     CHECK(teardown != NULL);
     teardown->client = client;
-    teardown->pid = getpid();
+    teardown->process = process_stamp();
     teardown->ns = strdup(call->ns != NULL ? call->ns : client->ns);
     teardown->key = strdup(call->items[0].key != NULL ? call->items[0].key : "");
     teardown->owner = strdup(call->owner != NULL ? call->owner : tenure_client_owner(client));
@@ -296,7 +296,7 @@ bool tenure_teardown_holds(struct tenure_teardown *teardown)
 
 uint64_t tenure_teardown_until_ns(struct tenure_teardown *teardown)
 {
-    if (teardown->pid != getpid()) {
+    if (teardown->process != process_stamp()) {
         return 0;
     }
     pthread_mutex_lock(&teardown->lock);
@@ -309,7 +309,7 @@ uint64_t tenure_teardown_until_ns(struct tenure_teardown *teardown)
 enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown, uint64_t deadline_ms,
                                       struct tenure_failure *out_failure)
 {
-    if (teardown == NULL || teardown->pid != getpid()) {
+    if (teardown == NULL || teardown->process != process_stamp()) {
         return TENURE_ERROR_NONE; /* a child has no marker */
     }
     uint64_t length_ms = deadline_ms != 0 ? deadline_ms : teardown->client->deadline_ms;

@@ -2,10 +2,10 @@
  * pause. The session knows no deadline, so that a call with a short one goes on where the call
  * before it was. */
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "client/answer.h"
 #include "client/client.h"
+#include "client/process.h"
 #include "client/session.h"
 #include "client/watching.h"
 
@@ -31,7 +31,7 @@ struct tenure_watch {
     struct watching watching;
     struct buf request;
     int conn;          /* -1: none */
-    pid_t pid;         /* that opened it */
+    uint64_t process;  /* that opened it */
     uint64_t shown_ns; /* until when changes were shown, as far as is known; 0: never */
     uint64_t heard_ns; /* when the node said something, in an open stream */
     uint64_t asked_ns; /* since when it has not said whether it is there; 0: it was not asked */
@@ -119,7 +119,7 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
         return error;
     }
     uint64_t deadline_ns = io->now(io->ctx) + ms_to_ns(length_ms);
-    if (watch->conn >= 0 && watch->pid != getpid()) {
+    if (watch->conn >= 0 && watch->process != process_stamp()) {
         disconnect(watch);
         begin(watch);
     }
@@ -284,7 +284,7 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
             fail(watch, SESSION_EVENT_CONNECT_FAILED, st);
             return true;
         }
-        watch->pid = getpid();
+        watch->process = process_stamp();
         step(watch, SESSION_EVENT_CONNECTED, st);
         return true;
     case SESSION_ACTION_SEND:
@@ -389,7 +389,7 @@ static void disconnect(struct tenure_watch *watch)
 {
     const struct io *io = watch->client->io;
     if (watch->conn >= 0) {
-        io->close(io->ctx, watch->conn, watch->pid == getpid());
+        io->close(io->ctx, watch->conn, watch->process == process_stamp());
         watch->conn = -1;
     }
     watch->asked_ns = 0;

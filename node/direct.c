@@ -27,6 +27,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/process.h"
 #include "client/protocol.h"
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
@@ -45,7 +46,7 @@ struct direct {
     struct io io;
     struct loop *loop;
     struct api *api;
-    pid_t pid;
+    uint64_t process;
     atomic_int users; /* the node, and clients */
     uv_async_t bell;
     struct buf taken;        /* the loop's: what is being said */
@@ -116,7 +117,7 @@ struct direct *direct_create(struct loop *loop, struct api *api)
     direct->users = 1;
     direct->loop = loop;
     direct->api = api;
-    direct->pid = getpid();
+    direct->process = process_stamp();
     buf_init(&direct->taken, MESSAGE_LEN_MAX);
     CHECK(pthread_mutex_init(&direct->mutex, NULL) == 0);
     list_init(&direct->rung);
@@ -169,7 +170,7 @@ const struct io *direct_io(const struct direct *direct)
 static enum status direct_connect(void *ctx, const char *path, int *out_conn)
 {
     struct direct *direct = ctx;
-    if (getpid() != direct->pid) {
+    if (process_stamp() != direct->process) {
         return io_system()->connect(NULL, path, out_conn);
     }
     (void)pthread_mutex_lock(&direct->mutex);

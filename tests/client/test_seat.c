@@ -1,4 +1,5 @@
 /* Which memory a client keeps between calls. */
+#include "client/process.h"
 #include "client/seat.h"
 
 #include <setjmp.h>
@@ -33,7 +34,7 @@ static struct seat *use(struct tenure_client *client, uint32_t key_count, size_t
     struct seat *seat = seat_take(client, key_count);
     assert_int_equal(seat->conn, -1);
     seat->conn = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    seat->pid = getpid();
+    seat->process = process_stamp();
     buf_append_zeros(&seat->in, len);
     return seat;
 }
@@ -69,7 +70,7 @@ static void test_seat__what_grew_beyond_its_bound_is_given_back(void **state)
 static void test_seat__a_child_does_not_use_the_connection_for_many_keys_C7(void **state)
 {
     struct seat *seat = use(*state, KEYS_MAX, 1);
-    seat->pid = getppid();
+    seat->process = process_stamp() + 1;
     seat_return(*state, seat);
     assert_ptr_equal(seat_take(*state, KEYS_MAX), seat);
     assert_int_equal(seat->conn, -1);
