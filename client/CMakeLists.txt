@@ -17,10 +17,12 @@ tenure_library(tenure-client SOURCES
     io.c
     keeper.c
     keeper_lock.c
+    keeper_release.c
     keeper_renew.c
     keeper_watch.c
     keeping.c
     keeping_group.c
+    keeping_release.c
     partial.c
     process.c
     reserve.c

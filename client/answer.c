@@ -135,6 +135,13 @@ struct tenure_reply *answer_create(const struct answer_source *source)
     return reply;
 }
 
+struct tenure_outcome *answer_outcome(struct tenure_reply *reply, size_t idx)
+{
+    CHECK(idx < reply->outcome_count);
+    char *block = (char *)reply; /* the outcomes lie in it */
+    return (struct tenure_outcome *)(void *)(block + ((const char *)&reply->outcomes[idx] - block));
+}
+
 enum tenure_error failure_set(struct tenure_failure *out_failure, enum status status,
                               struct slice detail, const struct violation *violation)
 {

@@ -16,6 +16,9 @@ struct answer_source {
 /* NULL when memory ends. Freed with free(). */
 struct tenure_reply *answer_create(const struct answer_source *source);
 
+/* An outcome of a reply that the caller owns, to be amended before it is handed out. */
+struct tenure_outcome *answer_outcome(struct tenure_reply *reply, size_t idx);
+
 /* `out_failure` may be NULL. `detail` and `violation` may be NULL, too. Returns the error. */
 enum tenure_error failure_set(struct tenure_failure *out_failure, enum status status,
                               struct slice detail, const struct violation *violation);

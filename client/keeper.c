@@ -212,6 +212,18 @@ struct tenure_call keeper_rest(const struct tenure_call *call, const struct keep
     return rest;
 }
 
+int keeper_defer_cancel(void)
+{
+    int state = 0;
+    (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    return state;
+}
+
+void keeper_allow_cancel(int state)
+{
+    (void)pthread_setcancelstate(state, &state);
+}
+
 static void init_condition(pthread_cond_t *condition)
 {
     pthread_condattr_t attributes;
@@ -424,6 +436,7 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
     }
     struct part *parts = make_parts(call);
     bool *reserved = make_reserved(call);
+    int cancel_state = keeper_defer_cancel();
     if (begin(keeper, call, &time, parts, reserved)) {
         const struct tenure_call rest = keeper_rest(call, &time);
         const struct partial_call partial = {.client = keeper->client,
@@ -439,6 +452,7 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
     }
     free(reserved);
     free(parts);
+    keeper_allow_cancel(cancel_state);
     return error;
 }
 
@@ -454,96 +468,6 @@ enum tenure_error tenure_keeper_claim(struct tenure_keeper *keeper, const struct
                                       struct tenure_failure *out_failure)
 {
     return acquire(keeper, tenure_claim, call, out_reply, out_failure);
-}
-
-static bool any_busy(const struct tenure_keeper *keeper, const struct tenure_call *call)
-{
-    for (size_t i = 0; i < call->item_count; i++) {
-        if (keeping_busy(&keeper->keeping, keeper_space(keeper, call->ns),
-                         key_of(&call->items[i]))) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A key that is named twice is closed once. Who names no token means the lease, not the marker of
- * our own teardown. False: all the time something else went on there, and nothing has begun. */
-static bool begin_release(struct tenure_keeper *keeper, const struct tenure_call *call,
-                          const struct keeper_time *time, struct part *parts, bool *out_reserved)
-{
-    keeper_lock(keeper);
-    bool busy = any_busy(keeper, call);
-    while (busy && keeper_wait(keeper, time)) {
-        busy = any_busy(keeper, call);
-    }
-    for (size_t i = 0; !busy && i < call->item_count; i++) {
-        struct slice ns = keeper_space(keeper, call->ns);
-        struct slice key = key_of(&call->items[i]);
-        out_reserved[i] =
-            !call->items[i].has_if_token && keeping_is_claimed(&keeper->keeping, ns, key);
-        if (!out_reserved[i] && !keeping_busy(&keeper->keeping, ns, key)) {
-            parts[i].kept = keeping_release(&keeper->keeping, ns, key);
-        }
-    }
-    keeper_unlock(keeper);
-    return !busy;
-}
-
-/* A renewal that was gathered before the release is waited for, while there is time: else it could
- * be sent after the release has returned (hazard D12). */
-static void end_release(struct tenure_keeper *keeper, const struct part *parts, size_t count,
-                        const struct tenure_reply *reply, const struct keeper_time *time)
-{
-    keeper_lock(keeper);
-    bool waits = reply != NULL;
-    for (size_t i = 0; i < count; i++) {
-        bool refused = reply != NULL && reply->outcomes[i].kind == TENURE_OUTCOME_STALE;
-        if (parts[i].kept != NULL) {
-            while (waits && !refused && parts[i].kept->renewal != 0) {
-                waits = keeper_wait(keeper, time);
-            }
-            keeping_released(&keeper->keeping, parts[i].kept, refused);
-        }
-    }
-    (void)pthread_cond_broadcast(&keeper->changed);
-    keeper_unlock(keeper);
-    keeper_wake(keeper);
-}
-
-enum tenure_error tenure_keeper_release(struct tenure_keeper *keeper,
-                                        const struct tenure_call *call,
-                                        struct tenure_reply **out_reply,
-                                        struct tenure_failure *out_failure)
-{
-    struct keeper_time time = {0};
-    enum tenure_error error = keeper_check(keeper, call, out_failure);
-    if (error == TENURE_ERROR_NONE) {
-        error = keeper_time_of(keeper, call, &time, out_failure);
-    }
-    if (error != TENURE_ERROR_NONE || call->item_count > KEYS_MAX) {
-        return error != TENURE_ERROR_NONE
-                   ? error
-                   : tenure_release(keeper->client, call, out_reply, out_failure);
-    }
-    struct part *parts = make_parts(call);
-    bool *reserved = make_reserved(call);
-    if (begin_release(keeper, call, &time, parts, reserved)) {
-        const struct tenure_call rest = keeper_rest(call, &time);
-        const struct partial_call partial = {.client = keeper->client,
-                                             .ask = tenure_release,
-                                             .call = &rest,
-                                             .reserved = reserved,
-                                             .refusal = TENURE_OUTCOME_NOT_OWNER};
-        error = partial_ask(&partial, out_reply, out_failure);
-        end_release(keeper, parts, call->item_count, error == TENURE_ERROR_NONE ? *out_reply : NULL,
-                    &time);
-    } else {
-        error = failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
-    }
-    free(reserved);
-    free(parts);
-    return error;
 }
 
 /* --- asking ----------------------------------------------------------------------------------- */

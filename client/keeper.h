@@ -67,6 +67,11 @@ bool keeper_wait(struct tenure_keeper *keeper, const struct keeper_time *time);
 /* The call for the node, in the time that is left. */
 struct tenure_call keeper_rest(const struct tenure_call *call, const struct keeper_time *time);
 
+/* Around a call that has begun something in the table: a thread that pthread_cancel ended there
+ * would leave its keys busy for ever. The second takes what the first returned. */
+int keeper_defer_cancel(void);
+void keeper_allow_cancel(int state);
+
 /* Renew until it is stopped. The lock is held, but for calls and while nothing is due. */
 void keeper_renew(struct tenure_keeper *keeper);
 

@@ -151,7 +151,9 @@ enum tenure_error tenure_reservation_promote(struct tenure_reservation **reserva
     claim.ns = (const char *)reserved->kept->ns.base;
     claim.items = &item;
     claim.item_count = 1;
+    int cancel_state = keeper_defer_cancel();
     if (!begin_claim(reserved, &time)) {
+        keeper_allow_cancel(cancel_state);
         return failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
     }
     claim = keeper_rest(&claim, &time);
@@ -164,5 +166,6 @@ enum tenure_error tenure_reservation_promote(struct tenure_reservation **reserva
         teardown_on_end(*out_teardown, on_teardown_ended, reserved);
         *reservation = NULL;
     }
+    keeper_allow_cancel(cancel_state);
     return error;
 }
