@@ -7,6 +7,7 @@ tenure_library(tenure-protocol SOURCES
     protocol_request.c
     protocol_reply.c
     protocol_reply_read.c
+    time_namespace.c
     LIBS fsm-base Tenure::msgpack
 )
 tenure_library(tenure-client SOURCES
@@ -24,6 +25,7 @@ tenure_library(tenure-client SOURCES
     keeping_group.c
     keeping_release.c
     partial.c
+    pipeline.c
     process.c
     reserve.c
     seat.c

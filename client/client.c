@@ -14,8 +14,6 @@
 #include "client/session.h"
 #include "client/tenure_admin.h"
 
-#define ANSWER_GRACE_NS                                                                            \
-    (50 * NS_PER_MS)          /* a node that gives up at the deadline says so just after it */
 #define HOST_LEN_MAX     200u /* of a host's name in an owner */
 #define UUID_LEN         36u
 #define RULE_DEADLINE_MS "must be a whole number of milliseconds in 10..60000"
@@ -164,6 +162,27 @@ enum tenure_error client_deadline(const struct tenure_client *client, uint64_t g
     return TENURE_ERROR_NONE;
 }
 
+uint32_t client_draw_ids(struct tenure_client *client, uint32_t count)
+{
+    uint32_t last = 0;
+    do {
+        last = atomic_fetch_add(&client->last_id, count);
+    } while (last > UINT32_MAX - count);
+    return last + 1;
+}
+
+struct proto_request client_request(struct tenure_client *client, enum proto_method method,
+                                    const struct tenure_call *call, struct key_item *keys)
+{
+    struct proto_request request = request_of(client, method, call);
+    for (size_t i = 0; i < call->item_count; i++) {
+        keys[i] = item_of(&call->items[i]);
+    }
+    request.op.keys = keys;
+    request.op.key_count = (uint32_t)call->item_count;
+    return request;
+}
+
 uint64_t tenure_now_ns(void)
 {
     return io_system()->now(NULL);
@@ -241,7 +260,6 @@ static enum tenure_error lease_call(struct tenure_client *client, enum proto_met
         violation_set_u64(&violation, "limit", given->limit, PROTO_RULE_LIMIT);
         return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
     }
-    struct proto_request request = request_of(client, method, given);
     struct key_item single;
     struct key_item *items = &single;
     if (given->item_count > 1) {
@@ -250,11 +268,7 @@ static enum tenure_error lease_call(struct tenure_client *client, enum proto_met
             return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
         }
     }
-    for (size_t i = 0; i < given->item_count; i++) {
-        items[i] = item_of(&given->items[i]);
-    }
-    request.op.keys = items;
-    request.op.key_count = (uint32_t)given->item_count;
+    struct proto_request request = client_request(client, method, given, items);
     const struct call_end end = {.deadline_ms = given->deadline_ms, .cancel_fd = given->cancel_fd};
     enum tenure_error error = run(client, &request, end, out_reply, out_failure);
     if (items != &single) {
@@ -377,13 +391,11 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
     }
     uint64_t now_ns = client->io->now(client->io->ctx);
     request->deadline_ns = now_ns + ms_to_ns(length_ms);
-    do {
-        request->id = atomic_fetch_add(&client->last_id, 1) + 1;
-    } while (request->id == 0);
+    request->id = client_draw_ids(client, 1);
     struct exchange exchange = {.client = client, .request = request, .cancel_fd = end.cancel_fd};
     exchange.seat = seat_take(client, request->op.key_count);
     buf_clear(&exchange.seat->out);
-    proto_encode_request(request, &exchange.seat->out);
+    seat_encode(exchange.seat, request);
     if (buf_overflown(&exchange.seat->out)) {
         seat_return(client, exchange.seat);
         return failure_set(out_failure, STATUS_TOO_LARGE, (struct slice){0}, NULL);
@@ -451,27 +463,10 @@ static enum session_event perform(struct exchange *exchange, enum session_action
 
 static enum session_event perform_connect(struct exchange *exchange, enum status *out_status)
 {
-    const struct io *io = exchange->client->io;
-    struct seat *seat = exchange->seat;
-    if (seat->conn >= 0) {
-        /* Idle and healthy is one that has nothing to say: neither an end nor bytes that nobody
-         * asked for. */
-        buf_clear(&seat->in);
-        if (!exchange->session.fresh &&
-            io->receive(io->ctx, seat->conn, &seat->in, 0) == STATUS_DEADLINE) {
-            return SESSION_EVENT_REUSED;
-        }
-        seat_disconnect(io, seat);
-    }
-    enum status st = io->connect(io->ctx, exchange->client->socket, &seat->conn);
-    if (st != STATUS_OK) {
-        seat->conn = -1;
-        *out_status = st;
-        exchange->replied = false;
-        return SESSION_EVENT_CONNECT_FAILED;
-    }
-    seat->process = process_stamp();
-    return SESSION_EVENT_CONNECTED;
+    enum session_event event =
+        seat_connect(exchange->client, exchange->seat, exchange->session.fresh, out_status);
+    exchange->replied = exchange->replied && event != SESSION_EVENT_CONNECT_FAILED;
+    return event;
 }
 
 static enum session_event perform_send(struct exchange *exchange, enum status *out_status)
@@ -529,7 +524,7 @@ static enum status receive_more(struct exchange *exchange)
 {
     const struct io *io = exchange->client->io;
     struct seat *seat = exchange->seat;
-    uint64_t until_ns = exchange->session.deadline_ns + ANSWER_GRACE_NS;
+    uint64_t until_ns = exchange->session.deadline_ns + CLIENT_ANSWER_GRACE_NS;
     if (exchange->cancel_fd > 0 &&
         io->await(io->ctx, seat->conn, exchange->cancel_fd, until_ns) == IO_EVENT_CANCELLED) {
         until_ns = exchange->sent_ns;

@@ -1,4 +1,5 @@
-/* Renews what is due, many leases in one call, and lets go of what came too late.
+/* Renews what is due and lets go of what came too late, in passes. A pass has one call for each
+ * namespace and TTL, and all of them are in flight together.
  *
  * The table's part in a call of 10,000 leases takes milliseconds, before and after it. It is done
  * in slices, between which others get the lock: neither a loss nor "is it still mine" waits for the
@@ -7,32 +8,66 @@
 
 #include "client/belief.h"
 #include "client/keeper.h"
+#include "client/pipeline.h"
 #include "fsm/base/units.h"
 
 #define CALLS_TTL   3u               /* a renewal ends before the next one is due */
 #define SLICE_COUNT 512u             /* leases: a quarter of a millisecond */
 #define PATIENCE_NS (20 * NS_PER_MS) /* four times what all slices take alone */
 
-/* One call. Its keys stay as long as it is under way; what an acquire may replace meanwhile is
- * copied. */
-struct renewal {
-    struct keeping_batch batch;
+/* The keys stay as long as their call is under way; what an acquire may replace meanwhile is
+ * copied. The leases are in keeper->due, call after call. */
+struct pass {
+    struct tenure_keeper *keeper;
     uint64_t called_ns;
-    struct buf items;    /* struct tenure_item, one for each of the batch */
-    struct buf attached; /* metadata and identity of each, if it is to be established again */
+    unsigned count;      /* leases */
+    size_t len;          /* of their keys and metadata */
+    struct buf calls;    /* struct pipeline_call */
+    struct buf items;    /* struct tenure_item, one for each lease */
+    struct buf attached; /* metadata and identity of those that are to be established again */
 };
 
-static void add_item(struct renewal *renewal, const struct kept *kept)
+static struct pipeline_call *calls_of(const struct pass *pass)
+{
+    return (struct pipeline_call *)(void *)pass->calls.base;
+}
+
+static struct tenure_item *items_of(const struct pass *pass)
+{
+    return (struct tenure_item *)(void *)pass->items.base;
+}
+
+static void add_item(struct pass *pass, const struct kept *kept, uint64_t token, bool reestablish)
 {
     struct tenure_item item = {
-        .key = (const char *)kept->key.base, .has_if_token = true, .if_token = kept->token};
-    if (renewal->batch.reestablish) {
+        .key = (const char *)kept->key.base, .has_if_token = true, .if_token = token};
+    if (reestablish) {
         item.meta_len = kept->meta.len;
         item.identity_len = kept->identity.len;
-        buf_append(&renewal->attached, kept->meta.base, kept->meta.len);
-        buf_append(&renewal->attached, kept->identity.base, kept->identity.len);
+        buf_append(&pass->attached, kept->meta.base, kept->meta.len);
+        buf_append(&pass->attached, kept->identity.base, kept->identity.len);
     }
-    buf_append(&renewal->items, &item, sizeof item);
+    buf_append(&pass->items, &item, sizeof item);
+}
+
+static uint64_t call_ms(uint64_t ttl_ms)
+{
+    return min_u64(max_u64(ttl_ms / CALLS_TTL, DEADLINE_MS_MIN), TENURE_DEADLINE_MS_DEFAULT);
+}
+
+static void add_call(struct pass *pass, enum proto_method method, const struct keeping_batch *batch)
+{
+    const struct pipeline_call call = {
+        .method = method,
+        .call = {.ns = (const char *)batch->kept[0]->ns.base,
+                 .deadline_ms = call_ms(batch->ttl_ms),
+                 .ttl_ms = method == PROTO_METHOD_RENEW ? batch->ttl_ms : 0,
+                 .reestablish = batch->reestablish,
+                 .item_count = batch->count},
+    };
+    buf_append(&pass->calls, &call, sizeof call);
+    pass->count += batch->count;
+    pass->len += batch->len;
 }
 
 /* On a machine that is overloaded each waiter takes long to wake: then renewing comes first. */
@@ -43,130 +78,128 @@ static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
     }
 }
 
-/* The lock is held, but between slices. */
-static void gather(struct tenure_keeper *keeper, struct renewal *renewal)
+/* Adds one call. The lock is held, but between slices. False: nothing more is due, or fits. */
+static bool gather_renewal(struct pass *pass)
 {
-    struct keeping_batch *batch = &renewal->batch;
-    for (;;) {
-        unsigned more = keeping_due(&keeper->keeping, tenure_now_ns(), SLICE_COUNT, batch);
-        for (unsigned i = batch->count - more; i < batch->count; i++) {
-            add_item(renewal, batch->kept[i]);
+    struct tenure_keeper *keeper = pass->keeper;
+    struct keeping_batch batch = {.kept = keeper->due + pass->count, .joins = pass->count > 0};
+    unsigned more = 0;
+    do {
+        unsigned gathered = pass->count + batch.count;
+        unsigned room =
+            (unsigned)min_u64(SLICE_COUNT - gathered % SLICE_COUNT, KEEPING_BATCH_MAX - gathered);
+        more = keeping_due(&keeper->keeping, tenure_now_ns(), room, &batch);
+        for (unsigned i = batch.count - more; i < batch.count; i++) {
+            add_item(pass, batch.kept[i], batch.kept[i]->token, batch.reestablish);
         }
-        if (more < SLICE_COUNT) {
-            return;
+        if (more > 0 && (gathered + more) % SLICE_COUNT == 0) {
+            end_slice(keeper, pass->called_ns);
         }
-        end_slice(keeper, renewal->called_ns);
+    } while (more > 0);
+    if (batch.count > 0) {
+        add_call(pass, PROTO_METHOD_RENEW, &batch);
     }
+    return batch.count > 0 && pass->len < KEEPING_BATCH_LEN_MAX;
 }
 
-/* When all are there, so that nothing moves any more. */
-static const struct tenure_item *finish_items(struct renewal *renewal)
+/* Adds one call for what came too late. The lock is held. False: nothing more did, or fits. */
+static bool gather_release(struct pass *pass)
 {
-    CHECK(!buf_overflown(&renewal->items) && !buf_overflown(&renewal->attached));
-    struct tenure_item *items = (struct tenure_item *)(void *)renewal->items.base;
-    size_t at = 0;
-    for (unsigned i = 0; i < renewal->batch.count; i++) {
-        items[i].meta = items[i].meta_len > 0 ? renewal->attached.base + at : NULL;
-        at += items[i].meta_len;
-        items[i].identity = items[i].identity_len > 0 ? renewal->attached.base + at : NULL;
-        at += items[i].identity_len;
+    struct keeping_batch batch = {.kept = pass->keeper->due + pass->count};
+    if (pass->count < KEEPING_BATCH_MAX) {
+        batch.count =
+            keeping_late(&pass->keeper->keeping, batch.kept, KEEPING_BATCH_MAX - pass->count);
     }
-    return items;
-}
-
-/* The lock is held, but between slices. `reply` counts where there was no error. */
-static void take_answers(struct tenure_keeper *keeper, const struct renewal *renewal,
-                         enum tenure_error error, const struct tenure_reply *reply)
-{
-    const struct keeping_batch *batch = &renewal->batch;
-    struct slice owner = slice_text(tenure_client_owner(keeper->client));
-    uint64_t began_ns = tenure_now_ns();
-    for (unsigned i = 0; i < batch->count; i++) {
-        struct kept *kept = batch->kept[i];
-        if (i > 0 && i % SLICE_COUNT == 0) {
-            end_slice(keeper, began_ns);
-        }
-        if (error != TENURE_ERROR_NONE) {
-            keeping_not_renewed(&keeper->keeping, kept, error == TENURE_ERROR_UNKNOWN,
-                                tenure_now_ns());
-            continue;
-        }
-        struct outcome outcome;
-        struct holding_answer answer;
-        belief_of(&reply->outcomes[i], renewal->called_ns, batch->ttl_ms, &outcome, &answer);
-        answer.number = kept->renewal;
-        answer.owner = owner;
-        keeping_renewed(&keeper->keeping, kept, &answer, tenure_now_ns());
-    }
-}
-
-static uint64_t call_ms(uint64_t ttl_ms)
-{
-    return min_u64(max_u64(ttl_ms / CALLS_TTL, DEADLINE_MS_MIN), TENURE_DEADLINE_MS_DEFAULT);
-}
-
-/* One call for what came too late. The lock is held, but for the call. False: nothing did. */
-static bool release_late(struct tenure_keeper *keeper)
-{
-    struct kept **late = keeper->due;
-    unsigned count = keeping_late(&keeper->keeping, late, KEEPING_BATCH_MAX);
-    if (count == 0) {
+    if (batch.count == 0) {
         return false;
     }
-    struct tenure_item *items = calloc(count, sizeof *items);
-    CHECK(items != NULL);
-    for (unsigned i = 0; i < count; i++) {
-        items[i] = (struct tenure_item){.key = (const char *)late[i]->key.base,
-                                        .has_if_token = true,
-                                        .if_token = late[i]->leftover};
+    for (unsigned i = 0; i < batch.count; i++) {
+        add_item(pass, batch.kept[i], batch.kept[i]->leftover, false);
     }
-    const struct tenure_call call = {.ns = (const char *)late[0]->ns.base,
-                                     .deadline_ms = call_ms(late[0]->group->ttl_ms),
-                                     .items = items,
-                                     .item_count = count};
-    struct tenure_reply *reply = NULL;
-    keeper_unlock(keeper);
-    (void)tenure_release(keeper->client, &call, &reply, NULL);
-    free(items);
-    tenure_reply_free(reply);
-    keeper_lock_first(keeper);
-    for (unsigned i = 0; i < count; i++) {
-        keeping_late_ended(&keeper->keeping, late[i]);
-    }
-    (void)pthread_cond_broadcast(&keeper->changed);
+    batch.ttl_ms = batch.kept[0]->group->ttl_ms;
+    add_call(pass, PROTO_METHOD_RELEASE, &batch);
     return true;
 }
 
-/* One call for those who are due. The lock is held, but meanwhile. False: nobody is. */
-static bool renew_due(struct tenure_keeper *keeper)
+/* When all are there, so that nothing moves any more. Returns the number of calls. */
+static size_t link_items(struct pass *pass)
 {
-    struct renewal renewal = {.batch = {.kept = keeper->due}, .called_ns = tenure_now_ns()};
-    const struct keeping_batch *batch = &renewal.batch;
-    buf_init(&renewal.items, KEEPING_BATCH_MAX * sizeof(struct tenure_item));
-    buf_init(&renewal.attached, KEEPING_BATCH_LEN_MAX);
-    gather(keeper, &renewal);
-    if (batch->count == 0) {
+    CHECK(!buf_overflown(&pass->calls) && !buf_overflown(&pass->items) &&
+          !buf_overflown(&pass->attached));
+    struct tenure_item *items = items_of(pass);
+    size_t at = 0;
+    for (unsigned i = 0; i < pass->count; i++) {
+        items[i].meta = items[i].meta_len > 0 ? pass->attached.base + at : NULL;
+        at += items[i].meta_len;
+        items[i].identity = items[i].identity_len > 0 ? pass->attached.base + at : NULL;
+        at += items[i].identity_len;
+    }
+    size_t count = pass->calls.len / sizeof(struct pipeline_call);
+    for (size_t i = 0; i < count; i++) {
+        calls_of(pass)[i].call.items = items;
+        items += calls_of(pass)[i].call.item_count;
+    }
+    return count;
+}
+
+static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
+                         const struct tenure_reply *reply)
+{
+    const struct pass *pass = ctx;
+    struct tenure_keeper *keeper = pass->keeper;
+    const struct pipeline_call *done = &calls_of(pass)[idx];
+    struct kept **leases = keeper->due + (done->call.items - items_of(pass));
+    struct slice owner = slice_text(tenure_client_owner(keeper->client));
+    keeper_lock_first(keeper);
+    uint64_t began_ns = tenure_now_ns();
+    uint64_t news_ns = keeping_news_ns(&keeper->keeping);
+    for (size_t i = 0; i < done->call.item_count; i++) {
+        if (i > 0 && i % SLICE_COUNT == 0) {
+            end_slice(keeper, began_ns);
+        }
+        if (done->method == PROTO_METHOD_RELEASE) {
+            keeping_late_ended(&keeper->keeping, leases[i]);
+        } else if (error != TENURE_ERROR_NONE) {
+            keeping_not_renewed(&keeper->keeping, leases[i], error == TENURE_ERROR_UNKNOWN,
+                                tenure_now_ns());
+        } else {
+            struct outcome outcome;
+            struct holding_answer answer;
+            belief_of(&reply->outcomes[i], pass->called_ns, done->call.ttl_ms, &outcome, &answer);
+            answer.number = leases[i]->renewal;
+            answer.owner = owner;
+            keeping_renewed(&keeper->keeping, leases[i], &answer, tenure_now_ns());
+        }
+    }
+    bool sooner = keeping_news_ns(&keeper->keeping) < max_u64(news_ns, 1);
+    (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
+    if (sooner) {
+        sleeper_wake(&keeper->teller_sleeper);
+    }
+}
+
+/* The lock is held, but meanwhile. False: there was nothing to do. */
+static bool run_pass(struct tenure_keeper *keeper)
+{
+    struct pass pass = {.keeper = keeper, .called_ns = tenure_now_ns()};
+    buf_init(&pass.calls, KEEPING_BATCH_MAX * sizeof(struct pipeline_call));
+    buf_init(&pass.items, KEEPING_BATCH_MAX * sizeof(struct tenure_item));
+    buf_init(&pass.attached, 2 * KEEPING_BATCH_LEN_MAX); /* the last call may have as much again */
+    while (gather_renewal(&pass)) {
+    }
+    while (gather_release(&pass)) {
+    }
+    if (pass.count == 0) {
         return false;
     }
     keeper_unlock(keeper);
-    const struct tenure_call call = {
-        .ns = (const char *)batch->kept[0]->ns.base,
-        .deadline_ms = call_ms(batch->ttl_ms),
-        .ttl_ms = batch->ttl_ms,
-        .reestablish = batch->reestablish,
-        .items = finish_items(&renewal),
-        .item_count = batch->count,
-    };
-    struct tenure_reply *reply = NULL;
-    enum tenure_error error = tenure_renew(keeper->client, &call, &reply, NULL);
-    buf_deinit(&renewal.items);
-    buf_deinit(&renewal.attached);
-    keeper_lock_first(keeper);
-    take_answers(keeper, &renewal, error, reply);
-    (void)pthread_cond_broadcast(&keeper->changed);
-    keeper_unlock(keeper);
+    size_t count = link_items(&pass);
+    pipeline_run(keeper->client, calls_of(&pass), count, on_call_done, &pass);
+    buf_deinit(&pass.calls);
+    buf_deinit(&pass.items);
+    buf_deinit(&pass.attached);
     sleeper_wake(&keeper->teller_sleeper);
-    tenure_reply_free(reply); /* megabytes go back to the kernel */
     keeper_lock_first(keeper);
     return true;
 }
@@ -174,7 +207,7 @@ static bool renew_due(struct tenure_keeper *keeper)
 void keeper_renew(struct tenure_keeper *keeper)
 {
     while (!keeper->stopping) {
-        if (renew_due(keeper) || release_late(keeper)) {
+        if (run_pass(keeper)) {
             continue;
         }
         uint64_t at_ns = keeping_due_ns(&keeper->keeping);

@@ -85,7 +85,7 @@ void keeper_watch(struct tenure_keeper *keeper)
     };
     struct tenure_watch *watch = NULL;
     while (!keeper->stopping) {
-        keeper->watches = !list_empty(&keeper->keeping.groups);
+        keeper->watches = keeper->keeping.groups.count > 0;
         bool watches = keeper->watches;
         keeper_unlock(keeper);
         const struct tenure_change *change = NULL;

@@ -25,7 +25,7 @@ void keeping_init(struct keeping *keeping)
     heap_init(&keeping->ends, ends_before);
     list_init(&keeping->news);
     list_init(&keeping->late);
-    list_init(&keeping->groups);
+    keeping_groups_init(keeping);
 }
 
 /* --- entries ---------------------------------------------------------------------------------- */
@@ -33,7 +33,7 @@ void keeping_init(struct keeping *keeping)
 static void forget(struct keeping *keeping, struct kept *kept)
 {
     CHECK(kept->acquires == 0 && kept->renewal == 0);
-    keeping_group_leave(kept);
+    keeping_group_leave(keeping, kept);
     tree_remove(&keeping->all, &kept->node);
     heap_remove(&keeping->ends, &kept->end);
     list_remove(&kept->news);
@@ -51,6 +51,7 @@ void keeping_deinit(struct keeping *keeping)
         forget(keeping, CONTAINER_OF(node, struct kept, node));
     }
     heap_deinit(&keeping->ends);
+    heap_deinit(&keeping->turns);
 }
 
 /* No namespace and no key has a zero byte. */
@@ -140,8 +141,7 @@ static void settle(struct keeping *keeping, struct kept *kept)
         list_remove(&kept->news);
     }
     if (kept->group != NULL) {
-        kept->due_ns = next_renewal_ns(kept);
-        heap_moved(&kept->group->due, &kept->due);
+        keeping_group_schedule(keeping, kept, next_renewal_ns(kept));
     }
 }
 

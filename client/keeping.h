@@ -2,8 +2,8 @@
  * be told. What may be believed of a single lease is holding.h's.
  *
  * A lease is renewed each third of its TTL, on a schedule that no answer delays, and soon again
- * after a failure. Who is due soon is taken along, so that thousands of leases cost a few calls
- * each period. A lease that the table has lost, while it is still believed to be ours, is
+ * after a failure. Who is due soon is taken along, so that thousands of leases cost a few round
+ * trips each period. A lease that the table has lost, while it is still believed to be ours, is
  * established again at once, with all that belongs to it. One whose deadline has passed is only
  * asked after: its owner does not believe in it any more, told or not.
  *
@@ -43,10 +43,11 @@ enum kept_mark {
 
 /* Leases that can be renewed in one call: of one namespace and TTL. */
 struct kept_group {
-    struct list link;
-    struct buf ns;
+    struct tree_node node; /* in keeping.groups */
+    struct heap_node turn; /* in keeping.turns */
+    struct buf id;         /* TTL and namespace */
     uint64_t ttl_ms;
-    struct heap due; /* by due_ns */
+    struct heap due; /* by due_ns; never empty */
 };
 
 struct kept {
@@ -87,12 +88,13 @@ struct kept {
 };
 
 struct keeping {
-    struct tree all;  /* by namespace and key */
-    struct heap ends; /* by end_ns */
-    struct list news; /* of whom there is something to tell, in that order */
-    struct list late; /* whose leftovers nobody lets go yet */
-    struct list groups;
-    uint64_t epoch; /* drawn last */
+    struct tree all;    /* by namespace and key */
+    struct heap ends;   /* by end_ns */
+    struct list news;   /* of whom there is something to tell, in that order */
+    struct list late;   /* whose leftovers nobody lets go yet */
+    struct tree groups; /* by TTL and namespace */
+    struct heap turns;  /* the groups, by the due_ns of their first lease */
+    uint64_t epoch;     /* drawn last */
 };
 
 void keeping_init(struct keeping *keeping);
@@ -140,7 +142,7 @@ void keeping_acquired(struct keeping *keeping, struct kept *kept,
 void keeping_not_acquired(struct keeping *keeping, struct kept *kept, uint64_t number, bool unknown,
                           uint64_t now_ns);
 
-/* --- Releasing. */
+/* --- Releasing. keeping_release.h decides which releases concern the lease. */
 
 /* Whether a release has to wait: what is asked of the key now may reach the node after it. */
 bool keeping_busy(const struct keeping *keeping, struct slice ns, struct slice key);
@@ -173,9 +175,10 @@ bool keeping_is_claimed(const struct keeping *keeping, struct slice ns, struct s
 /* --- Renewing. */
 
 /* Leases that may be asked for in one call: of one namespace and TTL, and all to be renewed or all
- * to be established again. It begins with nothing but `kept`. */
+ * to be established again. It begins with nothing but `kept` and `joins`. */
 struct keeping_batch {
     struct kept **kept; /* borrowed; room for all that are added, at most KEEPING_BATCH_MAX */
+    bool joins;         /* it is sent with another batch: none of its leases has to be quite due */
     unsigned count;
     size_t len; /* of keys and metadata */
     uint64_t ttl_ms;

@@ -1,4 +1,4 @@
-/* There are as many groups as namespaces and TTLs in use: few, so they stand in a list. */
+/* There may be as many groups as leases: a tree finds them, and a heap orders them. */
 #include "client/keeping_group.h"
 
 #include <stdlib.h>
@@ -11,35 +11,59 @@ static bool due_before(const struct heap_node *a, const struct heap_node *b)
            CONTAINER_OF_CONST(b, struct kept, due)->due_ns;
 }
 
-void keeping_group_leave(struct kept *kept)
+static struct kept *first_of(const struct kept_group *group)
+{
+    return CONTAINER_OF(heap_min(&group->due), struct kept, due);
+}
+
+static bool turn_before(const struct heap_node *a, const struct heap_node *b)
+{
+    return first_of(CONTAINER_OF_CONST(a, struct kept_group, turn))->due_ns <
+           first_of(CONTAINER_OF_CONST(b, struct kept_group, turn))->due_ns;
+}
+
+void keeping_groups_init(struct keeping *keeping)
+{
+    tree_init(&keeping->groups);
+    heap_init(&keeping->turns, turn_before);
+}
+
+void keeping_group_leave(struct keeping *keeping, struct kept *kept)
 {
     struct kept_group *group = kept->group;
     if (group == NULL) {
         return;
     }
-    heap_remove(&group->due, &kept->due);
     kept->group = NULL;
-    if (group->due.count == 0) {
-        list_remove(&group->link);
-        heap_deinit(&group->due);
-        buf_deinit(&group->ns);
-        free(group);
+    if (group->due.count > 1) {
+        heap_remove(&group->due, &kept->due);
+        heap_moved(&keeping->turns, &group->turn);
+        return;
     }
+    heap_remove(&keeping->turns, &group->turn);
+    heap_remove(&group->due, &kept->due);
+    tree_remove(&keeping->groups, &group->node);
+    heap_deinit(&group->due);
+    buf_deinit(&group->id);
+    free(group);
+}
+
+static struct buf group_id(struct slice ns, uint64_t ttl_ms)
+{
+    struct buf id;
+    buf_init(&id, sizeof ttl_ms + ns.len);
+    buf_append_u64(&id, ttl_ms);
+    buf_append(&id, ns.base, ns.len);
+    return id;
 }
 
 static struct kept_group *find_group(const struct keeping *keeping, struct slice ns,
                                      uint64_t ttl_ms)
 {
-    struct list *link;
-    struct list *after;
-    LIST_FOR_EACH(link, after, &keeping->groups)
-    {
-        struct kept_group *group = CONTAINER_OF(link, struct kept_group, link);
-        if (group->ttl_ms == ttl_ms && slice_equal(buf_slice(&group->ns), ns)) {
-            return group;
-        }
-    }
-    return NULL;
+    struct buf id = group_id(ns, ttl_ms);
+    struct tree_node *node = tree_find(&keeping->groups, buf_slice(&id));
+    buf_deinit(&id);
+    return node != NULL ? CONTAINER_OF(node, struct kept_group, node) : NULL;
 }
 
 void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl_ms)
@@ -47,41 +71,36 @@ void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl
     if (kept->group != NULL && kept->group->ttl_ms == ttl_ms) {
         return;
     }
-    keeping_group_leave(kept);
+    keeping_group_leave(keeping, kept);
     struct kept_group *group = find_group(keeping, kept->ns, ttl_ms);
     if (group == NULL) {
         group = calloc(1, sizeof *group);
         CHECK(group != NULL);
         group->ttl_ms = ttl_ms;
-        buf_init(&group->ns, kept->ns.len + 1);
-        buf_append(&group->ns, kept->ns.base, kept->ns.len);
+        group->id = group_id(kept->ns, ttl_ms);
         heap_init(&group->due, due_before);
-        list_init(&group->link);
-        list_append(&keeping->groups, &group->link);
+        heap_node_init(&group->turn);
+        tree_insert(&keeping->groups, &group->node, buf_slice(&group->id));
     }
     kept->group = group;
     kept->due_ns = UINT64_MAX;
     heap_insert(&group->due, &kept->due);
-}
-
-static struct kept *first_of(const struct kept_group *group)
-{
-    return CONTAINER_OF(heap_min(&group->due), struct kept, due);
-}
-
-static struct kept_group *next_group(const struct keeping *keeping)
-{
-    struct kept_group *first = NULL;
-    struct list *link;
-    struct list *after;
-    LIST_FOR_EACH(link, after, &keeping->groups)
-    {
-        struct kept_group *group = CONTAINER_OF(link, struct kept_group, link);
-        if (first == NULL || first_of(group)->due_ns < first_of(first)->due_ns) {
-            first = group;
-        }
+    if (!heap_contains(&group->turn)) {
+        heap_insert(&keeping->turns, &group->turn);
     }
-    return first;
+}
+
+void keeping_group_schedule(struct keeping *keeping, struct kept *kept, uint64_t due_ns)
+{
+    kept->due_ns = due_ns;
+    heap_moved(&kept->group->due, &kept->due);
+    heap_moved(&keeping->turns, &kept->group->turn);
+}
+
+static const struct kept_group *next_group(const struct keeping *keeping)
+{
+    const struct heap_node *next = heap_min(&keeping->turns);
+    return next != NULL ? CONTAINER_OF_CONST(next, struct kept_group, turn) : NULL;
 }
 
 const struct kept_group *keeping_group_of_batch(const struct keeping *keeping,
@@ -90,7 +109,7 @@ const struct kept_group *keeping_group_of_batch(const struct keeping *keeping,
     if (batch->count > 0) {
         return find_group(keeping, batch->kept[0]->ns, batch->ttl_ms);
     }
-    return keeping_due_ns(keeping) <= now_ns ? next_group(keeping) : NULL;
+    return batch->joins || keeping_due_ns(keeping) <= now_ns ? next_group(keeping) : NULL;
 }
 
 bool keeping_group_pick(const struct kept_group *group, uint64_t now_ns,

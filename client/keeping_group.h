@@ -6,11 +6,16 @@
 
 #include "client/keeping.h"
 
+void keeping_groups_init(struct keeping *keeping);
+
 /* It may be in another group, or in none. There it is due never, until somebody says when. */
 void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl_ms);
 
 /* Harmless where it is in none. The last one takes the group with it. */
-void keeping_group_leave(struct kept *kept);
+void keeping_group_leave(struct keeping *keeping, struct kept *kept);
+
+/* It is in a group, and due then. */
+void keeping_group_schedule(struct keeping *keeping, struct kept *kept, uint64_t due_ns);
 
 /* Where its next leases come from; for an empty one the group that is due first. NULL: none. */
 const struct kept_group *keeping_group_of_batch(const struct keeping *keeping,

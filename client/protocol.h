@@ -74,7 +74,8 @@ bool proto_method_reads(enum proto_method method);
 struct proto_request {
     uint32_t id; /* not 0: a reply with id 0 speaks of the whole connection */
     enum proto_method method;
-    uint64_t deadline_ns; /* CLOCK_BOOTTIME; 0: DEADLINE_MS_DEFAULT from receipt */
+    uint64_t deadline_ns;      /* CLOCK_BOOTTIME; 0: DEADLINE_MS_DEFAULT from receipt */
+    uint64_t host_deadline_ns; /* the same in the initial time namespace; 0: not given */
 
     /* take .. purge: kind, ns (default filled in), owner, ttl, flags, keys, set version.
      * owner, list, count: only ns, owner (filter; absent: all), keys (owner: 1..KEYS_MAX). Keys are

@@ -104,6 +104,8 @@ static const struct param request_params[] = {
     {NAME("state"), "state", RULE_STATE, PARAM_KIND_STATE, LISTS, AT(state), NO_FLAG, 0},
     {NAME("limit"), "limit", PROTO_RULE_LIMIT, PARAM_KIND_COUNT, METHOD_BIT(LIST), AT(limit),
      NO_FLAG, LIST_PAGE_MAX},
+    {NAME("host_deadline_ns"), "host_deadline_ns", RULE_U64, PARAM_KIND_U64, EVERYWHERE,
+     AT(host_deadline_ns), NO_FLAG, UINT64_MAX},
     {NAME("token_floor"), "token_floor", RULE_U64, PARAM_KIND_U64, METHOD_BIT(CLUSTER_INIT),
      AT(token_floor), AT(has_token_floor), UINT64_MAX},
     {NAME("voters"), "voters", RULE_U64, PARAM_KIND_U64, METHOD_BIT(CLUSTER_INIT),
@@ -265,6 +267,7 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
         {"offset", request->offset, request->offset != 0},
         {"version", request->client_version, request->client_version != 0},
         {"deadline_ns", request->deadline_ns, request->deadline_ns != 0},
+        {"host_deadline_ns", request->host_deadline_ns, request->host_deadline_ns != 0},
     };
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
         if (numbers[i].there) {
@@ -548,7 +551,8 @@ static enum status deadline_check(const struct reading *reading, uint64_t now_ns
     bool named = (reading->seen & PARAM_BIT(PARAM_DEADLINE)) != 0;
     uint64_t last_ns = 0;
     bool far = add_u64(now_ns, ms_to_ns(DEADLINE_MS_MAX), &last_ns) && deadline_ns > last_ns;
-    if (named && (deadline_ns == 0 || far)) {
+    bool superseded = reading->request->host_deadline_ns != 0; /* its clock may be any */
+    if (named && (deadline_ns == 0 || (far && !superseded))) {
         violation_set_u64(reading->violation, "deadline_ns", deadline_ns, RULE_DEADLINE);
         return STATUS_INVALID;
     }

@@ -1,7 +1,8 @@
 /* Seats lie in atomic pointers, so that there is no lock that a fork could leave locked in the
  * child. */
-#include "client/process.h"
 #include "client/seat.h"
+#include "client/process.h"
+#include "client/time_namespace.h"
 
 #include <stdlib.h>
 
@@ -9,6 +10,39 @@ static struct seat *seat_create(void);
 static bool seat_fits(const struct seat *seat, size_t len_max);
 static bool seat_leave(_Atomic(struct seat *) *place, struct seat *seat);
 static void seat_destroy(const struct io *io, struct seat *seat);
+
+enum session_event seat_connect(struct tenure_client *client, struct seat *seat, bool fresh,
+                                enum status *out_status)
+{
+    const struct io *io = client->io;
+    if (seat->conn >= 0) {
+        /* Idle and healthy is one that has nothing to say: neither an end nor bytes that nobody
+         * asked for. */
+        buf_clear(&seat->in);
+        if (!fresh && io->receive(io->ctx, seat->conn, &seat->in, 0) == STATUS_DEADLINE) {
+            return SESSION_EVENT_REUSED;
+        }
+        seat_disconnect(io, seat);
+        seat->clock_offset_ns = time_namespace_offset_ns("self"); /* we may have been restored */
+    }
+    enum status st = io->connect(io->ctx, client->socket, &seat->conn);
+    if (st != STATUS_OK) {
+        seat->conn = -1;
+        *out_status = st;
+        return SESSION_EVENT_CONNECT_FAILED;
+    }
+    seat->process = process_stamp();
+    return SESSION_EVENT_CONNECTED;
+}
+
+void seat_encode(struct seat *seat, struct proto_request *request)
+{
+    if (seat->clock_offset_ns != 0) {
+        request->host_deadline_ns =
+            time_namespace_shift(request->deadline_ns, -seat->clock_offset_ns);
+    }
+    proto_encode_request(request, &seat->out);
+}
 
 void seat_disconnect(const struct io *io, struct seat *seat)
 {
@@ -29,6 +63,9 @@ struct seat *seat_take(struct tenure_client *client, uint32_t key_count)
         seat = seat_create();
     } else if (seat->process != process_stamp()) {
         seat_disconnect(client->io, seat);
+    }
+    if (seat->conn < 0) {
+        seat->clock_offset_ns = time_namespace_offset_ns("self");
     }
     seat->bulk = bulk;
     return seat;

@@ -11,6 +11,7 @@
 
 #include "client/client.h"
 #include "client/protocol.h"
+#include "client/session.h"
 
 #define SEAT_BULK_KEYS_MIN 1024u
 
@@ -20,13 +21,22 @@
 #define SEAT_BULK_LEN_MAX (2048u * 1024u)
 
 struct seat {
-    uint64_t process; /* that opened the connection */
-    int conn;         /* -1: none */
-    bool bulk;        /* its call has at least SEAT_BULK_KEYS_MIN keys */
+    uint64_t process;        /* that opened the connection */
+    int conn;                /* -1: none */
+    bool bulk;               /* its call has at least SEAT_BULK_KEYS_MIN keys */
+    int64_t clock_offset_ns; /* see time_namespace.h; read for each new connection */
     struct buf out;
     struct buf in;
     struct proto_decoder *decoder;
 };
+
+/* Keeps the connection if it is idle and healthy and no `fresh` one is asked for (REUSED), else
+ * opens one (CONNECTED, or CONNECT_FAILED with `out_status`). */
+enum session_event seat_connect(struct tenure_client *client, struct seat *seat, bool fresh,
+                                enum status *out_status);
+
+/* Appends the request to `out`, and sets its host_deadline_ns where our clock has an offset. */
+void seat_encode(struct seat *seat, struct proto_request *request);
 
 /* Harmless where it has no connection. */
 void seat_disconnect(const struct io *io, struct seat *seat);

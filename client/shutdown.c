@@ -5,9 +5,11 @@
 
 #include "client/client.h"
 #include "client/keeper.h"
+#include "client/pipeline.h"
 #include "client/process.h"
-#include "client/teardown.h"
 #include "fsm/base/units.h"
+
+#define PAUSE_NS (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
 
 struct ending {
     struct tenure_client *client;
@@ -77,7 +79,6 @@ static void tear_down(struct ending *ending, const struct kept *kept)
     bool gone = false;
     struct tenure_teardown *teardown = claim(ending, kept, &gone);
     if (teardown != NULL) {
-        teardown_limit(teardown, ending->end_ns);
         ending->how->stop(ending->how->ctx, (const char *)kept->ns.base,
                           (const char *)kept->key.base, ending->end_ns);
         uint64_t ms = max_u64(left_ms(ending), DEADLINE_MS_MIN);
@@ -88,55 +89,95 @@ static void tear_down(struct ending *ending, const struct kept *kept)
 
 /* --- without ---------------------------------------------------------------------------------- */
 
-/* Leases of one namespace, each with its item; both arrays are written to. */
-static void release(struct ending *ending, struct kept **leases, struct tenure_item *items,
-                    size_t count)
+/* Leases in the order of their namespaces, each with its item. */
+struct releases {
+    struct ending *ending;
+    struct kept **leases; /* NULL: nothing more is to be asked for it */
+    struct tenure_item *items;
+    size_t count;
+    struct pipeline_call *calls;
+    bool unanswered;
+};
+
+/* A release whose answer was lost is asked again. That harms nobody, since it names its token. */
+static void on_released(void *ctx, size_t idx, enum tenure_error error,
+                        const struct tenure_reply *reply)
 {
-    struct tenure_reply *reply = NULL;
-    struct tenure_failure ignored;
-    struct tenure_call call = {
-        .ns = (const char *)leases[0]->ns.base, .items = items, .item_count = count};
-    ending->left += count;
-    while (call.item_count > 0 && left_ms(ending) != 0 &&
-           release_until(ending->client, &call, ending->end_ns, &reply, &ignored) ==
-               TENURE_ERROR_NONE) {
-        size_t again = 0;
-        for (size_t i = 0; i < reply->outcome_count; i++) {
-            const struct tenure_outcome *outcome = &reply->outcomes[i];
-            ending->left -= is_gone(outcome->kind) ? 1 : 0;
-            if (is_renamed(leases[i], items[i].if_token, outcome)) {
-                leases[again] = leases[i];
-                items[again] = items[i];
-                items[again++].if_token = outcome->holder.token;
-            }
+    struct releases *releases = ctx;
+    const struct tenure_call *call = &releases->calls[idx].call;
+    size_t first = (size_t)(call->items - releases->items);
+    if (error == TENURE_ERROR_UNKNOWN) {
+        releases->unanswered = true;
+        return;
+    }
+    for (size_t i = 0; i < call->item_count; i++) {
+        struct tenure_item *item = &releases->items[first + i];
+        if (reply != NULL &&
+            is_renamed(releases->leases[first + i], item->if_token, &reply->outcomes[i])) {
+            item->if_token = reply->outcomes[i].holder.token;
+            continue;
         }
-        call.item_count = again;
-        tenure_reply_free(reply);
+        releases->ending->left -= reply != NULL && is_gone(reply->outcomes[i].kind) ? 1 : 0;
+        releases->leases[first + i] = NULL;
     }
 }
 
-static void release_all(struct ending *ending, struct kept **leases, size_t lease_count)
+/* Drops the leases that are done with, and cuts the rest into calls. Returns how many. */
+static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
 {
-    struct tenure_item *items = calloc(KEEPING_BATCH_MAX, sizeof *items);
-    CHECK(items != NULL);
+    struct tenure_call *call = NULL;
+    size_t call_count = 0;
     size_t count = 0;
     size_t len = 0;
-    for (size_t i = 0; i < lease_count; i++) {
-        const struct kept *kept = leases[i];
-        bool full = count == KEEPING_BATCH_MAX || len > KEEPING_BATCH_LEN_MAX;
-        if (count > 0 && (full || !slice_equal(leases[i - 1]->ns, kept->ns))) {
-            release(ending, &leases[i - count], items, count);
-            count = 0;
+    for (size_t i = 0; i < releases->count; i++) {
+        struct kept *kept = releases->leases[i];
+        if (kept == NULL) {
+            continue;
+        }
+        if (call == NULL || call->item_count == KEEPING_BATCH_MAX || len > KEEPING_BATCH_LEN_MAX ||
+            !slice_equal(slice_text(call->ns), kept->ns)) {
+            releases->calls[call_count] =
+                (struct pipeline_call){.method = PROTO_METHOD_RELEASE,
+                                       .call = {.ns = (const char *)kept->ns.base,
+                                                .deadline_ms = deadline_ms,
+                                                .items = &releases->items[count]}};
+            call = &releases->calls[call_count++].call;
             len = 0;
         }
-        items[count++] = (struct tenure_item){
-            .key = (const char *)kept->key.base, .has_if_token = true, .if_token = kept->token};
+        releases->leases[count] = kept;
+        releases->items[count++] = releases->items[i];
+        call->item_count++;
         len += kept->id.len;
     }
-    if (count > 0) {
-        release(ending, &leases[lease_count - count], items, count);
+    releases->count = count;
+    return call_count;
+}
+
+/* All namespaces at once. `leases` is written to. */
+static void release_all(struct ending *ending, struct kept **leases, size_t count)
+{
+    const struct io *io = ending->client->io;
+    struct releases releases = {.ending = ending, .leases = leases, .count = count};
+    releases.items = calloc(count + 1, sizeof *releases.items);
+    releases.calls = calloc(count + 1, sizeof *releases.calls);
+    CHECK(releases.items != NULL && releases.calls != NULL);
+    for (size_t i = 0; i < count; i++) {
+        releases.items[i] = (struct tenure_item){.key = (const char *)leases[i]->key.base,
+                                                 .has_if_token = true,
+                                                 .if_token = leases[i]->token};
     }
-    free(items);
+    ending->left += count;
+    uint64_t ms = 0;
+    size_t call_count = 0;
+    while ((ms = left_ms(ending)) != 0 && (call_count = plan_releases(&releases, ms)) > 0) {
+        releases.unanswered = false;
+        pipeline_run(ending->client, releases.calls, call_count, on_released, &releases);
+        if (releases.unanswered) {
+            (void)io->await(io->ctx, -1, 0, min_u64(tenure_now_ns() + PAUSE_NS, ending->end_ns));
+        }
+    }
+    free(releases.calls);
+    free(releases.items);
 }
 
 /* --- all of it -------------------------------------------------------------------------------- */

@@ -419,6 +419,26 @@ static bool look_at(struct direct *direct, struct list *conns)
     return any;
 }
 
+/* Gives the API the messages in `taken`, of which a keeper sends many at once. False: it has no
+ * room for the next one, and the rest is still there. */
+static bool hand_over(struct direct_conn *conn, struct buf *taken)
+{
+    size_t used = 0;
+    while (used < taken->len) {
+        struct slice rest = slice_from(taken->base + used, taken->len - used);
+        size_t len = 0;
+        if (proto_scan(rest, &len) != PROTO_VERDICT_WHOLE) {
+            len = rest.len; /* the API refuses it */
+        }
+        if (!api_direct_message(conn->api, slice_from(rest.base, len))) {
+            buf_consume(taken, used);
+            return false;
+        }
+        used += len;
+    }
+    return true;
+}
+
 /* With the mutex, which is released meanwhile. */
 static void serve(struct direct_conn *conn)
 {
@@ -442,13 +462,15 @@ static void serve(struct direct_conn *conn)
         conn->api = api_direct_open(
             direct->api, &(struct api_direct){.ctx = conn, .on_reply = on_reply, .on_end = on_end});
     }
-    bool taken = api_direct_message(conn->api, buf_slice(&direct->taken));
+    bool taken = hand_over(conn, &direct->taken);
     (void)pthread_mutex_lock(&direct->mutex);
     if (taken) {
         buf_clear(&direct->taken);
         shrink(&direct->taken);
         return;
     }
+    buf_append(&direct->taken, conn->out.base, conn->out.len); /* what was sent meanwhile */
+    buf_clear(&conn->out);
     swap(&conn->out, &direct->taken);
     if (!list_linked(&conn->link)) { /* else he has just left */
         list_append(&direct->waiting, &conn->link);

@@ -378,6 +378,28 @@ static void test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves(vo
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* A shutdown releases them with one request for each namespace, all in one write. */
+static void test_tenure_node__serves_requests_that_are_sent_together(void **state)
+{
+    (void)state;
+    struct host_node *a = host_start(folder, "a", NULL);
+    struct tenure_keeper *keeper = NULL;
+    const struct tenure_item item = {.key = "box"};
+    const char *const namespaces[] = {"one", "two", "three"};
+    host_found(a);
+    assert_int_equal(tenure_keeper_create(a->client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    for (size_t i = 0; i < 3; i++) {
+        struct tenure_reply *reply = NULL;
+        const struct tenure_call call = {
+            .ns = namespaces[i], .ttl_ms = 60000, .items = &item, .item_count = 1};
+        assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+        tenure_reply_free(reply);
+    }
+    size_t left = tenure_client_shutdown(&a->client, &keeper, &(struct tenure_shutdown){0});
+    host_stop(a);
+    assert_int_equal(left, 0);
+}
+
 int main(int argc, char **argv)
 {
     (void)argc;
@@ -399,6 +421,7 @@ int main(int argc, char **argv)
         TEST(test_tenure_node__a_client_may_outlive_it),
         TEST(test_tenure_node__stops_while_a_name_server_is_silent),
         TEST(test_tenure_node__a_keeper_needs_no_socket_either),
+        TEST(test_tenure_node__serves_requests_that_are_sent_together),
         TEST(test_tenure_node__cuts_long_writes_finely_while_somebody_watches),
         TEST(test_tenure_node__who_watches_hears_of_a_takeover),
         TEST(test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves),
