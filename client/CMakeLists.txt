@@ -33,6 +33,7 @@ tenure_library(tenure-client SOURCES
     shutdown.c
     sleeper.c
     teardown.c
+    teardown_claim.c
     watch.c
     watching.c
     LIBS tenure-protocol Threads::Threads

@@ -33,15 +33,20 @@ void sleeper_deinit(struct sleeper *sleeper)
     *sleeper = (struct sleeper){.timer_fd = -1, .event_fd = -1};
 }
 
+void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns)
+{
+    uint64_t ns = at_ns == UINT64_MAX ? 0 : max_u64(at_ns, 1); /* 0 turns it off */
+    const struct itimerspec timer = {
+        .it_value = {.tv_sec = (time_t)(ns / NS_PER_S), .tv_nsec = (long)(ns % NS_PER_S)}};
+    CHECK(timerfd_settime(sleeper->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL) == 0);
+}
+
 void sleeper_wait(struct sleeper *sleeper, uint64_t until_ns)
 {
     uint64_t count = 0;
-    uint64_t ns = until_ns == UINT64_MAX ? 0 : max_u64(until_ns, 1); /* 0 turns it off */
-    const struct itimerspec timer = {
-        .it_value = {.tv_sec = (time_t)(ns / NS_PER_S), .tv_nsec = (long)(ns % NS_PER_S)}};
     struct pollfd files[] = {{.fd = sleeper->timer_fd, .events = POLLIN},
                              {.fd = sleeper->event_fd, .events = POLLIN}};
-    CHECK(timerfd_settime(sleeper->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL) == 0);
+    sleeper_alarm(sleeper, until_ns);
     (void)poll(files, 2, -1);
     (void)!read(sleeper->event_fd, &count, sizeof count);
 }

@@ -20,6 +20,9 @@ void sleeper_deinit(struct sleeper *sleeper);
 void sleeper_wait(struct sleeper *sleeper, uint64_t until_ns);
 void sleeper_wake(struct sleeper *sleeper);
 
+/* `timer_fd` can be read from then on, until the next alarm or wait. UINT64_MAX: never. */
+void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns);
+
 /* A thread that takes no signals: handlers belong to the program. False: there is none left. */
 bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx);
 

@@ -12,6 +12,7 @@
 #include "client/keeping.h"
 #include "client/process.h"
 #include "client/sleeper.h"
+#include "client/teardown_claim.h"
 #include "fsm/base/units.h"
 
 #define RULE_ITEMS  "must be one key"
@@ -31,7 +32,6 @@ struct tenure_teardown {
     struct sleeper sleeper;
     pthread_mutex_t lock; /* of all that follows */
     struct holding holding;
-    uint64_t refresh_end_ns; /* no refresh may last longer */
     bool ending;
     uint64_t end_ns;            /* when the release must have ended */
     enum tenure_error released; /* for whoever joins the thread, as the next */
@@ -67,10 +67,11 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     struct tenure_reply *reply = NULL;
     uint64_t called_ns = tenure_now_ns();
     uint64_t number = holding_ask(&teardown->holding, called_ns, teardown->ttl_ms);
-    uint64_t left_ms = sub_or_zero_u64(teardown->refresh_end_ns, called_ns) / NS_PER_MS;
     uint64_t length_ms = min_u64(teardown->ttl_ms / 3, TENURE_DEADLINE_MS_DEFAULT);
     call.ttl_ms = teardown->ttl_ms;
-    call.deadline_ms = max_u64(min_u64(length_ms, left_ms), DEADLINE_MS_MIN);
+    call.deadline_ms = max_u64(length_ms, DEADLINE_MS_MIN);
+    call.cancel_fd = teardown->sleeper.timer_fd; /* tenure_teardown_end sets it to its deadline */
+    sleeper_alarm(&teardown->sleeper, UINT64_MAX);
     pthread_mutex_unlock(&teardown->lock);
     enum tenure_error error = tenure_heartbeat(teardown->client, &call, &reply, NULL);
     pthread_mutex_lock(&teardown->lock);
@@ -86,6 +87,31 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     uint64_t next_ns = holding_renew_ns(&teardown->holding, max_u64(at_ns, now_ns));
     uint64_t pause_ns = min_u64(ms_to_ns(teardown->ttl_ms) / RETRY_PARTS, KEEPING_RETRY_NS_MAX);
     return error == TENURE_ERROR_NONE ? next_ns : min_u64(next_ns, now_ns + pause_ns);
+}
+
+/* Where the answer is lost it is asked again: that harms nobody, since the item names its token.
+ * Once it may have been done no refusal of the next asking says that it was not. */
+static enum tenure_error release_until(struct tenure_client *client,
+                                       const struct tenure_call *given, uint64_t end_ns,
+                                       struct tenure_reply **out_reply,
+                                       struct tenure_failure *out_failure)
+{
+    const struct io *io = client->io;
+    struct tenure_call call = *given;
+    for (bool unknown = false;; unknown = true) {
+        struct tenure_failure failure;
+        uint64_t left_ms = sub_or_zero_u64(end_ns, tenure_now_ns()) / NS_PER_MS;
+        call.deadline_ms = min_u64(max_u64(left_ms, DEADLINE_MS_MIN), DEADLINE_MS_MAX);
+        enum tenure_error error = tenure_release(client, &call, out_reply, &failure);
+        if (error == TENURE_ERROR_NONE || !unknown) {
+            *out_failure = failure;
+        }
+        uint64_t again_ns = tenure_now_ns() + PAUSE_NS;
+        if (error != TENURE_ERROR_UNKNOWN || again_ns + ms_to_ns(DEADLINE_MS_MIN) > end_ns) {
+            return out_failure->error;
+        }
+        (void)io->await(io->ctx, -1, 0, again_ns);
+    }
 }
 
 static void release(struct tenure_teardown *teardown)
@@ -146,61 +172,34 @@ static struct tenure_teardown *create(struct tenure_client *client, const struct
     teardown->owner = strdup(call->owner != NULL ? call->owner : tenure_client_owner(client));
     CHECK(teardown->ns != NULL && teardown->key != NULL && teardown->owner != NULL);
     teardown->ttl_ms = call->ttl_ms;
-    teardown->refresh_end_ns = UINT64_MAX;
     (void)pthread_mutex_init(&teardown->lock, NULL);
     holding_init(&teardown->holding);
     return teardown;
 }
 
-/* Ask until there is an answer or no time. An answer that names our own marker under another token
- * than the call expects belongs to an asking that was not answered. Once one may have been done, no
- * refusal of the next one says that it was not. */
-static enum tenure_error claim(struct tenure_teardown *teardown, const struct tenure_call *given,
-                               struct tenure_reply **out_reply, struct tenure_failure *out_failure)
+/* Whether the call breaks a rule that the claims of teardown_claim.h would not show to the node. */
+static bool is_invalid(const struct tenure_client *client, const struct tenure_call *call)
 {
-    const struct io *io = teardown->client->io;
-    struct tenure_call call = *given;
-    struct tenure_item item = given->items[0];
-    uint64_t left_ms = call.deadline_ms != 0 ? call.deadline_ms : teardown->client->deadline_ms;
-    uint64_t end_ns = tenure_now_ns() + ms_to_ns(left_ms);
-    bool unknown = false;
-    call.destroy = true;
-    call.items = &item;
-    while (!unknown || left_ms >= DEADLINE_MS_MIN) {
-        struct tenure_failure failure;
-        uint64_t called_ns = tenure_now_ns();
-        uint64_t number = holding_ask(&teardown->holding, called_ns, teardown->ttl_ms);
-        call.deadline_ms = left_ms;
-        enum tenure_error error = tenure_claim(teardown->client, &call, out_reply, &failure);
-        if (error == TENURE_ERROR_NONE) {
-            const struct tenure_outcome *outcome = &(*out_reply)->outcomes[0];
-            note(teardown, number, called_ns, outcome);
-            if (!unknown || outcome->kind != TENURE_OUTCOME_STALE ||
-                outcome->holder.state != TENURE_STATE_DEL) {
-                *out_failure = failure;
-                return TENURE_ERROR_NONE;
-            }
-            item.if_token = outcome->holder.token;
-            tenure_reply_free(*out_reply);
-        } else {
-            holding_not_done(&teardown->holding, number);
-            if (error != TENURE_ERROR_UNKNOWN && unknown) {
-                break;
-            }
-            *out_failure = failure;
-            if (error != TENURE_ERROR_UNKNOWN) {
-                return error;
-            }
-            unknown = true;
-            uint64_t again_ns = min_u64(tenure_now_ns() + PAUSE_NS, end_ns);
-            if (io->await(io->ctx, -1, call.cancel_fd, again_ns) == IO_EVENT_CANCELLED) {
-                break;
-            }
-        }
-        left_ms = sub_or_zero_u64(end_ns, tenure_now_ns()) / NS_PER_MS;
-        call.wait_ms = min_u64(call.wait_ms, left_ms);
+    const struct tenure_item *item = &call->items[0];
+    uint64_t deadline_ms = 0;
+    return client_deadline(client, call->deadline_ms, &deadline_ms, NULL) != TENURE_ERROR_NONE ||
+           call->wait_ms > deadline_ms || call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX ||
+           (item->identity != NULL && item->identity_len > IDENTITY_LEN_MAX);
+}
+
+/* Starts to refresh the marker that was granted. False: there is no thread for that, and the marker
+ * was released. */
+static bool hold_marker(struct tenure_teardown *teardown, const struct tenure_outcome *granted)
+{
+    uint64_t now_ns = tenure_now_ns();
+    note(teardown, holding_ask(&teardown->holding, now_ns, teardown->ttl_ms), now_ns, granted);
+    if (sleeper_thread(&teardown->thread, run, teardown)) {
+        return true;
     }
-    return TENURE_ERROR_UNKNOWN;
+    teardown->ending = true;
+    teardown->end_ns = now_ns + ms_to_ns(teardown->client->deadline_ms);
+    (void)run(teardown);
+    return false;
 }
 
 enum tenure_error tenure_teardown_begin(struct tenure_client *client,
@@ -215,8 +214,7 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
         violation_set_u64(&violation, "keys", call->item_count, RULE_ITEMS);
         return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
     }
-    if (call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX ||
-        call->deadline_ms > DEADLINE_MS_MAX) {
+    if (is_invalid(client, call)) {
         struct tenure_call refused = *call; /* by whoever says what is wrong */
         refused.destroy = true;
         return tenure_claim(client, &refused, out_reply, out_failure);
@@ -229,10 +227,9 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
     }
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
-    enum tenure_error error = claim(teardown, call, &reply, &failure);
+    enum tenure_error error = teardown_claim(client, call, &reply, &failure);
     bool granted = error == TENURE_ERROR_NONE && reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
-    if (granted && !sleeper_thread(&teardown->thread, run, teardown)) {
-        /* The marker stands, and ends with its TTL. */
+    if (granted && !hold_marker(teardown, &reply->outcomes[0])) {
         tenure_reply_free(reply);
         granted = false;
         error = failure_set(&failure, STATUS_UNKNOWN, slice_text("no thread is left"), NULL);
@@ -253,40 +250,10 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
 
 /* --- and its end ------------------------------------------------------------------------------ */
 
-/* Once it may have been done no refusal of the next asking says that it was not. */
-enum tenure_error release_until(struct tenure_client *client, const struct tenure_call *given,
-                                uint64_t end_ns, struct tenure_reply **out_reply,
-                                struct tenure_failure *out_failure)
-{
-    const struct io *io = client->io;
-    struct tenure_call call = *given;
-    for (bool unknown = false;; unknown = true) {
-        struct tenure_failure failure;
-        uint64_t left_ms = sub_or_zero_u64(end_ns, tenure_now_ns()) / NS_PER_MS;
-        call.deadline_ms = min_u64(max_u64(left_ms, DEADLINE_MS_MIN), DEADLINE_MS_MAX);
-        enum tenure_error error = tenure_release(client, &call, out_reply, &failure);
-        if (error == TENURE_ERROR_NONE || !unknown) {
-            *out_failure = failure;
-        }
-        uint64_t again_ns = tenure_now_ns() + PAUSE_NS;
-        if (error != TENURE_ERROR_UNKNOWN || again_ns + ms_to_ns(DEADLINE_MS_MIN) > end_ns) {
-            return out_failure->error;
-        }
-        (void)io->await(io->ctx, -1, 0, again_ns);
-    }
-}
-
 void teardown_on_end(struct tenure_teardown *teardown, void (*on_end)(void *ctx), void *ctx)
 {
     teardown->on_end = on_end;
     teardown->on_end_ctx = ctx;
-}
-
-void teardown_limit(struct tenure_teardown *teardown, uint64_t end_ns)
-{
-    pthread_mutex_lock(&teardown->lock);
-    teardown->refresh_end_ns = end_ns;
-    pthread_mutex_unlock(&teardown->lock);
 }
 
 bool tenure_teardown_holds(struct tenure_teardown *teardown)
@@ -316,6 +283,7 @@ enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown, uint64_t
     pthread_mutex_lock(&teardown->lock);
     teardown->end_ns = tenure_now_ns() + ms_to_ns(min_u64(length_ms, DEADLINE_MS_MAX));
     teardown->ending = true;
+    sleeper_alarm(&teardown->sleeper, teardown->end_ns);
     pthread_mutex_unlock(&teardown->lock);
     sleeper_wake(&teardown->sleeper);
     CHECK(pthread_join(teardown->thread, NULL) == 0);

@@ -38,8 +38,8 @@ tenure_test(test_cli SOURCES test_cli.c fake_node.c samples.c LIBS tenure-client
     ARGS $<TARGET_FILE:tenure>)
 tenure_test(test_doctor SOURCES test_doctor.c fake_node.c LIBS tenure-client PkgConfig::JANSSON
     ARGS $<TARGET_FILE:tenure>)
-foreach(test IN ITEMS test_keeper test_keeper_hazards test_keeper_release
-        test_keeper_renew test_reserve test_shutdown)
+foreach(test IN ITEMS test_keeper test_keeper_hazards test_keeper_latency test_keeper_release
+        test_keeper_renew test_reserve test_shutdown test_teardown_claim)
     tenure_test(${test} SOURCES ${test}.c keeper_bed.c fake_node.c LIBS tenure-client
         ARGS $<TARGET_FILE:tenured> LABELS unit threads)
 endforeach()
