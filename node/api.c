@@ -23,6 +23,7 @@
 #include <uv.h>
 
 #include "client/protocol.h"
+#include "client/time_namespace.h"
 #include "fsm/base/units.h"
 #include "node/api_peer.h"
 #include "node/api_socket.h"
@@ -221,6 +222,7 @@ struct api_conn *api_direct_open(struct api *api, const struct api_direct *direc
     struct api_conn *conn = allocate_conn(api);
     conn->direct = *direct;
     conn->peer = (struct api_peer){.uid = geteuid(), .gid = getegid(), .pid = getpid()};
+    conn->peer.own_offset_ns = time_namespace_offset_ns("self");
     list_append(&api->direct, &conn->link);
     return conn;
 }

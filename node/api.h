@@ -37,6 +37,11 @@ struct api_peer {
     uint32_t uid;
     uint32_t gid;
     int32_t pid;
+
+    /* Time namespaces (client/time_namespace.h). A caller whose process we cannot see counts as
+     * one of the initial namespace. */
+    int64_t clock_lead_ns; /* how far its CLOCK_BOOTTIME is ahead of ours */
+    int64_t own_offset_ns; /* how far ours is ahead of the initial namespace's */
 };
 
 /* A call that is not answered yet; embedded in or owned by whatever the owner makes of it. */

@@ -12,6 +12,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "client/time_namespace.h"
+
 #define OVERFLOW_UID_DEFAULT 65534u
 
 #ifndef SO_PEERPIDFD
@@ -39,6 +41,10 @@ bool api_peer_read(int fd, const char *path, uint32_t overflow_uid, struct api_p
         return false;
     }
     *out_peer = (struct api_peer){.uid = cred.uid, .gid = cred.gid, .pid = cred.pid};
+    char process[16];
+    (void)snprintf(process, sizeof process, "%d", (int)cred.pid);
+    out_peer->own_offset_ns = time_namespace_offset_ns("self");
+    out_peer->clock_lead_ns = time_namespace_offset_ns(process) - out_peer->own_offset_ns;
     if (cred.uid == overflow_uid && !(cred.uid == geteuid() && is_own_user(fd, cred.pid, path))) {
         out_peer->uid = API_PEER_UID_UNKNOWN;
     }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/time_namespace.h"
 #include "fsm/base/check.h"
 #include "fsm/command.h"
 #include "node/request_rules.h"
@@ -89,6 +90,27 @@ void service_stats(const struct service *service, struct service_stats *out_stat
         &service->owners, loop_now_ns(service->config.loop), &out_stats->owner_shared);
 }
 
+/* Decodes the request, with its deadline on our own clock. The caller's word on its time namespace
+ * goes before what /proc shows of it. */
+static enum status decode_request(struct service_call *call, const struct api_peer *peer,
+                                  struct slice message, struct violation *out_violation)
+{
+    struct proto_request *request = &call->request;
+    uint64_t now_ns = loop_now_ns(call->service->config.loop);
+    enum status st = proto_decode_request(call->service->decoder, message,
+                                          time_namespace_shift(now_ns, peer->clock_lead_ns),
+                                          request, out_violation);
+    if (st == STATUS_OK && request->host_deadline_ns != 0) {
+        request->deadline_ns =
+            min_u64(time_namespace_shift(request->host_deadline_ns, peer->own_offset_ns),
+                    now_ns + ms_to_ns(DEADLINE_MS_MAX));
+        request->host_deadline_ns = 0; /* a read may be forwarded to another host */
+    } else if (st == STATUS_OK && request->deadline_ns != 0) {
+        request->deadline_ns = time_namespace_shift(request->deadline_ns, -peer->clock_lead_ns);
+    }
+    return st;
+}
+
 static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *peer,
                        struct slice message)
 {
@@ -97,8 +119,7 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
     service->stats.calls++;
     struct slice kept = call_keep_message(call, message);
     struct violation violation = {0};
-    enum status st = proto_decode_request(service->decoder, kept, loop_now_ns(service->config.loop),
-                                          &call->request, &violation);
+    enum status st = decode_request(call, peer, kept, &violation);
     if (st == STATUS_MALFORMED) {
         call_put(call);
         api_conn_refuse(conn);

@@ -51,6 +51,7 @@ OURS = [
     (r"node/offline\.c", r"fsm/.*|node/.*|client/protocol\w*\.h|raft/recovery\.h"),
     (r"node/(dispatch|node)_internal\.h", r"fsm/.*|node/.*|client/protocol\w*\.h|raft/replica\.h"),
     (r"node/(dispatch|node)\.h", r"fsm/.*|node/.*|client/protocol\w*\.h"),
+    (r"node/(api|api_peer|service)\.c", PURE_NODE_SEES + r"|node/.*|client/time_namespace\.h"),
     (r"node/.*", PURE_NODE_SEES + r"|node/.*"),
     (r"client/tenure(_admin)?\.h", r"tenure\.h"),  # beside it, where both are installed
     (r"client/cli/.*", r"client/tenure(_admin)?\.h|client/cli/.*"),
