@@ -8,6 +8,7 @@
 #include "node/node.h"
 #include "node/offline.h"
 #include "node/options.h"
+#include "node/process.h"
 
 #define TEXT_LEN_MAX 65536u
 /* libraft works in libuv's pool, of four threads by default; a stuck write must not keep the others
@@ -25,6 +26,8 @@ static int check(const struct config *config);
 
 int main(int argc, char **argv)
 {
+    process_open_standard_files();
+    process_correct_umask();
     if (offline_asked(argc, argv)) {
         return (int)offline_run(argc, argv);
     }
@@ -45,6 +48,7 @@ int main(int argc, char **argv)
     case OPTIONS_MODE_RUN:
         break;
     }
+    process_reset_signals();
     (void)setenv("UV_THREADPOOL_SIZE", POOL_THREADS, 1);
     (void)setenv("RES_OPTIONS", RESOLVER_OPTIONS, 0);
     struct node_callbacks callbacks = {.catches_signals = true, .on_stuck = on_stuck};
@@ -92,6 +96,11 @@ static int print(void (*fill)(struct buf *out))
 
 static int check(const struct config *config)
 {
+    struct node *none = NULL;
+    enum node_exit code = node_create(config, &(struct node_callbacks){.checks_only = true}, &none);
+    if (code != NODE_EXIT_STOPPED) {
+        return (int)code;
+    }
     struct buf text;
     buf_init(&text, TEXT_LEN_MAX);
     node_config_print(config, &text);

@@ -16,10 +16,12 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
+#include "node/api_socket.h"
 #include "node/left_behind.h"
 #include "node/node_internal.h"
 #include "node/options.h"
 #include "node/own_files.h"
+#include "node/preflight.h"
 #include "node/token_floor.h"
 
 #define WHY_LEN 512u
@@ -35,9 +37,15 @@ _Static_assert(FRAME_REPLICA_LEN_MAX == REPLICA_MESSAGE_LEN_MAX,
                "what a replica sends fits a frame, or libraft sends it again for ever");
 
 static enum node_exit open_all(struct node *node);
+static enum node_exit check_start(struct node *node);
+static enum node_exit check_directory(struct node *node);
+static enum node_exit check_addresses(struct node *node);
+static enum status configure_api(const struct node *node, struct api_config *out_config,
+                                 char *out_why);
 static enum node_exit open_directory(struct node *node);
 static enum node_exit open_replica(struct node *node);
 static enum node_exit open_links(struct node *node);
+static bool listens_at_any_port(const struct node *node);
 static enum status open_port(struct node *node, const char *listen, char *out_why);
 static enum node_exit open_trust(struct node *node);
 static enum node_exit open_api(struct node *node);
@@ -85,7 +93,7 @@ enum node_exit node_create(const struct config *config, const struct node_callba
     } else {
         node->exit = open_all(node);
     }
-    if (node->exit != NODE_EXIT_STOPPED) {
+    if (node->exit != NODE_EXIT_STOPPED || callbacks->checks_only) {
         enum node_exit code = node->exit;
         if (node->loop != NULL) {
             close_all(node);
@@ -150,7 +158,11 @@ static enum node_exit open_all(struct node *node)
     node->upkeep = loop_timer_create(node->loop, on_upkeep, node);
     loop_add_turn_end(node->loop, on_turn_end, node);
     node_open_names(node);
-    enum node_exit code = open_directory(node);
+    enum node_exit code = check_start(node);
+    if (code != NODE_EXIT_STOPPED || node->callbacks.checks_only) {
+        return code;
+    }
+    code = open_directory(node);
     if (code == NODE_EXIT_STOPPED) {
         code = open_replica(node);
     }
@@ -195,16 +207,55 @@ static enum node_exit open_all(struct node *node)
     return NODE_EXIT_STOPPED;
 }
 
-/* The directory itself, which no recovery may have left behind; its parent must be there. */
-static enum node_exit open_directory(struct node *node)
+/* All that can be refused before the first write. Only this yields NODE_EXIT_CONFIG: what fails
+ * later, because a port or path was taken meanwhile, is NODE_EXIT_REFUSED. */
+static enum node_exit check_start(struct node *node)
 {
-    const char *lacks = node_join_lacks(&node->config);
-    if (lacks != NULL) {
-        (void)refuse(node, "join_refused", STATUS_INVALID, lacks);
+    char why[WHY_LEN] = "";
+    enum status st = node_check_join(node, preflight_is_new(node->config.data), why, sizeof why);
+    if (st != STATUS_OK) {
+        enum node_exit code = refuse(node, "join_refused", st, why);
+        return st == STATUS_INCOMPATIBLE ? code : NODE_EXIT_CONFIG;
+    }
+    enum node_exit code = check_directory(node);
+    return code == NODE_EXIT_STOPPED ? check_addresses(node) : code;
+}
+
+/* Where a node runs on this directory, port and socket are taken to be its own: a start will fail
+ * at the lock, and a check is about the next start. */
+static enum node_exit check_addresses(struct node *node)
+{
+    char why[WHY_LEN] = "";
+    enum status st = open_port(node, node->config.listen, why);
+    if (st == STATUS_OK) {
+        gossip_close(node->gossip, NULL, NULL);
+        links_close(node->links, NULL, NULL);
+        node->gossip = NULL;
+        node->links = NULL;
+    } else if (st != STATUS_IN_USE ||
+               !(listens_at_any_port(node) || preflight_is_locked(node->config.data))) {
+        (void)refuse(node, "address_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
-    if (mkdir(node->config.data, 0700) != 0 && errno != EEXIST) {
-        return refuse(node, "no_data_directory", STATUS_IO, strerror(errno));
+    struct api_config config;
+    st = configure_api(node, &config, why);
+    if (st == STATUS_OK) {
+        st = api_socket_check(&config, why);
+    }
+    if (st != STATUS_OK &&
+        !(preflight_is_socket(node->config.socket) && preflight_is_locked(node->config.data))) {
+        (void)refuse(node, "socket_refused", st, why);
+        return NODE_EXIT_CONFIG;
+    }
+    return NODE_EXIT_STOPPED;
+}
+
+/* The directory itself, which no recovery may have left behind; its parent must be there. */
+static enum node_exit check_directory(struct node *node)
+{
+    int error = preflight_directory_error(node->config.data);
+    if (error != 0) {
+        return refuse(node, "no_data_directory", STATUS_IO, strerror(error));
     }
     uint64_t generation = 0;
     enum left_behind how = left_behind_read(node->config.data, &generation);
@@ -213,6 +264,14 @@ static enum node_exit open_directory(struct node *node)
         (void)snprintf(why, sizeof why, "superseded by generation %" PRIu64 ": %s", generation,
                        left_behind_why(how));
         return refuse(node, "superseded", STATUS_INCOMPATIBLE, why);
+    }
+    return NODE_EXIT_STOPPED;
+}
+
+static enum node_exit open_directory(struct node *node)
+{
+    if (mkdir(node->config.data, 0700) != 0 && errno != EEXIST) {
+        return refuse(node, "no_data_directory", STATUS_IO, strerror(errno));
     }
     return NODE_EXIT_STOPPED;
 }
@@ -256,7 +315,7 @@ static enum node_exit open_links(struct node *node)
 {
     char why[WHY_LEN] = "";
     size_t listen_len = strlen(node->config.listen);
-    bool any_port = listen_len > 2 && strcmp(node->config.listen + listen_len - 2, ":0") == 0;
+    bool any_port = listens_at_any_port(node);
     bool same_host = strncmp(node->peers.self_address, node->config.listen, listen_len - 1) == 0;
     enum status st = STATUS_IN_USE;
     if (any_port && same_host) {
@@ -266,8 +325,7 @@ static enum node_exit open_links(struct node *node)
         st = open_port(node, node->config.listen, why);
     }
     if (st != STATUS_OK) {
-        (void)refuse(node, "address_refused", st, why);
-        return NODE_EXIT_CONFIG;
+        return refuse(node, "address_refused", st, why);
     }
     if (node->config.insecure_network) {
         log_event(node->log, LOG_LEVEL_WARN, "insecure_network");
@@ -278,6 +336,12 @@ static enum node_exit open_links(struct node *node)
                   log_text("advertise", node->config.advertise));
     }
     return NODE_EXIT_STOPPED;
+}
+
+static bool listens_at_any_port(const struct node *node)
+{
+    const char *port = strrchr(node->config.listen, ':');
+    return port != NULL && strcmp(port, ":0") == 0;
 }
 
 /* One port: TCP for the links, UDP for gossip. */
@@ -311,11 +375,7 @@ static enum node_exit open_trust(struct node *node)
         return refuse(node, "credentials_refused", st, why);
     }
     st = node_open_join(node, why, sizeof why);
-    if (st == STATUS_OK) {
-        return NODE_EXIT_STOPPED;
-    }
-    enum node_exit code = refuse(node, "join_refused", st, why);
-    return st == STATUS_INVALID || st == STATUS_MALFORMED ? NODE_EXIT_CONFIG : code;
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "join_refused", st, why);
 }
 
 static enum node_exit open_api(struct node *node)
@@ -326,27 +386,38 @@ static enum node_exit open_api(struct node *node)
         .node = node_service_node(node),
         .admin_uid = (uint32_t)geteuid(),
     });
+    struct api_config config;
+    struct api_callbacks callbacks = service_api_callbacks(node->service);
+    char why[WHY_LEN] = "";
+    enum status st = configure_api(node, &config, why);
+    if (st == STATUS_OK) {
+        st = api_open(node->loop, &config, &callbacks, why, &node->api);
+    }
+    if (st != STATUS_OK) {
+        return refuse(node, "socket_refused", st, why);
+    }
+    service_set_api(node->service, node->api);
+    return NODE_EXIT_STOPPED;
+}
+
+static enum status configure_api(const struct node *node, struct api_config *out_config,
+                                 char *out_why)
+{
     int64_t gid = -1;
     struct config_error error;
     if (options_group(&node->config, &gid, &error) != STATUS_OK) {
-        (void)refuse(node, "socket_refused", STATUS_INVALID, error.text);
-        return NODE_EXIT_CONFIG;
+        (void)snprintf(out_why, WHY_LEN, "%s", error.text);
+        return STATUS_INVALID;
     }
-    struct api_config config = {
+    *out_config = (struct api_config){
         .path = node->config.socket,
         .mode = node->config.socket_mode,
         .gid = gid,
         .connections_max = (uint32_t)node->config.connections_max,
+        .insecure_folder = node->config.insecure_socket_folder,
+        .log = node->log,
     };
-    struct api_callbacks callbacks = service_api_callbacks(node->service);
-    char why[WHY_LEN] = "";
-    enum status st = api_open(node->loop, &config, &callbacks, why, &node->api);
-    if (st != STATUS_OK) {
-        (void)refuse(node, "socket_refused", st, why);
-        return NODE_EXIT_CONFIG;
-    }
-    service_set_api(node->service, node->api);
-    return NODE_EXIT_STOPPED;
+    return STATUS_OK;
 }
 
 static enum node_exit refuse(struct node *node, const char *event, enum status status,
@@ -561,7 +632,8 @@ static void on_part_closed(void *ctx)
     if (node->replica != NULL) {
         replica_destroy(node->replica);
     }
-    if (node->exit == NODE_EXIT_STOPPED) { /* else it never ran, and one line said why */
+    /* Else it never ran, or one line said why it ends. */
+    if (node->exit == NODE_EXIT_STOPPED && !node->callbacks.checks_only) {
         log_event(node->log, LOG_LEVEL_INFO, "stopped");
     }
     loop_stop(node->loop);

@@ -27,6 +27,9 @@ struct node_callbacks {
     /* SIGTERM and SIGINT stop it. Else it leaves the dispositions of all signals alone. */
     bool catches_signals;
 
+    /* node_create() ends before its first write, and makes no node even where all is well. */
+    bool checks_only;
+
     /* Where lines of the log go, newline included; NULL: stderr. */
     void (*on_log)(void *ctx, enum log_level level, struct slice line);
 
@@ -35,7 +38,8 @@ struct node_callbacks {
     void (*on_stuck)(void *ctx, enum node_exit code);
 };
 
-/* Open everything. On failure a line has been logged and nothing is left running. */
+/* Open everything. On failure a line has been logged and nothing is left running; with
+ * NODE_EXIT_CONFIG no file has changed. */
 enum node_exit node_create(const struct config *config, const struct node_callbacks *callbacks,
                            struct node **out_node);
 

@@ -380,9 +380,10 @@ void node_note_rotations(struct node *node);
 /* Who still waits won't hear how it ends. */
 void node_end_rotations(struct node *node);
 
-/* node_join.c: why this configuration lets no new node in, before anything is written to its
- * directory; NULL: it does, or the directory is no new one. */
-const char *node_join_lacks(const struct config *config);
+/* node_join.c: reads the join token, and says whether the configuration lets this node in; `is_new`
+ * if it has never been in a cluster. Writes nothing. On failure a sentence. */
+NODISCARD enum status node_check_join(struct node *node, bool is_new, char *out_why,
+                                      size_t why_len);
 
 /* With a join token, become a member. On failure a sentence; INVALID: what was configured is of no
  * use. */

@@ -19,11 +19,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/invites.h"
+#include "node/config_text.h"
 #include "node/link_frame.h"
 #include "node/node_internal.h"
 #include "node/peer_frame.h"
@@ -36,6 +36,9 @@
 #define REFUSED_NS (2000 * NS_PER_MS) /* who is refused twice, so far apart, gives up */
 #define UNANSWERED_NS (60 * NS_PER_S) /* between two lines about it */
 
+#define TOKEN_FILE_LEN_MAX 16384u /* a token, in UTF-16 and with white space to spare */
+
+#define WHY_NO_TLS  "a join token is for a cluster with TLS, and this node speaks without"
 #define WHY_USED_UP "the invitation is used up"
 #define WHY_NO_TOKEN                                                                               \
     "to join a cluster takes a join token: `tenure cluster invite` on a member prints one (or "    \
@@ -58,7 +61,6 @@ struct guest {
     struct buf wish; /* its request for a certificate */
 };
 
-static bool lacks(const char *dir, const char *name);
 static enum status read_token(struct node *node, char *out_why, size_t why_len);
 static enum status stay(struct node *node, const struct replica_view *view, char *out_why,
                         size_t why_len);
@@ -78,20 +80,19 @@ static void forget(struct guest *guest);
 
 /* --- the newcomer ----------------------------------------------------------------------------- */
 
-const char *node_join_lacks(const struct config *config)
+enum status node_check_join(struct node *node, bool is_new, char *out_why, size_t why_len)
 {
-    bool by_address =
-        node_config_sealed(config) && config->join_count > 0 && config->join_file[0] == '\0';
-    return by_address && lacks(config->data, "identity") && lacks(config->data, "raft")
-               ? WHY_NO_TOKEN
-               : NULL;
-}
-
-static bool lacks(const char *dir, const char *name)
-{
-    char path[CONFIG_PATH_LEN_MAX + 16];
-    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
-    return access(path, F_OK) != 0 && errno == ENOENT;
+    enum status st = read_token(node, out_why, why_len);
+    if (st != STATUS_OK || !is_new) {
+        return st;
+    }
+    const struct config *config = &node->config;
+    bool by_token = node->has_token || config->join_file[0] != '\0';
+    if (node_config_sealed(config) ? !by_token && config->join_count > 0 : node->has_token) {
+        (void)snprintf(out_why, why_len, "%s", by_token ? WHY_NO_TLS : WHY_NO_TOKEN);
+        return STATUS_INVALID;
+    }
+    return STATUS_OK;
 }
 
 enum status node_open_join(struct node *node, char *out_why, size_t why_len)
@@ -120,9 +121,11 @@ enum status node_open_join(struct node *node, char *out_why, size_t why_len)
     return STATUS_OK;
 }
 
+/* A file that holds no token may be half written, or be corrected in a moment: the node says what
+ * is wrong, in the log and in its status, and keeps waiting. */
 void node_await_token(struct node *node)
 {
-    char why[WHY_LEN] = "";
+    char why[sizeof node->refusal.why] = "";
     if (!node->awaits_token) {
         return;
     }
@@ -130,19 +133,28 @@ void node_await_token(struct node *node)
     if (st == STATUS_OK && !node->has_token) {
         return;
     }
-    node->awaits_token = false;
     if (st == STATUS_OK) {
         st = ask(node, why, sizeof why);
     }
     if (st == STATUS_OK) {
+        node->awaits_token = false;
+        node->refusal.at_ns = 0;
         node_announce_self(node);
         node_doubt_names(node);
         return;
     }
-    LOG_EVENT(node->log, LOG_LEVEL_ERROR, "join_refused", log_text("status", status_name(st)),
-              log_text("why", why));
-    node->exit = NODE_EXIT_CONFIG;
-    node_stop(node);
+    node->has_token = false;
+    if (strcmp(why, node->refusal.why) != 0) {
+        LOG_EVENT(node->log, LOG_LEVEL_ERROR, "join_refused", log_text("status", status_name(st)),
+                  log_text("why", why));
+    }
+    memcpy(node->refusal.why, why, sizeof why);
+    node->refusal.at_ns = loop_now_ns(node->loop);
+    if (st == STATUS_IO) {
+        node->awaits_token = false;
+        node->exit = NODE_EXIT_FAILED;
+        node_stop(node);
+    }
 }
 
 /* A member that was told to join: done long ago, unless it is another cluster's member. */
@@ -168,32 +180,41 @@ static enum status stay(struct node *node, const struct replica_view *view, char
     return STATUS_INCOMPATIBLE;
 }
 
-/* None is no failure. */
+/* None is no failure. A token is read once: its file may be a pipe. */
 static enum status read_token(struct node *node, char *out_why, size_t why_len)
 {
+    if (node->has_token) {
+        return STATUS_OK;
+    }
+    struct buf file;
     struct buf text;
-    buf_init(&text, CONFIG_TOKEN_LEN_MAX + 2); /* with the end of its line */
+    buf_init(&file, TOKEN_FILE_LEN_MAX);
+    buf_init(&text, 2 * TOKEN_FILE_LEN_MAX);
     enum status st = STATUS_OK;
     bool absent = false;
     if (node->config.join_token[0] != '\0') {
-        buf_append(&text, node->config.join_token, strlen(node->config.join_token));
+        buf_append(&file, node->config.join_token, strlen(node->config.join_token));
     } else if (node->config.join_file[0] != '\0') {
-        st = small_file_read(node->config.join_file, &text, &absent);
+        st = small_file_read(node->config.join_file, &file, &absent);
     }
+    int error = errno;
+    config_text_decode(buf_slice(&file), &text);
+    struct slice token = config_text_trim(buf_slice(&text));
     if (st != STATUS_OK && !absent) {
-        (void)snprintf(out_why, why_len, "%.200s: %s", node->config.join_file,
-                       buf_overflown(&text) ? "is too long for a join token" : strerror(errno));
+        (void)snprintf(out_why, why_len, "%.120s: %s", node->config.join_file,
+                       buf_overflown(&file) ? "is too long for a join token" : strerror(error));
         st = STATUS_INVALID;
-    } else if (text.len == 0) {
+    } else if (token.len == 0) {
         st = STATUS_OK;
     } else {
         struct certificate_why why;
-        st = join_token_read(buf_slice(&text), &node->token, &why);
+        st = join_token_read(token, &node->token, &why);
         node->has_token = st == STATUS_OK;
-        if (st != STATUS_OK) {
-            (void)snprintf(out_why, why_len, "%s", why.text);
+        if (st != STATUS_OK) { /* options.c has checked that of `join` */
+            (void)snprintf(out_why, why_len, "%.120s: %s", node->config.join_file, why.text);
         }
     }
+    credentials_wipe(&file);
     credentials_wipe(&text);
     return st;
 }
@@ -209,8 +230,7 @@ static uint64_t on_time(void *ctx)
 static enum status ask(struct node *node, char *out_why, size_t why_len)
 {
     if (!node_config_sealed(&node->config)) {
-        (void)snprintf(out_why, why_len, "%s",
-                       "a join token is for a cluster with TLS, and this node speaks without");
+        (void)snprintf(out_why, why_len, "%s", WHY_NO_TLS);
         return STATUS_INVALID;
     }
     struct tls_options options = {.fingerprint = node->token.fingerprint, .now_s = on_time};

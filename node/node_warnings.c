@@ -28,6 +28,7 @@ struct warning {
     }
 
 static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_twin(const struct node *node, char out_what[WHAT_LEN]);
 
 static const struct warning warnings[] = {
@@ -35,6 +36,9 @@ static const struct warning warnings[] = {
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
             "--join."),
+    WARNING("socket_lost", detect_socket_lost,
+            "Free that path, or restart the node with another --socket. The node tries again "
+            "every second; open connections keep working."),
     WARNING("disk_full", detect_disk_full,
             "Make room on that file system, but delete nothing in the data directory. The node "
             "continues by itself."),
@@ -80,4 +84,13 @@ static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN])
 static bool detect_twin(const struct node *node, char out_what[WHAT_LEN])
 {
     return node_twin_describe(node, out_what, WHAT_LEN);
+}
+
+static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN])
+{
+    const char *why = node->api != NULL ? api_why_unreachable(node->api) : NULL;
+    if (why != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "New clients cannot connect: %s.", why);
+    }
+    return why != NULL;
 }

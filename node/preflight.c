@@ -65,3 +65,9 @@ bool preflight_is_locked(const char *dir)
     (void)close(fd);
     return locked;
 }
+
+bool preflight_is_socket(const char *path)
+{
+    struct stat about;
+    return lstat(path, &about) == 0 && S_ISSOCK(about.st_mode);
+}

@@ -1,4 +1,4 @@
-/* What can be known of a data directory without opening or changing it. A node asks before its
+/* What can be known of a node's files without opening or changing them. A node asks before its
  * first write, and for --check-config. These calls block. */
 #ifndef NODE_PREFLIGHT_H_
 #define NODE_PREFLIGHT_H_
@@ -13,5 +13,8 @@ bool preflight_is_new(const char *dir);
 
 /* True if a running node has locked it. */
 bool preflight_is_locked(const char *dir);
+
+/* True if the path itself is a socket, whoever owns it. */
+bool preflight_is_socket(const char *path);
 
 #endif

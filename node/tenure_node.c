@@ -24,6 +24,7 @@
 #include "node/host_exit.h"
 #include "node/node_internal.h"
 #include "node/options.h"
+#include "node/process.h"
 
 _Static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
                    (int)TENURE_NODE_END_FAILED == (int)NODE_EXIT_FAILED &&
@@ -78,6 +79,7 @@ static void hang_up(uv_handle_t *handle, void *arg);
 struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
                                       struct tenure_failure *out_failure)
 {
+    process_open_standard_files();
     struct tenure_node *node = create(options);
     if (!read_arguments(options->arguments, &node->config, out_failure)) {
         destroy(node);

@@ -90,7 +90,7 @@ def refused_sockets(cluster, place):
     check(not os.path.exists(place.path("absent")), "nothing is made behind a link")
     expect_refusal(cluster, place.options(socket=running.socket_path), 2,
                    [running.socket_path, "another process listens there"])
-    missing = place.path("nowhere/api.sock")
+    missing = place.path("nowhere/below/api.sock")
     expect_refusal(cluster, place.options(socket=missing), 2, [place.path("nowhere")])
     open_to_all = place.path("open")
     os.mkdir(open_to_all)

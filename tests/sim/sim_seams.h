@@ -74,6 +74,7 @@
 #define node_ask_to_be_admitted sim_node_ask_to_be_admitted
 #define node_await_token        sim_node_await_token
 #define node_certificate_left_s sim_node_certificate_left_s
+#define node_check_join         sim_node_check_join
 #define node_check_membership   sim_node_check_membership
 #define node_cluster_is_full    sim_node_cluster_is_full
 #define node_configuration      sim_node_configuration
@@ -96,7 +97,6 @@
 #define node_hear_wish          sim_node_hear_wish
 #define node_is_member          sim_node_is_member
 #define node_join_by            sim_node_join_by
-#define node_join_lacks         sim_node_join_lacks
 #define node_join_token         sim_node_join_token
 #define node_knows_time         sim_node_knows_time
 #define node_lacks_certificate  sim_node_lacks_certificate

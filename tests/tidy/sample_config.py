@@ -23,13 +23,16 @@ def main():
     with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:
         file.write(sample)
         file.flush()
-        done = subprocess.run([tenured, "--config", file.name, "--check-config"],
+        own = ["--data", f"{file.name}.data", "--socket", f"{file.name}.sock",
+               "--listen", "127.0.0.1:0"]  # the defaults may be in use, or be root's
+        done = subprocess.run([tenured, "--config", file.name, "--check-config", *own],
                               capture_output=True, text=True, timeout=20, check=False)
     sys.stdout.write(done.stdout + done.stderr)
     if done.returncode != 0:
         sys.exit(f"the sample is refused with exit {done.returncode}")
     named = set(re.findall(r"^#?\s*(\w+) = ", sample, re.M))
     known = set(re.findall(r"^#?\s*(\w+) = ", done.stdout, re.M))
+    known.add("join")  # printed only where it is set
     if named != known:
         sys.exit(f"only in the sample: {sorted(named - known)}; missing: {sorted(known - named)}")
 
