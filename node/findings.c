@@ -4,10 +4,13 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "fsm/base/check.h"
+#include "node/config.h"
 
-#define NODE_ROW_LEN 2u
+#define NODE_ROW_LEN   2u
+#define JSON_EXACT_MAX (1ull << 53) /* the integers that a double holds exactly */
 
 static void print_value(const struct proto_field *field, bool json);
 static void print_nodes(const struct findings *findings);
@@ -49,13 +52,22 @@ bool findings_print(const struct findings *findings)
 
 bool findings_refuse(bool json, enum status status, const char *why)
 {
+    /* A reason repeats the wrong argument, which may be a join token. */
+    const char *token = strstr(why, CONFIG_TOKEN_START);
+    struct slice shown = slice_text(why);
+    char cut[256];
+    if (token != NULL) {
+        (void)snprintf(cut, sizeof cut, "%.*sa join token does not belong here", (int)(token - why),
+                       why);
+        shown = slice_text(cut);
+    }
     (void)fprintf(stderr, "tenured: ");
-    print_text(stderr, slice_text(why), false);
+    print_text(stderr, shown, false);
     (void)fprintf(stderr, "\n");
     if (json) {
         printf("{\"error\": {\"code\": \"%s\", \"status\": \"%s\", \"message\": ",
                api_error_name(status_api_error(status)), status_name(status));
-        print_text(stdout, slice_text(why), true);
+        print_text(stdout, shown, true);
         printf("}}\n");
     }
     return fflush(stdout) == 0;
@@ -66,7 +78,8 @@ static void print_value(const struct proto_field *field, bool json)
     switch (field->kind) {
     case PROTO_VALUE_KIND_U64:
         /* As the command line has it: beyond what JSON's readers hold exactly, a text. */
-        printf(json && field->number > INT64_MAX ? "\"%" PRIu64 "\"" : "%" PRIu64, field->number);
+        printf(json && field->number > JSON_EXACT_MAX ? "\"%" PRIu64 "\"" : "%" PRIu64,
+               field->number);
         return;
     case PROTO_VALUE_KIND_BOOL:
         printf("%s", json ? (field->number != 0 ? "true" : "false")

@@ -9,6 +9,7 @@
 #include <grp.h>
 #include <inttypes.h>
 #include <libgen.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
@@ -30,6 +31,7 @@
 #define SNAPSHOT_FILE_LEN_MAX (1024ull * 1024 * 1024) /* no node takes or sends a larger one */
 #define READ_LEN              (1024u * 1024u)
 #define PATH_LEN              4096u
+#define STANDARD_INPUT        "-" /* in place of a snapshot file */
 
 #define ADVICE_COMPARE                                                                             \
     "Nothing was changed. Look at every survivor: the one to recover is that with the highest "    \
@@ -112,6 +114,7 @@ static enum status options_draw(const struct asked *asked, struct recovery_optio
                                 struct disk_detail *detail);
 static enum status become_owner(const char *dir, struct disk_detail *detail);
 static enum status read_snapshot(const char *path, struct buf *out, struct disk_detail *detail);
+static bool await_input(int fd);
 static enum status inspect_snapshot(const char *path, struct findings *findings,
                                     struct disk_detail *detail);
 static void tell_directory(const struct recovery_found *found, struct findings *findings);
@@ -248,8 +251,8 @@ static enum status run(const struct asked *asked, struct findings *findings,
 
 static enum status inspect(const char *path, struct findings *findings, struct disk_detail *detail)
 {
-    struct stat about;
-    if (stat(path, &about) != 0) {
+    struct stat about = {0};
+    if (strcmp(path, STANDARD_INPUT) != 0 && stat(path, &about) != 0) {
         return failed(detail, path);
     }
     if (!S_ISDIR(about.st_mode)) {
@@ -485,7 +488,8 @@ static enum status become_owner(const char *dir, struct disk_detail *detail)
 
 static enum status read_snapshot(const char *path, struct buf *out, struct disk_detail *detail)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int fd = strcmp(path, STANDARD_INPUT) == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
+                                               : open(path, O_RDONLY | O_CLOEXEC);
     ssize_t len = fd < 0 ? -1 : 1;
     while (len > 0) {
         uint8_t *room = buf_reserve(out, READ_LEN);
@@ -497,7 +501,7 @@ static enum status read_snapshot(const char *path, struct buf *out, struct disk_
         }
         do {
             len = read(fd, room, READ_LEN);
-        } while (len < 0 && errno == EINTR);
+        } while (len < 0 && (errno == EINTR || (errno == EAGAIN && await_input(fd))));
         buf_commit(out, len > 0 ? (size_t)len : 0);
     }
     enum status status = len < 0 ? failed(detail, path) : STATUS_OK;
@@ -505,6 +509,12 @@ static enum status read_snapshot(const char *path, struct buf *out, struct disk_
         (void)close(fd);
     }
     return status;
+}
+
+/* Standard input may be inherited non-blocking. */
+static bool await_input(int fd)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, -1) >= 0 || errno == EINTR;
 }
 
 static enum status inspect_snapshot(const char *path, struct findings *findings,
