@@ -51,8 +51,8 @@ def now_ns() -> int:
 
 
 class GeneratedOwner:
-    """The owner of a client that was given none: one per process. Copies within the process share
-    it. A forked child generates its own, and a pickle does not contain it."""
+    """The owner of a client that was given none: one per process, generated at first use. A deep
+    copy keeps it. A forked child generates its own, and a pickle does not contain it."""
 
     def __init__(self) -> None:
         self._by_stamp: dict[tuple[int, int], str] = {}
@@ -66,7 +66,9 @@ class GeneratedOwner:
         return GeneratedOwner, ()
 
     def __deepcopy__(self, memo: object) -> GeneratedOwner:
-        return self
+        duplicate = GeneratedOwner()
+        duplicate._by_stamp = dict(self._by_stamp)
+        return duplicate
 
 
 def new_owner() -> str:

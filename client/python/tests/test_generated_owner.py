@@ -65,4 +65,9 @@ def test_a_pickle_keeps_an_owner_that_was_given_and_no_connection(client):
 @pytest.mark.parametrize("duplicate", [copy.copy, copy.deepcopy])
 def test_a_copy_within_the_process_is_the_same_owner(duplicate):
     client = Client()
-    assert duplicate(client).owner_id == client.owner_id
+    assert client.owner_id == duplicate(client).owner_id
+
+
+def test_deep_copies_of_an_unused_client_are_different_owners():
+    template = Client()
+    assert copy.deepcopy(template).owner_id != copy.deepcopy(template).owner_id
