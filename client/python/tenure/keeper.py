@@ -10,7 +10,7 @@ from tenure import answers, rules
 from tenure.acquiring import Acquiring
 from tenure.client import Client, Keys, items_of
 from tenure.engine import Engine, Listener
-from tenure.errors import TenureError, UnknownError
+from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.events import Verdict
 from tenure.holding import NEVER_NS
 from tenure.keeping import Kept, Mark
@@ -179,7 +179,9 @@ class Keeper:
                     )
                 )
             desk.tell(lambda: release.end(now_ns()))
-        except BaseException:  # of a signal handler among it, before that was told
+        except BaseException as error:  # of a signal handler among it, before that was told
+            if isinstance(error, InvalidError) and release.outcome is None:
+                release.cancel()
             desk.tell(lambda: release.end(now_ns()))
             raise
         return outcome

@@ -16,8 +16,6 @@ from dataclasses import replace
 from tenure.errors import UnknownError
 from tenure.results import Kind, Outcome, State
 
-_NONCE_LEN = 16
-
 
 class MarkerClaim:
     """Send ``claim`` destroy with ``if_token`` and ``identity`` until ``answered`` gives an
@@ -25,7 +23,7 @@ class MarkerClaim:
 
     def __init__(self, if_token: int | None) -> None:
         self._guard = if_token
-        self._nonce = os.urandom(_NONCE_LEN)
+        self._nonce = b"teardown-" + os.urandom(8).hex().encode()  # `tenure owner` shows it
         self.if_token = if_token
         self.identity: bytes | None = self._nonce
         self.unknown: UnknownError | None = None

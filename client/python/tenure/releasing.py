@@ -51,7 +51,7 @@ class Release:
         return True
 
     def cancel(self) -> None:
-        """Nothing will be sent, and the lease stays."""
+        """It was not sent, or was refused as INVALID: the lease stays."""
         self._keeps_lease = True
 
     def answered(self, outcome: Outcome) -> None:

@@ -97,7 +97,7 @@ class Player:
             self._open(call, lambda got: acquired(kept, answer(got), item, self.now_ns))
 
     def answer(self, call, *outcome):
-        return self.calls.pop(call)(outcome_of(*outcome))
+        return self.calls.pop(call)(None if outcome == ("INVALID",) else outcome_of(*outcome))
 
     def due(self):
         while batches := self.keeping.next_pass(self.now_ns):
@@ -129,7 +129,9 @@ class Player:
             return [f"release {key} {release.token}"]
 
         def end(got):
-            if got.kind not in (Kind.UNKNOWN, Kind.UNAVAILABLE):
+            if got is None:
+                release.cancel()
+            elif got.kind not in (Kind.UNKNOWN, Kind.UNAVAILABLE):
                 release.answered(got)
                 if release.outcome is None:
                     return send()
