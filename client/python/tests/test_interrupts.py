@@ -1,0 +1,101 @@
+"""KeyboardInterrupt at each point of a call where CPython can run a signal handler: what the caller
+was not given is released, and what it had before stays."""
+
+import itertools
+import sys
+
+import pytest
+
+from keeper_bed import LONG_MS, wait_for
+from tenure import Kind
+
+STEPS_MIN = 10
+
+
+def interrupted(step, call):
+    """Raises in `call` at its step-th function entry or return from C; False: it has fewer.
+
+    `threading` itself is left out: it does not survive an exception at each of its points."""
+    steps = itertools.count()
+
+    def strike(frame, event, _):
+        is_ours = frame.f_globals["__name__"].startswith("tenure.")
+        if is_ours and event in ("call", "c_return") and next(steps) == step:
+            raise KeyboardInterrupt
+
+    sys.setprofile(strike)
+    try:
+        call()
+    except KeyboardInterrupt:
+        return True
+    finally:
+        sys.setprofile(None)
+    return False
+
+
+def sweep(call, prepare=lambda key: None):
+    """Yields a new key for each step, after `call(key)` was interrupted there."""
+    for step in itertools.count():
+        key = f"key-{step}"
+        prepare(key)
+        if not interrupted(step, lambda: call(key)):
+            assert step >= STEPS_MIN
+            return
+        yield key
+
+
+def check_free(gateway, key):
+    """Nobody has it, and nothing in the keeper stands in the way of an acquire."""
+    assert not gateway.keeper.holds(key), key
+    wait_for(lambda: gateway.other.owner(key) is None, f"{key} is released")
+    wait_for(lambda: gateway.keeper.claim(key, ttl_ms=LONG_MS).ok, f"{key} can be acquired")
+
+
+@pytest.mark.parametrize("verb", ["claim", "take", "claim_many"])
+def test_an_interrupted_acquire_leaves_no_lease(gateway, verb):
+    def acquire(key):
+        keys = [key + "-first", key] if verb == "claim_many" else key
+        getattr(gateway.keeper, verb)(keys, ttl_ms=LONG_MS)
+
+    for key in sweep(acquire):
+        assert not gateway.keeper.holds(key + "-first")
+        check_free(gateway, key)
+
+
+def test_a_lease_that_the_caller_had_before_stays(gateway):
+    keeper = gateway.keeper
+    for key in sweep(lambda key: keeper.claim(key, ttl_ms=LONG_MS), gateway.claim):
+        assert keeper.holds(key) and gateway.claimed_by_other(key) is Kind.HELD, key
+        assert keeper.release(key).ok, key
+
+
+def test_an_interrupted_teardown_leaves_no_marker(gateway):
+    given = []
+    for key in sweep(lambda key: given.append(gateway.client.teardown(key, ttl_ms=LONG_MS))):
+        check_free(gateway, key)
+    assert given.pop().end()
+
+
+def test_an_interrupted_reserve_leaves_no_reservation(gateway):
+    for key in sweep(gateway.keeper.reserve):
+        check_free(gateway, key)
+
+
+def test_an_interrupted_promote_leaves_the_lease_or_nothing(gateway):
+    reservations, given = [], []
+
+    def reserve(key):
+        gateway.claim(key)
+        reservations.append(gateway.keeper.reserve(key))
+
+    for key in sweep(lambda key: given.append(reservations[-1].promote(ttl_ms=LONG_MS)), reserve):
+        reservations[-1].end()
+        if gateway.keeper.holds(key):
+            assert gateway.keeper.release(key).ok, key
+        check_free(gateway, key)
+    assert given.pop().end()
+
+
+def test_an_interrupted_release_of_another_token_leaves_the_lease(gateway):
+    for key in sweep(lambda key: gateway.keeper.release(key, if_token=1), gateway.claim):
+        assert gateway.keeper.holds(key), key
