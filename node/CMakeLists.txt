@@ -51,6 +51,7 @@ tenure_library(node-tls SOURCES
     tls/certificate.c
     tls/join_token.c
     tls/key_screen.c
+    tls/self_test.c
     tls/session.c
     LIBS fsm-base PkgConfig::OPENSSL
 )
@@ -75,6 +76,7 @@ tenure_library(node-side SOURCES
     config_text.c
     config_value.c
     conn.c
+    descriptors.c
     endpoint.c
     fields.c
     findings.c

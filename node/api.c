@@ -18,7 +18,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -35,7 +34,6 @@
 #define OUTPUT_ALL_LEN (256u * 1024u * 1024u)
 #define UNREAD_LOOK_NS (250 * NS_PER_MS)
 #define SOCKET_LOOK_NS  (1000 * NS_PER_MS)
-#define SPARE_FILES 64u /* for disk, links and libuv itself */
 
 struct api {
     struct loop *loop;
@@ -125,7 +123,6 @@ static void note_taken(struct api_conn *conn);
 static void make_room(struct api *api, size_t len);
 static void end_unread(struct api_conn *conn);
 static void prepare_errors(struct api *api);
-static uint32_t connections_allowed(uint32_t configured);
 static void finish_close(struct api *api);
 
 enum status api_open(struct loop *loop, const struct api_config *config,
@@ -143,7 +140,8 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     api->socket = socket;
     api->log = config->log;
     api->overflow_uid = api_peer_overflow_uid();
-    api->connections_max = connections_allowed(config->connections_max);
+    api->connections_max =
+        config->connections_max > 0 ? config->connections_max : API_CONNECTIONS_MAX;
     list_init(&api->conns);
     list_init(&api->direct);
     list_init(&api->dirty);
@@ -763,17 +761,6 @@ static void prepare_errors(struct api *api)
     reply.status = STATUS_MALFORMED;
     reply.detail = slice_text("no message of this protocol, or too large");
     proto_encode_reply(&reply, &api->malformed);
-}
-
-static uint32_t connections_allowed(uint32_t configured)
-{
-    uint64_t allowed = configured > 0 ? configured : API_CONNECTIONS_MAX;
-    struct rlimit files;
-    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
-        uint64_t room = sub_or_zero_u64((uint64_t)files.rlim_cur, SPARE_FILES);
-        allowed = min_u64(allowed, max_u64(room, 1));
-    }
-    return (uint32_t)allowed;
 }
 
 static void finish_close(struct api *api)

@@ -76,7 +76,7 @@ struct api_config {
     int64_t gid;      /* group of the socket, -1: the process' own */
     bool insecure_folder;     /* every user may write to the socket's folder */
     struct log *log;          /* borrowed; NULL: none */
-    uint32_t connections_max; /* 0: API_CONNECTIONS_MAX or the process' limit less 64 */
+    uint32_t connections_max; /* 0: API_CONNECTIONS_MAX */
 };
 
 /* Bind and listen. Replaces only a dead socket of the same user; never follows a symlink at the

@@ -89,7 +89,7 @@ static const struct spec specs[] = {
      "must be a size like 512KiB, 64MiB or 1GiB in 1MiB..16GiB",
      "disk space kept back, to be able to stop in order on a full disk"},
     {"connections_max", KIND_COUNT, AT(connections_max), 0, 16384, "must be an integer in 0..16384",
-     "connections of the local API; 0: as many as the process may have, less 64"},
+     "connections of the local API; 0: as many as the limit of open files allows"},
 };
 
 #define SPEC_COUNT (sizeof specs / sizeof specs[0])
@@ -440,8 +440,10 @@ static void choose_listen(struct config *config)
         (void)snprintf(config->listen, sizeof config->listen, "127.0.0.1:%u",
                        (unsigned)to.address.port);
     } else {
+        config->listen_both_families = to.name[0] != '\0';
         (void)snprintf(config->listen, sizeof config->listen, "%s:%u",
-                       to.address.v6 ? "[::]" : "0.0.0.0", (unsigned)to.address.port);
+                       to.address.v6 || config->listen_both_families ? "[::]" : "0.0.0.0",
+                       (unsigned)to.address.port);
     }
 }
 

@@ -37,6 +37,7 @@ struct config {
     char socket_group[CONFIG_NAME_LEN_MAX + 1]; /* name or number; empty: the process' own */
     bool insecure_socket_folder;                /* every user may write to it */
     char listen[CONFIG_ADDRESS_LEN_MAX + 1]; /* host:port of the peer links; empty: to be chosen */
+    bool listen_both_families;               /* it was chosen for a name, as [::]:PORT */
     char advertise[CONFIG_ENDPOINT_LEN_MAX + 1]; /* empty: the address listened on */
     char join[CONFIG_JOIN_MAX][CONFIG_ENDPOINT_LEN_MAX + 1];
     unsigned join_count;
@@ -54,7 +55,7 @@ struct config {
     uint64_t snapshot_entries;
     uint64_t snapshot_bytes; /* 0: the replica's default */
     uint64_t reserve_bytes;
-    uint64_t connections_max; /* 0: as many as the process may have less 64 */
+    uint64_t connections_max; /* 0: as many as descriptors.h leaves for callers */
 };
 
 /* Why not: one line without a newline, printable ASCII. */

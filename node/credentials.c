@@ -18,7 +18,6 @@
 /* The one that people gave, and another. */
 #define AUTHORITIES_LEN_MAX (2u * CERTIFICATE_TEXT_LEN_MAX)
 
-#define GREETINGS_LEN_MAX (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
 
 /* --- life ------------------------------------------------------------------------------------- */
 
@@ -65,6 +64,31 @@ void credentials_forget_cluster(struct credentials *credentials)
     credentials->key = key;
 }
 
+static enum status sign_own(struct credentials *credentials, const struct certificate_subject *self,
+                            const struct certificate_signer *authority,
+                            struct certificate_why *out_why)
+{
+    struct buf request;
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_request(credentials, &request);
+    enum status st = certificate_sign(authority, buf_slice(&request), self,
+                                      &credentials->certificate, out_why);
+    buf_deinit(&request);
+    if (st == STATUS_OK) {
+        replace(&credentials->authorities, authority->certificate);
+    }
+    return st;
+}
+
+static void begin_trust(struct credentials *credentials, const struct certificate_signer *authority)
+{
+    replace(&credentials->authority_key, authority->key);
+    seal_draw_key(&credentials->gossip_keys[0]);
+    credentials->gossip_key_count = 1;
+    credentials->trust_version = 1;
+}
+
+/* No handshake is tried: a node in plaintext works whatever the machine's policy for TLS is. */
 void credentials_found(struct credentials *credentials, const struct certificate_subject *self,
                        uint64_t now_s)
 {
@@ -76,7 +100,9 @@ void credentials_found(struct credentials *credentials, const struct certificate
     certificate_draw_key(&key);
     CHECK(certificate_found(buf_slice(&key), self->cluster_id, now_s, &authority) == STATUS_OK);
     const struct certificate_signer signer = {buf_slice(&key), buf_slice(&authority), now_s};
-    CHECK(credentials_found_by(credentials, self, &signer, &why) == STATUS_OK);
+    credentials_forget_cluster(credentials);
+    CHECK(sign_own(credentials, self, &signer, &why) == STATUS_OK);
+    begin_trust(credentials, &signer);
     credentials_wipe(&key);
     buf_deinit(&authority);
 }
@@ -98,33 +124,7 @@ static enum status try_greeting(const struct credentials *credentials,
                                   .now_s = told_s,
                                   .now_ctx = &now_s};
     memcpy(options.cluster_id, cluster_id, CLUSTER_ID_LEN);
-    struct tls *tls = tls_create(&options, out_why);
-    if (tls == NULL) {
-        return STATUS_INVALID;
-    }
-    struct tls_session *ends[] = {tls_session_create(tls, true), tls_session_create(tls, false)};
-    struct buf said[2];
-    struct buf plain;
-    buf_init(&said[0], GREETINGS_LEN_MAX);
-    buf_init(&said[1], GREETINGS_LEN_MAX);
-    buf_init(&plain, TLS_PLAIN_LEN_MAX(GREETINGS_LEN_MAX));
-    tls_session_begin(ends[0], &said[0]);
-    enum status st = STATUS_OK;
-    for (unsigned i = 0; said[i].len > 0 && st == STATUS_OK; i = 1 - i) {
-        st = tls_session_receive(ends[1 - i], buf_slice(&said[i]), &plain, &said[1 - i]);
-        buf_clear(&said[i]);
-        if (st != STATUS_OK) {
-            (void)snprintf(out_why->text, sizeof out_why->text, "no node would believe another: %s",
-                           tls_session_why(ends[1 - i]));
-        }
-    }
-    for (unsigned i = 0; i < 2; i++) {
-        tls_session_destroy(ends[i]);
-        buf_deinit(&said[i]);
-    }
-    buf_deinit(&plain);
-    tls_destroy(tls);
-    return st == STATUS_OK ? STATUS_OK : STATUS_INVALID;
+    return tls_try_handshake(&options, out_why) ? STATUS_OK : STATUS_INVALID;
 }
 
 enum status credentials_found_by(struct credentials *credentials,
@@ -140,24 +140,14 @@ enum status credentials_found_by(struct credentials *credentials,
                        CERTIFICATE_TEXT_LEN_MAX);
         return STATUS_INVALID;
     }
-    struct buf request;
-    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
-    credentials_request(credentials, &request);
-    enum status st = certificate_sign(authority, buf_slice(&request), self,
-                                      &credentials->certificate, out_why);
-    buf_deinit(&request);
-    if (st != STATUS_OK) {
+    if (sign_own(credentials, self, authority, out_why) != STATUS_OK) {
         return STATUS_INVALID;
     }
-    replace(&credentials->authorities, authority->certificate);
     if (try_greeting(credentials, self->cluster_id, authority->now_s, out_why) != STATUS_OK) {
         credentials_forget_cluster(credentials);
         return STATUS_INVALID;
     }
-    replace(&credentials->authority_key, authority->key);
-    seal_draw_key(&credentials->gossip_keys[0]);
-    credentials->gossip_key_count = 1;
-    credentials->trust_version = 1;
+    begin_trust(credentials, authority);
     return STATUS_OK;
 }
 

@@ -45,6 +45,7 @@ enum status links_open(struct loop *loop, const struct link_config *config,
     links->loop = loop;
     links->callbacks = *callbacks;
     links->sealed = config->sealed;
+    links->connections_max = config->connections_max > 0 ? config->connections_max : UINT32_MAX;
     links->anywhere = config->sealed || config->insecure_network;
     struct address address;
     enum status st = links_set_addresses(links, config, &address, out_why);
@@ -340,6 +341,7 @@ void link_move(struct link *link, enum link_state state)
     struct links *links = link->links;
     CHECK(allowed[link->state][state]);
     link->state = state;
+    links->connection_count -= state == LINK_STATE_CLOSED ? 1 : 0;
     tell_rest(link);
     if (list_linked(&link->stranger) &&
         (state == LINK_STATE_UP || state == LINK_STATE_CLOSED)) {

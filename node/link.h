@@ -89,6 +89,10 @@ struct link_config {
     bool moves;            /* links_move() will say where others reach us, not `advertise` */
     bool sealed;           /* speak TLS, once there is links_set_tls() */
     bool insecure_network; /* allow addresses that are not loopback in clear */
+
+    /* Connections at one time; 0: no bound. Strangers give way, the oldest first. One more
+     * descriptor is needed for a moment, to turn somebody away. */
+    uint32_t connections_max;
 };
 
 /* Bind, listen. STATUS_INVALID for an address that may not be used, STATUS_IO. */

@@ -26,6 +26,7 @@ static void on_connect(uv_connect_t *connect, int st);
 static struct link *create_link(struct links *links, enum link_state state, struct tls *tls);
 static void set_socket_options(struct link *link);
 static void drop_oldest_stranger(struct links *links);
+static bool find_descriptor(struct links *links, const char *address, bool dialled);
 static bool mute(const struct links *links);
 static bool lives_no_more(const struct links *links, const struct link_target *target);
 static void socket_address(const struct address *address, struct sockaddr_storage *out_name);
@@ -138,8 +139,9 @@ void link_text_remote(const struct link *link, char out_text[ADDRESS_TEXT_LEN])
     }
     if (name.ss_family == AF_INET6) {
         const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&name;
-        address.v6 = true;
-        memcpy(address.ip, &v6->sin6_addr, sizeof v6->sin6_addr);
+        address.v6 = !IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr);
+        size_t from = address.v6 ? 0 : sizeof v6->sin6_addr - sizeof(struct in_addr);
+        memcpy(address.ip, &v6->sin6_addr.s6_addr[from], sizeof v6->sin6_addr - from);
         address.port = ntohs(v6->sin6_port);
     } else {
         const struct sockaddr_in *v4 = (const struct sockaddr_in *)&name;
@@ -165,6 +167,7 @@ static void on_connection(uv_stream_t *server, int st)
     if (links->stranger_count >= STRANGERS_MAX) {
         drop_oldest_stranger(links);
     }
+    bool room = find_descriptor(links, "", false);
     struct link *link = create_link(links, LINK_STATE_EXPECTING, links->tls);
     list_append(&links->strangers, &link->stranger);
     links->stranger_count++;
@@ -173,7 +176,7 @@ static void on_connection(uv_stream_t *server, int st)
         return;
     }
     links->stats.accepted++;
-    if (mute(links)) {
+    if (!room || mute(links)) {
         link_close(link, false);
         return;
     }
@@ -191,6 +194,25 @@ static void drop_oldest_stranger(struct links *links)
     link_close(CONTAINER_OF(oldest, struct link, stranger), false);
 }
 
+/* Make room for one more connection; where there is none the owner is told. */
+static bool find_descriptor(struct links *links, const char *address, bool dialled)
+{
+    if (links->connection_count >= links->connections_max && links->stranger_count > 0) {
+        drop_oldest_stranger(links);
+    }
+    if (links->connection_count < links->connections_max) {
+        return true;
+    }
+    char why[WHY_LEN];
+    (void)snprintf(why, sizeof why,
+                   "the limit of open files leaves room for %u connections with other nodes, and "
+                   "all are in use: raise it (ulimit -n) and restart this node",
+                   (unsigned)links->connections_max);
+    links->stats.refused++;
+    links->callbacks.on_refused(links->callbacks.ctx, address, why, dialled);
+    return false;
+}
+
 static struct link *create_link(struct links *links, enum link_state state, struct tls *tls)
 {
     struct link *link = calloc(1, sizeof *link);
@@ -202,6 +224,7 @@ static struct link *create_link(struct links *links, enum link_state state, stru
     list_init(&link->stranger);
     list_init(&link->bulk);
     list_append(&links->all, &link->link);
+    links->connection_count++;
     link->dialled = state == LINK_STATE_DIALLING;
     link->channel = channel_create(&links->pool, tls, link->dialled, &link_conn_callbacks, link);
     if (!links->sealed) {
@@ -227,6 +250,10 @@ static void set_socket_options(struct link *link)
 
 void links_dial(struct links *links, struct link_target *target, uint64_t now_ns)
 {
+    if (!find_descriptor(links, target->text, true)) {
+        link_target_failed(target, true, &links->rng, now_ns);
+        return;
+    }
     /* A probe speaks as the link does: a node in clear may be linked with one that is sealed. */
     bool sealed = links->sealed || (target->up != NULL && channel_is_sealed(target->up->channel));
     struct link *link = create_link(links, LINK_STATE_DIALLING, sealed ? links->tls : NULL);

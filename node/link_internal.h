@@ -100,6 +100,8 @@ struct links {
     struct list dirty;
     struct list strangers; /* accepted, not UP; oldest first */
     unsigned stranger_count;
+    uint32_t connection_count; /* links that are not CLOSED */
+    uint32_t connections_max;
     struct loop_timer *timer;
     uint64_t step_at_ns;
     uint64_t turned_ns;  /* when the loop was last seen to run */

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "node/descriptors.h"
 #include "node/node.h"
 #include "node/offline.h"
 #include "node/options.h"
@@ -28,6 +29,7 @@ int main(int argc, char **argv)
 {
     process_open_standard_files();
     process_correct_umask();
+    descriptors_raise_limit();
     if (offline_asked(argc, argv)) {
         return (int)offline_run(argc, argv);
     }

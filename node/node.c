@@ -22,6 +22,7 @@
 #include "node/options.h"
 #include "node/own_files.h"
 #include "node/preflight.h"
+#include "node/tls/self_test.h"
 #include "node/token_floor.h"
 
 #define WHY_LEN 512u
@@ -36,6 +37,7 @@
 _Static_assert(FRAME_REPLICA_LEN_MAX == REPLICA_MESSAGE_LEN_MAX,
                "what a replica sends fits a frame, or libraft sends it again for ever");
 
+static bool check_machine(struct node *node);
 static enum node_exit open_all(struct node *node);
 static enum node_exit check_start(struct node *node);
 static enum node_exit check_directory(struct node *node);
@@ -88,7 +90,9 @@ enum node_exit node_create(const struct config *config, const struct node_callba
     for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
         list_init(&node->rotations[kind].callers);
     }
-    if (loop_create(&node->loop) != STATUS_OK) {
+    if (!check_machine(node)) {
+        node->exit = NODE_EXIT_CONFIG;
+    } else if (loop_create(&node->loop) != STATUS_OK) {
         node->exit = NODE_EXIT_FAILED;
     } else {
         node->exit = open_all(node);
@@ -150,6 +154,21 @@ void node_destroy(struct node *node)
     explicit_bzero(&node->token, sizeof node->token);
     log_destroy(node->log);
     free(node);
+}
+
+/* Before the loop, which needs descriptors itself. */
+static bool check_machine(struct node *node)
+{
+    char why[WHY_LEN] = "";
+    if (!descriptors_share_process(&node->descriptors, why)) {
+        (void)refuse(node, "open_files_refused", STATUS_LIMIT, why);
+        return false;
+    }
+    if (!self_test_openssl(node_config_sealed(&node->config), why)) {
+        (void)refuse(node, "openssl_refused", STATUS_INVALID, why);
+        return false;
+    }
+    return true;
 }
 
 static enum node_exit open_all(struct node *node)
@@ -353,6 +372,7 @@ static enum status open_port(struct node *node, const char *listen, char *out_wh
         .moves = node_has_name(node),
         .sealed = node_config_sealed(&node->config),
         .insecure_network = node->config.insecure_network,
+        .connections_max = node->descriptors.links,
     };
     struct link_callbacks callbacks = node_link_callbacks(node);
     enum status st = links_open(node->loop, &config, &callbacks, out_why, &node->links);
@@ -409,11 +429,13 @@ static enum status configure_api(const struct node *node, struct api_config *out
         (void)snprintf(out_why, WHY_LEN, "%s", error.text);
         return STATUS_INVALID;
     }
+    uint64_t callers =
+        node->config.connections_max > 0 ? node->config.connections_max : API_CONNECTIONS_MAX;
     *out_config = (struct api_config){
         .path = node->config.socket,
         .mode = node->config.socket_mode,
         .gid = gid,
-        .connections_max = (uint32_t)node->config.connections_max,
+        .connections_max = (uint32_t)min_u64(callers, node->descriptors.callers),
         .insecure_folder = node->config.insecure_socket_folder,
         .log = node->log,
     };

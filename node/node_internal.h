@@ -6,6 +6,7 @@
 #include "node/api.h"
 #include "node/config.h"
 #include "node/credentials.h"
+#include "node/descriptors.h"
 #include "node/dispatch.h"
 #include "node/fields.h"
 #include "node/gossip/gossip.h"
@@ -156,6 +157,7 @@ struct node {
     bool failed;        /* fail-stop happened */
     bool superseded;    /* by a recovery or by an older twin: it stops behind this turn */
     struct node_twin twin;
+    struct descriptors descriptors;
     struct node_loss loss; /* of what older nodes granted until they met this one */
     bool founding;      /* the birth of a cluster is under way here */
     bool admitted;      /* a leader said that this node is a member, perhaps before this start */

@@ -9,7 +9,10 @@
  * This node speaks with others only once it can say where it is reached. Where its own name can't
  * be looked up that is where it was last: a name server that is down must not keep a cluster from
  * coming back whose nodes are where they were. */
+#include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
@@ -24,6 +27,7 @@
 #define SETTLES_NS (10 * NS_PER_S)
 #define CHECK_NS   (60 * NS_PER_S) /* from then on, between two looks at the own name */
 
+static bool lacks_ipv6(void);
 static bool same_endpoint(const struct endpoint *a, const struct endpoint *b);
 static void on_timer(void *ctx, uint64_t now_ns);
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why);
@@ -33,6 +37,9 @@ static void wake(struct node *node, uint64_t at_ns);
 static void try_all(struct node *node, struct node_name *name, const struct address *found,
                     unsigned count);
 static void find_itself(struct node *node, const struct address *found, unsigned count);
+static bool choose_own(const struct node *node, const struct address *found, unsigned count,
+                       const struct address *present, struct address *out_address);
+static void complain_unreachable(struct node *node, const struct address *first);
 static bool move(struct node *node, const char *address);
 static void complain(struct node *node, struct node_name *name, const char *why);
 
@@ -50,6 +57,21 @@ void node_open_names(struct node *node)
             endpoint_parse(slice_text(node->config.advertise), &names->items[OWN].endpoint);
         CHECK(st == STATUS_OK); /* the configuration was judged */
     }
+    if (node->config.listen_both_families && lacks_ipv6()) {
+        node->config.listen_both_families = false;
+        (void)snprintf(node->config.listen, sizeof node->config.listen, "0.0.0.0:%u",
+                       (unsigned)names->items[OWN].endpoint.address.port);
+    }
+}
+
+/* The kernel was built or started without it, or a sandbox forbids the family. */
+static bool lacks_ipv6(void)
+{
+    int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return fd < 0;
 }
 
 void node_start_names(struct node *node)
@@ -196,23 +218,53 @@ static void find_itself(struct node *node, const struct address *found, unsigned
     if (node->names.found_itself && loop_now_ns(node->loop) - node->names.moved_ns < SETTLES_NS) {
         return;
     }
-    struct address listen;
     struct address present;
     struct address chosen;
     char text[ADDRESS_TEXT_LEN];
-    enum status st = address_parse(slice_text(node->config.listen), &listen);
-    CHECK(st == STATUS_OK);
     bool known = address_parse(slice_text(links_address(node->links)), &present) == STATUS_OK;
     node->names.found_itself = false;
-    if (endpoint_choose(found, count, &listen, known ? &present : NULL, &chosen)) {
+    if (choose_own(node, found, count, known ? &present : NULL, &chosen)) {
         address_format(&chosen, text);
         node->names.found_itself = move(node, text);
     }
     if (count > 0 && !node->names.found_itself) {
-        complain(node, &node->names.items[OWN], "no other node could reach this one there");
+        complain_unreachable(node, &found[0]);
     } else if (!known && !node->names.found_itself) {
         (void)move(node, node->peers.self_address);
     }
+}
+
+/* Where the choice of family was left to the node, IPv4 comes first: peers that listen on it alone
+ * can't send datagrams over IPv6. And a name that stands for ::1 alone is no accident, as a host's
+ * own name for 127.0.1.1 is. */
+static bool choose_own(const struct node *node, const struct address *found, unsigned count,
+                       const struct address *present, struct address *out_address)
+{
+    const struct address any_v4 = {0};
+    struct address listen;
+    enum status st = address_parse(slice_text(node->config.listen), &listen);
+    CHECK(st == STATUS_OK);
+    if (node->config.listen_both_families) {
+        if (endpoint_choose(found, count, &any_v4, present, out_address)) {
+            return true;
+        }
+        if (count == 1 && found[0].v6 && address_is_loopback(&found[0])) {
+            listen = found[0];
+        }
+    }
+    return endpoint_choose(found, count, &listen, present, out_address);
+}
+
+static void complain_unreachable(struct node *node, const struct address *first)
+{
+    char text[ADDRESS_TEXT_LEN];
+    char why[ADDRESS_TEXT_LEN + CONFIG_ADDRESS_LEN_MAX + 128];
+    address_format(first, text);
+    (void)snprintf(why, sizeof why,
+                   "no other node could reach this one there: the name stands for %s, and this "
+                   "node listens on %s; change the name or --listen",
+                   text, node->config.listen);
+    complain(node, &node->names.items[OWN], why);
 }
 
 /* False: where this node may not be reached. */

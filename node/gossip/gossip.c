@@ -3,8 +3,11 @@
 #include "node/gossip/gossip.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "node/address.h"
@@ -20,6 +23,7 @@ struct gossip {
     struct swim *swim; /* NULL before gossip_begin, like the next */
     struct seal *seal;
     uint64_t self_id;
+    bool dual_stack; /* bound to [::]: IPv4 addresses are mapped */
     bool has_key;
     struct buf output;                   /* one datagram */
     uint8_t input[DATAGRAM_LEN_MAX + 1]; /* likewise; a longer one is none of ours */
@@ -32,12 +36,19 @@ static void on_timer(void *ctx, uint64_t now_ns);
 static void on_datagram(uv_udp_t *socket, ssize_t len, const uv_buf_t *bytes,
                         const struct sockaddr *from, unsigned flags);
 
-static bool socket_name(const char *text, struct sockaddr_storage *out_name)
+static bool socket_name(const char *text, bool dual_stack, struct sockaddr_storage *out_name)
 {
     struct address address;
     char ip[INET6_ADDRSTRLEN];
-    if (address_parse(slice_text(text), &address) != STATUS_OK || address.port == 0 ||
-        inet_ntop(address.v6 ? AF_INET6 : AF_INET, address.ip, ip, sizeof ip) == NULL) {
+    if (address_parse(slice_text(text), &address) != STATUS_OK || address.port == 0) {
+        return false;
+    }
+    if (dual_stack && !address.v6) {
+        struct address mapped = {.v6 = true, .ip = {[10] = 0xff, 0xff}, .port = address.port};
+        memcpy(&mapped.ip[12], address.ip, sizeof(struct in_addr));
+        address = mapped;
+    }
+    if (inet_ntop(address.v6 ? AF_INET6 : AF_INET, address.ip, ip, sizeof ip) == NULL) {
         return false;
     }
     return address.v6 ? uv_ip6_addr(ip, address.port, (struct sockaddr_in6 *)(void *)out_name) == 0
@@ -53,16 +64,39 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out_bytes)
     *out_bytes = uv_buf_init((char *)gossip->input, sizeof gossip->input);
 }
 
+/* libuv does this for TCP, but leaves UDP to the machine's net.ipv6.bindv6only. */
+static int open_dual_stack(uv_udp_t *handle)
+{
+    int off = 0;
+    int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return uv_translate_sys_error(errno);
+    }
+    (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
+    int code = uv_udp_open(handle, fd);
+    if (code != 0) {
+        (void)close(fd);
+        return code;
+    }
+    (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &off, sizeof off); /* uv_udp_open sets it */
+    return 0;
+}
+
 static enum status open_socket(struct gossip *gossip, const char *listen, char *out_why)
 {
     struct sockaddr_storage name = {0};
     CHECK(uv_udp_init(loop_uv(gossip->loop), &gossip->socket) == 0);
     gossip->socket.data = gossip;
-    if (!socket_name(listen, &name)) {
+    if (!socket_name(listen, false, &name)) {
         (void)snprintf(out_why, GOSSIP_WHY_LEN, "%.80s: " ADDRESS_RULE, listen);
         return STATUS_INVALID;
     }
-    int code = uv_udp_bind(&gossip->socket, (const struct sockaddr *)&name, 0);
+    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)(const void *)&name;
+    gossip->dual_stack = name.ss_family == AF_INET6 && IN6_IS_ADDR_UNSPECIFIED(&v6->sin6_addr);
+    int code = gossip->dual_stack ? open_dual_stack(&gossip->socket) : 0;
+    if (code == 0) {
+        code = uv_udp_bind(&gossip->socket, (const struct sockaddr *)&name, 0);
+    }
     if (code == 0) {
         code = uv_udp_recv_start(&gossip->socket, on_room, on_datagram);
     }
@@ -173,7 +207,7 @@ static void send_packet(struct gossip *gossip, const struct swim_member *to, str
 {
     struct sockaddr_storage name = {0};
     bool sent = false;
-    if (gossip->has_key && socket_name(to->about.address, &name)) {
+    if (gossip->has_key && socket_name(to->about.address, gossip->dual_stack, &name)) {
         buf_clear(&gossip->output);
         seal_write(gossip->seal, to->id, packet, &gossip->output);
         CHECK(!buf_overflown(&gossip->output));

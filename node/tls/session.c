@@ -21,6 +21,9 @@
 #define RANDOM_AT      6u /* in a ServerHello */
 #define ALERT_FROM     SSL_AD_REASON_OFFSET /* reasons from here on were said by the other end */
 
+#define SECURITY_LEVEL_MAX 3 /* 128 bits, which P-256, X25519 and AES-128 have */
+#define HANDSHAKE_LEN_MAX  (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
+
 #define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
 
 struct tls {
@@ -258,14 +261,24 @@ static void on_tls_message(int sent, int version, int type, const void *bytes, s
 
 /* --- what sessions share ---------------------------------------------------------------------- */
 
-static void set_up_context(SSL_CTX *context)
+/* NULL, or what OpenSSL's configuration does not allow. */
+static const char *set_up_context(SSL_CTX *context)
 {
-    CHECK(SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1 &&
-          SSL_CTX_set_max_proto_version(context, TLS1_3_VERSION) == 1 &&
-          SSL_CTX_set_ciphersuites(context,
-                                   "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256") == 1 &&
-          SSL_CTX_set1_groups_list(context, "X25519") == 1 &&
-          SSL_CTX_set_num_tickets(context, 0) == 1);
+    if (context == NULL) {
+        return "TLS can't be set up: a cipher is missing, or a line about TLS is refused";
+    }
+    if (SSL_CTX_get_security_level(context) > SECURITY_LEVEL_MAX) {
+        return "its SECLEVEL is above 3 and forbids the 128-bit keys of nodes (P-256, X25519)";
+    }
+    if (SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) != 1 ||
+        SSL_CTX_set_max_proto_version(context, TLS1_3_VERSION) != 1 ||
+        SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256") !=
+            1 ||
+        SSL_CTX_set1_groups_list(context, "X25519") != 1) {
+        return "TLS 1.3 with X25519, and AES-128-GCM or ChaCha20-Poly1305, is not available";
+    }
+    /* Padding would break TLS_SEALED_LEN_MAX. */
+    CHECK(SSL_CTX_set_num_tickets(context, 0) == 1 && SSL_CTX_set_block_padding(context, 0) == 1);
     (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_options(context, SSL_OP_NO_TICKET);
 #ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
@@ -276,6 +289,7 @@ static void set_up_context(SSL_CTX *context)
     SSL_CTX_set_msg_callback(context, on_tls_message);
     /* An authority that was itself signed by somebody may be the one that counts. */
     CHECK(X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN) == 1);
+    return NULL;
 }
 
 static struct tls *new_tls(const struct tls_options *options)
@@ -292,10 +306,6 @@ static struct tls *new_tls(const struct tls_options *options)
         memcpy(tls->fingerprint, options->fingerprint, sizeof tls->fingerprint);
     }
     tls->context = SSL_CTX_new(TLS_method());
-    CHECK(tls->context != NULL);
-    set_up_context(tls->context);
-    SSL_CTX_set_verify(tls->context, SSL_VERIFY_PEER, NULL);
-    SSL_CTX_set_cert_verify_callback(tls->context, verify, tls);
     return tls;
 }
 
@@ -409,7 +419,12 @@ struct tls *tls_create(const struct tls_options *options, struct certificate_why
     bool anonymous = options->key.len == 0 && options->certificate.len == 0;
     STACK_OF(X509) *own = anonymous ? NULL : take_all(options->certificate);
     STACK_OF(X509) *authorities = take_all(options->authorities);
-    const char *why = anonymous ? NULL : add_own(tls->context, options, own);
+    const char *why = set_up_context(tls->context);
+    if (why == NULL) {
+        SSL_CTX_set_verify(tls->context, SSL_VERIFY_PEER, NULL);
+        SSL_CTX_set_cert_verify_callback(tls->context, verify, tls);
+        why = anonymous ? NULL : add_own(tls->context, options, own);
+    }
     if (why == NULL && !tls->has_fingerprint) {
         why = add_authorities(tls->context, authorities, own);
     }
@@ -431,6 +446,41 @@ void tls_destroy(struct tls *tls)
         BIO_meth_free(tls->stream);
         free(tls);
     }
+}
+
+bool tls_try_handshake(const struct tls_options *options, struct certificate_why *out_why)
+{
+    struct tls *tls = tls_create(options, out_why);
+    if (tls == NULL) {
+        return false;
+    }
+    struct tls_session *ends[] = {tls_session_create(tls, true), tls_session_create(tls, false)};
+    struct buf said[2];
+    struct buf plain;
+    buf_init(&said[0], HANDSHAKE_LEN_MAX);
+    buf_init(&said[1], HANDSHAKE_LEN_MAX);
+    buf_init(&plain, TLS_PLAIN_LEN_MAX(HANDSHAKE_LEN_MAX));
+    tls_session_begin(ends[0], &said[0]);
+    const struct tls_session *last = ends[0];
+    for (unsigned i = 0; said[i].len > 0 && last->status == STATUS_OK; i = 1 - i) {
+        enum status st =
+            tls_session_receive(ends[1 - i], buf_slice(&said[i]), &plain, &said[1 - i]);
+        (void)st; /* the session keeps it */
+        buf_clear(&said[i]);
+        last = ends[1 - i];
+    }
+    bool good = tls_session_ready(ends[0]) && tls_session_ready(ends[1]);
+    if (!good) {
+        (void)snprintf(out_why->text, sizeof out_why->text, "no node would believe another: %.128s",
+                       last->why.text);
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        tls_session_destroy(ends[i]);
+        buf_deinit(&said[i]);
+    }
+    buf_deinit(&plain);
+    tls_destroy(tls);
+    return good;
 }
 
 /* --- one session ------------------------------------------------------------------------------ */

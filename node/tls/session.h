@@ -42,9 +42,15 @@ struct tls_options {
  * make another one, for those that begin later. */
 struct tls;
 
-/* NULL with a reason: the texts are none, or do not belong together. */
+/* NULL with a reason: the texts are none or do not belong together, or OpenSSL's configuration
+ * forbids what nodes use. */
 struct tls *tls_create(const struct tls_options *options, struct certificate_why *out_why);
 void tls_destroy(struct tls *tls);
+
+/* Have two ends with these options greet each other in memory. False with a reason: nodes that show
+ * this certificate would not get a link. */
+NODISCARD bool tls_try_handshake(const struct tls_options *options,
+                                 struct certificate_why *out_why);
 
 struct tls_session;
 

@@ -37,6 +37,7 @@ static void try_frame(const struct link_frame *frame)
     struct buf again;
     struct link_greeting greeting;
     struct link_refused refused;
+    struct link_twin_frame twin;
     buf_init(&again, 4096);
     CHECK(frame->payload.len <= link_frame_len_max(frame->type));
     if (frame->type == FRAME_TYPE_HELLO || frame->type == FRAME_TYPE_WELCOME) {
@@ -47,6 +48,10 @@ static void try_frame(const struct link_frame *frame)
     } else if (frame->type == FRAME_TYPE_REFUSED &&
                link_frame_read_refused(frame->payload, &refused) == STATUS_OK) {
         link_frame_refuse(refused.code, refused.why, &again);
+        compare(&again, frame->payload);
+    } else if (frame->type == FRAME_TYPE_TWIN &&
+               link_frame_read_twin(frame->payload, &twin) == STATUS_OK) {
+        link_frame_twin(&twin, &again);
         compare(&again, frame->payload);
     }
     buf_deinit(&again);

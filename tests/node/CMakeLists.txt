@@ -23,6 +23,9 @@ tenure_test(test_link_silence SOURCES test_link_silence.c link_bed.c LIBS node-s
 tenure_test(test_link_strangers SOURCES test_link_strangers.c link_bed.c LIBS node-side tls-people)
 tenure_test(test_link_sending SOURCES test_link_sending.c link_bed.c LIBS node-side tls-people)
 tenure_test(test_link_tls SOURCES test_link_tls.c link_bed.c LIBS node-side tls-people)
+tenure_test(test_link_twin SOURCES test_link_twin.c link_bed.c LIBS node-side tls-people)
+tenure_test(test_twin LIBS node-members)
+tenure_test(test_descriptors LIBS node-side)
 tenure_test(test_channel LIBS node-side tls-people)
 tenure_test(test_api SOURCES test_api.c api_bed.c LIBS node-side)
 # It fills 250 MiB before whoever does not read is given up.

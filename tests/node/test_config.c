@@ -406,7 +406,7 @@ static void test_config__a_node_listens_where_others_are_told_to_come(void **sta
         {"advertise = \"10.0.0.1:7421\"; listen = \"\"", "0.0.0.0:7421", false},
         {"advertise = \"10.0.0.1:1\"; insecure_network = true", "0.0.0.0:1", false},
         {"advertise = \"[2001:db8::1]:7421\"", "[::]:7421", false},
-        {"advertise = \"tenure-1:7421\"", "0.0.0.0:7421", false},
+        {"advertise = \"tenure-1:7421\"", "[::]:7421", false},
         {"advertise = \"tenure-1:7421\"; tls = false", "127.0.0.1:7421", false},
         {"advertise = \"127.0.0.1:7421\"", "127.0.0.1:7421", false},
         {"advertise = \"[::1]:7421\"", "[::1]:7421", false},
