@@ -376,7 +376,8 @@ TENURE_API void tenure_derive_id(const char *const *parts, size_t part_count,
  * table has lost is established again, with its metadata. Another thread watches, so that it hears
  * of a takeover when that happens. Whoever asks it whether a lease is still held gets an answer
  * without a round trip, and never yes once somebody else can have been granted the key, but for a
- * `take` that the keeper has not heard of yet.
+ * `take` that the keeper has not heard of yet. Leases of one namespace and TTL share a request, and
+ * the requests of all namespaces and TTLs are in flight together.
  *
  *     acquired ──► SAFE ◄──► JEOPARDY (a renewal failed) ──► LOST
  *
@@ -435,8 +436,14 @@ TENURE_API void tenure_keeper_destroy(struct tenure_keeper *keeper);
  * markers are no leases to be kept. A release and an acquire of one key wait for each other, a
  * release until its deadline. A lease is the process's, not a thread's: two threads that acquire
  * one key both have it. Metadata that an acquire does not name is that of the last one here which
- * did. A release leaves the marker of a reservation's teardown alone: NOT_OWNER, as long as no
- * `if_token` names it. */
+ * did.
+ *
+ * A release without `if_token` releases only the token that this keeper holds. Whatever else the
+ * owner has under the key, such as a teardown marker, stays: NOT_OWNER. The keeper gives its lease
+ * up even if the call fails, unless that is INVALID. A release that names another token is sent as
+ * asked and leaves the keeper's lease alone.
+ *
+ * These calls are no cancellation points of pthread_cancel: use `cancel_fd`. */
 #define TENURE_KEEPER_CALL(name)                                                                   \
     TENURE_API enum tenure_error tenure_keeper_##name(                                             \
         struct tenure_keeper *keeper, const struct tenure_call *call,                              \
@@ -468,7 +475,12 @@ struct tenure_teardown;
 /* Claims the key of the call's one item for its destruction (`destroy` is understood). Where the
  * answer was lost it is asked again until the deadline. *out_teardown is NULL when it was refused,
  * and the outcome in *out_reply says why. UNKNOWN: there may be a marker, which ends with its TTL.
- */
+ *
+ * Teardowns exclude each other, also under one owner and in different processes: the second is
+ * refused with TEARDOWN, or waits for `wait_ms`. So does the marker of one that was killed, until
+ * its TTL has passed. For that a marker has a random identity, unless the lease had one; the item's
+ * identity is only compared with the lease's. A marker without any identity, which tenure_claim or
+ * an older library made, is taken over. */
 TENURE_API enum tenure_error tenure_teardown_begin(struct tenure_client *client,
                                                    const struct tenure_call *call,
                                                    struct tenure_teardown **out_teardown,
@@ -482,8 +494,8 @@ TENURE_API bool tenure_teardown_holds(struct tenure_teardown *teardown);
 TENURE_API uint64_t tenure_teardown_until_ns(struct tenure_teardown *teardown);
 
 /* Let the others in, whether the sandbox is gone or not, and free it. Within `deadline_ms` (0: the
- * client's), behind a refresh that is under way; what can't be done by then the TTL does. UNKNOWN:
- * perhaps only that will. NULL is harmless. */
+ * client's), behind a refresh that is under way, which is given up then; what can't be done by then
+ * the TTL does. UNKNOWN: perhaps only that will. NULL is harmless. */
 TENURE_API enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown,
                                                  uint64_t deadline_ms,
                                                  struct tenure_failure *out_failure);
