@@ -20,6 +20,7 @@
 #include "fsm/snapshot.h"
 #include "node/config.h"
 #include "node/credentials.h"
+#include "node/config_text.h"
 #include "node/findings.h"
 #include "node/knock.h"
 #include "node/left_behind.h"
@@ -150,6 +151,7 @@ enum node_exit offline_run(int argc, char **argv)
     if (status == STATUS_OK) {
         status = run(&asked, &findings, &detail);
     }
+    config_text_redact(detail.text); /* it may quote the command line */
     bool told = status == STATUS_OK ? findings_print(&findings)
                                     : findings_refuse(json, status, detail.text);
     findings_deinit(&findings);
