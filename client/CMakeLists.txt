@@ -40,18 +40,23 @@ tenure_library(tenure-client SOURCES
 )
 tenure_library(tenure-derive SOURCES derive.c LIBS PkgConfig::SODIUM)
 tenure_program(tenure SOURCES
+    cli/acquire_lock.c
     cli/bulk.c
     cli/cluster.c
+    cli/deadline.c
+    cli/default_ttl.c
     cli/dev.c
     cli/doctor.c
     cli/guard.c
     cli/hold.c
     cli/invite.c
     cli/lease.c
+    cli/loss_watch.c
     cli/main.c
     cli/offline.c
     cli/options.c
     cli/output.c
+    cli/output_file.c
     cli/read.c
     cli/run_child.c
     cli/settings.c

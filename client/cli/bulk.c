@@ -1,7 +1,7 @@
 /* renew-all, release-all, purge: whole sets of leases. */
 #include "client/cli/cli.h"
 
-#define TTL_MS_DEFAULT 30000u
+#include "client/cli/default_ttl.h"
 
 static enum exit_code show_count(const struct cli *cli, struct tenure_reply *reply);
 static json_t *json_of_departure(const struct tenure_departure *departure);
@@ -10,7 +10,7 @@ enum exit_code command_renew_all(struct cli *cli)
 {
     const struct options *options = &cli->options;
     struct tenure_call call = {
-        .ttl_ms = options->has_ttl ? options->ttl_ms : TTL_MS_DEFAULT,
+        .ttl_ms = options->ttl_ms,
         .has_set_version = options->has_set_version,
         .set_version = options->set_version,
     };
@@ -19,7 +19,10 @@ enum exit_code command_renew_all(struct cli *cli)
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
-    if (tenure_renew_all(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+    enum tenure_error error = options->has_ttl
+                                  ? tenure_renew_all(cli->client, &call, &reply, &failure)
+                                  : renew_all_by_own_ttls(cli, &call, &reply, &failure);
+    if (error != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     json_t *departures = options->json ? json_array() : NULL;
@@ -33,7 +36,7 @@ enum exit_code command_renew_all(struct cli *cli)
             json_array_append_new(departures, json_of_departure(departure));
         } else {
             fputs("left ", stdout);
-            print_text(stdout, departure->key);
+            print_key(stdout, departure->key);
             printf(" token=%llu reason=%s\n", (unsigned long long)departure->token,
                    tenure_reason_name(departure->reason));
         }

@@ -15,7 +15,11 @@
 #include "client/tenure.h"
 #include "client/tenure_admin.h"
 
-#define TTL_MS_DEFAULT 30000u
+#define TTL_MS_DEFAULT  30000u
+#define DEADLINE_MS_MIN 10u /* this and the next: of one call */
+#define DEADLINE_MS_MAX 60000u
+#define NS_PER_MS       1000000ull
+#define CODE_SIGNALLED  128 /* plus the signal's number, as in shells */
 
 enum exit_code {
     EXIT_CODE_DONE = 0,
@@ -90,6 +94,12 @@ struct cli {
     int own_code;        /* of the command that was run; OPTION_GROUP_RUN */
 };
 
+/* tenure_take, tenure_renew and their like. */
+typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
+                                        const struct tenure_call *call,
+                                        struct tenure_reply **out_reply,
+                                        struct tenure_failure *out_failure);
+
 /* Which options a command takes, beside those that all take. */
 enum option_group {
     OPTION_GROUP_WRITE = 1 << 0, /* --owner */
@@ -137,18 +147,40 @@ bool parse_duration_ms(const char *text, uint64_t *out_ms);
 /* Where tenured is: beside this program, or by PATH; PATH_MAX bytes. False: why was said. */
 bool find_program(char *out);
 
+/* --- Deadlines. */
+
+/* Whole milliseconds until that instant of tenure_now_ns; 0 if it has passed. */
+uint64_t ms_until(uint64_t end_ns);
+
+/* --deadline, or its default. */
+uint64_t deadline_of_command_ms(const struct options *options);
+
+/* The deadline for a call that should end at `end_ns`: at least the shortest that is allowed. */
+uint64_t deadline_left_ms(uint64_t end_ns);
+
+/* The deadline for a call that waits that long at the node, and then has the usual time. */
+uint64_t deadline_for_wait_ms(uint64_t wait_ms);
+
 /* --- Output. */
 
 /* `text` with everything escaped that could drive a terminal or reorder what it shows. */
 void print_text(FILE *out, const char *text);
 void print_bytes(FILE *out, const void *bytes, size_t len);
 
+/* One word of a line: an owner, metadata, a member's name. With a blank or a quote in it, it is
+ * quoted as the node's log quotes it; else it is printed as print_text does. */
+void print_name(FILE *out, const char *name);
+void print_name_bytes(FILE *out, const void *bytes, size_t len);
+
+/* As print_name, for a word that no `field=` precedes: also quoted if it reads as a field. */
+void print_key(FILE *out, const char *key);
+
 /* "KEY OUTCOME name=value ...", a line. */
 void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome *outcome);
 enum exit_code exit_code_of_outcome(enum tenure_outcome_kind kind);
 
 /* One line on stderr: "tenure: ...". The pieces are printed as print_text does, but
- * for backslashes. */
+ * for backslashes. Here and in the next two, join tokens and PEM blocks are left out. */
 void complain(const char *what, const char *value);
 
 /* EXIT_CODE_USAGE; says why as complain does and, with --json, on stdout. */
@@ -159,7 +191,7 @@ enum exit_code report_failure(const struct cli *cli, const struct tenure_failure
 enum exit_code exit_code_of(enum tenure_error error);
 
 json_t *json_text(const char *text);  /* also when it is not UTF-8; NULL: null */
-json_t *json_number(uint64_t number); /* beyond 2^63 - 1 as text */
+json_t *json_number(uint64_t number); /* beyond 2^53 as text */
 void json_set(json_t *object, const char *name, json_t *value);
 json_t *json_of_field(const struct tenure_field *field);
 void json_set_bytes(json_t *object, const char *name, const void *bytes, size_t len);
@@ -170,6 +202,7 @@ void json_write(const json_t *value);
 
 /* The same on a line of its own, and free it. */
 void json_print(json_t *object);
+void json_print_to(FILE *out, json_t *object);
 
 /* The named values of a reply, a line each, or as one object. */
 void show_fields(const struct cli *cli, const struct tenure_reply *reply);

@@ -20,6 +20,7 @@ typedef enum tenure_error cluster_call(struct tenure_client *client,
 static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, size_t ids_max);
 static char *read_text(const char *path);
 static void show_table(const struct tenure_reply *reply);
+static void print_cell(FILE *out, const struct tenure_field *field);
 static size_t width_of(const struct tenure_field *field);
 
 enum exit_code command_cluster_init(struct cli *cli)
@@ -66,13 +67,13 @@ enum exit_code command_cluster_init(struct cli *cli)
 static char *read_text(const char *path)
 {
     char *text = calloc(1, PEM_LEN_MAX + 2);
-    FILE *file = fopen(path, "re");
+    FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
     size_t len = text == NULL || file == NULL ? 0 : fread(text, 1, PEM_LEN_MAX + 1, file);
     const char *why = file == NULL || ferror(file) != 0 ? strerror(errno)
                       : len == 0                        ? "is empty"
                       : len > PEM_LEN_MAX               ? "is longer than 8192 bytes"
                                                         : NULL;
-    if (file != NULL) {
+    if (file != NULL && file != stdin) {
         (void)fclose(file);
     }
     if (why != NULL) {
@@ -196,22 +197,34 @@ static void show_table(const struct tenure_reply *reply)
     for (size_t at = 0; at < reply->field_count; at += reply->row_len) {
         for (size_t i = 0; i < columns; i++) {
             const struct tenure_field *field = &reply->fields[at + i];
-            print_field_value(stdout, field);
+            print_cell(stdout, field);
             printf("%*s", i + 1 == columns ? 1 : (int)(widths[i] - width_of(field) + 2),
                    i + 1 == columns ? "\n" : "");
         }
     }
 }
 
-static size_t width_of(const struct tenure_field *field)
+static void print_cell(FILE *out, const struct tenure_field *field)
 {
     if (field->text != NULL) {
-        return strlen(field->text);
+        print_name(out, field->text);
+    } else {
+        print_field_value(out, field);
     }
-    char digits[24];
-    return field->is_flag
-               ? (field->number != 0 ? 3 : 2)
-               : (size_t)snprintf(digits, sizeof digits, "%llu", (unsigned long long)field->number);
+}
+
+/* In bytes, with quotes and escapes. */
+static size_t width_of(const struct tenure_field *field)
+{
+    char *text = NULL;
+    size_t len = 0;
+    FILE *memory = open_memstream(&text, &len);
+    if (memory != NULL) {
+        print_cell(memory, field);
+        (void)fclose(memory);
+    }
+    free(text);
+    return len;
 }
 
 bool parse_id(const char *text, uint64_t *out_id)

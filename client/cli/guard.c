@@ -19,12 +19,13 @@
 
 #include "client/cli/cli.h"
 
-#define NS_PER_S 1000000000ull
+#define NS_PER_S     1000000000ull
+#define BEGIN_MS_MAX 250u /* for the loss watch to begin; it needs two round trips */
 
 /* How the process ends. */
 enum verdict {
     VERDICT_IDLE,
-    VERDICT_ACTED, /* by the clock */
+    VERDICT_ACTED, /* by the clock, or for a loss */
     VERDICT_BROKEN,
 };
 
@@ -39,7 +40,9 @@ struct watch {
     int orders_fd; /* -1: nobody is there any more to give any */
     int timer_fd;
     int leader_fd; /* readable when the command has ended; -1: the kernel can't tell */
-    bool warned;   /* of this deadline */
+    int loss_fd;   /* reports of the loss watch; -1: it has ended, or could not start */
+    pid_t loss_pid;
+    bool warned; /* of this deadline */
     bool killed;
     bool acted;
 };
@@ -49,7 +52,9 @@ __attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan
 static void change_name(char *const *argv);
 static bool pin(pid_t group);
 static bool open_files(struct watch *watch);
+static void await_loss_watch(const struct watch *watch);
 static bool step(struct watch *watch);
+static void read_loss_report(struct watch *watch);
 static bool obey(struct watch *watch);
 static void look_at_clock(struct watch *watch);
 static void act(struct watch *watch, int signal_number);
@@ -110,19 +115,28 @@ static void give(const struct guard *guard, struct order order)
 
 __attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan *plan)
 {
-    struct watch watch = {.plan = *plan, .orders_fd = orders_fd};
+    struct watch watch = {.plan = *plan, .orders_fd = orders_fd, .loss_fd = -1};
     sigset_t all;
     char ready = 1;
     (void)sigfillset(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
     change_name(plan->argv);
-    if (!pin(plan->group) || setsid() < 0 || chdir("/") != 0 || !open_files(&watch) ||
-        send(orders_fd, &ready, sizeof ready, MSG_NOSIGNAL) != sizeof ready) {
+    if (!pin(plan->group) || setsid() < 0 || !open_files(&watch)) {
+        _exit(VERDICT_BROKEN);
+    }
+    watch.loss_pid = loss_watch_start(plan->lease, &watch.loss_fd); /* its path may be relative */
+    await_loss_watch(&watch);
+    if (chdir("/") != 0 ||
+        send(watch.orders_fd, &ready, sizeof ready, MSG_NOSIGNAL) != sizeof ready) {
         _exit(VERDICT_BROKEN);
     }
     while (step(&watch)) {
     }
-    (void)waitpid(-1, NULL, 0); /* the member: nothing will be sent to the group any more */
+    if (watch.loss_pid > 0) {
+        (void)kill(watch.loss_pid, SIGKILL);
+    }
+    while (wait(NULL) > 0) { /* the member, too: nothing will be sent to the group any more */
+    }
     _exit(watch.acted ? VERDICT_ACTED : VERDICT_IDLE);
 }
 
@@ -157,12 +171,20 @@ static bool pin(pid_t group)
 /* What was inherited would keep a pipe open that somebody reads to its end. */
 static bool open_files(struct watch *watch)
 {
-    unsigned orders_fd = (unsigned)watch->orders_fd;
-    bool closed = orders_fd == 0 || close_range(0, orders_fd - 1, 0) == 0;
-    closed = close_range(orders_fd + 1, ~0u, 0) == 0 && closed;
+    watch->orders_fd = dup2(watch->orders_fd, 0);
+    closefrom(1); /* unlike close_range, this works before Linux 5.9 */
     watch->timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
     watch->leader_fd = pidfd_open(watch->plan.group, 0);
-    return closed && watch->timer_fd >= 0;
+    return watch->orders_fd >= 0 && watch->timer_fd >= 0;
+}
+
+/* Delays the command until the watch has begun, so that it sees each change that the command makes
+ * or meets. A slow node delays it only by a small part of the TTL. */
+static void await_loss_watch(const struct watch *watch)
+{
+    uint64_t ms = watch->plan.ahead_ns / NS_PER_MS / 2;
+    struct pollfd report = {.fd = watch->loss_fd, .events = POLLIN};
+    (void)poll(&report, 1, (int)(ms < BEGIN_MS_MAX ? ms : BEGIN_MS_MAX));
 }
 
 /* False: there is nothing left to guard. */
@@ -174,15 +196,31 @@ static bool step(struct watch *watch)
         .it_value = {.tv_sec = (time_t)(at_ns / NS_PER_S), .tv_nsec = (long)(at_ns % NS_PER_S)}};
     struct pollfd files[] = {{.fd = watch->killed ? -1 : watch->timer_fd, .events = POLLIN},
                              {.fd = watch->orders_fd, .events = POLLIN},
-                             {.fd = orphaned ? watch->leader_fd : -1, .events = POLLIN}};
+                             {.fd = orphaned ? watch->leader_fd : -1, .events = POLLIN},
+                             {.fd = watch->loss_fd, .events = POLLIN}};
     (void)timerfd_settime(watch->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL);
     (void)poll(files, sizeof files / sizeof files[0], -1);
     if (files[2].revents != 0 || (files[1].revents != 0 && !obey(watch))) {
         (void)kill(-watch->plan.group, SIGKILL);
         return false;
     }
+    if (files[3].revents != 0) {
+        read_loss_report(watch);
+    }
     look_at_clock(watch);
     return !watch->killed || watch->orders_fd >= 0;
+}
+
+static void read_loss_report(struct watch *watch)
+{
+    char report = 0;
+    if (read(watch->loss_fd, &report, sizeof report) != sizeof report) {
+        (void)close(watch->loss_fd);
+        watch->loss_fd = -1;
+    } else if (report == LOSS_REPORT_LOST && !watch->killed) {
+        watch->killed = true;
+        act(watch, SIGKILL);
+    }
 }
 
 /* All that was said, so that the clock is held against the newest deadline. False: it is over. */

@@ -6,6 +6,8 @@
  *          ▲                       │
  *          └── a later one told ◄──┘
  *
+ * SIGKILL also comes as soon as the cluster shows that the lease is lost (loss_watch.h).
+ *
  * It has a session of its own, where neither ^Z nor a signal to the command line's group reaches
  * it, and holds no file of the command. All signals to the group go through it, since it alone can
  * tell that the group's number has not been given to a stranger: a dead child of its own, which it
@@ -16,6 +18,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
+
+#include "client/cli/loss_watch.h"
 
 struct guard {
     pid_t pid; /* a child of ours; 0: there is none */
@@ -28,6 +32,7 @@ struct guard_plan {
     uint64_t ahead_ns;
     char *const *argv; /* the command, which ends the arguments of this process */
     bool nested;       /* under another lease, too, whose end may be told by killing this process */
+    const struct watched_lease *lease;
 };
 
 /* When this returns the group is guarded. False: no process or no descriptor was left. */
@@ -40,7 +45,7 @@ void guard_extend(const struct guard *guard, uint64_t until_ns);
 void guard_signal(const struct guard *guard, int signal_number);
 
 /* Kills what is left of the group, ends the guard and collects it. True: the command was told to
- * end, or killed, by the clock. */
+ * end, or killed, by the clock or for a loss. */
 bool guard_end(struct guard *guard);
 
 #endif

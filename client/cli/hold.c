@@ -3,20 +3,24 @@
  * Standard output belongs to the command; what there is to say goes to standard error. */
 #include "client/cli/cli.h"
 
+#include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
+#include <sys/un.h>
 #include <time.h>
+#include <unistd.h>
 
+#include "client/cli/acquire_lock.h"
 #include "client/cli/run_child.h"
 
 #define ASK_MS_MIN     10u /* where the holder's time is over, and its lease not gone yet */
-#define ASK_MS_MAX     500u
+#define ASK_MS_MAX     100u
+#define ANSWER_MS_MIN  1000u  /* for a call at the end of the wait */
 #define WAIT_MS_MAX    55000u /* in one call, which has 5 s more to get its answer */
 #define END_MS_MIN     100u
-#define CODE_SIGNALLED 128
 #define NS_PER_S       1000000000ull
 
 /* A key that we want or have: through a keeper, or as the marker of a teardown. */
@@ -26,14 +30,15 @@ struct held {
     uint64_t ttl_ms;
     uint64_t token;
     bool destroys;
-    bool named;     /* others may have our owner's name, too */
+    bool reported;  /* that it is busy */
+    bool queues;    /* the last answer was a refusal, so the next call may wait at the node */
     bool unsettled; /* it may have been granted without an answer */
     int news_fd;    /* the keeper's */
     int signal_fd;  /* can be read while one of `signals` is pending */
     struct tenure_keeper *keeper;
     struct tenure_teardown *teardown; /* NULL until it is granted */
+    struct acquire_lock *lock;        /* of a hold whose owner's name others may have, too */
     sigset_t signals;                 /* that end the wait */
-    sigset_t mask;                    /* from before they were blocked */
 };
 
 /* What came of asking for it. */
@@ -47,24 +52,22 @@ struct answer {
 static enum exit_code run(struct cli *cli, bool destroys);
 static void end_by_interrupt(void);
 static enum exit_code check(const struct cli *cli);
-static bool start(struct held *held);
+static bool start(struct held *held, bool named);
 static void on_event(void *ctx, const struct tenure_event *event);
 static bool obtain(struct held *held, enum exit_code *out_code);
 static uint64_t wait_end_ns(const struct held *held);
-static bool waits_at_node(const struct held *held);
 static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns);
 static int wait_for_signal(const struct held *held, uint64_t until_ns);
 static struct answer ask(struct held *held, bool again, uint64_t end_ns);
-static bool ask_who_has_it(const struct held *held, struct tenure_reply **out_reply,
-                           struct tenure_outcome *out_outcome, struct tenure_failure *out_failure);
-static enum tenure_error claim(struct held *held, uint64_t wait_ms, struct tenure_reply **out_reply,
-                               struct tenure_failure *out_failure);
-static struct answer read_failure(struct held *held, const struct tenure_failure *failure,
-                                  bool again);
-static struct answer read_answer(struct held *held, const struct tenure_outcome *outcome,
-                                 bool again);
+static struct answer claim_under_lock(struct held *held, uint64_t deadline_ms);
+static struct answer look_up_holder(struct held *held, uint64_t deadline_ms);
+static struct answer claim(struct held *held, uint64_t wait_ms, uint64_t deadline_ms);
+static struct answer read_failure(struct held *held, const struct tenure_failure *failure);
+static struct answer read_answer(struct held *held, const struct tenure_outcome *outcome);
 static struct answer give_back(struct held *held);
 static enum exit_code run_under(struct held *held);
+static bool export_lease(const struct held *held);
+static bool export_socket(const char *path);
 static uint64_t until_ns(void *ctx);
 static bool let_go(struct held *held);
 
@@ -100,14 +103,16 @@ static enum exit_code run(struct cli *cli, bool destroys)
                  .identity_len = options->identity == NULL ? 0 : strlen(options->identity)},
         .ttl_ms = options->has_ttl ? options->ttl_ms : TTL_MS_DEFAULT,
         .destroys = destroys,
-        .named = options->owner != NULL || (given != NULL && given[0] != '\0'),
         .news_fd = -1,
     };
-    if (!start(held)) {
+    if (!start(held, options->owner != NULL || (given != NULL && given[0] != '\0'))) {
         complain("INTERNAL: no thread or no descriptor is left", NULL);
         return EXIT_CODE_INTERNAL;
     }
-    if (obtain(held, &code)) {
+    bool obtained = obtain(held, &code);
+    acquire_lock_destroy(held->lock);
+    held->lock = NULL;
+    if (obtained) {
         code = run_under(held);
     }
     if (let_go(held)) {
@@ -143,14 +148,20 @@ static enum exit_code check(const struct cli *cli)
                          : EXIT_CODE_DONE;
 }
 
-static bool start(struct held *held)
+static bool start(struct held *held, bool named)
 {
     const struct tenure_keeper_options options = {.on_event = on_event, .ctx = held};
     ending_signals(&held->signals);
-    (void)sigprocmask(SIG_BLOCK, &held->signals, &held->mask);
+    block_passed_signals();
     held->signal_fd = signalfd(-1, &held->signals, SFD_CLOEXEC);
     if (held->signal_fd < 0 || held->destroys) {
         return held->signal_fd >= 0;
+    }
+    if (named) {
+        held->lock = acquire_lock_create(&held->cli->options, held->item.key, held->signal_fd);
+        if (held->lock == NULL) {
+            return false;
+        }
     }
     held->news_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     return held->news_fd >= 0 && tenure_keeper_create(held->cli->client, &options, &held->keeper,
@@ -175,8 +186,13 @@ static bool obtain(struct held *held, enum exit_code *out_code)
     for (bool again = false;; again = true) {
         uint64_t asked_ns = tenure_now_ns();
         struct answer answer = ask(held, again, end_ns);
-        bool last = !answer.busy || tenure_now_ns() >= end_ns;
-        bool at_once = last || (!again && waits_at_node(held));
+        bool failed = answer.failure.error != TENURE_ERROR_NONE;
+        /* Without --wait a node that was never there is an error, not a reason to wait for ever. */
+        bool gives_up = failed && !again && !held->cli->options.has_wait;
+        bool last = !answer.busy || gives_up || tenure_now_ns() >= end_ns;
+        bool queued = held->queues;
+        held->queues = !failed && held->lock == NULL;
+        bool at_once = last || (held->queues && !queued);
         uint64_t again_ns = at_once ? 0 : ask_again_ns(&answer, asked_ns);
         int signal_number = wait_for_signal(held, again_ns < end_ns ? again_ns : end_ns);
         if (signal_number > 0) {
@@ -186,7 +202,7 @@ static bool obtain(struct held *held, enum exit_code *out_code)
             return false;
         }
         if (last) {
-            if (answer.failure.error != TENURE_ERROR_NONE) {
+            if (failed) {
                 (void)report_failure(held->cli, &answer.failure);
             }
             *out_code = answer.code;
@@ -208,14 +224,7 @@ static uint64_t wait_end_ns(const struct held *held)
     return fits ? now_ns + options->wait_ms * NS_PER_MS : UINT64_MAX;
 }
 
-/* Others of our name may wait, too. The node would give the key to all of them, one upon the other,
- * so each of them has to look first. */
-static bool waits_at_node(const struct held *held)
-{
-    return held->destroys || !held->named;
-}
-
-/* When the holder's time is over, and at least twice a second, since the holder may let it go.
+/* When the holder's time is over, and at least ten times a second, since the holder may let it go.
  * After a wait at the node that is long past. */
 static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns)
 {
@@ -233,111 +242,128 @@ static int wait_for_signal(const struct held *held, uint64_t until_ns)
     return sigtimedwait(&held->signals, NULL, &length);
 }
 
-/* The first time it only says who has it; from then on the node lets it wait until `end_ns`, a
- * minute at a time, and in the order of arrival. */
+/* A claim waits at the node only after a refusal: until `end_ns`, a minute at a time, and in the
+ * order of arrival. A hold with a lock never does: the node would grant the key to all waiters of
+ * one name, one after the other. */
 static struct answer ask(struct held *held, bool again, uint64_t end_ns)
 {
-    struct tenure_reply *reply = NULL;
-    struct tenure_outcome outcome;
-    struct tenure_failure failure = {.error = TENURE_ERROR_NONE};
-    struct answer answer = {0};
-    if (!held->destroys && ask_who_has_it(held, &reply, &outcome, &failure)) {
-        answer = read_answer(held, &outcome, again);
-        tenure_reply_free(reply);
-        return answer;
+    uint64_t left_ms = ms_until(end_ns) + 1;
+    if (held->queues) {
+        uint64_t wait_ms = left_ms < WAIT_MS_MAX ? left_ms : WAIT_MS_MAX;
+        return claim(held, wait_ms, deadline_for_wait_ms(wait_ms));
     }
-    if (failure.error != TENURE_ERROR_NONE) {
-        return read_failure(held, &failure, again);
+    uint64_t deadline_ms = deadline_of_command_ms(&held->cli->options);
+    uint64_t limit_ms = left_ms > ANSWER_MS_MIN ? left_ms : ANSWER_MS_MIN;
+    deadline_ms = again && limit_ms < deadline_ms ? limit_ms : deadline_ms;
+    if (held->lock == NULL) {
+        return claim(held, 0, deadline_ms);
     }
-    uint64_t now_ns = tenure_now_ns();
-    uint64_t left_ms = end_ns > now_ns ? (end_ns - now_ns) / NS_PER_MS + 1 : 0;
-    uint64_t wait_ms = !again || !waits_at_node(held) ? 0
-                       : left_ms < WAIT_MS_MAX        ? left_ms
-                                                      : WAIT_MS_MAX;
-    if (claim(held, wait_ms, &reply, &failure) != TENURE_ERROR_NONE) {
-        return read_failure(held, &failure, again);
-    }
-    answer = read_answer(held, &reply->outcomes[0], again);
-    tenure_reply_free(reply);
-    return answer.code == EXIT_CODE_DONE && until_ns(held) == 0 ? give_back(held) : answer;
+    struct answer answer = look_up_holder(held, deadline_ms); /* waiters need not write */
+    return answer.code == EXIT_CODE_DONE ? claim_under_lock(held, deadline_ms) : answer;
 }
 
-/* Whoever waits already goes on when the node is away: it may be back before the key is free. What
- * it may have granted unheard is ours when we come back, unless others have our name. */
-static struct answer read_failure(struct held *held, const struct tenure_failure *failure,
-                                  bool again)
+/* A holder with our own name is a holder like any other, but our claim would take the key from it.
+ * No other hold can acquire the key between the read and the claim, which both end with the lock.
+ */
+static struct answer claim_under_lock(struct held *held, uint64_t deadline_ms)
 {
-    bool away =
-        failure->error == TENURE_ERROR_UNAVAILABLE || failure->error == TENURE_ERROR_UNKNOWN;
-    held->unsettled = held->unsettled || (failure->error == TENURE_ERROR_UNKNOWN && !held->named);
-    return (struct answer){.code = exit_code_of(failure->error),
-                           .busy = again && away,
-                           .holder_ms_left = ASK_MS_MAX,
-                           .failure = *failure};
+    static const struct tenure_failure late = {
+        .error = TENURE_ERROR_UNAVAILABLE,
+        .status = "DEADLINE",
+        .message = "the deadline passed before the key could be claimed"};
+    struct tenure_failure failure;
+    if (!acquire_lock_take(held->lock, &failure)) {
+        return read_failure(held, &failure);
+    }
+    struct answer answer = look_up_holder(held, deadline_ms);
+    if (answer.code == EXIT_CODE_DONE) {
+        uint64_t left_ms = acquire_lock_left_ms(held->lock);
+        answer = left_ms == 0 ? read_failure(held, &late)
+                              : claim(held, 0, left_ms < deadline_ms ? left_ms : deadline_ms);
+    }
+    if (answer.code != EXIT_CODE_UNKNOWN) { /* else the claim may still be on its way */
+        acquire_lock_release(held->lock);
+    }
+    return answer;
 }
 
-/* Somebody who has it under our own name, such as another `hold` with the same TENURE_OWNER, is a
- * holder like any other. But a claim would be granted, and take the key away from a command that
- * goes on for a while: so without an answer none may follow. True: *out_outcome is what a
- * stranger's claim would be answered. */
-static bool ask_who_has_it(const struct held *held, struct tenure_reply **out_reply,
-                           struct tenure_outcome *out_outcome, struct tenure_failure *out_failure)
+/* DONE: the key is free. Else what the claim of another owner would be answered. */
+static struct answer look_up_holder(struct held *held, uint64_t deadline_ms)
 {
+    const struct tenure_item item = {.key = held->item.key}; /* a read takes no metadata */
     const struct tenure_call call = {
-        .cancel_fd = held->signal_fd, .items = &held->item, .item_count = 1};
-    const char *owner = tenure_client_owner(held->cli->client);
-    if (!held->named) {
-        return false;
+        .deadline_ms = deadline_ms, .cancel_fd = held->signal_fd, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    if (tenure_owner(held->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+        return read_failure(held, &failure);
     }
-    if (tenure_owner(held->cli->client, &call, out_reply, out_failure) != TENURE_ERROR_NONE) {
-        return false;
-    }
-    const struct tenure_lease *lease = &(*out_reply)->leases[0];
-    if (lease->key == NULL || strcmp(lease->owner, owner) != 0) {
-        tenure_reply_free(*out_reply);
-        return false;
-    }
-    *out_outcome = (struct tenure_outcome){.key = held->item.key,
+    const struct tenure_lease *lease = &reply->leases[0];
+    const struct tenure_outcome refusal = {.key = held->item.key,
                                            .kind = TENURE_OUTCOME_HELD,
                                            .holder = {.owner = lease->owner,
                                                       .state = lease->state,
                                                       .token = lease->token,
                                                       .ms_left = lease->ms_left}};
-    return true;
+    struct answer answer = {.code = EXIT_CODE_DONE};
+    if (lease->key != NULL) {
+        answer = read_answer(held, &refusal);
+    }
+    tenure_reply_free(reply);
+    return answer;
 }
 
-static enum tenure_error claim(struct held *held, uint64_t wait_ms, struct tenure_reply **out_reply,
-                               struct tenure_failure *out_failure)
+static struct answer claim(struct held *held, uint64_t wait_ms, uint64_t deadline_ms)
 {
-    struct tenure_call call = {.ttl_ms = held->ttl_ms,
-                               .wait_ms = wait_ms,
-                               .cancel_fd = held->signal_fd,
-                               .items = &held->item,
-                               .item_count = 1};
-    if (wait_ms > 0) {
-        call.deadline_ms = wait_ms + TENURE_DEADLINE_MS_DEFAULT;
+    const struct tenure_call call = {.ttl_ms = held->ttl_ms,
+                                     .wait_ms = wait_ms,
+                                     .deadline_ms = deadline_ms,
+                                     .cancel_fd = held->signal_fd,
+                                     .items = &held->item,
+                                     .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    enum tenure_error error =
+        held->destroys
+            ? tenure_teardown_begin(held->cli->client, &call, &held->teardown, &reply, &failure)
+            : tenure_keeper_claim(held->keeper, &call, &reply, &failure);
+    if (error != TENURE_ERROR_NONE) {
+        return read_failure(held, &failure);
     }
-    return held->destroys ? tenure_teardown_begin(held->cli->client, &call, &held->teardown,
-                                                  out_reply, out_failure)
-                          : tenure_keeper_claim(held->keeper, &call, out_reply, out_failure);
+    struct answer answer = read_answer(held, &reply->outcomes[0]);
+    tenure_reply_free(reply);
+    return answer.code == EXIT_CODE_DONE && until_ns(held) == 0 ? give_back(held) : answer;
+}
+
+/* A node that is away may be back before the wait is over. What it may have granted unheard is ours
+ * when we come back, unless others have our name. */
+static struct answer read_failure(struct held *held, const struct tenure_failure *failure)
+{
+    bool unknown = failure->error == TENURE_ERROR_UNKNOWN;
+    held->unsettled = held->unsettled || (unknown && held->lock == NULL);
+    return (struct answer){.code = exit_code_of(failure->error),
+                           .busy = unknown || failure->error == TENURE_ERROR_UNAVAILABLE,
+                           .holder_ms_left = ASK_MS_MAX,
+                           .failure = *failure};
 }
 
 /* Says what is new in it, too. */
-static struct answer read_answer(struct held *held, const struct tenure_outcome *outcome,
-                                 bool again)
+static struct answer read_answer(struct held *held, const struct tenure_outcome *outcome)
 {
     struct answer answer = {
         .code = exit_code_of_outcome(outcome->kind),
         .busy = outcome->kind == TENURE_OUTCOME_HELD || outcome->kind == TENURE_OUTCOME_TEARDOWN,
         .holder_ms_left = outcome->holder.ms_left,
     };
-    if (!answer.busy || !again) {
+    if (!answer.busy || !held->reported) {
+        held->reported = true;
         fputs("tenure: ", stderr);
         print_outcome(stderr, held->cli, outcome);
     }
     if (outcome->held_before && !held->unsettled && !held->destroys) {
-        /* It came between the question and the claim. Its command ends when it hears of that, and
-         * at the latest with its lease; ours must not begin before, so this one is left to end. */
+        /* A caller that takes no lock came between the read and the claim. It stops when it hears
+         * of that, at the latest with its lease; we must not begin before, so ours is left to end.
+         */
         complain("REFUSED: somebody else has it under this owner's name", outcome->key);
         tenure_keeper_destroy(held->keeper);
         held->keeper = NULL;
@@ -362,7 +388,7 @@ static struct answer give_back(struct held *held)
     } else if (tenure_keeper_release(held->keeper, &call, &reply, NULL) == TENURE_ERROR_NONE) {
         tenure_reply_free(reply);
     }
-    held->unsettled = !held->named;
+    held->unsettled = held->lock == NULL;
     return (struct answer){.code = EXIT_CODE_LOST, .busy = true};
 }
 
@@ -371,11 +397,10 @@ static struct answer give_back(struct held *held)
 static enum exit_code run_under(struct held *held)
 {
     struct cli *cli = held->cli;
-    char token[24];
     bool nested = getenv("TENURE_TOKEN") != NULL;
-    (void)snprintf(token, sizeof token, "%llu", (unsigned long long)held->token);
-    if (setenv("TENURE_KEY", held->item.key, 1) != 0 || setenv("TENURE_TOKEN", token, 1) != 0 ||
-        setenv("TENURE_OWNER", tenure_client_owner(cli->client), 1) != 0) {
+    struct watched_lease lease;
+    watched_lease_init(&lease, cli, held->token, held->destroys);
+    if (!export_lease(held)) {
         complain("INTERNAL: out of memory", NULL);
         return EXIT_CODE_INTERNAL;
     }
@@ -385,14 +410,37 @@ static enum exit_code run_under(struct held *held)
         .until_ns = until_ns,
         .ctx = held,
         .news_fd = held->news_fd,
-        .mask = &held->mask,
         .nested = nested,
+        .lease = &lease,
     };
     enum exit_code code = run_child(&plan, &cli->own_code);
     if (code == EXIT_CODE_LOST) {
         complain("LOST: the command had to end with its lease", held->item.key);
     }
     return code;
+}
+
+/* With these a `tenure` inside the command means the same lease at the same node. */
+static bool export_lease(const struct held *held)
+{
+    const struct options *options = &held->cli->options;
+    char token[24];
+    (void)snprintf(token, sizeof token, "%llu", (unsigned long long)held->token);
+    return setenv("TENURE_KEY", held->item.key, 1) == 0 && setenv("TENURE_TOKEN", token, 1) == 0 &&
+           setenv("TENURE_OWNER", tenure_client_owner(held->cli->client), 1) == 0 &&
+           (options->ns == NULL || setenv("TENURE_NAMESPACE", options->ns, 1) == 0) &&
+           (options->socket == NULL || export_socket(options->socket));
+}
+
+/* The command may change its directory, so the path is made absolute if that fits an address. */
+static bool export_socket(const char *path)
+{
+    char folder[PATH_MAX];
+    struct sockaddr_un address;
+    bool joins = path[0] != '/' && getcwd(folder, sizeof folder) != NULL &&
+                 (size_t)snprintf(address.sun_path, sizeof address.sun_path, "%s/%s", folder,
+                                  path) < sizeof address.sun_path;
+    return setenv("TENURE_SOCKET", joins ? address.sun_path : path, 1) == 0;
 }
 
 static uint64_t until_ns(void *ctx)

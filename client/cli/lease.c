@@ -1,18 +1,19 @@
 /* take, claim, renew, heartbeat, release: one outcome for each key. */
 #include "client/cli/cli.h"
 
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define DEADLINE_MS_MAX      60000u
+#include "client/cli/default_ttl.h"
+
+#define RETRY_MS             100u    /* while a node that is waited for does not serve */
 #define GRACE_MS_DEFAULT_MAX 600000u /* the retention of tombstones that a cluster is born with */
 
-typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
-                                        const struct tenure_call *call,
-                                        struct tenure_reply **out_reply,
-                                        struct tenure_failure *out_failure);
-
 static enum exit_code run(struct cli *cli, lease_verb verb, bool timed);
+static enum tenure_error call_until_served(const struct cli *cli, lease_verb verb,
+                                           struct tenure_call call, struct tenure_reply **out_reply,
+                                           struct tenure_failure *out_failure);
 static enum exit_code show(const struct cli *cli, const struct tenure_reply *reply);
 static json_t *json_of_outcome(const struct tenure_outcome *outcome);
 static bool has_lease(enum tenure_outcome_kind kind);
@@ -46,7 +47,7 @@ enum exit_code command_release(struct cli *cli)
 
 void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome *outcome)
 {
-    print_text(out, outcome->key);
+    print_key(out, outcome->key);
     fprintf(out, " %s", tenure_outcome_name(outcome->kind));
     if (has_lease(outcome->kind)) {
         fprintf(out, " token=%llu ms_left=%llu", (unsigned long long)outcome->token,
@@ -55,7 +56,7 @@ void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome
             fputs(" held_before=yes", out);
         }
         fputs(" owner=", out);
-        print_text(out, owner_of(cli));
+        print_name(out, owner_of(cli));
     }
     if (outcome->kind == TENURE_OUTCOME_GRACE) {
         fprintf(out, " grace_ms_left=%llu", (unsigned long long)outcome->grace_ms_left);
@@ -66,7 +67,7 @@ void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome
     if (outcome->holder.owner != NULL) {
         bool taken = outcome->kind == TENURE_OUTCOME_GRANTED;
         fputs(taken ? " taken_from=" : " holder=", out);
-        print_text(out, outcome->holder.owner);
+        print_name(out, outcome->holder.owner);
         fprintf(out, " state=%s holder_token=%llu holder_ms_left=%llu",
                 tenure_state_name(outcome->holder.state), (unsigned long long)outcome->holder.token,
                 (unsigned long long)outcome->holder.ms_left);
@@ -141,7 +142,16 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
     };
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
-    enum tenure_error error = verb(cli->client, &call, &reply, &failure);
+    bool renews = verb == tenure_renew || (verb == tenure_heartbeat && call.item_count == 1);
+    if (renews && !options->has_ttl) {
+        struct renewal *renewal = renew_by_own_ttls(cli, verb, &call, &failure);
+        enum exit_code code =
+            renewal == NULL ? report_failure(cli, &failure) : show(cli, renewal_reply(renewal));
+        renewal_destroy(renewal);
+        free(items);
+        return code;
+    }
+    enum tenure_error error = call_until_served(cli, verb, call, &reply, &failure);
     enum exit_code code = EXIT_CODE_DONE;
     if (error != TENURE_ERROR_NONE) {
         code = report_failure(cli, &failure);
@@ -153,14 +163,33 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
     return code;
 }
 
+/* --wait also covers a node that is still starting. The library retries only part of that time: not
+ * while the node belongs to no cluster yet. */
+static enum tenure_error call_until_served(const struct cli *cli, lease_verb verb,
+                                           struct tenure_call call, struct tenure_reply **out_reply,
+                                           struct tenure_failure *out_failure)
+{
+    uint64_t began_ns = tenure_now_ns();
+    uint64_t wait_end_ns = began_ns + call.wait_ms * NS_PER_MS;
+    uint64_t end_ns = began_ns + call.deadline_ms * NS_PER_MS;
+    for (;;) {
+        enum tenure_error error = verb(cli->client, &call, out_reply, out_failure);
+        if (error != TENURE_ERROR_UNAVAILABLE || ms_until(wait_end_ns) < RETRY_MS) {
+            return error;
+        }
+        (void)poll(NULL, 0, RETRY_MS);
+        call.deadline_ms = deadline_left_ms(end_ns);
+        call.wait_ms = ms_until(wait_end_ns);
+    }
+}
+
 /* Whoever waits has the usual time beside that, unless it is said. */
 static uint64_t deadline_ms(const struct options *options)
 {
     if (options->has_deadline || !options->has_wait) {
         return options->deadline_ms;
     }
-    bool fits = options->wait_ms < DEADLINE_MS_MAX - TENURE_DEADLINE_MS_DEFAULT;
-    return fits ? options->wait_ms + TENURE_DEADLINE_MS_DEFAULT : DEADLINE_MS_MAX;
+    return deadline_for_wait_ms(options->wait_ms);
 }
 
 /* The exit code of several is that of the worst: unknown, unavailable, refused, done. */
@@ -196,7 +225,8 @@ static json_t *json_of_outcome(const struct tenure_outcome *outcome)
     if (has_lease(outcome->kind)) {
         json_set(object, "token", json_number(outcome->token));
         json_set(object, "ms_left", json_number(outcome->ms_left));
-        json_set(object, "deadline_ns", json_number(outcome->deadline_ns));
+        /* Always a number: it passes 2^53 after 104 days of uptime, and rounding costs only ns. */
+        json_set(object, "deadline_ns", json_integer((json_int_t)outcome->deadline_ns));
     }
     if (outcome->kind == TENURE_OUTCOME_GRANTED) {
         json_set(object, "held_before", json_boolean(outcome->held_before));

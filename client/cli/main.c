@@ -14,6 +14,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/cli/run_child.h"
+
 #define OWN_CODE 120
 
 struct command {
@@ -113,8 +115,11 @@ static const struct command commands[] = {
 
 #define COMMAND_COUNT (sizeof commands / sizeof commands[0])
 
-static bool outputs_open(void);
+static bool open_standard_files(void);
+static void reset_signals(void);
+static void on_ending_signal(int number);
 static void usage(FILE *out, const char *first);
+static bool runs_command(int argc, char **argv);
 static int dispatch(int argc, char **argv);
 static void refuse(int argc, char **argv);
 static const struct command *find(int argc, char **argv, int *out_words);
@@ -122,10 +127,15 @@ static enum exit_code run(const struct command *command, struct cli *cli, int ar
 
 int main(int argc, char **argv)
 {
-    if (!outputs_open()) {
+    bool closed = fcntl(STDOUT_FILENO, F_GETFD) < 0;
+    if (!open_standard_files()) {
         return EXIT_CODE_INTERNAL;
     }
-    (void)signal(SIGPIPE, SIG_IGN);
+    if (closed && !runs_command(argc - 1, argv + 1)) {
+        complain("INTERNAL: standard output is closed", NULL);
+        return EXIT_CODE_INTERNAL;
+    }
+    reset_signals();
     int code = EXIT_CODE_USAGE;
     if (argc == 2 && strcmp(argv[1], "--version") == 0) {
         printf("tenure %s, protocol %u\n", TENURE_VERSION, TENURE_PROTOCOL_VERSION);
@@ -144,21 +154,38 @@ int main(int argc, char **argv)
 }
 
 /* A closed descriptor would be given to the next thing that is opened, and what we print would go
- * there: a closed output ends the run before anything is asked, the other two get nothing at all.
- */
-static bool outputs_open(void)
+ * there. */
+static bool open_standard_files(void)
 {
-    bool closed = fcntl(STDOUT_FILENO, F_GETFD) < 0;
     const int others[] = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO};
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
         if (fcntl(others[i], F_GETFD) < 0 && open("/dev/null", O_RDWR) != others[i]) {
             return false;
         }
     }
-    if (closed) {
-        complain("INTERNAL: standard output is closed", NULL);
+    return true;
+}
+
+/* Undoes what a parent may have left: blocked signals, and an ignored SIGCHLD, which would hide the
+ * exit codes of children. The kernel does not end PID 1 by a signal, so there a handler does. */
+static void reset_signals(void)
+{
+    sigset_t signals;
+    (void)signal(SIGPIPE, SIG_IGN);
+    (void)signal(SIGCHLD, SIG_DFL);
+    ending_signals(&signals);
+    for (int number = 1; number < NSIG && getpid() == 1; number++) {
+        if (sigismember(&signals, number) == 1) {
+            (void)signal(number, on_ending_signal);
+        }
     }
-    return !closed;
+    (void)sigemptyset(&signals);
+    (void)sigprocmask(SIG_SETMASK, &signals, NULL);
+}
+
+static void on_ending_signal(int number)
+{
+    _exit(CODE_SIGNALLED + number);
 }
 
 /* Of all commands, or of those that begin with that word. */
@@ -176,6 +203,15 @@ static void usage(FILE *out, const char *first)
                 command->words[1] == NULL ? "" : " ",
                 command->words[1] == NULL ? "" : command->words[1], command->help);
     }
+}
+
+/* `hold` and `teardown` print nothing to standard output, so they work with a closed one. */
+static bool runs_command(int argc, char **argv)
+{
+    int leading = options_leading(argc, argv);
+    int words = 0;
+    const struct command *command = find(argc - leading, argv + leading, &words);
+    return command != NULL && (command->groups & OPTION_GROUP_RUN) != 0;
 }
 
 /* Options may stand before the command, as people know it from other tools: they are put behind its

@@ -4,6 +4,19 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Readers that hold numbers as doubles, such as jq and JavaScript, round larger ones. */
+#define JSON_EXACT_MAX (1ull << 53)
+
+#define JOIN_TOKEN_PREFIX "tenure-join-"
+#define PEM_PREFIX        "-----BEGIN"
+#define SECRET_OMITTED    "(secret omitted)"
+
+static size_t len_before_secret(const char *text);
+static void print_message(const char *text);
+static json_t *json_message(const char *text);
+static bool needs_quotes(const unsigned char *bytes, size_t len);
+static bool reads_as_field(const char *key);
+static void print_quoted(FILE *out, const unsigned char *bytes, size_t len);
 static void print_escaped(FILE *out, const void *bytes, size_t len, bool doubled);
 static unsigned decode(const unsigned char *bytes, size_t len, uint32_t *out_code);
 static bool dangerous(uint32_t code);
@@ -19,13 +32,36 @@ void print_bytes(FILE *out, const void *bytes, size_t len)
     print_escaped(out, bytes, len, true);
 }
 
+void print_name(FILE *out, const char *name)
+{
+    print_name_bytes(out, name, strlen(name));
+}
+
+void print_name_bytes(FILE *out, const void *bytes, size_t len)
+{
+    if (needs_quotes(bytes, len)) {
+        print_quoted(out, bytes, len);
+    } else {
+        print_bytes(out, bytes, len);
+    }
+}
+
+void print_key(FILE *out, const char *key)
+{
+    if (reads_as_field(key)) {
+        print_quoted(out, (const unsigned char *)key, strlen(key));
+    } else {
+        print_name(out, key);
+    }
+}
+
 void complain(const char *what, const char *value)
 {
     fputs("tenure: ", stderr);
-    print_escaped(stderr, what, strlen(what), false);
+    print_message(what);
     if (value != NULL) {
         fputs(": ", stderr);
-        print_escaped(stderr, value, strlen(value), false);
+        print_message(value);
     }
     fputc('\n', stderr);
 }
@@ -40,7 +76,7 @@ enum exit_code usage_error(const struct cli *cli, const char *what, const char *
         json_t *error = json_object();
         json_set(error, "code", json_text(tenure_error_name(TENURE_ERROR_INVALID)));
         json_set(error, "status", json_text("USAGE"));
-        json_set(error, "message", json_text(message));
+        json_set(error, "message", json_message(message));
         json_t *object = json_object();
         json_set(object, "error", error);
         json_print(object);
@@ -76,10 +112,10 @@ enum exit_code report_failure(const struct cli *cli, const struct tenure_failure
         json_t *error = json_object();
         json_set(error, "code", json_text(tenure_error_name(failure->error)));
         json_set(error, "status", json_text(failure->status));
-        json_set(error, "message", json_text(failure->message));
+        json_set(error, "message", json_message(failure->message));
         if (failure->field[0] != '\0') {
             json_set(error, "field", json_text(failure->field));
-            json_set(error, "value", json_text(failure->value));
+            json_set(error, "value", json_message(failure->value));
             json_set(error, "rule", json_text(failure->rule));
         }
         json_t *object = json_object();
@@ -100,7 +136,7 @@ json_t *json_text(const char *text)
 
 json_t *json_number(uint64_t number)
 {
-    if (number <= INT64_MAX) {
+    if (number <= JSON_EXACT_MAX) {
         return json_integer((json_int_t)number);
     }
     char digits[24];
@@ -166,8 +202,13 @@ void json_write(const json_t *value)
 
 void json_print(json_t *object)
 {
-    json_write(object);
-    fputc('\n', stdout);
+    json_print_to(stdout, object);
+}
+
+void json_print_to(FILE *out, json_t *object)
+{
+    (void)json_dump_callback(object, on_json, out, JSON_ENSURE_ASCII);
+    fputc('\n', out);
     json_decref(object);
 }
 
@@ -198,6 +239,89 @@ void print_field_value(FILE *out, const struct tenure_field *field)
     } else {
         fprintf(out, "%llu", (unsigned long long)field->number);
     }
+}
+
+/* Errors repeat the argument that was wrong, which may be a secret given in the wrong place: a join
+ * token for an invitation's id, a private key for the name of its file. */
+static size_t len_before_secret(const char *text)
+{
+    static const char *const prefixes[] = {JOIN_TOKEN_PREFIX, PEM_PREFIX};
+    size_t len = strlen(text);
+    for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
+        const char *found = strcasestr(text, prefixes[i]);
+        size_t kept = found == NULL ? len : (size_t)(found - text) + strlen(prefixes[i]);
+        len = kept < len ? kept : len;
+    }
+    return len;
+}
+
+static void print_message(const char *text)
+{
+    size_t len = len_before_secret(text);
+    print_escaped(stderr, text, len, false);
+    fputs(text[len] == '\0' ? "" : SECRET_OMITTED, stderr);
+}
+
+static json_t *json_message(const char *text)
+{
+    char shown[sizeof((struct tenure_failure){0}).message + sizeof SECRET_OMITTED];
+    size_t len = len_before_secret(text);
+    (void)snprintf(shown, sizeof shown, "%.*s%s", (int)len, text,
+                   text[len] == '\0' ? "" : SECRET_OMITTED);
+    return json_text(shown);
+}
+
+/* For quotes, and for what a terminal shows as a blank or not at all. */
+static bool needs_quotes(const unsigned char *bytes, size_t len)
+{
+    static const uint32_t ranges[][2] = {
+        {' ', ' '},       {'"', '"'},       {'\'', '\''},     {0x00a0, 0x00a0}, {0x00ad, 0x00ad},
+        {0x034f, 0x034f}, {0x115f, 0x1160}, {0x1680, 0x1680}, {0x17b4, 0x17b5}, {0x180e, 0x180e},
+        {0x2000, 0x200d}, {0x202f, 0x202f}, {0x205f, 0x2065}, {0x206a, 0x206f}, {0x2800, 0x2800},
+        {0x3000, 0x3000}, {0x3164, 0x3164}, {0xffa0, 0xffa0},
+    };
+    for (size_t at = 0; at < len; at++) {
+        uint32_t code = 0;
+        bool valid = decode(bytes + at, len - at, &code) != 0;
+        for (size_t i = 0; valid && i < sizeof ranges / sizeof ranges[0]; i++) {
+            if (code >= ranges[i][0] && code <= ranges[i][1]) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Only the fields that lines have count: keys such as `user=7` print as they are. */
+static bool reads_as_field(const char *key)
+{
+    static const char *const fields[] = {
+        "token=",          "ms_left=",     "ttl_ms=",     "held_before=", "grace_ms_left=",
+        "owner=",          "holder=",      "taken_from=", "state=",       "holder_token=",
+        "holder_ms_left=", "limit=",       "meta=",       "identity=",    "reason=",
+        "renewed=",        "set_version=", "list_again=", "bytes=",       "index=",
+    };
+    for (size_t i = 0; i < sizeof fields / sizeof fields[0]; i++) {
+        if (strncmp(key, fields[i], strlen(fields[i])) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void print_quoted(FILE *out, const unsigned char *bytes, size_t len)
+{
+    fputc('"', out);
+    for (size_t i = 0; i < len; i++) {
+        if (bytes[i] == '"' || bytes[i] == '\\') {
+            fprintf(out, "\\%c", bytes[i]);
+        } else if (bytes[i] >= 0x20 && bytes[i] < 0x7f) {
+            fputc(bytes[i], out);
+        } else {
+            fprintf(out, "\\x%02x", bytes[i]);
+        }
+    }
+    fputc('"', out);
 }
 
 /* `doubled`: a backslash of the text itself is told from ours. Not in messages, whose values were

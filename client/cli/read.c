@@ -149,7 +149,7 @@ static bool filter_of(const struct cli *cli, struct tenure_call *out_call)
 
 static void show_lease(const struct tenure_lease *lease)
 {
-    print_text(stdout, lease->key);
+    print_key(stdout, lease->key);
     if (lease->owner == NULL) {
         fputs(" none\n", stdout);
         return;
@@ -158,7 +158,7 @@ static void show_lease(const struct tenure_lease *lease)
            (unsigned long long)lease->token, (unsigned long long)lease->ms_left,
            (unsigned long long)lease->ttl_ms);
     fputs(" owner=", stdout);
-    print_text(stdout, lease->owner);
+    print_name(stdout, lease->owner);
     show_bytes("meta", lease->meta, lease->meta_len);
     show_bytes("identity", lease->identity, lease->identity_len);
     fputc('\n', stdout);
@@ -187,6 +187,6 @@ static void show_bytes(const char *name, const void *bytes, size_t len)
 {
     if (bytes != NULL) {
         printf(" %s=", name);
-        print_bytes(stdout, bytes, len);
+        print_name_bytes(stdout, bytes, len);
     }
 }

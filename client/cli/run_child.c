@@ -21,8 +21,7 @@
 #define AHEAD_MS_MAX    5000u
 #define AHEAD_PARTS     6u   /* of the TTL */
 #define LOOK_PARTS      12u  /* of the TTL: a renewal comes each third */
-#define LOOK_MS_MAX     500u /* a teardown's loss is only seen by looking */
-#define CODE_SIGNALLED  128
+#define LOOK_MS_MAX     500u /* a teardown's deadline is only seen by looking */
 #define CODE_NOT_FOUND  127 /* as shells have it, like the next */
 #define CODE_UNRUNNABLE 126
 
@@ -44,6 +43,8 @@ struct run {
     uint64_t rest_ns;  /* when what the command has left behind is killed */
 };
 
+static void passed_signals(sigset_t *out_signals);
+static void discard_early_signals(void);
 static bool begin(struct run *run);
 static bool launch(struct run *run);
 __attribute__((noreturn)) static void become(const struct run_plan *plan, int gate_fd);
@@ -52,6 +53,7 @@ static void close_gate(struct run *run);
 static bool goes_on(const struct run *run);
 static void tend(struct run *run);
 static void take_signals(struct run *run);
+static void pass_signal(struct run *run, int number);
 static void collect(struct run *run);
 static void note_end(struct run *run, int status);
 static void note_stop(struct run *run, int signal_number);
@@ -61,7 +63,7 @@ static void look_at_lease(struct run *run);
 
 void ending_signals(sigset_t *out_signals)
 {
-    static const int numbers[] = {SIGTERM, SIGINT, SIGHUP, SIGQUIT};
+    static const int numbers[] = {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGALRM, SIGABRT};
     (void)sigemptyset(out_signals);
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
         struct sigaction action;
@@ -69,6 +71,13 @@ void ending_signals(sigset_t *out_signals)
             (void)sigaddset(out_signals, numbers[i]);
         }
     }
+}
+
+void block_passed_signals(void)
+{
+    sigset_t signals;
+    passed_signals(&signals);
+    (void)sigprocmask(SIG_BLOCK, &signals, NULL);
 }
 
 uint64_t ahead_ns_of(uint64_t ttl_ms)
@@ -107,18 +116,46 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
 
 /* --- its beginning ---------------------------------------------------------------------------- */
 
+/* All but those of job control and those that report a fault of this process. Ignored ones are
+ * among them: Linux queues a blocked signal regardless, and the command may install a handler. */
+static void passed_signals(sigset_t *out_signals)
+{
+    static const int others[] = {SIGCHLD, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGSEGV,
+                                 SIGBUS,  SIGFPE,  SIGILL,  SIGTRAP, SIGSYS};
+    (void)sigfillset(out_signals);
+    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+        (void)sigdelset(out_signals, others[i]);
+    }
+}
+
+/* A SIGUSR1 that came during the wait would kill the command before it has a handler. */
+static void discard_early_signals(void)
+{
+    sigset_t signals;
+    sigset_t ending;
+    passed_signals(&signals);
+    ending_signals(&ending);
+    for (int number = 1; number < NSIG; number++) {
+        if (sigismember(&ending, number) == 1) {
+            (void)sigdelset(&signals, number);
+        }
+    }
+    while (sigtimedwait(&signals, NULL, &(struct timespec){0}) > 0) {
+    }
+}
+
 /* The command waits at a gate, in its group, until the guard is there. False: it was not let go. */
 static bool begin(struct run *run)
 {
     int ends[2];
-    ending_signals(&run->signals);
+    discard_early_signals();
+    passed_signals(&run->signals);
     (void)sigaddset(&run->signals, SIGCHLD);
     (void)sigaddset(&run->signals, SIGTSTP);
     (void)sigaddset(&run->signals, SIGCONT);
-    sigset_t blocked = run->signals;
-    (void)sigaddset(&blocked, SIGTTOU);
-    (void)sigprocmask(SIG_BLOCK, &blocked, NULL);
-    (void)signal(SIGCHLD, SIG_DFL); /* ignored, it would collect our children */
+    (void)sigaddset(&run->signals, SIGTTIN);
+    (void)sigaddset(&run->signals, SIGTTOU);
+    (void)sigprocmask(SIG_BLOCK, &run->signals, NULL);
     run->signal_fd = signalfd(-1, &run->signals, SFD_CLOEXEC | SFD_NONBLOCK);
     if (run->signal_fd < 0 || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 ||
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
@@ -146,7 +183,8 @@ static bool launch(struct run *run)
                                        .until_ns = run->until_ns,
                                        .ahead_ns = ahead_ns_of(plan->ttl_ms),
                                        .argv = plan->argv,
-                                       .nested = plan->nested};
+                                       .nested = plan->nested,
+                                       .lease = plan->lease};
     run->lost = run->until_ns == 0;
     if (run->lost || !guard_start(&run->guard, &guarded)) {
         close_gate(run);
@@ -165,9 +203,11 @@ static bool launch(struct run *run)
 __attribute__((noreturn)) static void become(const struct run_plan *plan, int gate_fd)
 {
     char go = 0;
+    sigset_t none;
+    (void)sigemptyset(&none);
     (void)setpgid(0, 0);
     (void)signal(SIGPIPE, SIG_DFL);
-    (void)sigprocmask(SIG_SETMASK, plan->mask, NULL);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
     if (recv(gate_fd, &go, sizeof go, 0) != sizeof go) {
         _exit(CODE_UNRUNNABLE);
     }
@@ -237,15 +277,29 @@ static void take_signals(struct run *run)
     struct signalfd_siginfo info;
     while (read(run->signal_fd, &info, sizeof info) == sizeof info) {
         int number = (int)info.ssi_signo;
+        /* SIGPIPE from a write of ours, and the terminal's stop of our group, are not for it. */
+        bool own = (number == SIGPIPE && info.ssi_pid == (uint32_t)getpid()) ||
+                   ((number == SIGTTIN || number == SIGTTOU) && info.ssi_code == SI_KERNEL);
         if (number == SIGCONT) {
             resume(run);
-        } else if (number != SIGCHLD) {
-            run->interrupted = run->interrupted || number == SIGINT;
-            guard_signal(&run->guard, number);
-            if (number != SIGTSTP) {
-                guard_signal(&run->guard, SIGCONT); /* a stopped one would not hear of it */
-            }
+        } else if (number != SIGCHLD && !own) {
+            pass_signal(run, number);
         }
+    }
+}
+
+/* What ends or stops a job, or comes from a terminal, goes to the whole group. Any other signal has
+ * a meaning that only the command knows, and would kill its children. */
+static void pass_signal(struct run *run, int number)
+{
+    run->interrupted = run->interrupted || number == SIGINT;
+    if (number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT) {
+        guard_signal(&run->guard, number);
+        guard_signal(&run->guard, SIGCONT); /* a stopped one would not hear of it */
+    } else if (number == SIGTSTP || number == SIGWINCH) {
+        guard_signal(&run->guard, number);
+    } else if (!run->ended) {
+        (void)kill(run->leader, number); /* not collected yet, so the pid is still its own */
     }
 }
 

@@ -1,30 +1,25 @@
-/* snapshot save: fetched part by part into a file beside the one that was named, which appears when
- * all of it is on disk. Whatever ends this earlier leaves the named file as it was. */
+/* snapshot save: fetches the snapshot part by part into an output file (output_file.h). */
 #include "client/cli/cli.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <libgen.h>
-#include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "client/cli/output_file.h"
 
 struct saving {
     struct cli *cli;
     const char *path;
-    char beside[PATH_MAX];
-    int fd;
+    struct output_file *file;
     uint64_t len; /* written */
     uint64_t index;
     uint64_t clock_ms;
 };
 
 static enum exit_code fetch(struct saving *saving);
-static enum exit_code finish(struct saving *saving);
-static bool write_all(int fd, const char *bytes, size_t len);
+static void print_summary(const struct saving *saving, FILE *out);
 static uint64_t number_of(const struct tenure_reply *reply, const char *name);
-static enum exit_code fail(const struct saving *saving, const char *what);
+static enum exit_code fail(const struct saving *saving);
 
 enum exit_code command_snapshot_save(struct cli *cli)
 {
@@ -32,36 +27,25 @@ enum exit_code command_snapshot_save(struct cli *cli)
         return usage_error(cli, "name one file to save the snapshot in", NULL);
     }
     struct saving saving = {.cli = cli, .path = cli->options.args[0]};
-    int len = snprintf(saving.beside, sizeof saving.beside, "%s.XXXXXX", saving.path);
-    if (len < 0 || (size_t)len >= sizeof saving.beside) {
-        return usage_error(cli, "the path is too long", saving.path);
+    bool to_stdout = names_standard_output(saving.path);
+    if (to_stdout && isatty(STDOUT_FILENO)) {
+        return usage_error(cli, "a snapshot is binary: redirect standard output, or name a file",
+                           NULL);
     }
-    saving.fd = mkstemp(saving.beside); /* mode 0600: keys, owners and metadata are in there */
-    if (saving.fd < 0) {
-        return fail(&saving, saving.path);
+    saving.file = output_file_open(saving.path);
+    if (saving.file == NULL) {
+        return errno == ENAMETOOLONG ? usage_error(cli, "the path is too long", saving.path)
+                                     : fail(&saving);
     }
     enum exit_code code = fetch(&saving);
+    if (code == EXIT_CODE_DONE && !output_file_commit(saving.file)) {
+        code = fail(&saving);
+    }
+    output_file_close(saving.file);
     if (code == EXIT_CODE_DONE) {
-        code = finish(&saving);
+        print_summary(&saving, to_stdout ? stderr : stdout);
     }
-    (void)close(saving.fd);
-    if (code != EXIT_CODE_DONE) {
-        (void)unlink(saving.beside);
-        return code;
-    }
-    if (cli->options.json) {
-        json_t *object = json_object();
-        json_set(object, "file", json_text(saving.path));
-        json_set(object, "bytes", json_number(saving.len));
-        json_set(object, "index", json_number(saving.index));
-        json_set(object, "clock_ms", json_number(saving.clock_ms));
-        json_print(object);
-    } else {
-        print_text(stdout, saving.path);
-        printf(" bytes=%llu index=%llu\n", (unsigned long long)saving.len,
-               (unsigned long long)saving.index);
-    }
-    return EXIT_CODE_DONE;
+    return code;
 }
 
 static enum exit_code fetch(struct saving *saving)
@@ -75,7 +59,7 @@ static enum exit_code fetch(struct saving *saving)
         if (tenure_snapshot(saving->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
             return report_failure(saving->cli, &failure);
         }
-        bool written = write_all(saving->fd, reply->data, reply->data_len);
+        bool written = output_file_write(saving->file, reply->data, reply->data_len);
         bool empty = reply->data_len == 0;
         call.snapshot = number_of(reply, "snapshot");
         whole = number_of(reply, "bytes");
@@ -85,42 +69,26 @@ static enum exit_code fetch(struct saving *saving)
         tenure_reply_free(reply);
         if (!written || empty) {
             errno = empty ? EPROTO : errno;
-            return fail(saving, saving->beside);
+            return fail(saving);
         }
     } while (saving->len < whole);
     return EXIT_CODE_DONE;
 }
 
-/* On disk first, then under its name, then the name on disk. */
-static enum exit_code finish(struct saving *saving)
+static void print_summary(const struct saving *saving, FILE *out)
 {
-    char folder[PATH_MAX];
-    (void)snprintf(folder, sizeof folder, "%s", saving->path);
-    if (fsync(saving->fd) != 0 || rename(saving->beside, saving->path) != 0) {
-        return fail(saving, saving->path);
+    if (!saving->cli->options.json) {
+        print_key(out, saving->path);
+        fprintf(out, " bytes=%llu index=%llu\n", (unsigned long long)saving->len,
+                (unsigned long long)saving->index);
+        return;
     }
-    int fd = open(dirname(folder), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool synced = fd >= 0 && fsync(fd) == 0;
-    enum exit_code code = synced ? EXIT_CODE_DONE : fail(saving, saving->path);
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return code;
-}
-
-static bool write_all(int fd, const char *bytes, size_t len)
-{
-    while (len > 0) {
-        ssize_t written = write(fd, bytes, len);
-        if (written < 0 && errno != EINTR) {
-            return false;
-        }
-        if (written > 0) {
-            bytes += written;
-            len -= (size_t)written;
-        }
-    }
-    return true;
+    json_t *object = json_object();
+    json_set(object, "file", json_text(saving->path));
+    json_set(object, "bytes", json_number(saving->len));
+    json_set(object, "index", json_number(saving->index));
+    json_set(object, "clock_ms", json_number(saving->clock_ms));
+    json_print_to(out, object);
 }
 
 /* 0 where there is none. */
@@ -135,9 +103,10 @@ static uint64_t number_of(const struct tenure_reply *reply, const char *name)
 }
 
 /* Of a file, with errno. */
-static enum exit_code fail(const struct saving *saving, const char *what)
+static enum exit_code fail(const struct saving *saving)
 {
     struct tenure_failure failure = {.error = TENURE_ERROR_INTERNAL, .status = "IO"};
-    (void)snprintf(failure.message, sizeof failure.message, "%.300s: %s", what, strerror(errno));
+    (void)snprintf(failure.message, sizeof failure.message, "%.300s: %s", saving->path,
+                   strerror(errno));
     return report_failure(saving->cli, &failure);
 }

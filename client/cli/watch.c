@@ -44,13 +44,13 @@ enum exit_code command_watch(struct cli *cli)
 
 static void show(const struct tenure_change *change)
 {
-    print_text(stdout, change->key);
+    print_key(stdout, change->key);
     printf(" %s token=%llu state=%s owner=", tenure_change_name(change->kind),
            (unsigned long long)change->token, tenure_state_name(change->state));
-    print_text(stdout, change->owner);
+    print_name(stdout, change->owner);
     if (change->previous_owner != NULL) {
         fputs(" taken_from=", stdout);
-        print_text(stdout, change->previous_owner);
+        print_name(stdout, change->previous_owner);
     }
     fputc('\n', stdout);
 }

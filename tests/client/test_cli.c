@@ -178,7 +178,9 @@ static void test_cli__each_outcome_has_its_exit_code(void **state)
         struct keyed_outcome outcome[] = {{.outcome = {.kind = rows[i].kind}, .clock_ms = 1000}};
         const struct fake_step step = ANSWER(outcome);
         fake_node_script(fixture->node, &step, 1);
-        struct ran *ran = RUN(fixture, rows[i].command, "k");
+        /* Without --ttl a renewal reads the lease first. */
+        const char *ttl = strcmp(rows[i].command, "renew") == 0 ? "--ttl=30s" : NULL;
+        struct ran *ran = RUN(fixture, rows[i].command, "k", ttl);
         assert_int_equal(ran->code, rows[i].code);
         assert_non_null(strstr(ran->out, outcome_kind_name(rows[i].kind)));
     }
@@ -227,7 +229,7 @@ static void test_cli__of_several_keys_the_worst_decides(void **state)
         }
         const struct fake_step step = ANSWER(outcomes);
         fake_node_script(fixture->node, &step, 1);
-        assert_int_equal(RUN(fixture, "renew", "a", "b", "c")->code, rows[i].code);
+        assert_int_equal(RUN(fixture, "renew", "a", "b", "c", "--ttl=30s")->code, rows[i].code);
     }
 }
 
@@ -473,6 +475,8 @@ static void test_cli__a_holder_looks_for_namesakes_again(void **state)
     static const struct lease_view ours = {
         .ns = TEXT("default"), .key = TEXT("k"), .owner = TEXT("me"), .state = LEASE_STATE_OWN};
     static const struct lease_view nobody = {.ns = {0}};
+    static const struct keyed_outcome locked[] = {
+        {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 76}}};
     static const struct keyed_outcome granted[] = {
         {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 77}}};
     static const struct keyed_outcome released[] = {{.outcome = {.kind = OUTCOME_KIND_RELEASED}}};
@@ -480,10 +484,16 @@ static void test_cli__a_holder_looks_for_namesakes_again(void **state)
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}},
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
+        ANSWER(locked),
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}}, /* by now */
+        ANSWER(released),
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
+        ANSWER(locked),
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
         ANSWER(granted),
         ANSWER(released),
     };
-    fake_node_script(fixture->node, steps, 5);
+    fake_node_script(fixture->node, steps, sizeof steps / sizeof steps[0]);
     CHECK(setenv("TENURE_OWNER", "me", 1) == 0);
     struct ran *ran = RUN(fixture, "hold", "k", "--", "echo", "x");
     assert_string_equal(ran->out, "x\n");
@@ -576,12 +586,12 @@ static void test_cli__a_refusal_names_the_holder(void **state)
                                        .clock_ms = 1000}};
     const struct fake_step step = ANSWER(outcome);
     fake_node_script(fixture->node, &step, 1);
-    struct ran *ran = RUN(fixture, "renew", "sbx-1", "--owner", "gateway-a");
+    struct ran *ran = RUN(fixture, "renew", "sbx-1", "--owner", "gateway-a", "--ttl=30s");
     assert_int_equal(ran->code, 1);
     /* D5: the holder is the caller itself, in state del */
     assert_string_equal(ran->out, "sbx-1 LOST holder=gateway-a state=del holder_token=5 "
                                   "holder_ms_left=1200\n");
-    ran = RUN(fixture, "renew", "sbx-1", "--owner", "gateway-a", "--json");
+    ran = RUN(fixture, "renew", "sbx-1", "--owner", "gateway-a", "--ttl=30s", "--json");
     json_t *object = json_loads(ran->out, 0, NULL);
     json_t *only = json_array_get(json_object_get(object, "outcomes"), 0);
     json_t *holder = json_object_get(only, "holder");
@@ -603,7 +613,8 @@ static void test_cli__no_key_can_drive_a_terminal(void **state)
         struct slice key;
         const char *printed;
     } rows[] = {
-        {TEXT("plain key"), "plain key"},
+        {TEXT("plain key"), "\"plain key\""},
+        {TEXT("\x1b[2J \x07"), "\"\\x1b[2J \\x07\""},
         {TEXT("\x1b[2J\x07"), "\\x1b[2J\\x07"},
         {TEXT("a\nb\tc\r\x7f"), "a\\x0ab\\x09c\\x0d\\x7f"},
         {TEXT("a\\x41"), "a\\\\x41"},
@@ -755,6 +766,49 @@ static void test_cli__members_are_rows(void **state)
                         "{\"id\": \"00000000000000bb\", \"lag\": 0}]}\n");
 }
 
+static void test_cli__a_name_in_a_table_is_one_cell(void **state)
+{
+    struct fixture *fixture = *state;
+    static const struct proto_field fields[] = {
+        {.name = TEXT("name"), .kind = PROTO_VALUE_KIND_TEXT, .text = TEXT("a voter")},
+        {.name = TEXT("role"), .kind = PROTO_VALUE_KIND_TEXT, .text = TEXT("spare")},
+    };
+    const struct fake_step step = {.kind = FAKE_STEP_ANSWER,
+                                   .reply = {.fields = fields, .field_count = 2, .row_len = 2}};
+    fake_node_script(fixture->node, &step, 1);
+    assert_int_equal(RUN(fixture, "cluster", "members")->code, 0);
+    assert_string_equal(fixture->ran.out, "name       role\n"
+                                          "\"a voter\"  spare\n");
+}
+
+/* Without --ttl there is a request for each TTL, and a later one may fail. */
+static void test_cli__a_renewal_that_fails_halfway_says_for_which_keys(void **state)
+{
+    struct fixture *fixture = *state;
+#define LEASE(name, ttl)                                                                           \
+    {                                                                                              \
+        .ns = TEXT("default"), .key = TEXT(name), .owner = TEXT("me"), .state = LEASE_STATE_OWN,   \
+        .ttl_ms = (ttl)                                                                            \
+    }
+    static const struct lease_view leases[] = {LEASE("a", 90000), LEASE("b", 1000),
+                                               LEASE("c", 60000)};
+#undef LEASE
+    static const struct keyed_outcome lapsed[] = {{.outcome = {.kind = OUTCOME_KIND_LAPSED}}};
+    const struct fake_step steps[] = {
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = leases, .lease_count = 3}},
+        ANSWER(lapsed),
+        {.kind = FAKE_STEP_HANG_UP},
+    };
+    fake_node_script(fixture->node, steps, 3);
+    assert_int_equal(RUN(fixture, "renew", "a", "b", "c", "--owner", "me")->code, 4);
+    assert_string_equal(fixture->ran.out, "a UNAVAILABLE\nb LAPSED\nc UNKNOWN\n");
+    const struct fake_step unread = {.kind = FAKE_STEP_ANSWER,
+                                     .reply = {.status = STATUS_UNINITIALISED}};
+    fake_node_script(fixture->node, &unread, 1);
+    assert_int_equal(RUN(fixture, "renew", "a", "--owner", "me")->code, 3);
+    assert_int_equal(fake_node_seen(fixture->node).method, PROTO_METHOD_OWNER); /* and no renewal */
+}
+
 static void test_cli__settings_are_set_by_name(void **state)
 {
     struct fixture *fixture = *state;
@@ -855,7 +909,7 @@ static void test_cli__changes_are_lines(void **state)
     fake_node_script(fixture->node, steps, 4);
     assert_int_equal(RUN(fixture, "watch", "--owner", "a", "--from", "72")->code, 7);
     assert_string_equal(fixture->ran.out,
-                        "k transferred token=9 state=own owner=b c taken_from=a\\\\\n");
+                        "k transferred token=9 state=own owner=\"b c\" taken_from=a\\\\\n");
     assert_non_null(strstr(fixture->ran.err, "changes were missed"));
     assert_string_equal(fake_node_seen(fixture->node).owner, "a");
     fake_node_script(fixture->node, steps, 4);
@@ -966,6 +1020,8 @@ int main(int argc, char **argv)
         TEST(nobody_is_null),
         TEST(ready_is_an_exit_code),
         TEST(members_are_rows),
+        TEST(a_name_in_a_table_is_one_cell),
+        TEST(a_renewal_that_fails_halfway_says_for_which_keys),
         TEST(settings_are_set_by_name),
         TEST(an_invitation_is_a_word_to_hand_on),
         TEST(an_invitation_for_this_machine_only_says_so),

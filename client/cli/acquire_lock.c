@@ -1,0 +1,83 @@
+/* The lock is never renewed. Its TTL is the deadline of one call, which also bounds how long a
+ * process that dies with it delays the others. */
+#include "client/cli/acquire_lock.h"
+
+#include <stdlib.h>
+
+#define LOCK_NAMESPACE "tenure.hold"
+#define RELEASE_MS     1000u /* the command waits for the release, and the TTL backs it up */
+
+struct acquire_lock {
+    struct tenure_client *client; /* has a generated owner */
+    struct tenure_item item;
+    int cancel_fd;
+    uint64_t ttl_ms;
+    uint64_t until_ns;
+};
+
+struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
+                                         int cancel_fd)
+{
+    const struct tenure_options own = {.socket = options->socket, .ns = LOCK_NAMESPACE};
+    struct acquire_lock *lock = calloc(1, sizeof *lock);
+    if (lock == NULL || tenure_client_create(&own, &lock->client, NULL) != TENURE_ERROR_NONE) {
+        free(lock);
+        return NULL;
+    }
+    lock->item.key = key;
+    lock->cancel_fd = cancel_fd;
+    lock->ttl_ms = options->deadline_ms > TENURE_DEADLINE_MS_DEFAULT ? options->deadline_ms
+                                                                     : TENURE_DEADLINE_MS_DEFAULT;
+    return lock;
+}
+
+void acquire_lock_destroy(struct acquire_lock *lock)
+{
+    if (lock != NULL) {
+        tenure_client_destroy(lock->client);
+        free(lock);
+    }
+}
+
+bool acquire_lock_take(struct acquire_lock *lock, struct tenure_failure *out_failure)
+{
+    const struct tenure_call call = {.ttl_ms = lock->ttl_ms,
+                                     .wait_ms = lock->ttl_ms,
+                                     .deadline_ms = deadline_for_wait_ms(lock->ttl_ms),
+                                     .cancel_fd = lock->cancel_fd,
+                                     .items = &lock->item,
+                                     .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (tenure_claim(lock->client, &call, &reply, out_failure) != TENURE_ERROR_NONE) {
+        return false;
+    }
+    const struct tenure_outcome *outcome = &reply->outcomes[0];
+    bool granted = outcome->kind == TENURE_OUTCOME_GRANTED;
+    lock->until_ns = granted ? outcome->deadline_ns : 0;
+    if (!granted) {
+        *out_failure = (struct tenure_failure){.error = TENURE_ERROR_UNAVAILABLE, .status = "BUSY"};
+        (void)snprintf(out_failure->message, sizeof out_failure->message,
+                       "cannot lock the key in the namespace " LOCK_NAMESPACE ": %s %s; try again",
+                       outcome->limit != NULL ? "at the limit" : "it is",
+                       outcome->limit != NULL ? outcome->limit
+                                              : tenure_outcome_name(outcome->kind));
+    }
+    tenure_reply_free(reply);
+    return granted;
+}
+
+uint64_t acquire_lock_left_ms(const struct acquire_lock *lock)
+{
+    uint64_t left_ms = ms_until(lock->until_ns);
+    return left_ms < DEADLINE_MS_MIN ? 0 : left_ms;
+}
+
+void acquire_lock_release(struct acquire_lock *lock)
+{
+    const struct tenure_call call = {
+        .deadline_ms = RELEASE_MS, .items = &lock->item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    lock->until_ns = 0;
+    (void)tenure_release(lock->client, &call, &reply, NULL);
+    tenure_reply_free(reply);
+}

@@ -1,0 +1,126 @@
+/* A loss is what the holder cannot undo. The keeper of a `hold` re-establishes a lease that expired
+ * or was purged, under a new token; a teardown marker is never re-established. A release is left to
+ * the holder to notice, since the command itself may release the key as its last step. The next
+ * grant of the key is a loss in any case. */
+#include "client/cli/loss_watch.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#define RETRY_MS 250 /* after the node refused the watch or the read */
+
+static void watch_lease(const struct watched_lease *lease, int report_fd);
+static bool change_is_loss(const struct watched_lease *lease, const struct tenure_change *change);
+static bool table_shows_loss(const struct watched_lease *lease, struct tenure_client *client);
+
+void watched_lease_init(struct watched_lease *lease, const struct cli *cli, uint64_t token,
+                        bool is_marker)
+{
+    const struct options *options = &cli->options;
+    *lease = (struct watched_lease){.token = token, .is_marker = is_marker};
+    (void)snprintf(lease->socket, sizeof lease->socket, "%s",
+                   options->socket != NULL ? options->socket : TENURE_SOCKET_DEFAULT);
+    (void)snprintf(lease->ns, sizeof lease->ns, "%s",
+                   options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT);
+    (void)snprintf(lease->key, sizeof lease->key, "%s", options->args[0]);
+    (void)snprintf(lease->owner, sizeof lease->owner, "%s", tenure_client_owner(cli->client));
+}
+
+pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd)
+{
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return -1;
+    }
+    pid_t parent = getpid();
+    pid_t pid = fork();
+    if (pid == 0) {
+        (void)prctl(PR_SET_NAME, "lease-watch");
+        if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent) {
+            watch_lease(lease, ends[1]);
+        }
+        _exit(0);
+    }
+    (void)close(ends[1]);
+    if (pid < 0) {
+        (void)close(ends[0]);
+        return -1;
+    }
+    *out_fd = ends[0];
+    return pid;
+}
+
+/* The process ends when this returns, so nothing is freed. */
+static void watch_lease(const struct watched_lease *lease, int report_fd)
+{
+    const struct tenure_options options = {.socket = lease->socket, .ns = lease->ns};
+    const struct tenure_watch_options wanted = {.key = lease->key};
+    struct tenure_client *client = NULL;
+    struct tenure_watch *watch = NULL;
+    if (tenure_client_create(&options, &client, NULL) != TENURE_ERROR_NONE ||
+        tenure_watch_create(client, &wanted, &watch, NULL) != TENURE_ERROR_NONE) {
+        return;
+    }
+    for (bool lost = false; !lost;) {
+        const struct tenure_change *change = NULL;
+        if (tenure_watch_next(watch, DEADLINE_MS_MAX, &change, NULL) != TENURE_ERROR_NONE) {
+            (void)poll(NULL, 0, RETRY_MS);
+        } else if (change != NULL) {
+            bool missed = change->kind == TENURE_CHANGE_LIST_AGAIN;
+            lost = missed ? table_shows_loss(lease, client) : change_is_loss(lease, change);
+            char report = lost ? LOSS_REPORT_LOST : LOSS_REPORT_WATCHING;
+            if (lost || missed) {
+                (void)!write(report_fd, &report, sizeof report);
+            }
+        }
+    }
+}
+
+static bool change_is_loss(const struct watched_lease *lease, const struct tenure_change *change)
+{
+    if (change->token < lease->token) {
+        return false; /* a follower may still be applying what came before the grant */
+    }
+    switch (change->kind) {
+    case TENURE_CHANGE_GRANTED:
+    case TENURE_CHANGE_TRANSFERRED:
+    case TENURE_CHANGE_REGRANTED:
+    case TENURE_CHANGE_TEARDOWN:
+        return change->token > lease->token;
+    case TENURE_CHANGE_REESTABLISHED:
+        return lease->is_marker || strcmp(change->owner, lease->owner) != 0;
+    case TENURE_CHANGE_EXPIRED:
+    case TENURE_CHANGE_SETTLED:
+    case TENURE_CHANGE_PURGED:
+    case TENURE_CHANGE_RESTORED:
+        return lease->is_marker;
+    case TENURE_CHANGE_RELEASED:
+    case TENURE_CHANGE_LIST_AGAIN:
+        break;
+    }
+    return false;
+}
+
+/* Reads the key when the watch begins, and whenever it has missed changes. */
+static bool table_shows_loss(const struct watched_lease *lease, struct tenure_client *client)
+{
+    const struct tenure_item item = {.key = lease->key};
+    const struct tenure_call call = {.items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    while (tenure_owner(client, &call, &reply, NULL) != TENURE_ERROR_NONE) {
+        (void)poll(NULL, 0, RETRY_MS);
+    }
+    const struct tenure_lease *found = &reply->leases[0];
+    bool lost = lease->is_marker;
+    if (found->owner != NULL && lease->is_marker) {
+        lost = found->token != lease->token;
+    } else if (found->owner != NULL) {
+        lost = found->state != TENURE_STATE_OWN || strcmp(found->owner, lease->owner) != 0;
+    }
+    tenure_reply_free(reply);
+    return lost;
+}

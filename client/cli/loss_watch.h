@@ -1,0 +1,39 @@
+/* A child process of the guard that watches one key and reports when the lease on it is lost.
+ *
+ * The process that renews the lease may be stopped or killed, and a teardown learns of a loss only
+ * from its next heartbeat. The guard cannot watch the key itself: nothing that talks to a node may
+ * delay its timer. If the watch fails, the guard still ends the command at the deadline. */
+#ifndef CLIENT_CLI_LOSS_WATCH_H_
+#define CLIENT_CLI_LOSS_WATCH_H_
+
+#include <limits.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "client/cli/cli.h"
+
+/* The lease to watch. It holds copies, since the guard overwrites the command line. */
+struct watched_lease {
+    char socket[PATH_MAX];
+    char ns[64 + 1]; /* this and the next two: the limits of docs/protocol.md */
+    char key[512 + 1];
+    char owner[255 + 1];
+    uint64_t token;
+    bool is_marker;
+};
+
+/* What the process writes to its pipe, one byte each. */
+enum loss_report {
+    LOSS_REPORT_WATCHING = 'w', /* the lease was there after the watch had begun */
+    LOSS_REPORT_LOST = 'l',
+};
+
+void watched_lease_init(struct watched_lease *lease, const struct cli *cli, uint64_t token,
+                        bool is_marker);
+
+/* Forks the process, which dies with the caller, and returns its pid. *out_fd is the read end of
+ * its pipe. -1: no process or no descriptor was left. */
+pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd);
+
+#endif
