@@ -8,6 +8,7 @@ tenure_test(test_resolver SOURCES test_resolver.c silent_name.c LIBS node-side)
 tenure_test(test_config LIBS node-side)
 set_property(SOURCE test_config.c APPEND PROPERTY COMPILE_DEFINITIONS
     TENURE_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+tenure_test(test_config_text LIBS node-side)
 tenure_test(test_router_origin SOURCES test_router_origin.c router_bed.c LIBS node-core)
 tenure_test(test_router_sending SOURCES test_router_sending.c router_bed.c LIBS node-core)
 tenure_test(test_router_deadline SOURCES test_router_deadline.c router_bed.c LIBS node-core)
@@ -38,6 +39,8 @@ tenure_test(test_direct_cost SOURCES test_direct_cost.c host_bed.c LIBS node-emb
 tenure_test(test_tenure_node SOURCES test_tenure_node.c host_bed.c silent_name.c LIBS node-embedded
     LABELS unit threads)
 tenure_test(test_tenure_node_forked SOURCES test_tenure_node_forked.c host_bed.c LIBS node-embedded
+    LABELS unit threads)
+tenure_test(test_tenure_node_host SOURCES test_tenure_node_host.c host_bed.c LIBS node-embedded
     LABELS unit threads)
 tenure_test(test_tenure_node_failed SOURCES test_tenure_node_failed.c host_bed.c LIBS node-embedded
     LABELS unit threads)
