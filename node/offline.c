@@ -26,6 +26,7 @@
 #include "node/left_behind.h"
 #include "node/peers.h"
 #include "node/small_file.h"
+#include "node/tls/self_test.h"
 #include "node/token_floor.h"
 #include "raft/recovery.h"
 
@@ -242,6 +243,11 @@ static bool read_number(const char *text, uint64_t *out_number)
 static enum status run(const struct asked *asked, struct findings *findings,
                        struct disk_detail *detail)
 {
+    _Static_assert(sizeof detail->text >= SELF_TEST_WHY_LEN, "the reason fits");
+    bool makes_keys = asked->mode == WORD_RECOVER || asked->mode == WORD_RESTORE;
+    if (makes_keys && !self_test_openssl(false, detail->text)) {
+        return STATUS_INVALID;
+    }
     if (asked->mode == WORD_RECOVER) {
         return recover(asked, findings, detail);
     }

@@ -42,8 +42,9 @@ def with_openssl_conf(cluster, text):
     return path
 
 
-def expect_refusal(node, words, more=()):
-    done = subprocess.run([*node.command(None), *more], env=node.environment, text=True,
+def expect_refusal(node, words, more=(), instead=None):
+    command = [node.cluster.program(node.program), *instead] if instead else node.command(None)
+    done = subprocess.run([*command, *more], env=node.environment, text=True,
                           capture_output=True, timeout=20, check=False)
     check(done.returncode == CONFIG and all(word in done.stderr for word in words),
           f"exit {CONFIG} with {words}, not {done.returncode}: {done.stderr}")
@@ -69,6 +70,7 @@ def case_openssl_conf(_rounds):
             expect_refusal(node, [reason, path], ["--check-config"])
             if text in NO_KEYS:
                 expect_refusal(node, [reason, path], ["--no-tls"])
+                expect_refusal(node, [reason, path], ["--restore", path], ["--data", node.data])
     for tls, text in ((False, next(iter(NO_TLS))), (True, HARMLESS)):
         with Cluster(2, ready=False, tls=tls) as cluster:
             with_openssl_conf(cluster, text)
