@@ -1,14 +1,34 @@
-/* crc32c by the SSE 4.2 instruction where the processor has it, chosen when called, else bit by
- * bit: slow and right, for machines we do not measure on. */
+/* crc32c by the SSE 4.2 instruction where the processor has it, chosen when called, else from
+ * tables, eight bytes at a time (Kounavis and Berry 2005). */
 #include "fsm/base/hash.h"
 
 #include <string.h>
 
-#define CRC32C_POLYNOMIAL 0x82F63B78u /* reflected */
+#include "fsm/base/crc_table.h"
+
 #define FNV_OFFSET 0xcbf29ce484222325ull
 #define FNV_PRIME 0x100000001b3ull
 
-static uint32_t crc32c_portable(uint32_t crc, const uint8_t *bytes, size_t len);
+/* Of the reflected polynomial 0x82F63B78. */
+static const uint32_t crc32c_table[8][256] = {
+    CRC_ROW(0xF26B8303u, 0xE13B70F7u, 0xC79A971Fu, 0x8AD958CFu, 0x105EC76Fu, 0x20BD8EDEu,
+            0x417B1DBCu, 0x82F63B78u),
+    CRC_ROW(0x13A29877u, 0x274530EEu, 0x4E8A61DCu, 0x9D14C3B8u, 0x3FC5F181u, 0x7F8BE302u,
+            0xFF17C604u, 0xFBC3FAF9u),
+    CRC_ROW(0xA541927Eu, 0x4F6F520Du, 0x9EDEA41Au, 0x38513EC5u, 0x70A27D8Au, 0xE144FB14u,
+            0xC76580D9u, 0x8B277743u),
+    CRC_ROW(0xDD45AAB8u, 0xBF672381u, 0x7B2231F3u, 0xF64463E6u, 0xE964B13Du, 0xD725148Bu,
+            0xABA65FE7u, 0x52A0C93Fu),
+    CRC_ROW(0x38116FACu, 0x7022DF58u, 0xE045BEB0u, 0xC5670B91u, 0x8F2261D3u, 0x1BA8B557u,
+            0x37516AAEu, 0x6EA2D55Cu),
+    CRC_ROW(0xEF306B19u, 0xDB8CA0C3u, 0xB2F53777u, 0x6006181Fu, 0xC00C303Eu, 0x85F4168Du,
+            0x0E045BEBu, 0x1C08B7D6u),
+    CRC_ROW(0x68032CC8u, 0xD0065990u, 0xA5E0C5D1u, 0x4E2DFD53u, 0x9C5BFAA6u, 0x3D5B83BDu,
+            0x7AB7077Au, 0xF56E0EF4u),
+    CRC_ROW(0x493C7D27u, 0x9278FA4Eu, 0x211D826Du, 0x423B04DAu, 0x847609B4u, 0x0D006599u,
+            0x1A00CB32u, 0x34019664u),
+};
+
 static uint64_t avalanche(uint64_t x);
 static inline void sip_round(uint64_t *v);
 
@@ -48,7 +68,24 @@ uint32_t crc32c(uint32_t crc, const void *bytes, size_t len)
         return ~crc32c_sse42(~crc, bytes, len);
     }
 #endif
-    return ~crc32c_portable(~crc, bytes, len);
+    return crc32c_portable(crc, bytes, len);
+}
+
+uint32_t crc32c_portable(uint32_t crc, const void *bytes, size_t len)
+{
+    const uint8_t *at = bytes;
+    crc = ~crc;
+    for (; len >= 8; at += 8, len -= 8) {
+        uint64_t word = load_word(at) ^ crc;
+        crc = crc32c_table[7][word & 255] ^ crc32c_table[6][(word >> 8) & 255] ^
+              crc32c_table[5][(word >> 16) & 255] ^ crc32c_table[4][(word >> 24) & 255] ^
+              crc32c_table[3][(word >> 32) & 255] ^ crc32c_table[2][(word >> 40) & 255] ^
+              crc32c_table[1][(word >> 48) & 255] ^ crc32c_table[0][word >> 56];
+    }
+    for (; len > 0; at++, len--) {
+        crc = (crc >> 8) ^ crc32c_table[0][(crc ^ *at) & 255];
+    }
+    return ~crc;
 }
 
 uint64_t hash64(uint64_t seed, const void *bytes, size_t len)
@@ -94,17 +131,6 @@ uint64_t hash64_keyed(const struct hash_key *key, const void *bytes, size_t len)
         sip_round(v);
     }
     return v[0] ^ v[1] ^ v[2] ^ v[3];
-}
-
-static uint32_t crc32c_portable(uint32_t crc, const uint8_t *bytes, size_t len)
-{
-    for (; len > 0; bytes++, len--) {
-        crc ^= *bytes;
-        for (unsigned bit = 0; bit < 8; bit++) {
-            crc = (crc >> 1) ^ (CRC32C_POLYNOMIAL & (0u - (crc & 1u)));
-        }
-    }
-    return crc;
 }
 
 /* The finaliser of MurmurHash3: every input bit reaches every output bit. */

@@ -14,6 +14,9 @@
 /* Checksum of `len` bytes continued from `crc`; start with 0. */
 uint32_t crc32c(uint32_t crc, const void *bytes, size_t len);
 
+/* The same without a special instruction: what crc32c() does on processors other than x86-64. */
+uint32_t crc32c_portable(uint32_t crc, const void *bytes, size_t len);
+
 /* Hash of `len` bytes continued from `seed`; any seed will do. */
 uint64_t hash64(uint64_t seed, const void *bytes, size_t len);
 

@@ -1,6 +1,7 @@
 # Unit tests of fsm/: tenure_test(test_MODULE LIBS fsm), one line each.
 tenure_test(test_base LIBS fsm-base)
 tenure_test(test_check LIBS fsm-base)
+tenure_test(test_crc32c LIBS fsm-base)
 tenure_test(test_invites LIBS fsm)
 tenure_test(test_command SOURCES test_command.c samples.c LIBS fsm)
 tenure_test(test_command_codec SOURCES test_command_codec.c samples.c LIBS fsm)
