@@ -8,7 +8,10 @@
  *
  * A write that names an event file is asynchronous. "Try again" as an answer to it sends libraft to
  * the pool, where it repeats the write without that file and waits for it. There is one write at a
- * time for each context, and only the loop thread of its node starts asynchronous ones. */
+ * time for each context, and only the loop thread of its node starts asynchronous ones.
+ *
+ * Libraft asks for durability with RWF_DSYNC. Where the kernel or a sandbox refuses that flag, or
+ * pwritev2 itself, the pool writes without it and calls fdatasync. */
 #include <errno.h>
 #include <liburing.h>
 #include <linux/aio_abi.h>
@@ -17,6 +20,7 @@
 #include <stdlib.h>
 #include <sys/uio.h>
 #include <time.h>
+#include <unistd.h>
 
 struct context {
     struct io_uring ring;
@@ -35,6 +39,7 @@ int on_getevents(aio_context_t id, long count_min, long count_max, struct io_eve
 
 static int start_write(struct context *context, struct iocb *request);
 static void write_now(const struct iocb *request);
+static bool is_unsupported(int error);
 static int wait_for_ring(struct context *context, struct io_uring_cqe **out_done);
 static int fetch(struct context *context, struct io_event *out_event);
 
@@ -132,8 +137,18 @@ static void write_now(const struct iocb *request)
     int count = vector ? (int)request->aio_nbytes : 1;
     ssize_t len = pwritev2((int)request->aio_fildes, parts, count, request->aio_offset,
                            request->aio_rw_flags);
+    if (len < 0 && vector && is_unsupported(errno)) {
+        len = pwritev((int)request->aio_fildes, parts, count, request->aio_offset);
+        len = len >= 0 && fdatasync((int)request->aio_fildes) != 0 ? -1 : len;
+    }
     written = (struct io_event){
         .data = request->aio_data, .obj = (uintptr_t)request, .res = len < 0 ? -errno : len};
+}
+
+/* How a flag or a call is refused. If the write itself is at fault, the plain one fails too. */
+static bool is_unsupported(int error)
+{
+    return error == EOPNOTSUPP || error == ENOSYS || error == EINVAL || error == EPERM;
 }
 
 static int wait_for_ring(struct context *context, struct io_uring_cqe **out_done)
@@ -155,6 +170,10 @@ static int fetch(struct context *context, struct io_event *out_event)
     const struct iocb *request = io_uring_cqe_get_data(done);
     *out_event =
         (struct io_event){.data = request->aio_data, .obj = (uintptr_t)request, .res = done->res};
+    if (is_unsupported(-done->res)) {
+        out_event->res = -EAGAIN;
+        context->asks_ring = false;
+    }
     io_uring_cqe_seen(&context->ring, done);
     context->under_way = false;
     return 1;
