@@ -95,9 +95,10 @@ endif()
 add_library(Tenure::raft INTERFACE IMPORTED)
 # Its checksum of files byte by byte gives way to raft/crc32.c, which has the same one faster, its
 # log is written by raft/log_write.c; raft/file_calls.c sees to files that it does not expect, and
-# raft/disk_cut.c to failures that it keeps for itself.
+# raft/disk_cut.c to failures that it keeps for itself; raft/disk_snapshot.c writes its snapshots.
 foreach(function byteCrc32 UvOsIoSetup UvOsIoDestroy UvOsIoSubmit UvOsIoGetevents
-        UvOsUnlink UvFsFileIsEmpty UvFsAllocateFile uvSegmentTruncate uv_fs_scandir)
+        UvOsUnlink UvFsFileIsEmpty UvFsAllocateFile uvSegmentTruncate uv_fs_scandir
+        UvOsSetDirectIo UvFsCreateTempFile UvFsFinalizeTempFile)
     target_link_options(Tenure::raft
         INTERFACE -Wl,--wrap=${function},--undefined=__wrap_${function})
 endforeach()

@@ -35,6 +35,10 @@ void snapshot_encode(const struct fsm *fsm, struct buf *out);
 /* An upper estimate of the snapshot's length, to map memory beforehand. */
 size_t snapshot_len_estimate(const struct fsm *fsm);
 
+/* Whether the bytes are those that were written, by the header and the checksum, which every format
+ * has; records are not read. NULL, or a static sentence that says what is wrong. */
+const char *snapshot_damage(struct slice bytes);
+
 /* The new fsm has this hash key (fsm_set_hash_key): loading is as exposed to chosen keys as living.
  * STATUS_OK with the fsm (destroy it) and the snapshot's format in *out_version, as
  * STATUS_INCOMPATIBLE; STATUS_CORRUPT with a static sentence in *out_why. */

@@ -34,6 +34,7 @@ typedef void (*load_cb)(struct loader *loader, uint64_t number);
 static bool format_known(uint32_t format);
 static bool unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
                    const char **out_why);
+static bool has_header(struct slice bytes);
 static uint64_t get_u64(const uint8_t *at, unsigned len);
 static void load_body(struct loader *loader);
 static void keep_loose(struct fsm *fsm);
@@ -62,6 +63,27 @@ static int compare_tokens(const void *a, const void *b);
 static int compare_silence(const void *a, const void *b);
 static struct space *space_at(struct loader *loader);
 static struct owner *owner_at(struct loader *loader);
+
+const char *snapshot_damage(struct slice bytes)
+{
+    if (!has_header(bytes)) {
+        return "this is no snapshot";
+    }
+    uint64_t body_len = get_u64(bytes.base + 8, 8);
+    size_t room = bytes.len - SNAPSHOT_HEADER_LEN;
+    if (body_len > room || room - body_len > 7 || bytes.len % 8 != 0) {
+        return "the snapshot's length is not the one it states";
+    }
+    struct slice body = slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)body_len);
+    uint64_t zeros = get_u64(bytes.base + SNAPSHOT_CRC_AT + 4, 4);
+    for (size_t i = body.len; i < room; i++) {
+        zeros |= body.base[i];
+    }
+    if (zeros != 0 || get_u64(bytes.base + SNAPSHOT_CRC_AT, 4) != snapshot_crc(bytes.base, body)) {
+        return "the snapshot's checksum is wrong";
+    }
+    return NULL;
+}
 
 enum status snapshot_decode(struct slice bytes, const struct hash_key *hash_key,
                             struct fsm **out_fsm, uint32_t *out_version, const char **out_why)
@@ -111,32 +133,24 @@ static bool format_known(uint32_t format)
 static bool unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
                    const char **out_why)
 {
-    if (bytes.len < SNAPSHOT_HEADER_LEN || get_u64(bytes.base, 4) != SNAPSHOT_MAGIC) {
-        *out_why = "this is no snapshot";
+    if (has_header(bytes)) {
+        *out_format = (uint32_t)get_u64(bytes.base + 4, 4);
+        if (!format_known(*out_format)) {
+            return false;
+        }
+    }
+    const char *why = snapshot_damage(bytes);
+    if (why != NULL) {
+        *out_why = why;
         return false;
     }
-    *out_format = (uint32_t)get_u64(bytes.base + 4, 4);
-    if (!format_known(*out_format)) {
-        return false;
-    }
-    uint64_t body_len = get_u64(bytes.base + 8, 8);
-    size_t room = bytes.len - SNAPSHOT_HEADER_LEN;
-    if (body_len > room || room - body_len > 7 || bytes.len % 8 != 0) {
-        *out_why = "the snapshot's length is not the one it states";
-        return false;
-    }
-    struct slice body = slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)body_len);
-    uint64_t zeros = get_u64(bytes.base + SNAPSHOT_CRC_AT + 4, 4);
-    for (size_t i = body.len; i < room; i++) {
-        zeros |= body.base[i];
-    }
-    if (zeros != 0 ||
-        get_u64(bytes.base + SNAPSHOT_CRC_AT, 4) != snapshot_crc(bytes.base, body)) {
-        *out_why = "the snapshot's checksum is wrong";
-        return false;
-    }
-    *out_body = body;
+    *out_body = slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)get_u64(bytes.base + 8, 8));
     return true;
+}
+
+static bool has_header(struct slice bytes)
+{
+    return bytes.len >= SNAPSHOT_HEADER_LEN && get_u64(bytes.base, 4) == SNAPSHOT_MAGIC;
 }
 
 static uint64_t get_u64(const uint8_t *at, unsigned len)

@@ -4,6 +4,7 @@
  * functions are called whenever status or metrics are requested, so a warning ends with its cause.
  * `tenure doctor` prints whatever warnings it finds in the status; it needs no rule for each. The
  * part of the node that has the problem writes the log line. */
+#include <ctype.h>
 #include <stdio.h>
 
 #include "fsm/base/check.h"
@@ -30,6 +31,13 @@ struct warning {
 static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_twin(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_snapshot_damaged(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_snapshot_rejected(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_follower_stranded(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_replica_problem(const struct node *node, enum replica_problem problem,
+                                   char out_what[WHAT_LEN]);
 
 static const struct warning warnings[] = {
     WARNING("twin", detect_twin,
@@ -42,6 +50,20 @@ static const struct warning warnings[] = {
     WARNING("disk_full", detect_disk_full,
             "Make room on that file system, but delete nothing in the data directory. The node "
             "continues by itself."),
+    WARNING("snapshot_damaged", detect_snapshot_damaged,
+            "This disk changed or lost a file. Check it and the kernel log, and replace the node "
+            "if it happens again. The warning ends after an hour, or with a restart."),
+    WARNING("snapshot_rejected", detect_snapshot_rejected,
+            "The disk or memory of the sending node is faulty. Restart that node, or replace it "
+            "if it does not start. This node keeps its log and catches up from the next leader."),
+    WARNING("follower_stranded", detect_follower_stranded,
+            "Give that follower a faster link, lower the rate of writes or the size of the table, "
+            "or replace the follower. Until it catches up the cluster has one copy less."),
+    WARNING("snapshot_failing", detect_snapshot_failing,
+            "Remove the cause that is named. Until then the log grows in memory and on disk; the "
+            "node retries each second."),
+    WARNING("disk_retrying", detect_disk_retrying,
+            "Remove the cause that is named; the node retries by itself."),
 };
 
 #define WARNING_COUNT (sizeof warnings / sizeof warnings[0])
@@ -93,4 +115,39 @@ static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN])
         (void)snprintf(out_what, WHAT_LEN, "New clients cannot connect: %s.", why);
     }
     return why != NULL;
+}
+
+static bool detect_snapshot_damaged(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_DAMAGED, out_what);
+}
+
+static bool detect_snapshot_rejected(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_REJECTED, out_what);
+}
+
+static bool detect_follower_stranded(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_FOLLOWER_STRANDED, out_what);
+}
+
+static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_FAILING, out_what);
+}
+
+static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_DISK_RETRYING, out_what);
+}
+
+static bool detect_replica_problem(const struct node *node, enum replica_problem problem,
+                                   char out_what[WHAT_LEN])
+{
+    const char *text = replica_problem(node->replica, problem);
+    if (text != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "%c%.500s.", toupper((unsigned char)text[0]), text + 1);
+    }
+    return text != NULL;
 }

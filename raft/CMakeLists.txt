@@ -12,8 +12,11 @@ tenure_library(raft-side SOURCES
     disk_cut.c
     disk_files.c
     disk_old.c
+    disk_retry.c
     disk_shelf.c
+    disk_snapshot.c
     disk_trace.c
+    disk_watch.c
     file_calls.c
     fsm_adapter.c
     guard.c
@@ -31,6 +34,7 @@ tenure_library(raft-side SOURCES
     replica_links.c
     replica_members.c
     replica_reads.c
+    replica_snapshots.c
     replica_turn.c
     snapshot_transfer.c
     status_map.c

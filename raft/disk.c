@@ -16,6 +16,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -83,6 +84,30 @@ static void on_failure_async(uv_async_t *async)
     }
 }
 
+/* Libraft ends the text of a failed write with the negative errno. */
+static void meet_write_failure(struct disk *disk, const char *what, const char *text)
+{
+    static const char before[] = "write failed: -";
+    const char *number = strstr(text, before);
+    disk_meet_failure(disk, what,
+                      number == NULL ? text
+                                     : strerror((int)strtol(number + sizeof before - 1, NULL, 10)));
+}
+
+static void note_retry(struct disk *disk, enum disk_task task)
+{
+    struct disk_detail why;
+    disk_error_get(task, &why);
+    disk_retries_fail(disk->retries, task, why.text);
+}
+
+static void meet_snapshot_failure(struct disk *disk, const char *what)
+{
+    struct disk_detail why;
+    disk_error_get(DISK_TASK_SNAPSHOT, &why);
+    disk_meet_failure(disk, what, why.text);
+}
+
 /* The text has the file and the error, for people. With two nodes that fail alike in one process it
  * may be the other one's. */
 static void take_trace(struct disk *disk, const struct trace_place *place, const char *text)
@@ -91,7 +116,7 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
     case TRACE_KIND_WRITE_FAILURE:
         /* Libraft is about to start the timer of its retry, and the node to end. */
         raft_uv_set_disk_retry(&disk->io, FAILED_RETRY_MS);
-        disk_meet_failure(disk, place->what, text);
+        meet_write_failure(disk, place->what, text);
         return;
     case TRACE_KIND_FAILURE:
         disk_meet_failure(disk, place->what, text);
@@ -111,7 +136,17 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
     case TRACE_KIND_CUT_ENDED:
         disk_cut_end(disk);
         return;
+    case TRACE_KIND_SNAPSHOT_FAILURE:
+        meet_snapshot_failure(disk, place->what);
+        return;
     case TRACE_KIND_SNAPSHOT_RETRY:
+        note_retry(disk, DISK_TASK_SNAPSHOT);
+        return;
+    case TRACE_KIND_SEGMENT_RETRY:
+        note_retry(disk, DISK_TASK_SEGMENT);
+        return;
+    case TRACE_KIND_SEGMENT_MADE:
+        disk_retries_succeed(disk->retries, DISK_TASK_SEGMENT);
         return;
     }
 }
@@ -208,8 +243,6 @@ static void on_work(uv_work_t *work)
     disk->job_error = code == 0 ? 0 : errno;
 }
 
-static void disk_finish_close(struct disk *disk);
-
 static void disk_report(struct disk *disk, const char *line)
 {
     if (disk->options.on_report != NULL) {
@@ -236,6 +269,15 @@ static void job_done_watermark(struct disk *disk)
     }
 }
 
+static void job_done_reserve(struct disk *disk)
+{
+    if (disk->job_error != 0) {
+        disk_retries_fail(disk->retries, DISK_TASK_RESERVE, strerror(disk->job_error));
+    } else {
+        disk_retries_succeed(disk->retries, DISK_TASK_RESERVE);
+    }
+}
+
 static void on_work_done(uv_work_t *work, int status)
 {
     struct disk *disk = work->data;
@@ -253,6 +295,7 @@ static void on_work_done(uv_work_t *work, int status)
         disk->free_len = disk->job_free_len;
         break;
     case JOB_RESERVE_MAKE:
+        job_done_reserve(disk);
         disk->reserve_present = disk->job_error == 0;
         if (disk->reserve_present && disk->reserve_given) {
             disk->reserve_given = false;
@@ -260,17 +303,18 @@ static void on_work_done(uv_work_t *work, int status)
         }
         break;
     case JOB_RESERVE_FREE:
+        job_done_reserve(disk);
         disk->reserve_present = disk->job_error != 0;
-        disk->reserve_given = true;
-        disk_report(disk, "the disk is full: the reserve was given back");
+        disk->reserve_given = !disk->reserve_present;
+        if (disk->reserve_given) {
+            disk_report(disk, "the disk is full: the reserve was given back");
+        }
         break;
     case JOB_REMOVE_OLD:
         disk_old_report(disk);
         break;
     }
-    if (disk->closing) {
-        disk_finish_close(disk);
-    }
+    disk_continue_close(disk);
 }
 
 static void job_start(struct disk *disk, enum job_kind job)
@@ -283,6 +327,7 @@ static void job_start(struct disk *disk, enum job_kind job)
         disk->probe_ticket = ++disk->ticket;
     } else if (job == JOB_REMOVE_OLD) {
         disk->job_keep_from = disk->keep_from;
+        disk->job_sole = disk->sole;
         disk->keep_from = 0;
     }
     disk->work.data = disk;
@@ -328,6 +373,7 @@ void disk_tick(struct disk *disk, uint64_t now_ns, bool append_waits)
         return;
     }
     atomic_store(&disk->runs, true);
+    disk_watch_tick(disk->watch, now_ns);
     if (disk->behind_since_ns == 0 && watermark_behind(disk)) {
         disk->behind_since_ns = now_ns;
     }
@@ -370,6 +416,19 @@ bool disk_low(const struct disk *disk)
 bool disk_has_reserve(const struct disk *disk)
 {
     return disk->reserve_present;
+}
+
+const char *disk_task_failure(const struct disk *disk, enum disk_task task)
+{
+    return disk->started ? disk_retries_text(disk->retries, task) : NULL;
+}
+
+const char *disk_snapshot_lost(struct disk *disk, raft_index index)
+{
+    const char *why = disk->snapshot_loss;
+    disk->snapshot_loss = NULL;
+    disk->snapshot_index = index;
+    return why;
 }
 
 /* --- start and end ---------------------------------------------------------------------------- */
@@ -429,11 +488,22 @@ static void make_room_to_start(struct disk *disk)
     }
 }
 
+/* Libraft and the watch use the path again and again, and a host process may change directory. */
+static void make_path_absolute(struct disk *disk)
+{
+    char path[PATH_MAX];
+    if (disk->dir[0] != '/' && realpath(disk->dir, path) != NULL &&
+        strlen(path) < PATH_LEN_MAX / 2) {
+        memcpy(disk->dir, path, strlen(path) + 1);
+    }
+}
+
 enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
                        const struct disk_options *options, struct raft_io **out_io,
                        struct disk_detail *out_detail)
 {
     CHECK(!disk->started && options->on_failure != NULL);
+    make_path_absolute(disk);
     char path[PATH_LEN_MAX + 8];
     disk_raft_path(disk, path);
     disk->options = *options;
@@ -446,8 +516,13 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
         .connect = transport_connect,
         .close = transport_close,
     };
+    disk->watch = disk_watch_create(disk);
+    if (disk->watch == NULL) {
+        return disk_failed(out_detail, "open", path);
+    }
     int code = raft_uv_init(&disk->io, loop, path, &disk->transport);
     if (code != 0) {
+        disk_watch_destroy(disk->watch);
         disk_say(out_detail, "%s: %s", path, disk->io.errmsg);
         return code == RAFT_NAMETOOLONG ? STATUS_INVALID : STATUS_IO;
     }
@@ -464,6 +539,8 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
     raft_uv_set_auto_recovery(&disk->io, true);
     disk_old_init(disk);
     disk_cut_init(disk);
+    disk_snapshot_init(disk);
+    disk->retries = disk_retries_create(&disk->options);
     atomic_store(&disk->segment_closed, true); /* libraft closes those that it finds open */
     disk->started = true;
     *out_io = &disk->io;
@@ -498,6 +575,8 @@ static void on_async_closed(uv_handle_t *handle)
     disk_close_cb cb = disk->close_cb;
     void *ctx = disk->close_ctx;
     uv_mutex_destroy(&disk->failure_mutex);
+    disk_watch_destroy(disk->watch);
+    disk_retries_destroy(disk->retries);
     disk_free(disk);
     if (cb != NULL) {
         cb(ctx);
@@ -510,15 +589,23 @@ static void on_timer_closed(uv_handle_t *handle)
     uv_close((uv_handle_t *)&disk->failure_async, on_async_closed);
 }
 
-/* No job is running: a last watermark, then the handles. */
-static void disk_finish_close(struct disk *disk)
+/* When the pool has nothing of ours: a last watermark, then the handles. */
+void disk_continue_close(struct disk *disk)
 {
+    if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != NULL ||
+        disk_watch_scanning(disk->watch)) {
+        return;
+    }
+    if (disk->keep_from > 0 && disk->sole.index > disk->job_sole.index && !disk->failure_met) {
+        job_start(disk, JOB_REMOVE_OLD); /* the next start would refuse the damaged snapshot */
+        return;
+    }
     if (watermark_behind(disk) && !disk->failure_met) {
         job_start(disk, JOB_WATERMARK);
         return;
     }
     raft_uv_close(&disk->io);
-    disk_close_unnamed(disk);
+    disk_snapshot_remove_temp(disk);
     uv_close((uv_handle_t *)&disk->close_timer, on_timer_closed);
 }
 
@@ -535,7 +622,5 @@ void disk_close(struct disk *disk, disk_close_cb cb, void *ctx)
     disk->closing = true;
     disk->close_cb = cb;
     disk->close_ctx = ctx;
-    if (disk->job == JOB_NONE) {
-        disk_finish_close(disk);
-    }
+    disk_continue_close(disk);
 }

@@ -12,7 +12,11 @@
  *
  * While started, small files are written in libuv's pool, one job at a time; the loop never waits.
  * Libraft's tracer tells of its writes, which are counted, and of failures, which end the node
- * (disk_trace.h): libraft's own error marks are read by nobody. */
+ * (disk_trace.h): libraft's own error marks are read by nobody. So does the loss of a file
+ * (disk_watch.h).
+ *
+ * A snapshot that is stored with a trailing of UINT_MAX replaces a damaged one: the log stays as it
+ * is, and all earlier snapshots are removed. */
 #ifndef RAFT_DISK_H_
 #define RAFT_DISK_H_
 
@@ -58,6 +62,15 @@ struct disk_options {
 
 #define DISK_RESERVE_LEN (64ull * 1024ull * 1024ull)
 #define DISK_RETRY_MS    1000u
+
+/* Work that may fail without stopping the node, and is retried. */
+enum disk_task {
+    DISK_TASK_SNAPSHOT, /* storing one */
+    DISK_TASK_SEGMENT,  /* creating the next one */
+    DISK_TASK_PRUNE,    /* removing what a snapshot has made obsolete */
+    DISK_TASK_RESERVE,  /* creating or removing the reserve */
+    DISK_TASK_COUNT,
+};
 
 struct disk;
 
@@ -115,6 +128,14 @@ bool disk_low(const struct disk *disk);
 
 /* The reserve is there, so the disk had room to spare when it was looked at last. */
 bool disk_has_reserve(const struct disk *disk);
+
+/* A sentence with the reason while that task fails, else NULL. Valid until the loop runs again. */
+const char *disk_task_failure(const struct disk *disk, enum disk_task task);
+
+/* A snapshot at `index` or later has been stored; 0: none. If the one of an earlier call has been
+ * found missing or unreadable since, returns why, once; else NULL. The text is valid until the loop
+ * runs again. */
+const char *disk_snapshot_lost(struct disk *disk, raft_index index);
 
 /* Before raft_close(), if disk_start() was called: it waits for the disk, maybe for ever. When
  * nothing is heard of libraft for seconds, on_failure is called. */

@@ -12,7 +12,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,7 +44,7 @@ enum status disk_failed(struct disk_detail *detail, const char *what, const char
     return status;
 }
 
-static int write_all(int fd, const void *bytes, size_t len, off_t offset)
+int disk_write_all(int fd, const void *bytes, size_t len, off_t offset)
 {
     const uint8_t *at = bytes;
     while (len > 0) {
@@ -65,7 +64,7 @@ static int write_all(int fd, const void *bytes, size_t len, off_t offset)
 
 static int write_synced(int fd, const void *bytes, size_t len, off_t offset)
 {
-    return write_all(fd, bytes, len, offset) == 0 ? fdatasync(fd) : -1;
+    return disk_write_all(fd, bytes, len, offset) == 0 ? fdatasync(fd) : -1;
 }
 
 /* Up to `len` bytes from the start; the number read, or -1. */
@@ -113,7 +112,7 @@ static enum status lock_take(struct disk *disk, struct disk_detail *detail)
     }
     /* Always as long as the last one, so that a full disk is no obstacle. */
     int len = snprintf(text, sizeof(text), "%-20ld\n", (long)getpid());
-    if (write_all(disk->lock_fd, text, (size_t)len, 0) != 0) {
+    if (disk_write_all(disk->lock_fd, text, (size_t)len, 0) != 0) {
         return disk_failed(detail, "write", "lock");
     }
     return STATUS_OK;
@@ -499,31 +498,6 @@ enum status disk_open(const char *dir, struct disk **out_disk, struct disk_detai
 void disk_raft_path(const struct disk *disk, char out_path[PATH_LEN_MAX + 8])
 {
     (void)snprintf(out_path, PATH_LEN_MAX + 8, "%s/raft", disk->dir);
-}
-
-/* Libraft makes a snapshot without a name, and names it when it is whole. When it closes in between
- * it forgets the descriptors, and the space stays taken until the process ends. The kernel calls
- * such a file `#` and its inode, in its folder. */
-void disk_close_unnamed(const struct disk *disk)
-{
-    char path[PATH_LEN_MAX + 8];
-    char folder[PATH_MAX];
-    disk_raft_path(disk, path);
-    DIR *descriptors = realpath(path, folder) != NULL ? opendir("/proc/self/fd") : NULL;
-    if (descriptors == NULL) {
-        return;
-    }
-    size_t len = strlen(folder);
-    for (const struct dirent *entry = readdir(descriptors); entry != NULL;
-         entry = readdir(descriptors)) {
-        char name[PATH_MAX];
-        ssize_t name_len = readlinkat(dirfd(descriptors), entry->d_name, name, sizeof name);
-        if (name_len > (ssize_t)len + 2 && memcmp(name, folder, len) == 0 &&
-            memcmp(name + len, "/#", 2) == 0) {
-            (void)close((int)strtol(entry->d_name, NULL, 10));
-        }
-    }
-    (void)closedir(descriptors);
 }
 
 enum status disk_verify(struct disk *disk, const struct disk_check_options *options,

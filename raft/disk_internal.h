@@ -7,7 +7,9 @@
 #include <uv.h>
 
 #include "raft/disk.h"
+#include "raft/disk_retry.h"
 #include "raft/disk_shared.h"
+#include "raft/disk_watch.h"
 
 #define PATH_LEN_MAX 1024u
 
@@ -18,6 +20,12 @@ enum job_kind {
     JOB_RESERVE_MAKE, /* allocate the reserve */
     JOB_RESERVE_FREE, /* give it back */
     JOB_REMOVE_OLD,   /* files that a snapshot has made superfluous */
+};
+
+/* Where a stored snapshot supersedes all earlier ones: the numbers in its name. */
+struct sole_snapshot {
+    uint64_t index; /* 0: it does not */
+    uint64_t time;
 };
 
 /* What the file says of the log: safe on this disk up to `index`, in closed segments up to
@@ -66,13 +74,23 @@ struct disk {
                              raft_io_snapshot_put_cb cb);
     struct raft_io_snapshot_put put;
     struct raft_io_snapshot_put *put_outer;
+    bool put_installs;        /* it replaces the log */
     uint64_t put_keeps_from;  /* index of the first entry to be kept behind it */
     atomic_bool put_kept_old; /* it is stored, and one before it could not be removed */
     uint64_t keep_from;       /* segments that end before are to be removed; 0: none */
     uint64_t job_keep_from;
     struct disk_detail kept; /* the first file that could not be removed, and why */
     unsigned kept_count;
-    unsigned kept_told;
+    struct sole_snapshot put_sole; /* likewise: while it is stored, after that, and for the job */
+    struct sole_snapshot sole;
+    struct sole_snapshot job_sole;
+
+    uint64_t snapshot_index;             /* these two: disk_snapshot_lost() */
+    const char *snapshot_loss;
+    struct snapshot_read *snapshot_read; /* in the pool; NULL: none */
+    void (*close_after_read)(struct raft_io *io, raft_io_close_cb cb);
+    struct disk_retries *retries;
+    struct disk_watch *watch;
 
     bool cutting; /* the log; the pool has it */
     void (*raft_close)(struct raft_io *io, raft_io_close_cb cb);
@@ -106,6 +124,17 @@ struct disk {
  * runs, so that nothing follows what has failed. */
 void disk_meet_failure(struct disk *disk, const char *what, const char *why);
 
+/* The pool has finished something of ours: if the disk is closing, it may go on. */
+void disk_continue_close(struct disk *disk);
+
+/* --- disk_snapshot.c */
+
+/* Replace libraft's reading of snapshots. */
+void disk_snapshot_init(struct disk *disk);
+
+/* Remove what a closed libraft has left of a snapshot that it was storing. */
+void disk_snapshot_remove_temp(const struct disk *disk);
+
 /* --- disk_cut.c */
 
 /* Stand in front of libraft's closing, which then waits for a cut. */
@@ -136,8 +165,8 @@ int disk_watermark_write(struct disk *disk);
 /* Where libraft's own files are. */
 void disk_raft_path(const struct disk *disk, char out_path[PATH_LEN_MAX + 8]);
 
-/* Close the files without a name that a closed libraft has left open. */
-void disk_close_unnamed(const struct disk *disk);
+/* All bytes, at that offset; 0, or -1 with errno. */
+int disk_write_all(int fd, const void *bytes, size_t len, off_t offset);
 
 /* Close what disk_open() has opened; the lock goes with it. */
 void disk_free(struct disk *disk);

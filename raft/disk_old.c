@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "fsm/base/list.h"
+#include "fsm/base/units.h"
 #include "raft/disk_check_internal.h"
 #include "raft/disk_internal.h"
 
@@ -28,11 +29,15 @@ static void on_put_done(struct raft_io_snapshot_put *put, int status)
     struct disk *disk = put->data;
     struct raft_io_snapshot_put *outer = disk->put_outer;
     disk->put_outer = NULL;
-    if (status == RAFT_IOERR && atomic_load(&disk->put_kept_old)) {
+    if (status == RAFT_IOERR && !disk->put_installs && atomic_load(&disk->put_kept_old)) {
         status = 0;
     }
     if (status == 0) {
-        disk->keep_from = disk->put_keeps_from;
+        disk_retries_succeed(disk->retries, DISK_TASK_SNAPSHOT);
+    }
+    if (status == 0 && !disk->put_installs) {
+        disk->keep_from = max_u64(disk->keep_from, disk->put_keeps_from);
+        disk->sole = disk->put_sole.index != 0 ? disk->put_sole : disk->sole;
     }
     outer->cb(outer, status);
 }
@@ -42,16 +47,17 @@ static int disk_snapshot_put(struct raft_io *io, unsigned trailing,
                              raft_io_snapshot_put_cb cb)
 {
     struct disk *disk = CONTAINER_OF(io, struct disk, io);
-    if (trailing == 0) {
-        return disk->raft_snapshot_put(io, trailing, req, snapshot, cb);
-    }
     CHECK(disk->put_outer == NULL);
     disk->put_outer = req;
     req->cb = cb;
     disk->put.data = disk;
+    disk->put_installs = trailing == 0;
     disk->put_keeps_from = snapshot->index > trailing ? snapshot->index - trailing + 1 : 1;
+    disk->put_sole = (struct sole_snapshot){.index = trailing == UINT_MAX ? snapshot->index : 0,
+                                            .time = uv_now(disk->loop)};
     atomic_store(&disk->put_kept_old, false);
-    int code = disk->raft_snapshot_put(io, UINT_MAX, &disk->put, snapshot, on_put_done);
+    unsigned kept = disk->put_installs ? 0 : UINT_MAX;
+    int code = disk->raft_snapshot_put(io, kept, &disk->put, snapshot, on_put_done);
     if (code != 0) {
         disk->put_outer = NULL;
     }
@@ -86,7 +92,10 @@ static void remove_old_of(struct disk *disk, const struct check *check)
     unsigned kept = 0;
     for (size_t idx = check->snapshot_count; idx > 0; idx--) {
         const struct snapshot_file *snapshot = &check->snapshots[idx - 1];
-        if (!snapshot->data || !snapshot->meta || kept++ < SNAPSHOTS_KEPT) {
+        const struct sole_snapshot *sole = &disk->job_sole;
+        bool superseded = snapshot->index < sole->index ||
+                          (snapshot->index == sole->index && snapshot->time != sole->time);
+        if (!superseded && (!snapshot->data || !snapshot->meta || kept++ < SNAPSHOTS_KEPT)) {
             continue;
         }
         char meta[NAME_LEN_MAX + 8];
@@ -120,13 +129,13 @@ int disk_old_remove(struct disk *disk)
 
 void disk_old_report(struct disk *disk)
 {
-    if (disk->kept_count == disk->kept_told) {
-        return;
-    }
-    disk->kept_told = disk->kept_count;
-    if (disk->kept_count > 0 && disk->options.on_report != NULL) {
-        struct disk_detail line;
-        disk_say(&line, "%u old files stay: %.400s", disk->kept_count, disk->kept.text);
-        disk->options.on_report(disk->options.ctx, line.text);
+    if (disk->job_error != 0) {
+        disk_retries_fail(disk->retries, DISK_TASK_PRUNE, strerror(disk->job_error));
+    } else if (disk->kept_count > 0) {
+        struct disk_detail why;
+        disk_say(&why, "%u old files stay: %.350s", disk->kept_count, disk->kept.text);
+        disk_retries_fail(disk->retries, DISK_TASK_PRUNE, why.text);
+    } else {
+        disk_retries_succeed(disk->retries, DISK_TASK_PRUNE);
     }
 }

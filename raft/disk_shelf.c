@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "raft/disk_retry.h"
 #include "raft/disk_shared.h"
 #include "raft/disk_trace.h"
 
@@ -14,7 +15,11 @@
 enum status shelf_open(struct shelf *shelf, const char *dir, struct disk_detail *detail)
 {
     *shelf = (struct shelf){.detail = detail};
-    CHECK(uv_loop_init(&shelf->loop) == 0);
+    int code = uv_loop_init(&shelf->loop);
+    if (code != 0) {
+        disk_say(detail, "no event loop can be made: %s", uv_strerror(code));
+        return STATUS_IO;
+    }
     enum status status = disk_open(dir, &shelf->disk, detail);
     if (status != STATUS_OK) {
         CHECK(uv_loop_close(&shelf->loop) == 0);
@@ -95,8 +100,11 @@ enum status shelf_put(struct shelf *shelf, struct buf *bytes, uint64_t index, ui
     }
     shelf->waits = false;
     if (code == RAFT_NOSPACE) {
-        disk_say(shelf->detail, "no file can be made for a snapshot of %zu bytes: is there room?",
-                 shelf->bytes.len);
+        struct disk_detail why;
+        disk_error_get(DISK_TASK_SNAPSHOT, &why);
+        disk_say(shelf->detail,
+                 "no file can be made for a snapshot of %zu bytes: is there room? (%.300s)",
+                 shelf->bytes.len, why.text);
         return STATUS_DISK_FULL;
     }
     if (code != 0) {

@@ -13,6 +13,9 @@ enum trace_kind {
     TRACE_KIND_WRITE_FAILURE,  /* so it does here, by a retry that crashes (L6) */
     TRACE_KIND_SNAPSHOT_RETRY, /* no file could be made for one; it tries for ever */
     TRACE_KIND_SNAPSHOT_STAYS, /* an old one can't be removed */
+    TRACE_KIND_SNAPSHOT_FAILURE, /* a failure whose text is a number */
+    TRACE_KIND_SEGMENT_RETRY,    /* none could be made; told on the loop, like the next */
+    TRACE_KIND_SEGMENT_MADE,
     TRACE_KIND_SEGMENT_CLOSED,
     TRACE_KIND_SEGMENT_CUT, /* by the next call of this thread */
     TRACE_KIND_CUT_BEGUN,   /* of the log; told on the loop, like its end */

@@ -7,6 +7,8 @@
  * Still there: a segment that was made stays when its directory can't be synced. The next try has
  * the same name and finds it in the way, and so do all that follow.
  *
+ * And without O_DIRECT: libraft refuses a file system that lacks it, unless it knows its name.
+ *
  * The linker puts these functions in the place of libraft's (`--wrap`, CMakeLists.txt). They keep
  * nothing, and know files by their paths alone: several nodes of one process can't meet in them. */
 #include <errno.h>
@@ -19,6 +21,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "raft/disk_retry.h"
+
 /* The linker's names: ours, and those of libraft's own. */
 int on_unlink(const char *path) __asm__("__wrap_UvOsUnlink");
 int on_is_empty(const char *dir, const char *name, bool *out_empty,
@@ -29,6 +33,8 @@ int on_allocate(const char *dir, const char *name, size_t len, int *out_fd,
                 char *errmsg) __asm__("__wrap_UvFsAllocateFile");
 int real_allocate(const char *dir, const char *name, size_t len, int *out_fd,
                   char *errmsg) __asm__("__real_UvFsAllocateFile");
+int on_set_direct(int fd) __asm__("__wrap_UvOsSetDirectIo");
+int real_set_direct(int fd) __asm__("__real_UvOsSetDirectIo");
 
 static bool is_blank(const char *path);
 
@@ -62,7 +68,16 @@ __attribute__((used)) int on_allocate(const char *dir, const char *name, size_t 
     if (is_blank(path)) {
         (void)unlink(path);
     }
-    return real_allocate(dir, name, len, out_fd, errmsg);
+    int code = real_allocate(dir, name, len, out_fd, errmsg);
+    disk_error_set(DISK_TASK_SEGMENT, code != 0 ? errmsg : "its directory can't be synced");
+    return code;
+}
+
+/* The log is synced with or without it. */
+__attribute__((used)) int on_set_direct(int fd)
+{
+    int code = real_set_direct(fd);
+    return code == -EINVAL || code == -EOPNOTSUPP ? 0 : code;
 }
 
 /* A segment that was written to begins with the number of its format. */

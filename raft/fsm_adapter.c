@@ -8,7 +8,6 @@
 
 #include "fsm/base/check.h"
 #include "fsm/snapshot.h"
-#include "raft/message_codec.h"
 
 #define DETAIL_LEN 256u
 
@@ -41,11 +40,37 @@ void fsm_adapter_init(struct fsm_adapter *adapter, struct raft *raft,
     };
     fsm_set_hash_key(adapter->fsm, hash_key);
     adapter->raft_fsm.data = adapter;
-    buf_init(&adapter->snapshot, MESSAGE_SNAPSHOT_LEN_MAX);
+    buf_init(&adapter->snapshot, SIZE_MAX / 2);
+}
+
+const char *fsm_adapter_prepare_restore(struct fsm_adapter *adapter,
+                                        const struct raft_buffer *bytes, uint64_t index)
+{
+    CHECK(adapter->prepared == NULL);
+    struct slice snapshot = slice_from(bytes->base, bytes->len);
+    uint32_t version = 0;
+    const char *why = NULL;
+    enum status status =
+        snapshot_decode(snapshot, &adapter->hash_key, &adapter->prepared, &version, &why);
+    if (status == STATUS_INCOMPATIBLE) {
+        return snapshot_damage(snapshot);
+    }
+    if (status == STATUS_OK && fsm_index(adapter->prepared) > index) {
+        fsm_adapter_cancel_restore(adapter);
+        return "the snapshot is of a later index than it is named for";
+    }
+    return status == STATUS_OK ? NULL : why;
+}
+
+void fsm_adapter_cancel_restore(struct fsm_adapter *adapter)
+{
+    fsm_destroy(adapter->prepared);
+    adapter->prepared = NULL;
 }
 
 void fsm_adapter_deinit(struct fsm_adapter *adapter)
 {
+    fsm_adapter_cancel_restore(adapter);
     buf_deinit(&adapter->snapshot);
     command_decoder_destroy(adapter->decoder);
     fsm_destroy(adapter->fsm);
@@ -61,6 +86,12 @@ static int on_apply(struct raft_fsm *raft_fsm, const struct raft_buffer *bytes, 
         return 0;
     }
     uint64_t index = adapter->raft->last_applied + 1;
+    if (index <= fsm_index(adapter->fsm)) {
+        fail(adapter, STATUS_CORRUPT,
+             "the snapshot holds entry %" PRIu64 " already: its file was renamed or replaced",
+             index);
+        return 0;
+    }
     struct entry entry;
     uint32_t version = 0;
     enum status status =
@@ -81,6 +112,7 @@ static int on_apply(struct raft_fsm *raft_fsm, const struct raft_buffer *bytes, 
               adapter->hooks.ctx);
     adapter->entries_since_snapshot++;
     adapter->bytes_since_snapshot += bytes->len;
+    adapter->bytes_applied += bytes->len;
     adapter->hooks.on_applied(adapter->hooks.ctx, index, &entry);
     return 0;
 }
@@ -95,15 +127,8 @@ static int on_snapshot(struct raft_fsm *raft_fsm, struct raft_buffer *buffers[],
         return RAFT_BUSY;
     }
     /* One allocation of the right size, instead of doubling through it. */
-    size_t estimate = snapshot_len_estimate(adapter->fsm);
-    if (estimate > 0 && estimate <= MESSAGE_SNAPSHOT_LEN_MAX) {
-        (void)buf_reserve(&adapter->snapshot, estimate);
-    }
+    (void)buf_reserve(&adapter->snapshot, snapshot_len_estimate(adapter->fsm));
     snapshot_encode(adapter->fsm, &adapter->snapshot);
-    if (buf_overflown(&adapter->snapshot)) {
-        buf_deinit(&adapter->snapshot);
-        return RAFT_TOOBIG;
-    }
     CHECK(adapter->snapshot.len > 0);
     adapter->snapshot_buffer = (struct raft_buffer){
         .base = adapter->snapshot.base,
@@ -134,11 +159,13 @@ static int on_restore(struct raft_fsm *raft_fsm, struct raft_buffer *bytes)
     if (adapter->failed) {
         return RAFT_SHUTDOWN;
     }
-    struct fsm *fsm = NULL;
+    struct fsm *fsm = adapter->prepared;
+    adapter->prepared = NULL;
     uint32_t version = 0;
     const char *why = "";
-    enum status status = snapshot_decode(slice_from(bytes->base, bytes->len), &adapter->hash_key,
-                                         &fsm, &version, &why);
+    enum status status = fsm != NULL ? STATUS_OK
+                                     : snapshot_decode(slice_from(bytes->base, bytes->len),
+                                                       &adapter->hash_key, &fsm, &version, &why);
     if (status == STATUS_INCOMPATIBLE) {
         fail(adapter, status,
              "the snapshot has format version %" PRIu32 ", this node knows version %u", version,

@@ -39,17 +39,28 @@ struct fsm_adapter {
     struct fsm_adapter_hooks hooks;
     struct buf snapshot; /* bytes that libraft borrows until they are on disk */
     struct raft_buffer snapshot_buffer;
+    struct fsm *prepared; /* owned: the table of the snapshot that is being installed */
     bool failed;
+    uint64_t bytes_applied;
     /* Since the last snapshot, for the threshold. */
     uint64_t entries_since_snapshot;
     uint64_t bytes_since_snapshot;
-    uint64_t snapshots_taken;
+    uint64_t snapshots_taken; /* encoded, whether or not they were stored */
 };
 
 /* `raft` is the instance that will get raft_fsm; `hash_key` that of the fsm, also of one that is
  * restored. */
 void fsm_adapter_init(struct fsm_adapter *adapter, struct raft *raft,
                       const struct hash_key *hash_key, const struct fsm_adapter_hooks *hooks);
+
+/* Before libraft gets a peer's snapshot of the log up to `index`: loads it, so that the restore
+ * can't fail after the log is gone. NULL if it may be installed, else a static sentence. An intact
+ * snapshot of a newer format may: the restore ends the node, which an upgrade starts again. */
+const char *fsm_adapter_prepare_restore(struct fsm_adapter *adapter,
+                                        const struct raft_buffer *bytes, uint64_t index);
+
+/* Libraft does not install it. */
+void fsm_adapter_cancel_restore(struct fsm_adapter *adapter);
 
 /* When libraft is closed, or was never started. */
 void fsm_adapter_deinit(struct fsm_adapter *adapter);

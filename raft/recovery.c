@@ -9,7 +9,10 @@
  *   4. the new identity is stored
  *
  * Who finds a directory between 2 and 4 looks whose table is in it: the new one's, and 4 is all
- * that is left to be done; or the old one's, and the identity goes back. */
+ * that is left to be done; or the old one's, and the identity goes back.
+ *
+ * A file system that can't exchange two names, such as NFS, does step 3 in three moves, by way of
+ * before-generation-N/raft-new. Who finds the directory without a log makes the last one. */
 #include "raft/recovery.h"
 
 #include <dirent.h>
@@ -324,19 +327,39 @@ static enum status sync_dir(const char *path, struct disk_detail *detail)
     return status;
 }
 
-/* A file or folder of one directory, and the one of that name in another: exchanged, or moved. */
-static enum status swap(const char *from_dir, const char *to_dir, const char *name, unsigned flags,
-                        struct disk_detail *detail)
+static enum status move(const char *from_dir, const char *from_name, const char *to_dir,
+                        const char *to_name, struct disk_detail *detail)
 {
-    char from[PATH_LEN];
-    char to[PATH_LEN];
-    (void)snprintf(from, sizeof from, "%s/%s", from_dir, name);
-    (void)snprintf(to, sizeof to, "%s/%s", to_dir, name);
-    if (renameat2(AT_FDCWD, from, AT_FDCWD, to, flags) != 0) {
-        return disk_failed(detail, flags == RENAME_EXCHANGE ? "exchange" : "move", from);
+    char from[PATH_LEN + 16];
+    char to[PATH_LEN + 16];
+    (void)snprintf(from, sizeof from, "%s/%s", from_dir, from_name);
+    (void)snprintf(to, sizeof to, "%s/%s", to_dir, to_name);
+    if (rename(from, to) != 0) {
+        return disk_failed(detail, "move", from);
     }
     enum status status = sync_dir(to_dir, detail);
     return status == STATUS_OK ? sync_dir(from_dir, detail) : status;
+}
+
+/* Step 3. */
+static enum status exchange_logs(const char *beside, const char *dir, struct disk_detail *detail)
+{
+    char from[PATH_LEN + 16];
+    char to[PATH_LEN + 16];
+    (void)snprintf(from, sizeof from, "%s/raft", beside);
+    (void)snprintf(to, sizeof to, "%s/raft", dir);
+    if (renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_EXCHANGE) == 0) {
+        enum status status = sync_dir(dir, detail);
+        return status == STATUS_OK ? sync_dir(beside, detail) : status;
+    }
+    if (errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP) {
+        return disk_failed(detail, "exchange", from);
+    }
+    enum status status = move(beside, "raft", beside, "raft-new", detail);
+    if (status == STATUS_OK) {
+        status = move(dir, "raft", beside, "raft", detail);
+    }
+    return status == STATUS_OK ? move(beside, "raft-new", dir, "raft", detail) : status;
 }
 
 static bool has(const char *dir, const char *name)
@@ -355,7 +378,7 @@ static enum status open_existing(struct shelf *shelf, const char *dir, struct di
         disk_say(detail, "the path of the data directory is longer than %u bytes", PATH_LEN / 2);
         return STATUS_INVALID;
     }
-    if (!has(dir, "raft")) {
+    if (!has(dir, "raft") && !has(dir, "lock")) {
         disk_say(detail, "%s is no data directory", dir);
         return STATUS_UNINITIALISED;
     }
@@ -434,6 +457,9 @@ static enum status resume(struct shelf *shelf, const char *dir, uint64_t generat
     struct disk_identity identity;
     struct fsm *fsm = NULL;
     beside_of(dir, generation, beside);
+    /* It replaces the empty folder that opening has made, and never a log. */
+    struct disk_detail ignored;
+    (void)!move(beside, "raft-new", dir, "raft", &ignored);
     enum status status = load_old_identity(beside, &identity, shelf->detail);
     if (status != STATUS_OK) {
         return status;
@@ -447,7 +473,7 @@ static enum status resume(struct shelf *shelf, const char *dir, uint64_t generat
     *out_done = found->cluster.generation == generation;
     fsm_destroy(fsm);
     if (!*out_done) {
-        return swap(beside, dir, "identity", 0, shelf->detail);
+        return move(beside, "identity", dir, "identity", shelf->detail);
     }
     identity = (struct disk_identity){.cluster = found->cluster, .node_id = identity.node_id};
     return disk_identity_store(shelf->disk, &identity, shelf->detail);
@@ -472,16 +498,16 @@ static enum status write_beside(const char *beside, const struct fsm *fsm, uint6
     return status;
 }
 
-/* Steps 2 to 4. Where folders can't be exchanged everything is as it was. */
+/* Steps 2 to 4. Where the exchange is refused everything is as it was. */
 static enum status take_over(struct shelf *shelf, const char *dir, const char *beside,
                              const struct disk_identity *identity)
 {
-    enum status status = swap(dir, beside, "identity", 0, shelf->detail);
+    enum status status = move(dir, "identity", beside, "identity", shelf->detail);
     if (status == STATUS_OK) {
-        status = swap(beside, dir, "raft", RENAME_EXCHANGE, shelf->detail);
-        if (status != STATUS_OK) {
+        status = exchange_logs(beside, dir, shelf->detail);
+        if (status != STATUS_OK && has(dir, "raft") && !has(beside, "raft-new")) {
             struct disk_detail ignored;
-            (void)!swap(beside, dir, "identity", 0, &ignored);
+            (void)!move(beside, "identity", dir, "identity", &ignored);
         }
     }
     return status == STATUS_OK ? disk_identity_store(shelf->disk, identity, shelf->detail) : status;

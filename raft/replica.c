@@ -27,7 +27,7 @@
 #define SNAPSHOT_ENTRIES_DEFAULT 8192u
 
 /* The log in memory is what was added since the last snapshot, and what trails behind it: below 16
- * MiB, but under large batches below 32 MiB (replica_turn.c). */
+ * MiB, but under large batches below 32 MiB (replica_snapshots.c). */
 #define SNAPSHOT_BYTES_DEFAULT (8u * 1024u * 1024u)
 #define TRAILING_BYTES (8u * 1024u * 1024u)
 #define TRAILING_ENTRIES_MIN 256u
@@ -74,6 +74,7 @@ enum status replica_open(const struct replica_config *config,
     replica->callbacks = *callbacks;
     replica->state = REPLICA_STATE_EMPTY;
     replica_entries_init(replica);
+    replica->snapshots = replica_snapshots_create(replica);
     read_index_init(&replica->reads);
     list_init(&replica->applied_waits);
     buf_init(&replica->scratch_message, MESSAGE_PEER_LEN_MAX);
@@ -126,6 +127,7 @@ void replica_destroy(struct replica *replica)
     }
     replica_entries_deinit(replica);
     replica_links_deinit(replica);
+    replica_snapshots_destroy(replica->snapshots);
     buf_deinit(&replica->scratch_message);
     free(replica);
 }

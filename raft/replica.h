@@ -79,6 +79,15 @@ struct replica_view {
     uint64_t clock_lost_ms; /* cluster time given away to stalls in this term */
 };
 
+/* What is wrong without stopping the node; see replica_problem(). */
+enum replica_problem {
+    REPLICA_PROBLEM_SNAPSHOT_DAMAGED,  /* the one on this disk was, within the last hour */
+    REPLICA_PROBLEM_SNAPSHOT_REJECTED, /* the leader sends a damaged one */
+    REPLICA_PROBLEM_FOLLOWER_STRANDED, /* this leader can't bring a follower up to date */
+    REPLICA_PROBLEM_SNAPSHOT_FAILING,  /* none can be stored; these two are the disk's */
+    REPLICA_PROBLEM_DISK_RETRYING,     /* other work on the data directory keeps failing */
+};
+
 struct replica_stats {
     uint64_t entries_appended; /* by this leader since start */
     uint64_t entries_applied;
@@ -86,7 +95,9 @@ struct replica_stats {
     uint64_t stamps;           /* entries that carried no command */
     uint64_t read_rounds;
     uint64_t reads;
-    uint64_t snapshots_taken;
+    uint64_t snapshots_taken; /* and stored */
+    uint64_t snapshots_damaged;  /* found so on this disk, or missing */
+    uint64_t snapshots_rejected; /* received damaged */
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
     uint64_t elections;        /* terms in which this node became leader */
@@ -213,6 +224,9 @@ void replica_view(const struct replica *replica, struct replica_view *out_view);
  * nobody tells of it. */
 void replica_view_told(const struct replica *replica, struct replica_view *out_view);
 void replica_stats(const struct replica *replica, struct replica_stats *out_stats);
+
+/* A sentence with the values while that problem stands, else NULL. Valid until the next turn. */
+const char *replica_problem(const struct replica *replica, enum replica_problem problem);
 
 /* There is a leader, and nothing has been appended for a second: no lease lives, and nobody waits.
  * The leader's heartbeats are 250 ms apart then, not 50. */

@@ -24,6 +24,7 @@
 #include "raft/message_codec.h"
 #include "raft/read_index.h"
 #include "raft/replica.h"
+#include "raft/replica_snapshots.h"
 #include "raft/snapshot_transfer.h"
 #include "raft/status_map.h"
 
@@ -147,8 +148,7 @@ struct replica {
     unsigned campaign_asked;  /* how often, in this one */
     struct buf scratch_message;
 
-    uint64_t snapshots_seen;
-    uint64_t snapshot_ns; /* when the last of them was seen */
+    struct replica_snapshots *snapshots; /* owned */
 
     struct replica_view told; /* what on_view was last called for */
     uint64_t told_configuration;

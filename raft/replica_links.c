@@ -269,8 +269,17 @@ static void receive_chunk(struct replica *replica, struct replica_peer *peer,
     if (answer) {
         send_ack(replica, peer->id, &ack);
     }
-    if (complete) {
-        receive_raft(replica, peer->id, &whole);
+    if (!complete) {
+        return;
+    }
+    if (!replica_snapshots_verify_received(replica->snapshots, peer->id,
+                                           &whole.raft.install_snapshot)) {
+        message_release(&whole);
+        return;
+    }
+    receive_raft(replica, peer->id, &whole);
+    if (!replica->raft.snapshot.installing) {
+        fsm_adapter_cancel_restore(&replica->adapter);
     }
 }
 
@@ -278,6 +287,7 @@ static void receive_ack(struct replica *replica, struct replica_peer *peer,
                         const struct message_ack *ack, uint64_t now_ns)
 {
     enum snapshot_progress progress = snapshot_sender_ack(&peer->sender, ack, now_ns);
+    replica_snapshots_note_progress(replica->snapshots, peer->id);
     if (progress == SNAPSHOT_PROGRESS_DONE) {
         replica->stats.snapshots_sent++;
     }
@@ -387,19 +397,22 @@ static void start_snapshot(struct replica *replica, const struct raft_message *m
     }
     /* A state that may be wrong must not become another node's. */
     if (!peer->link_up || peer->sender.active || replica->standing != REPLICA_STANDING_SOUND ||
-        message->install_snapshot.data.len > MESSAGE_SNAPSHOT_LEN_MAX) {
+        !replica_snapshots_verify_own(replica->snapshots, &message->install_snapshot) ||
+        replica_snapshots_needless(replica->snapshots, peer->id)) {
         peer->snapshot_dropped = !peer->sender.active;
         return;
     }
     replica->transfer_number++;
     snapshot_sender_start(&peer->sender, replica->transfer_number, &message->install_snapshot,
                           replica->now_ns);
+    replica_snapshots_retain(replica->snapshots, peer->id, message->install_snapshot.last_index);
 }
 
 static void pump_snapshot(struct replica *replica, struct replica_peer *peer, uint64_t now_ns)
 {
     struct snapshot_sender *sender = &peer->sender;
-    if (snapshot_sender_tick(sender, now_ns) != SNAPSHOT_PROGRESS_GOING) {
+    if (snapshot_sender_tick(sender, now_ns) != SNAPSHOT_PROGRESS_GOING ||
+        replica_snapshots_needless(replica->snapshots, peer->id)) {
         end_snapshot(replica, peer);
         return;
     }

@@ -12,14 +12,6 @@
 
 #include "fsm/base/check.h"
 
-#define ENTRIES_FOR_MEAN 32u /* before their mean length is believed */
-#define SNAPSHOT_SHARES  16u
-
-/* Snapshots that only the length of the log asks for are so far apart, until it is so many times
- * as long. */
-#define SNAPSHOT_PAUSE_NS     (10000ull * NS_PER_MS)
-#define SNAPSHOT_PAUSE_FACTOR 3u
-
 /* By this part of a tick a follower's may come earlier or later. */
 #define TICK_SLACK_PART 4u
 
@@ -35,9 +27,6 @@ static uint64_t tick_ns(const struct replica *replica);
 static uint64_t tick_slack_ns(const struct replica *replica);
 static void fire_completed(struct replica *replica);
 static void disk_turn(struct replica *replica, uint64_t now_ns);
-static uint64_t snapshot_share(const struct replica *replica, uint64_t limit);
-static void snapshot_turn(struct replica *replica, uint64_t now_ns);
-static bool snapshot_full(struct replica *replica, uint64_t now_ns);
 static void view_turn(struct replica *replica);
 
 void replica_turn(struct replica *replica, uint64_t now_ns)
@@ -60,7 +49,7 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
     if (replica_running(replica)) {
         (void)guard_notify_commit(replica->guard);
         guard_end_turn(replica->guard);
-        snapshot_turn(replica, now_ns);
+        replica_snapshots_turn(replica->snapshots, now_ns);
         disk_turn(replica, now_ns);
     }
     if (replica->state == REPLICA_STATE_FAILED) {
@@ -248,48 +237,6 @@ static void disk_turn(struct replica *replica, uint64_t now_ns)
     }
 }
 
-/* A snapshot holds up the log of its node for a moment. Nodes that count alike would all take one
- * at the same entry, and nobody could commit: each has a share of the limit, from half to all of
- * it, by its id. */
-static uint64_t snapshot_share(const struct replica *replica, uint64_t limit)
-{
-    uint64_t part = replica->identity.node_id % SNAPSHOT_SHARES;
-    return limit - limit / (2 * SNAPSHOT_SHARES) * part;
-}
-
-/* Threshold and trailing are counted in entries by libraft; we want bytes as well. */
-static void snapshot_turn(struct replica *replica, uint64_t now_ns)
-{
-    const struct fsm_adapter *adapter = &replica->adapter;
-    uint64_t threshold = snapshot_full(replica, now_ns)
-                             ? 1
-                             : snapshot_share(replica, replica->config.snapshot_entries);
-    raft_set_snapshot_threshold(&replica->raft, (unsigned)min_u64(threshold, UINT32_MAX));
-    if (adapter->entries_since_snapshot >= ENTRIES_FOR_MEAN) {
-        uint64_t entry_len = adapter->bytes_since_snapshot / adapter->entries_since_snapshot;
-        raft_set_snapshot_trailing(&replica->raft,
-                                   replica_trailing_entries(&replica->config, entry_len));
-    }
-}
-
-/* True when there are bytes enough for a snapshot. The table is encoded on the loop, which takes
- * 5 ms for 10,000 leases and more for more. Under large batches that would be each second; then the
- * log may become longer instead, where the disk has room. Not much longer: a node that starts
- * applies all of it in one turn, and must not be silent for 300 ms meanwhile. */
-static bool snapshot_full(struct replica *replica, uint64_t now_ns)
-{
-    const struct fsm_adapter *adapter = &replica->adapter;
-    if (replica->snapshots_seen != adapter->snapshots_taken) {
-        replica->snapshots_seen = adapter->snapshots_taken;
-        replica->snapshot_ns = now_ns;
-    }
-    uint64_t share = snapshot_share(replica, replica->config.snapshot_bytes);
-    bool recent = replica->snapshots_seen > 0 &&
-                  now_ns - replica->snapshot_ns < SNAPSHOT_PAUSE_NS &&
-                  (replica->disk == NULL || disk_has_reserve(replica->disk));
-    return adapter->bytes_since_snapshot >= (recent ? SNAPSHOT_PAUSE_FACTOR * share : share);
-}
-
 /* --- view */
 
 void replica_view(const struct replica *replica, struct replica_view *out_view)
@@ -346,7 +293,9 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
         return;
     }
     const struct guard_stats *guard = guard_stats(replica->guard);
-    out_stats->snapshots_taken = replica->adapter.snapshots_taken;
+    uint64_t storing = replica->adapter.snapshot.base != NULL ? 1 : 0;
+    out_stats->snapshots_taken =
+        replica->adapter.snapshots_taken - guard->snapshots_delayed - storing;
     if (replica->disk != NULL) {
         disk_write_times(replica->disk, &out_stats->disk_write_last_us,
                          &out_stats->disk_write_max_us);
@@ -355,6 +304,11 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
         guard->commits_held + guard->messages_split + guard->snapshots_refused +
         guard->snapshots_spared + guard->terms_corrected + guard->snapshots_unread +
         guard->results_dropped + guard->votes_opened + guard->votes_ignored + guard->terms_told;
+}
+
+const char *replica_problem(const struct replica *replica, enum replica_problem problem)
+{
+    return replica_snapshots_problem(replica->snapshots, problem);
 }
 
 const struct fsm *replica_fsm(const struct replica *replica)

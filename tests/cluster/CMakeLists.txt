@@ -12,6 +12,9 @@ add_executable(virtual_hosts virtual_hosts.c)
 target_link_libraries(virtual_hosts PRIVATE fsm-base)
 set_target_properties(virtual_hosts PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+add_executable(refusing_kernel refusing_kernel.c)
+set_target_properties(refusing_kernel PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
 add_executable(lease_holder lease_holder.c)
 target_link_libraries(lease_holder PRIVATE tenure-client)
 set_target_properties(lease_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -56,6 +56,8 @@ struct stable_snapshot {
     struct raft_configuration configuration;
     void *base;
     size_t len;
+    bool damaged;
+    uint64_t damaged_bit;
 };
 
 struct fake_disk {
@@ -208,6 +210,12 @@ void fake_disk_set_snapshot(struct fake_disk *disk, const struct raft_snapshot *
     disk->snapshot.len = len;
 }
 
+void fake_disk_damage_snapshot(struct fake_disk *disk, uint64_t bit)
+{
+    disk->snapshot.damaged = true;
+    disk->snapshot.damaged_bit = bit;
+}
+
 /* A copy for libraft, which takes it. */
 static struct raft_snapshot *stable_snapshot_read(struct fake_disk *disk)
 {
@@ -260,7 +268,13 @@ static void complete_get(struct fake_disk *disk, struct op_fake *op)
 {
     int code = fake_take_failure(disk, FAKE_DISK_CALL_SNAPSHOT_GET_DONE);
     disk->snapshot_reads++;
-    op->get->cb(op->get, code == 0 ? stable_snapshot_read(disk) : NULL, code);
+    struct raft_snapshot *snapshot = code == 0 ? stable_snapshot_read(disk) : NULL;
+    if (snapshot != NULL && disk->snapshot.damaged) {
+        uint8_t *bytes = snapshot->bufs[0].base;
+        uint64_t bit = disk->snapshot.damaged_bit;
+        bytes[bit / 8 % snapshot->bufs[0].len] ^= (uint8_t)(1u << bit % 8);
+    }
+    op->get->cb(op->get, snapshot, code);
 }
 
 /* Complete what is due at the head of the queue. */

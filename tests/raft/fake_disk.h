@@ -99,6 +99,10 @@ bool fake_disk_is_reading_snapshot(const struct fake_disk *disk);
 /* A snapshot that somebody else finished this moment. Copies everything. */
 void fake_disk_set_snapshot(struct fake_disk *disk, const struct raft_snapshot *snapshot);
 
+/* Until the next snapshot is stored, a read of it for a peer has this bit flipped, counted modulo
+ * its length. A start reads it whole: what refuses a damaged one then is not part of this disk. */
+void fake_disk_damage_snapshot(struct fake_disk *disk, uint64_t bit);
+
 /* The snapshot's bytes as they would be read. */
 struct slice fake_disk_snapshot(const struct fake_disk *disk);
 

@@ -9,6 +9,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/command_codec.h"
+#include "raft/message_codec.h"
 
 #define LATENCY_NS_MIN 100000u
 #define LATENCY_NS_SPREAD 400000u
@@ -134,6 +135,19 @@ static void schedule_frame(struct world_node *node, unsigned to, struct slice by
     event_schedule(event, *last);
 }
 
+static void schedule_damaged_chunk(struct world_node *node, unsigned to, struct message *message)
+{
+    uint8_t bytes[MESSAGE_CHUNK_LEN_MAX];
+    memcpy(bytes, message->chunk.bytes.base, message->chunk.bytes.len);
+    bytes[message->chunk.bytes.len / 2] ^= 1;
+    message->chunk.bytes.base = bytes;
+    struct buf frame;
+    buf_init(&frame, REPLICA_MESSAGE_LEN_MAX);
+    message_encode(message, &frame);
+    schedule_frame(node, to, buf_slice(&frame));
+    buf_deinit(&frame);
+}
+
 static bool cb_send(void *ctx, uint64_t peer_id, bool bulk, struct slice bytes)
 {
     struct world_node *node = ctx;
@@ -141,6 +155,20 @@ static bool cb_send(void *ctx, uint64_t peer_id, bool bulk, struct slice bytes)
     int to = node_by_id(world, peer_id);
     if (to < 0 || world->nodes[to].replica == NULL || world->cut[node->idx][to]) {
         return false;
+    }
+    if (bulk && world->clock.now_ns < node->next_bulk_ns) {
+        return false;
+    }
+    if (bulk && bytes.len > MESSAGE_CHUNK_LEN_MAX) {
+        node->next_bulk_ns = world->clock.now_ns + world->chunk_pause_ms * WORLD_MS;
+    }
+    struct message message;
+    if (bulk && world->damages_chunks && message_decode(bytes, &message) == STATUS_OK) {
+        if (message.kind == MESSAGE_KIND_SNAPSHOT_CHUNK) {
+            schedule_damaged_chunk(node, (unsigned)to, &message);
+            return true;
+        }
+        message_release(&message);
     }
     CHECK(bytes.len <= REPLICA_MESSAGE_LEN_MAX);
     world->message_len_max = max_u64(world->message_len_max, bytes.len);

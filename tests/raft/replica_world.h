@@ -47,6 +47,7 @@ struct world_node {
     uint64_t installs;
     uint64_t messages_out; /* libraft's and ours */
     uint64_t bulk_out;
+    uint64_t next_bulk_ns; /* see chunk_pause_ms */
 };
 
 struct world {
@@ -59,6 +60,8 @@ struct world {
     unsigned loss_per_mille; /* of frames; and so many come twice, or out of order */
     unsigned double_per_mille;
     unsigned reorder_per_mille;
+    unsigned chunk_pause_ms; /* a slow link: between two frames of a snapshot */
+    bool damages_chunks;     /* the sender does, before it computes their checksum */
     /* Settings of the replicas that are booted from now on. */
     unsigned voters_wanted;
     unsigned voters_born; /* what world_init_cluster asks for; 0: the setting of the replica */

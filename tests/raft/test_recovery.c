@@ -35,8 +35,8 @@ static const struct recovery_options OPTIONS = {.token_floor = 2 * FLOOR,
 static unsigned steps;   /* calls so far that change what a power cut or a kill leaves */
 static unsigned kill_at; /* the process ends in place of that one; 0: never */
 static bool no_room;     /* for anything but libraft's probes */
-static bool no_names;    /* files without a name can't be given one */
-static bool no_exchange; /* of two names */
+static bool no_names;    /* snapshots can't be given theirs */
+static int exchange_error; /* of two names; 0: it works */
 
 static void step(void)
 {
@@ -52,11 +52,13 @@ int posix_fallocate(int fd, off_t at, off_t len)
                                                  : errno;
 }
 
-int linkat(int from_fd, const char *from, int to_fd, const char *to, int flags)
+int rename(const char *from, const char *to)
 {
     step();
     errno = EIO;
-    return no_names ? -1 : (int)syscall(SYS_linkat, from_fd, from, to_fd, to, flags);
+    return no_names && strstr(from, "tmp-snapshot") != NULL
+               ? -1
+               : (int)syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, 0);
 }
 
 int renameat(int from_fd, const char *from, int to_fd, const char *to)
@@ -68,9 +70,8 @@ int renameat(int from_fd, const char *from, int to_fd, const char *to)
 int renameat2(int from_fd, const char *from, int to_fd, const char *to, unsigned flags)
 {
     step();
-    errno = EINVAL;
-    return no_exchange && flags != 0 ? -1
-                                     : (int)syscall(SYS_renameat2, from_fd, from, to_fd, to, flags);
+    errno = exchange_error;
+    return exchange_error != 0 ? -1 : (int)syscall(SYS_renameat2, from_fd, from, to_fd, to, flags);
 }
 
 int fsync(int fd)
@@ -435,12 +436,12 @@ static void test_recovery__a_disk_that_fails_changes_nothing(void **state)
     assert_int_equal(recover(dir), STATUS_IO);
     no_names = false;
     expect_as_it_was(dir);
-    no_exchange = true;
+    exchange_error = EIO;
     for (unsigned i = 0; i < 3; i++) {
         assert_int_equal(recover(dir), STATUS_IO);
         expect_as_it_was(dir);
     }
-    no_exchange = false;
+    exchange_error = 0;
     assert_int_equal(recover(dir), STATUS_OK);
     expect_recovered(dir);
 }
