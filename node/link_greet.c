@@ -167,7 +167,12 @@ void link_end(struct link *link, enum status status)
 {
     struct links *links = link->links;
     bool greeted = link->state != LINK_STATE_GREETING && link->state != LINK_STATE_EXPECTING;
-    if (greeted || link_is_twin_probe(link) || status == STATUS_OK || status == STATUS_IO) {
+    if (greeted || status == STATUS_OK || status == STATUS_IO) {
+        link_close(link, false);
+        return;
+    }
+    if (link_is_twin_probe(link)) {
+        links->twin_probe.wanted = false; /* no copy of this node fails our handshake */
         link_close(link, false);
         return;
     }

@@ -113,6 +113,8 @@ bool link_take_twin_refusal(struct link *link, const struct link_refused *refuse
         yield_to_twin(links, refused->why);
     } else if (refused->code == LINK_REFUSAL_SELF) {
         yield_to_probed(links); /* an earlier release says no more, and does not stop itself */
+    } else {
+        links->twin_probe.wanted = false; /* the address is somebody else's now */
     }
     return true;
 }

@@ -72,6 +72,19 @@ def grant(cluster, node, key):
     check(code == 0, f"take {key}: exit {code}: {out}{err}")
 
 
+def no_replays(nodes):
+    """For a second none of them takes a packet for a replay."""
+    def count():
+        total = 0
+        for node in nodes:
+            with node.api() as api:
+                total += api.result("metrics")["fields"]["tenure_gossip_replayed_total"]
+        return total
+    before = count()
+    time.sleep(1.0)
+    return count() == before
+
+
 def case_twin(rounds):
     """Twins of the leader and of a follower stop, whether they find the original or a peer finds
     them, and never get a link."""
@@ -153,6 +166,7 @@ def case_twin_of_paused(rounds):
             expect_finding(cluster, members, node_id)
             grant(cluster, original, "after")
             cluster.digests()
+            wait_until(lambda: no_replays(members), "the original's gossip is heard", 10.0)
 
 
 def case_no_twin(rounds):
