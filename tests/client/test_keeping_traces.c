@@ -192,8 +192,7 @@ static void play_answer(struct player *player, const char *const *words, const s
     (void)place;
     struct open_call *call = find_call(player, words[0]);
     assert_non_null(call);
-    bool invalid = call->kind == CALL_KIND_RELEASE && strcmp(words[1], "INVALID") == 0;
-    const struct outcome outcome = invalid ? (struct outcome){0} : outcome_of(words + 1);
+    const struct outcome outcome = outcome_of(words + 1);
     const struct keeping_attached attached = {.meta = call->meta[0] != '\0' ? slice_text(call->meta)
                                                                             : (struct slice){0}};
     call->answer.outcome = &outcome;
@@ -210,8 +209,7 @@ static void play_answer(struct player *player, const char *const *words, const s
         say_release(player, call);
         return;
     } else {
-        release_end(&player->keeping, &call->release, invalid ? NULL : &call->answer,
-                    player->now_ns);
+        release_end(&player->keeping, &call->release, &call->answer, player->now_ns);
     }
     *call = (struct open_call){0};
 }
