@@ -2,7 +2,8 @@
 # hand.
 add_library(sim-nodes STATIC
     sim.c sim_accidents.c sim_check.c sim_clients.c sim_faults.c sim_history.c sim_members.c
-    sim_network.c sim_tls.c sim_waits.c sim_watch.c $<TARGET_OBJECTS:sim-glue>)
+    sim_network.c sim_snapshot_damage.c sim_tls.c sim_waits.c sim_watch.c
+    $<TARGET_OBJECTS:sim-glue>)
 target_link_libraries(sim-nodes PUBLIC node-side raft-bench tenure-client)
 
 # What keeps a node among others is the product's, once more, on the simulator's seams.

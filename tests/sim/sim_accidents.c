@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "tests/sim/sim_snapshot_damage.h"
 
 #define PAUSE_MS_MAX 1000u /* between two accidents */
 #define RETRY_MS     50u   /* after one that made no sense */
@@ -27,6 +28,7 @@ static void on_step(void *arg);
 
 static const struct accident accidents[] = {
     {"restart", begin_restart},
+    {"snapshot", sim_snapshot_damage_begin},
 };
 
 #define ACCIDENT_COUNT (sizeof accidents / sizeof accidents[0])
