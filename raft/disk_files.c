@@ -343,6 +343,7 @@ int disk_watermark_write(struct disk *disk)
     if (closed_end(disk, &end) != 0) {
         return -1;
     }
+    end = max_u64(end, disk->watermark.closed);         /* a segment may have been lost */
     watermark->closed = min_u64(end, watermark->index); /* the rest may still be cut back */
     uint64_t sequence = disk->watermark_sequence + 1;
     uint8_t slot[WATERMARK_SLOT_LEN];
