@@ -5,12 +5,14 @@ tenure_library(node-core SOURCES
     dispatch.c
     dispatch_agreement.c
     dispatch_feed.c
+    dispatch_health.c
     dispatch_members.c
     dispatch_orders.c
     dispatch_reads.c
     dispatch_watch.c
     dispatch_writes.c
     forwarder.c
+    health.c
     holds.c
     leadership.c
     peer_frame.c
@@ -38,6 +40,7 @@ tenure_library(node-gossip SOURCES
 
 # Gossip and the configuration of the log, seen together, and who should have which role.
 tenure_library(node-members SOURCES
+    lag.c
     members.c
     namesakes.c
     orders.c

@@ -51,6 +51,7 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     list_init(&dispatch->feedings);
     dispatch->forwarder = forwarder_create();
     leadership_init(&dispatch->leadership);
+    dispatch->health = health_create();
     list_init(&dispatch->free_proposals);
     list_init(&dispatch->free_points);
     list_init(&dispatch->points);
@@ -202,6 +203,7 @@ void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_
         dispatch->peers_up[dispatch->peer_count++] = peer_id;
     }
     forwarder_peer_up(dispatch->forwarder, peer_id);
+    health_peer_up(dispatch->health);
     replica_link_up(dispatch->replica, peer_id);
     dispatch->look_at_ns = 0;
     dispatch_agreement_meet(dispatch, peer_id);
@@ -222,6 +224,7 @@ void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t no
     }
     replica_link_down(dispatch->replica, peer_id, dispatch->now_ns);
     leadership_peer_down(&dispatch->leadership, peer_id);
+    health_peer_down(dispatch->health, peer_id);
     dispatch_strangers_lost(dispatch, peer_id);
     dispatch_feed_peer_down(dispatch, peer_id);
     if (dispatch->route.peer_id == peer_id) {
@@ -235,6 +238,7 @@ void dispatch_peer_silent(struct dispatch *dispatch, uint64_t peer_id, uint64_t 
 {
     see_time(dispatch, now_ns);
     replica_link_silent(dispatch->replica, peer_id, dispatch->now_ns);
+    health_peer_silent(dispatch->health, peer_id, true);
     dispatch->look_at_ns = 0;
 }
 
@@ -243,6 +247,7 @@ void dispatch_peer_heard(struct dispatch *dispatch, uint64_t peer_id, uint64_t n
 {
     see_time(dispatch, now_ns);
     replica_link_up(dispatch->replica, peer_id);
+    health_peer_silent(dispatch->health, peer_id, false);
     dispatch->look_at_ns = 0;
 }
 
@@ -295,6 +300,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
     }
     dispatch->unfinished =
         dispatch->unfinished || reads_kept_waiting(router_reads(dispatch->router));
+    dispatch_health_turn(dispatch);
     dispatch_feed_turn(dispatch);
     dispatch_watch_turn(dispatch);
     drain_turn(dispatch);
@@ -327,6 +333,7 @@ void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now
 {
     see_time(dispatch, now_ns);
     forwarder_stalled(dispatch->forwarder, stall_ns, dispatch->now_ns);
+    leadership_paused(&dispatch->leadership, stall_ns);
 }
 
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view)
@@ -398,6 +405,7 @@ void dispatch_destroy(struct dispatch *dispatch)
     router_destroy(dispatch->router);
     watchers_destroy(dispatch->watchers);
     forwarder_destroy(dispatch->forwarder);
+    health_destroy(dispatch->health);
     proto_decoder_destroy(dispatch->decoder);
     read_answer_deinit(&dispatch->answer);
     buf_deinit(&dispatch->command);
@@ -497,8 +505,11 @@ void dispatch_reply(struct dispatch *dispatch, struct request *request,
 
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload)
 {
+    struct frame_health report;
     struct frame_leader frame;
-    if (frame_leader_decode(payload, &frame) == STATUS_OK) {
+    if (frame_health_decode(payload, &report) == STATUS_OK) {
+        health_receive(dispatch->health, peer_id, &report);
+    } else if (frame_leader_decode(payload, &frame) == STATUS_OK) {
         struct leadership_news news = {
             .peer_id = peer_id,
             .term = frame.term,

@@ -177,12 +177,30 @@ struct dispatch_view {
     bool spare;   /* the leader says that the log here is no longer kept up */
     bool removed; /* the leader says that this node is no member any more: stop it */
     bool left;    /* it is none since it was asked to leave: stop it */
-    bool ready; /* a leader is known and everything it had committed when asked is applied here; a
-                 * spare: a leader answered within 1 s. Never while the state differs */
+    bool ready; /* caught up now, see leadership.h. Never while the state differs */
     uint64_t ready_checked_ns;
     uint32_t format; /* as it was set */
 };
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view);
+
+/* What this node has measured, and what its peers report (health.h). */
+struct dispatch_health {
+    uint64_t leader_id;       /* that this node hears now, or itself; 0: none */
+    uint64_t leader_of_peers; /* that a linked peer hears; 0: none */
+    bool commit_stalled;      /* the leader cannot commit */
+    unsigned voters_missing;  /* on a follower: out of reach or behind, as the leader reports */
+    bool behind;              /* a follower with a log that lags (lag.h); by so much: */
+    uint64_t lag_entries;
+    uint64_t lag_ms;
+};
+void dispatch_health(const struct dispatch *dispatch, struct dispatch_health *out_health);
+
+/* True if that peer is linked and reports that it hears no leader. */
+bool dispatch_peer_is_leaderless(const struct dispatch *dispatch, uint64_t peer_id);
+
+/* For replica_transfer(): of the voters that are fit to lead, the one with most of the log. 0:
+ * there is none, or this node does not serve. */
+uint64_t dispatch_transfer_target(struct dispatch *dispatch);
 
 /* How many voters a majority can be made of now, as the leader sees it; on others 0. */
 unsigned dispatch_voters_up(struct dispatch *dispatch);
@@ -204,6 +222,7 @@ struct dispatch_stats {
     uint64_t origins;  /* opened by this node */
     uint64_t reads;
     uint64_t reads_waited_due;
+    uint64_t connectivity_transfers; /* of leadership to a better connected voter, begun here */
     struct waiters_stats waiters;
     struct watchers_stats watchers;
 };

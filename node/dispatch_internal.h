@@ -9,6 +9,7 @@
 #include "node/agreement.h"
 #include "node/dispatch.h"
 #include "node/forwarder.h"
+#include "node/health.h"
 #include "node/leadership.h"
 #include "node/members.h"
 #include "node/peer_frame.h"
@@ -97,6 +98,7 @@ struct dispatch {
     struct router *router;
     struct forwarder *forwarder;
     struct leadership leadership;
+    struct health *health; /* owned */
     struct replica_view view;
     struct route route;
     bool view_changed;
@@ -298,6 +300,11 @@ bool dispatch_is_spare(const struct dispatch *dispatch);
 
 /* A frame. */
 void dispatch_receive_role(struct dispatch *dispatch, struct slice payload);
+
+/* --- dispatch_health.c */
+
+/* In each turn, after the replica's. */
+void dispatch_health_turn(struct dispatch *dispatch);
 
 /* --- dispatch_orders.c */
 

@@ -115,6 +115,7 @@ void dispatch_see_members(struct dispatch *dispatch,
         .seats = seats,
         .seat_count = count,
         .last_index = replica.last_index,
+        .commit_index = replica.commit_index,
         .format = fsm_format(replica_fsm(dispatch->replica)),
         .now_ns = dispatch->now_ns,
     };

@@ -323,9 +323,8 @@ static void take_step(struct dispatch *dispatch, const struct order *order,
         return;
     case ORDER_STEP_TRANSFER: {
         bool once = order->kind == ORDER_KIND_TRANSFER;
-        if (replica_transfer(dispatch->replica, once ? order->id : 0, on_step_done, dispatch) !=
-                STATUS_OK &&
-            once) {
+        uint64_t id = once && order->id != 0 ? order->id : dispatch_transfer_target(dispatch);
+        if (replica_transfer(dispatch->replica, id, on_step_done, dispatch) != STATUS_OK && once) {
             *verdict = (struct order_verdict){.status = STATUS_NOT_LEADER};
         }
         dispatch->view_changed = true;

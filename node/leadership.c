@@ -19,7 +19,28 @@ void leadership_init(struct leadership *leadership)
 void leadership_set_replica(struct leadership *leadership,
                             const struct leadership_replica *replica)
 {
+    if (replica->leader_id == 0 && leadership->replica.leader_id != 0) {
+        leadership->reached_term = 0; /* the same leader may be far ahead when it is back */
+    }
+    if (replica->leader != leadership->replica.leader) {
+        leadership->lag = (struct lag){0};
+    }
     leadership->replica = *replica;
+}
+
+void leadership_set_progress(struct leadership *leadership,
+                             const struct leadership_progress *progress, uint64_t now_ns)
+{
+    leadership->progress = *progress;
+    lag_update(&leadership->lag, progress->target_index, progress->index, now_ns);
+}
+
+void leadership_paused(struct leadership *leadership, uint64_t pause_ns)
+{
+    if (pause_ns >= LAG_BEHIND_NS) {
+        leadership->paused = true;
+        leadership->lag.behind = true; /* a read point that waited in the socket is old, too */
+    }
 }
 
 void leadership_heard(struct leadership *leadership, const struct leadership_news *news,
@@ -50,6 +71,7 @@ void leadership_peer_down(struct leadership *leadership, uint64_t peer_id)
 
 void leadership_reached(struct leadership *leadership, uint64_t term, uint64_t now_ns)
 {
+    leadership->paused = false;
     if (term >= leadership->reached_term) {
         leadership->reached_term = term;
         leadership->reached_ns = now_ns;
@@ -90,23 +112,38 @@ uint64_t leadership_leader(const struct leadership *leadership, uint64_t *out_te
     return belief.leader_id;
 }
 
+uint64_t leadership_live_leader(const struct leadership *leadership, uint64_t now_ns)
+{
+    uint64_t leader_id = believe(leadership).leader_id;
+    bool heard = leadership->heard_ns != 0 && now_ns - leadership->heard_ns <= LEADERSHIP_HEARD_NS;
+    bool live = leadership->replica.has_table ? !leadership->progress.leader_silent : heard;
+    return live || leader_id == leadership->replica.node_id ? leader_id : 0;
+}
+
+bool leadership_commit_stalled(const struct leadership *leadership)
+{
+    return leadership->replica.serving &&
+           (leadership->lag.behind || leadership->progress.append_refused);
+}
+
 bool leadership_ready(const struct leadership *leadership, uint64_t now_ns,
                       uint64_t *out_checked_ns)
 {
     struct belief belief = believe(leadership);
-    if (belief.leader_id == 0 || !leadership->replica.running) {
+    if (leadership_live_leader(leadership, now_ns) == 0 || !leadership->replica.running) {
         return false;
     }
     if (belief.leader_id == leadership->replica.node_id) {
         *out_checked_ns = now_ns;
-        return belief.serving;
+        return belief.serving && !leadership->paused && !leadership_commit_stalled(leadership);
     }
     if (leadership->replica.has_table) {
         *out_checked_ns = leadership->reached_ns;
-        return leadership->reached_term == belief.term;
+        return leadership->reached_term == belief.term && !leadership->paused &&
+               !leadership->lag.behind;
     }
     *out_checked_ns = leadership->heard_ns;
-    return leadership->heard_ns != 0 && now_ns - leadership->heard_ns <= LEADERSHIP_HEARD_NS;
+    return true;
 }
 
 uint64_t leadership_ready_until_ns(const struct leadership *leadership, uint64_t now_ns)
@@ -119,8 +156,8 @@ uint64_t leadership_ready_until_ns(const struct leadership *leadership, uint64_t
 bool leadership_wants_probe(const struct leadership *leadership)
 {
     struct route route = leadership_route(leadership);
-    return route.kind == ROUTE_KIND_PEER && route.has_table &&
-           leadership->reached_term != route.term;
+    bool unconfirmed = route.kind == ROUTE_KIND_PEER && leadership->reached_term != route.term;
+    return route.kind != ROUTE_KIND_NONE && route.has_table && (unconfirmed || leadership->paused);
 }
 
 static struct belief believe(const struct leadership *leadership)

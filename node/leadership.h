@@ -5,8 +5,10 @@
  * contradict each other. All of it is a hint: whoever acts on it is refused by a leader that it was
  * not meant for.
  *
- * Ready means for a member with a log that a read point of the present leader was reached here; for
- * a node without one that a leader was heard of within LEADERSHIP_HEARD_NS. Pure. */
+ * Ready means caught up now. A follower with a log has reached a read point of the present leader
+ * since it last lost that leader, still gets its heartbeats, and does not lag (lag.h) behind the
+ * commit index in them. A leader commits what it appends. A node without a log has heard of a
+ * leader within LEADERSHIP_HEARD_NS. Pure. */
 #ifndef NODE_LEADERSHIP_H_
 #define NODE_LEADERSHIP_H_
 
@@ -14,6 +16,7 @@
 #include <stdint.h>
 
 #include "fsm/base/units.h"
+#include "node/lag.h"
 
 #define LEADERSHIP_HEARD_NS (1000u * NS_PER_MS)
 
@@ -26,6 +29,14 @@ struct leadership_replica {
     bool serving; /* leads, and an entry of its own term is applied */
     uint64_t term;
     uint64_t leader_id; /* 0: unknown */
+};
+
+/* How far the replica is; this changes in every turn. */
+struct leadership_progress {
+    uint64_t target_index; /* a leader: its last index; others: the leader's commit index */
+    uint64_t index;        /* applied; on a follower also on its disk */
+    bool leader_silent;  /* its heartbeats have stopped, though the link may be up */
+    bool append_refused; /* a leader: too few voters have room for an entry */
 };
 
 /* Where requests go. */
@@ -59,12 +70,21 @@ struct leadership {
     uint64_t heard_ns;
     uint64_t reached_term; /* a read point of this term's leader was reached here */
     uint64_t reached_ns;
+    struct leadership_progress progress;
+    struct lag lag;
+    bool paused; /* the process stood still, and has reached no read point since */
 };
 
 void leadership_init(struct leadership *leadership);
 
 void leadership_set_replica(struct leadership *leadership,
                             const struct leadership_replica *replica);
+
+void leadership_set_progress(struct leadership *leadership,
+                             const struct leadership_progress *progress, uint64_t now_ns);
+
+/* The process did not run for so long: after LAG_BEHIND_NS what it knows is out of date. */
+void leadership_paused(struct leadership *leadership, uint64_t pause_ns);
 
 /* A LEADER frame of that peer. What it says of a third node is believed only where nothing better
  * is known. */
@@ -80,6 +100,12 @@ struct route leadership_route(const struct leadership *leadership);
 /* Who leads, as far as is known; 0: unknown. */
 uint64_t leadership_leader(const struct leadership *leadership, uint64_t *out_term,
                            bool *out_serving);
+
+/* The same, but 0 also for a leader that has fallen silent: only voters forget theirs. */
+uint64_t leadership_live_leader(const struct leadership *leadership, uint64_t now_ns);
+
+/* This node leads, and its entries are refused or wait too long for their commit. */
+bool leadership_commit_stalled(const struct leadership *leadership);
 
 bool leadership_ready(const struct leadership *leadership, uint64_t now_ns,
                       uint64_t *out_checked_ns);

@@ -228,6 +228,14 @@ bool links_peer_up(const struct links *links, uint64_t peer_id)
     return target != NULL && target->up != NULL;
 }
 
+bool links_peer_stopped(const struct links *links, uint64_t peer_id)
+{
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    return target != NULL && target->up == NULL && !target->fell_silent &&
+           target->port_closed_ns != 0 &&
+           loop_now_ns(links->loop) - target->port_closed_ns < LINK_DEAD_NS;
+}
+
 bool links_peer_one_way(const struct links *links, uint64_t peer_id)
 {
     const struct link_target *target = link_targets_find(&links->targets, peer_id);
@@ -387,6 +395,8 @@ void link_detach(struct link *link, bool refused)
     } else if (target->up == link) {
         target->up = NULL;
         target->reached = false;
+        target->fell_silent = link->silence_told;
+        target->port_closed_ns = 0;
         link_target_failed(target, refused, &links->rng, now_ns);
         target->dial_at_ns += links->self.node_id > target->id ? YIELD_NS : 0;
     }

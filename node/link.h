@@ -151,6 +151,10 @@ void links_hold(struct links *links, bool held);
 const char *links_peer_address(const struct links *links, uint64_t peer_id);
 bool links_peer_up(const struct links *links, uint64_t peer_id);
 
+/* True while the peer's process is evidently not running: its host refuses connections, and its
+ * last link did not fall silent first, as it does behind a firewall that rejects packets. */
+bool links_peer_stopped(const struct links *links, uint64_t peer_id);
+
 /* True while there is a link to the peer and it is not found where it says it is. */
 bool links_peer_one_way(const struct links *links, uint64_t peer_id);
 

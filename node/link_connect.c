@@ -281,6 +281,9 @@ static void on_connect(uv_connect_t *connect, int st)
         return;
     }
     bool needless = link->target == NULL || (link->target->up != NULL) != link->probes;
+    if (st == UV_ECONNREFUSED && !needless) {
+        link->target->port_closed_ns = loop_now_ns(links->loop);
+    }
     if (st != 0 || needless) {
         link_close(link, false);
         return;

@@ -32,6 +32,8 @@ struct link_target {
     bool reached;      /* a connection that we made has found it there; until its link breaks */
     bool once;         /* a seed that is forgotten when it fails: a name led there, just then */
     bool wanted;       /* one of these, which was asked who it is: no link leads there yet */
+    bool fell_silent;  /* its last link ended in silence, not by a close */
+    uint64_t port_closed_ns; /* when its host last refused a connection; 0: not since a link */
     struct link *dial; /* borrowed; NULL: none in progress */
     struct link *up;   /* borrowed; NULL: not up */
 };

@@ -65,7 +65,8 @@ static struct members_note *note_of(struct members *members, const struct member
     return found;
 }
 
-/* Whether its log is close to the leader's, and was written to since it last lacked something. */
+/* Whether its log is close to the leader's, in entries and in time, and was written to since it
+ * last lacked something. */
 static bool has_caught_up(const struct members_view *view, const struct members_seat *seat,
                           struct members_note *note)
 {
@@ -77,7 +78,9 @@ static bool has_caught_up(const struct members_view *view, const struct members_
     }
     note->match_index = seat->match_index;
     bool stuck = lag > 0 && view->now_ns - note->behind_since_ns >= MEMBERS_STUCK_NS;
-    return lag <= MEMBERS_LAG_MAX && !stuck;
+    bool measured = seat->link_up && seat->id != view->self_id;
+    lag_update(&note->lag, measured ? view->commit_index : 0, seat->match_index, view->now_ns);
+    return lag <= MEMBERS_LAG_MAX && !stuck && !note->lag.behind;
 }
 
 /* Earlier than it is by what it was ill for before, of a voter. Others are of use whenever they are

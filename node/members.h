@@ -12,6 +12,7 @@
 #define NODE_MEMBERS_H_
 
 #include "node/gossip/swim.h"
+#include "node/lag.h"
 #include "node/roles.h"
 
 #define MEMBERS_SEATS_MAX 64u
@@ -44,6 +45,7 @@ struct members_view {
     const struct members_seat *seats;
     unsigned seat_count; /* at most MEMBERS_SEATS_MAX */
     uint64_t last_index; /* of this node's log */
+    uint64_t commit_index; /* for members_for_roles */
     uint32_t format;     /* for members_for_roles: that the log and the state here have */
     uint64_t now_ns;
 };
@@ -58,6 +60,7 @@ struct members {
         uint64_t ill_before_ns; /* until then, and not forgotten */
         uint64_t match_index;
         uint64_t behind_since_ns; /* with that index; 0: it has all */
+        struct lag lag;           /* behind the commit index, while its link is up */
         uint64_t dead_since_ns;   /* 0: it is not */
     } notes[MEMBERS_SEATS_MAX];
     unsigned count;

@@ -133,8 +133,8 @@ void node_stop(struct node *node)
     struct replica_view view;
     replica_view(node->replica, &view);
     node->phase = NODE_PHASE_TRANSFERRING;
-    if (!view.leader ||
-        replica_transfer(node->replica, 0, on_transferred, node) != STATUS_OK) {
+    if (!view.leader || replica_transfer(node->replica, dispatch_transfer_target(node->dispatch),
+                                         on_transferred, node) != STATUS_OK) {
         drain(node);
     } else {
         loop_timer_set(node->upkeep, loop_now_ns(node->loop) + TRANSFER_NS);

@@ -13,6 +13,13 @@ struct census {
     unsigned voters;
     unsigned voters_up; /* that a majority can be made of */
     unsigned standbys;
+    uint64_t voter_lag_max; /* on the leader: entries that the last of the voters lacks */
+};
+
+/* Whether writes through this node can be expected to work, and whose fault it is if not. */
+struct diagnosis {
+    const char *name;   /* for programs, such as doctor; docs/operations.md lists them */
+    const char *reason; /* NULL: they can */
 };
 
 struct metric_row {
@@ -31,15 +38,20 @@ static void add_identity(const struct node *node, const struct replica_view *vie
 static uint64_t voters_designed(const struct node *node);
 static void add_health(const struct node *node, const struct replica_view *view,
                        struct fields *out);
+static void add_health_metrics(const struct node *node, struct fields *out);
+static bool is_ready(const struct node *node);
+static unsigned redundancy_left(const struct census *census);
+static bool is_degraded(const struct node *node, const struct census *census);
 static void add_table(const struct node *node, struct fields *out);
 static void add_agreement(const struct node *node, struct fields *out);
 static enum agreement_verdict verdict_of(const struct node *node);
 static const char *state_name(const struct node *node, const struct replica_view *view);
 static const char *why_not_sound(const struct node *node);
 static const char *why_outside(const struct node *node);
-static const char *why_not_writable(const struct replica_view *view,
-                                    const struct dispatch_view *known,
-                                    const struct census *census);
+static struct diagnosis diagnose(const struct node *node, const struct replica_view *view,
+                                 const struct dispatch_health *health, const struct census *census);
+static struct diagnosis diagnose_no_leader(const struct node *node,
+                                           const struct dispatch_health *health);
 
 void node_report_hello(void *ctx, struct fields *out_fields)
 {
@@ -53,7 +65,8 @@ void node_report_hello(void *ctx, struct fields *out_fields)
 
 void node_report_status(void *ctx, struct fields *out_fields)
 {
-    const struct node *node = ctx;
+    struct node *node = ctx;
+    node_tell_stall(node); /* the question may have waited in it */
     struct replica_view view;
     replica_view(node->replica, &view);
     fields_add_text(out_fields, "version", TENURE_VERSION);
@@ -92,7 +105,9 @@ void node_report_status(void *ctx, struct fields *out_fields)
 
 void node_report_metrics(void *ctx, struct fields *out_fields)
 {
-    const struct node *node = ctx;
+    struct node *node = ctx;
+    node_tell_stall(node);
+    add_health_metrics(node, out_fields);
     add_traffic_metrics(node, out_fields);
     add_request_metrics(node, out_fields);
     add_raft_metrics(node, out_fields);
@@ -237,22 +252,31 @@ static void add_raft_metrics(const struct node *node, struct fields *out)
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
 
-/* Who leads knows whose log stands still; the others know of links alone. */
+/* The leader knows which voters keep up, and reports that. A follower adds what it sees itself. */
 static void take_census(const struct node *node, const struct replica_view *view,
                         struct census *out_census)
 {
     *out_census = (struct census){0};
     out_census->count = node_configuration(node, out_census->members);
+    struct dispatch_health health;
+    dispatch_health(node->dispatch, &health);
     for (unsigned i = 0; i < out_census->count; i++) {
         const struct replica_member *member = &out_census->members[i];
-        bool up = member->id == view->node_id || links_peer_up(node->links, member->id);
+        bool self = member->id == view->node_id;
+        bool up = self ? !health.behind : links_peer_up(node->links, member->id);
         if (member->role == REPLICA_MEMBER_ROLE_VOTER) {
+            uint64_t lag = sub_or_zero_u64(view->last_index, member->match_index);
+            if (view->leader && !self) {
+                out_census->voter_lag_max = max_u64(out_census->voter_lag_max, lag);
+            }
             out_census->voters++;
             out_census->voters_up += up ? 1 : 0;
         } else if (member->role == REPLICA_MEMBER_ROLE_STANDBY) {
             out_census->standbys++;
         }
     }
+    uint64_t reported_up = sub_or_zero_u64(out_census->voters, health.voters_missing);
+    out_census->voters_up = (unsigned)min_u64(out_census->voters_up, reported_up);
     unsigned voters_up = dispatch_voters_up(node->dispatch);
     out_census->voters_up = voters_up > 0 ? voters_up : out_census->voters_up;
 }
@@ -288,15 +312,18 @@ static void add_health(const struct node *node, const struct replica_view *view,
 {
     struct dispatch_view known;
     dispatch_view(node->dispatch, &known);
+    struct dispatch_health health;
+    dispatch_health(node->dispatch, &health);
     struct census census;
     take_census(node, view, &census);
-    uint64_t designed = voters_designed(node);
     const char *unsound = why_not_sound(node);
     const char *outside = why_outside(node);
     bool waits = view->state == REPLICA_STATE_EMPTY && outside != NULL;
-    const char *reason = unsound != NULL ? unsound
-                         : waits         ? outside
-                                         : why_not_writable(view, &known, &census);
+    struct diagnosis diagnosis = unsound != NULL ? (struct diagnosis){"local", unsound}
+                                 : waits         ? (struct diagnosis){"local", outside}
+                                                 : diagnose(node, view, &health, &census);
+    const char *reason = diagnosis.reason;
+    bool reads = view->disk_full || (known.ready && health.commit_stalled);
     const char *role = node_role_name(view->role);
     if (known.spare || (view->role == REPLICA_MEMBER_ROLE_NONE && node->admitted)) {
         role = "spare"; /* no log says so; the leader does */
@@ -309,25 +336,69 @@ static void add_health(const struct node *node, const struct replica_view *view,
         fields_add_id(out, "leader_id", known.leader_id);
     }
     fields_add_bool(out, "live", true);
-    fields_add_bool(out, "ready", known.ready);
-    fields_add_bool(out, "read", reason == NULL || (view->disk_full && unsound == NULL));
+    fields_add_bool(out, "ready", is_ready(node));
+    fields_add_bool(out, "read", reason == NULL || (reads && unsound == NULL));
     fields_add_bool(out, "write", reason == NULL);
     /* Who is not let in may be served all the same, by the leader. */
     const char *told = reason != NULL ? reason : outside;
     fields_add_text(out, "reason", told == NULL ? "" : told);
     fields_add_bool(out, "members_full", node_cluster_is_full(node));
-    fields_add_u64(out, "voters_designed", designed);
+    fields_add_u64(out, "voters_designed", voters_designed(node));
     fields_add_u64(out, "voters", census.voters);
     fields_add_u64(out, "voters_up", census.voters_up);
     fields_add_u64(out, "standbys", census.standbys);
-    /* How many more voters may fail before no majority is left. */
-    unsigned majority = census.voters / 2 + 1;
-    fields_add_u64(out, "redundancy_left",
-                   census.voters_up > majority ? census.voters_up - majority : 0);
-    /* A node without the configuration can't judge. */
-    bool degraded = census.count > 0 &&
-                    (census.voters < designed || census.voters_up < census.voters);
-    fields_add_bool(out, "degraded", degraded);
+    fields_add_u64(out, "redundancy_left", redundancy_left(&census));
+    fields_add_bool(out, "degraded", is_degraded(node, &census));
+    fields_add_text(out, "diagnosis", diagnosis.name);
+    fields_add_u64(out, "lag_entries", health.lag_entries);
+    fields_add_u64(out, "lag_ms", health.lag_ms);
+}
+
+static void add_health_metrics(const struct node *node, struct fields *out)
+{
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    struct dispatch_health health;
+    dispatch_health(node->dispatch, &health);
+    struct dispatch_stats dispatch;
+    dispatch_stats(node->dispatch, &dispatch);
+    struct census census;
+    take_census(node, &view, &census);
+    const struct metric_row rows[] = {
+        {"tenure_ready", is_ready(node) ? 1 : 0},
+        {"tenure_has_leader", health.leader_id != 0 ? 1 : 0},
+        {"tenure_lag_entries", health.lag_entries},
+        {"tenure_lag_ms", health.lag_ms},
+        {"tenure_voter_lag_entries_max", census.voter_lag_max},
+        {"tenure_voters", census.voters},
+        {"tenure_voters_up", census.voters_up},
+        {"tenure_redundancy_left", redundancy_left(&census)},
+        {"tenure_degraded", is_degraded(node, &census) ? 1 : 0},
+        {"tenure_connectivity_transfers_total", dispatch.connectivity_transfers},
+    };
+    add_metrics(rows, sizeof rows / sizeof rows[0], out);
+}
+
+/* A node that is shutting down is about to refuse calls. */
+static bool is_ready(const struct node *node)
+{
+    struct dispatch_view known;
+    dispatch_view(node->dispatch, &known);
+    return known.ready && node->phase == NODE_PHASE_RUNNING;
+}
+
+/* How many more voters may fail before no majority is left. */
+static unsigned redundancy_left(const struct census *census)
+{
+    unsigned majority = census->voters / 2 + 1;
+    return census->voters_up > majority ? census->voters_up - majority : 0;
+}
+
+/* A node without the configuration can't judge. */
+static bool is_degraded(const struct node *node, const struct census *census)
+{
+    return census->count > 0 &&
+           (census->voters < voters_designed(node) || census->voters_up < census->voters);
 }
 
 static void add_table(const struct node *node, struct fields *out)
@@ -418,28 +489,72 @@ static const char *why_outside(const struct node *node)
                                : "no member of a cluster answers where this node was told to join";
 }
 
-/* NULL when writes can be expected to work. */
-static const char *why_not_writable(const struct replica_view *view,
-                                    const struct dispatch_view *known,
-                                    const struct census *census)
+static struct diagnosis diagnose(const struct node *node, const struct replica_view *view,
+                                 const struct dispatch_health *health, const struct census *census)
 {
     if (view->state == REPLICA_STATE_EMPTY) {
-        return "this node belongs to no cluster yet";
+        return (struct diagnosis){"local", "this node belongs to no cluster yet"};
     }
     if (view->state != REPLICA_STATE_RUNNING) {
-        return "this node has stopped";
+        return (struct diagnosis){"local", "this node has stopped"};
     }
-    if (known->leader_id == 0) {
-        return "no leader is known";
+    if (node->phase != NODE_PHASE_RUNNING) {
+        return (struct diagnosis){"local", "this node is shutting down"};
+    }
+    if (health->leader_id == 0) {
+        return diagnose_no_leader(node, health);
     }
     if (view->leader && !view->serving) {
-        return "the leader has not committed an entry of its term yet";
+        return (struct diagnosis){"commit_stalled",
+                                  "the leader has not committed an entry of its term yet"};
     }
     if (view->leader && census->voters_up < census->voters / 2 + 1) {
-        return "no majority of the voters is reachable and can write";
+        return (struct diagnosis){"commit_stalled",
+                                  "no majority of the voters is reachable and can write"};
     }
     if (view->disk_full) {
-        return "disk full";
+        return (struct diagnosis){view->append_refused ? "commit_stalled" : "local", "disk full"};
     }
-    return known->ready ? NULL : "not caught up with the leader yet";
+    if (health->commit_stalled) {
+        return (struct diagnosis){"commit_stalled", "the leader cannot commit"};
+    }
+    return is_ready(node) ? (struct diagnosis){"ok", NULL}
+                          : (struct diagnosis){"behind", "not caught up with the leader yet"};
+}
+
+/* Silence proves nothing: the voters that this node does not hear may have a leader. So a quorum
+ * counts as lost only if too many voters are evidently not running. */
+static struct diagnosis diagnose_no_leader(const struct node *node,
+                                           const struct dispatch_health *health)
+{
+    const char *no_leader = "no leader is known";
+    if (health->leader_of_peers != 0) {
+        return (struct diagnosis){"cut_off", "this node is cut off from the leader"};
+    }
+    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct members_view view = {0};
+    if (node->gossips) {
+        node_see_members(node, seats, &view);
+    }
+    unsigned voters = 0;
+    unsigned leaderless = 0;
+    unsigned stopped = 0;
+    for (unsigned i = 0; i < view.seat_count; i++) {
+        uint64_t id = seats[i].id;
+        if (seats[i].role != ROLE_VOTER) {
+            continue;
+        }
+        const struct swim_member *known = swim_find(view.swim, id);
+        bool gossips = known != NULL && known->heard && known->answers;
+        voters++;
+        if (id == view.self_id || dispatch_peer_is_leaderless(node->dispatch, id)) {
+            leaderless++;
+        } else if (links_peer_stopped(node->links, id) && !gossips) {
+            stopped++;
+        }
+    }
+    unsigned majority = voters / 2 + 1;
+    bool lost = stopped > 0 && voters - stopped < majority;
+    const char *name = leaderless >= majority ? "electing" : lost ? "no_quorum" : "unknown";
+    return (struct diagnosis){name, no_leader};
 }

@@ -100,7 +100,7 @@ static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN])
     replica_view(node->replica, &view);
     (void)snprintf(out_what, WHAT_LEN, "There is no room for the log in %.400s.",
                    node->config.data);
-    return view.disk_full;
+    return view.disk_low;
 }
 
 static bool detect_twin(const struct node *node, char out_what[WHAT_LEN])

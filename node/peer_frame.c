@@ -7,6 +7,8 @@
  *   QUERY             ticket 8, term 8, left_ms 4, request
  *   QUERY_REPLY       ticket 8, status 2, reply (of status 0 only)
  *   LEADER            term 8, leader 8, serving 1
+ *     health report   term 8, leader 8, stalled 1, unfit 1, voters missing 1, voters linked 1,
+ *                     members linked 1
  *   PEERS             count 2, then of each: id 8, role 1, address
  *   ADMIT             id 8, address
  *   ADMIT_REPLY       status 2, leader 8, address
@@ -240,6 +242,33 @@ enum status frame_leader_decode(struct slice payload, struct frame_leader *out_f
     struct frame_leader frame = {.term = read_u64(&reader)};
     frame.leader_id = read_u64(&reader);
     frame.serving = read_bool(&reader);
+    if (!reader.failed) {
+        *out_frame = frame;
+    }
+    return verdict(&reader);
+}
+
+void frame_health_encode(const struct frame_health *frame, struct buf *out)
+{
+    buf_append_u64(out, frame->term);
+    buf_append_u64(out, frame->leader_id);
+    buf_append_u8(out, frame->stalled ? 1 : 0);
+    buf_append_u8(out, frame->unfit ? 1 : 0);
+    buf_append_u8(out, frame->voters_missing);
+    buf_append_u8(out, frame->voters_linked);
+    buf_append_u8(out, frame->members_linked);
+}
+
+enum status frame_health_decode(struct slice payload, struct frame_health *out_frame)
+{
+    struct reader reader = {.rest = payload};
+    struct frame_health frame = {.term = read_u64(&reader)};
+    frame.leader_id = read_u64(&reader);
+    frame.stalled = read_bool(&reader);
+    frame.unfit = read_bool(&reader);
+    frame.voters_missing = (uint8_t)read_number(&reader, 1);
+    frame.voters_linked = (uint8_t)read_number(&reader, 1);
+    frame.members_linked = (uint8_t)read_number(&reader, 1);
     if (!reader.failed) {
         *out_frame = frame;
     }

@@ -75,6 +75,18 @@ struct frame_leader {
     bool serving;       /* it has applied an entry of its own term */
 };
 
+/* A health report (health.h). It travels as a LEADER frame that is longer than the one above: a
+ * release without reports ignores that, but closes the link on a type that it does not know. */
+struct frame_health {
+    uint64_t term;
+    uint64_t leader_id;     /* that the sender hears, or itself; 0: none */
+    bool stalled;           /* it leads and cannot commit */
+    bool unfit;             /* it should not be made the leader */
+    uint8_t voters_missing; /* of a leader: voters that are out of reach or behind */
+    uint8_t voters_linked;  /* of a voter: to how many it has a link, counting itself */
+    uint8_t members_linked; /* likewise, of all roles */
+};
+
 /* PEERS: from a leader, what each node is to the cluster, and where it is. */
 enum frame_role {
     FRAME_ROLE_UNKNOWN = 0, /* not a member */
@@ -184,6 +196,7 @@ void frame_read_point_reply_encode(const struct frame_read_point_reply *frame, s
 void frame_query_encode(const struct frame_query *frame, struct buf *out);
 void frame_query_reply_encode(const struct frame_query_reply *frame, struct buf *out);
 void frame_leader_encode(const struct frame_leader *frame, struct buf *out);
+void frame_health_encode(const struct frame_health *frame, struct buf *out);
 void frame_peers_encode(const struct frame_peer *peers, uint32_t count, struct buf *out);
 void frame_admit_encode(const struct frame_admit *frame, struct buf *out);
 void frame_admit_reply_encode(const struct frame_admit_reply *frame, struct buf *out);
@@ -209,6 +222,7 @@ NODISCARD enum status frame_query_decode(struct slice payload, struct frame_quer
 NODISCARD enum status frame_query_reply_decode(struct slice payload,
                                                struct frame_query_reply *out_frame);
 NODISCARD enum status frame_leader_decode(struct slice payload, struct frame_leader *out_frame);
+NODISCARD enum status frame_health_decode(struct slice payload, struct frame_health *out_frame);
 
 /* Writes at most `count_max` peers, which is at least what the payload announces or it is
  * MALFORMED. */

@@ -140,7 +140,7 @@ static bool passed(const struct roles *roles, const struct roles_view *view, uin
     return found;
 }
 
-static bool may_inherit(const struct roles_view *view, const struct roles_member *member)
+bool roles_may_inherit(const struct roles_view *view, const struct roles_member *member)
 {
     return member->id != view->self_id && member->role == ROLE_VOTER && member->may_vote &&
            roles_well(member);
@@ -152,12 +152,12 @@ uint64_t roles_heir(const struct roles_view *view, uint32_t attempt)
     bool leaves = view->isolated;
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        heirs += may_inherit(view, member) ? 1 : 0;
+        heirs += roles_may_inherit(view, member) ? 1 : 0;
         leaves = leaves || (member->id == view->self_id && !member->may_vote);
     }
     uint32_t before = heirs > 0 ? attempt % heirs : 0;
     for (unsigned i = 0; i < view->count && leaves; i++) {
-        if (may_inherit(view, &view->members[i]) && before-- == 0) {
+        if (roles_may_inherit(view, &view->members[i]) && before-- == 0) {
             return view->members[i].id;
         }
     }

@@ -106,6 +106,9 @@ struct roles {
 
 struct roles_step roles_next(struct roles *roles, const struct roles_view *view);
 
+/* Whether that member could take leadership over now. */
+bool roles_may_inherit(const struct roles_view *view, const struct roles_member *member);
+
 /* Who is to lead in the place of a leader that may not vote, or that most members can't ask; 0:
  * nobody can, or it may go on. Another one at each attempt: a voter with a full disk may pass for
  * well, and never takes over. */

@@ -82,7 +82,7 @@ struct tenure_node_options {
 TENURE_NODE_API struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
                                                       struct tenure_failure *out_failure);
 
-/* Whether it knows a leader and has applied what that had committed; waits for it at most so long.
+/* Whether it knows a leader and is caught up with it now; waits for it at most so long.
  * As long as it belongs to no cluster it is not ready. */
 TENURE_NODE_API bool tenure_node_ready(struct tenure_node *node, uint64_t wait_ms);
 

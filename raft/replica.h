@@ -74,8 +74,15 @@ struct replica_view {
     uint64_t commit_index;
     uint64_t applied_index;
     uint64_t last_index;
+    uint64_t stored_index; /* the last that is on disk; a follower may have applied later ones */
     uint64_t last_term; /* of the last entry that is on disk; 0: there is none */
-    bool disk_full;
+    /* On a follower: the commit index in the last AppendEntries, and whether two election timeouts
+     * have passed since that came. */
+    uint64_t leader_commit_index;
+    bool leader_silent;
+    bool disk_full;      /* one of the next two */
+    bool disk_low;       /* this node's own disk is full, or nearly */
+    bool append_refused; /* this leader's last entry found too few voters with room for it */
     uint64_t clock_lost_ms; /* cluster time given away to stalls in this term */
 };
 

@@ -147,6 +147,8 @@ struct replica {
     raft_term campaign_term;  /* in which the leader was lost */
     unsigned campaign_asked;  /* how often, in this one */
     struct buf scratch_message;
+    raft_index leader_commit_index; /* of the last AppendEntries that was not of an old term */
+    uint64_t leader_heard_ns;
 
     struct replica_snapshots *snapshots; /* owned */
 

@@ -264,8 +264,11 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
     out_view->commit_index = raft->commit_index;
     out_view->applied_index = raft->last_applied;
     out_view->last_index = last_index(replica);
+    out_view->stored_index = raft->last_stored;
     out_view->last_term = guard_log_term(replica->guard);
-    out_view->disk_full = replica->disk_full || (replica->disk != NULL && disk_low(replica->disk));
+    out_view->disk_low = replica->disk != NULL && disk_low(replica->disk);
+    out_view->append_refused = replica->disk_full;
+    out_view->disk_full = out_view->disk_low || out_view->append_refused;
     if (out_view->leader) {
         out_view->leader_id = out_view->transferring ? 0 : replica->identity.node_id;
         out_view->clock_lost_ms =
@@ -274,6 +277,9 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
         /* libraft clears the hint of voters only, when their timer fires. */
         uint64_t leader_id = raft->follower_state.current_leader.id;
         out_view->leader_id = replica_links_up(replica, leader_id) ? leader_id : 0;
+        out_view->leader_commit_index = replica->leader_commit_index;
+        out_view->leader_silent =
+            replica->now_ns - replica->leader_heard_ns > 2 * ms_to_ns(replica->config.election_ms);
     }
 }
 

@@ -32,23 +32,23 @@ static const struct rule {
     const char *advice;
 } rules[] = {
     {"no_cluster", true, "cluster_id", SIGN_EMPTY, 0, "reason", "This node belongs to no cluster.",
-     "Make one with `tenure cluster init`, or start the node with a join token of a member. If it "
+     "If a cluster exists, check --data, or start the node with a join token of a member. If it "
      "has one, its log says as `join_unanswered` where it looks for members: they must be reached "
-     "there from this machine."},
-    {"no_writes", true, "write", SIGN_NO, 0, "reason",
-     "Nobody is granted anything; what is held stays held.",
-     "Start the nodes that are down. If the disks of most voters are lost: operations.md, \"When a "
-     "quorum is lost\"."},
+     "there from this machine. Run `tenure cluster init` only if there is no cluster yet: a second "
+     "one would grant the same keys."},
     {"states_differ", true, "digest_equal", SIGN_NO, 0, "digest_compared_index",
      "The states of the voters are not equal.",
      "Keep copies of all data directories before anything else: operations.md, \"Do the replicas "
      "agree?\"."},
     {"degraded", true, "degraded", SIGN_YES, 0, "redundancy_left",
-     "Voters are missing, and so many more may fail before the cluster stops.",
-     "`tenure cluster members` shows who is down: start it, or let a new node join. On the leader "
-     "it shows who lags, too: look at its disk."},
-    {"members_down", true, "members_down", SIGN_NOT_ZERO, 0, NULL, "Members are down.",
-     "Start them; one that will not come back is taken out with `tenure cluster remove`."},
+     "Voters are missing, behind or out of this node's reach. As far as this node sees, so many "
+     "more may fail before the cluster stops.",
+     "Stop no healthy voter while that is 0. `tenure cluster members` shows who is down: start it, "
+     "or let a new node join. On the leader it shows who lags, too: look at its disk."},
+    {"members_down", true, "members_down", SIGN_NOT_ZERO, 0, NULL,
+     "Members are down, or cut off from this node.",
+     "Look on their hosts, and start them. Take one out with `tenure cluster remove` only if it "
+     "will not come back."},
     {"members_full", true, "members_full", SIGN_YES, 0, "members",
      "The cluster has as many members as it can have. A newcomer waits until a spare has been dead "
      "for an hour.",
@@ -95,8 +95,52 @@ static const struct rule {
 
 #define RULE_COUNT (sizeof rules / sizeof rules[0])
 
+/* Why a node cannot write, by its `diagnosis`. The last row stands for any other value. Recovery
+ * beside a cluster that still serves makes two holders of one key, so only one row leads there. */
+static const struct outage {
+    const char *diagnosis;
+    const char *name;
+    const char *what;
+    const char *advice;
+} outages[] = {
+    {"behind", "behind",
+     "The cluster has a leader, but this node has not caught up with it. Calls through this node "
+     "may be slow or time out.",
+     "Wait if it has just started. If `lag_ms` in `tenure status` does not fall, look at this "
+     "node's disk (`disk_write_last_us` in `tenure metrics`) and at its link to the leader."},
+    {"cut_off", "cut_off",
+     "The cluster has a leader, which other members reach and this node does not. Only calls "
+     "through this node fail.",
+     "Repair the network between this node and the leader. If a voter reaches everyone, leadership "
+     "moves there by itself."},
+    {"commit_stalled", "no_writes",
+     "The cluster has a leader, but it cannot commit, or only slowly. What is held stays held.",
+     "Run `tenure doctor` on each voter and look for full, slow or hanging disks."},
+    {"electing", "no_writes",
+     "A majority of the voters is running, but none of them leads. Nobody is granted anything; "
+     "what is held stays held.",
+     "An election takes a second or two. If this lasts, start the voters that are down, and run "
+     "`tenure doctor` on the others."},
+    {"no_quorum", "no_writes",
+     "The cluster has no quorum: too many voters are not running. Nobody is granted anything; what "
+     "is held stays held.",
+     "Start the nodes that are down. Only if you have seen on their hosts that the disks of most "
+     "voters are lost: operations.md, \"When a quorum is lost\"."},
+    {"unknown", "no_writes",
+     "This node hears no leader, and cannot tell whether it is cut off or most voters are down. "
+     "The others may be serving.",
+     "Change no data on this node's word. Run `tenure doctor` on the hosts of the other voters: if "
+     "one of them has a leader, repair the network. See operations.md, \"When a node has no "
+     "leader\"."},
+    {"local", "no_writes", "Writes through this node cannot be expected to work.",
+     "See the reason and the other findings, and ask another node about the cluster."},
+};
+
+#define OUTAGE_COUNT (sizeof outages / sizeof outages[0])
+
 static const struct tenure_field *field_of(const struct tenure_reply *reply, const char *name);
 static bool applies(const struct rule *rule, const struct tenure_reply *reply);
+static struct rule rule_of_outage(const struct tenure_reply *reply);
 static bool rule_of_warning(const struct tenure_reply *reply, const struct tenure_field *field,
                             struct rule *out_rule);
 static void add_finding(const struct cli *cli, const struct rule *rule,
@@ -123,6 +167,11 @@ enum exit_code command_doctor(struct cli *cli)
             healthy = false;
             add_finding(cli, &warning, NULL, findings);
         }
+    }
+    struct rule outage = rule_of_outage(reply);
+    if (applies(&outage, reply)) {
+        healthy = false;
+        add_finding(cli, &outage, field_of(reply, "reason"), findings);
     }
     for (size_t i = 0; i < RULE_COUNT; i++) {
         if (!applies(&rules[i], reply)) {
@@ -177,6 +226,30 @@ static bool applies(const struct rule *rule, const struct tenure_reply *reply)
         return field->number < rule->limit;
     }
     return false;
+}
+
+/* Of a node of a release without `diagnosis` only its leader says anything. */
+static struct rule rule_of_outage(const struct tenure_reply *reply)
+{
+    const struct tenure_field *field = field_of(reply, "diagnosis");
+    const struct tenure_field *leader = field_of(reply, "leader_id");
+    bool has_leader = leader != NULL && leader->text != NULL && leader->text[0] != '\0';
+    const char *diagnosis = has_leader ? "local" : "unknown";
+    if (field != NULL && field->text != NULL) {
+        diagnosis = field->text;
+    }
+    size_t idx = 0;
+    while (idx + 1 < OUTAGE_COUNT && strcmp(outages[idx].diagnosis, diagnosis) != 0) {
+        idx++;
+    }
+    return (struct rule){
+        .name = outages[idx].name,
+        .problem = true,
+        .field = "write",
+        .sign = SIGN_NO,
+        .what = outages[idx].what,
+        .advice = outages[idx].advice,
+    };
 }
 
 /* False if the field is no warning. The rule borrows from the reply. */

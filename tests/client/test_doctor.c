@@ -16,18 +16,19 @@
 #include "tests/client/fake_node.h"
 
 #define OUTPUT_LEN_MAX 8192u
+#define FIELDS_MAX     32u
 
 static const char *program;
 static char output[OUTPUT_LEN_MAX];
 
-/* A healthy voter of three, and in its place `other` where that has the name of one of its values.
- * Returns the exit code. */
-static int ask(const struct proto_field *other, const char *options)
+/* A healthy voter of three, with `others` in the place of its values of those names, or beside
+ * them. Returns the exit code. */
+static int ask_with(const struct proto_field *others, size_t other_count, const char *options)
 {
 #define NAMED(text) .name = {(const uint8_t *)(text), sizeof(text) - 1}
 #define FLAG(text, value) {NAMED(text), .kind = PROTO_VALUE_KIND_BOOL, .number = (value)}
 #define NUMBER(text, value) {NAMED(text), .kind = PROTO_VALUE_KIND_U64, .number = (value)}
-    struct proto_field fields[] = {
+    const struct proto_field healthy[] = {
         {NAMED("cluster_id"), .kind = PROTO_VALUE_KIND_TEXT, .text = slice_text("0a0b")},
         FLAG("write", 1),
         {NAMED("reason"), .kind = PROTO_VALUE_KIND_TEXT, .text = slice_text("no leader is known")},
@@ -48,9 +49,17 @@ static int ask(const struct proto_field *other, const char *options)
         {NAMED("old_keys"), .kind = PROTO_VALUE_KIND_TEXT},
         NUMBER("state_lost_ago_ms", 600000),
     };
-    size_t count = sizeof fields / sizeof fields[0];
-    for (size_t i = 0; other != NULL && i < count; i++) {
-        fields[i] = slice_equal(fields[i].name, other->name) ? *other : fields[i];
+    struct proto_field fields[FIELDS_MAX];
+    size_t count = sizeof healthy / sizeof healthy[0];
+    CHECK(count + other_count <= FIELDS_MAX);
+    memcpy(fields, healthy, sizeof healthy);
+    for (size_t k = 0; k < other_count; k++) {
+        size_t i = 0;
+        while (i < count && !slice_equal(fields[i].name, others[k].name)) {
+            i++;
+        }
+        fields[i] = others[k];
+        count += i == count ? 1 : 0;
     }
     const struct fake_step step = {
         .kind = FAKE_STEP_ANSWER,
@@ -66,6 +75,11 @@ static int ask(const struct proto_field *other, const char *options)
     int status = pclose(pipe);
     fake_node_stop(node, false);
     return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+}
+
+static int ask(const struct proto_field *other, const char *options)
+{
+    return ask_with(other, other != NULL ? 1 : 0, options);
 }
 
 static void test_doctor__finds_nothing_where_nothing_is_wrong(void **state)
@@ -133,12 +147,54 @@ static void test_doctor__findings_are_objects_in_json(void **state)
     json_decref(object);
 }
 
+#define TEXT(name, value) {NAMED(name), .kind = PROTO_VALUE_KIND_TEXT, .text = slice_text(value)}
+
+static void test_doctor__advises_recovery_only_without_a_quorum(void **state)
+{
+    (void)state;
+    const struct {
+        struct proto_field field;
+        const char *said;
+    } rows[] = {
+        {TEXT("diagnosis", "behind"), "problem behind"},
+        {TEXT("diagnosis", "cut_off"), "problem cut_off"},
+        {TEXT("diagnosis", "commit_stalled"), "cannot commit"},
+        {TEXT("diagnosis", "electing"), "none of them leads"},
+        {TEXT("diagnosis", "unknown"), "cannot tell"},
+        {TEXT("diagnosis", "local"), "through this node"},
+        {TEXT("diagnosis", "of_a_later_release"), "through this node"},
+        {TEXT("leader_id", ""), "cannot tell"}, /* an earlier release */
+        {TEXT("leader_id", "00000000000000a1"), "through this node"},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        const struct proto_field fields[] = {FLAG("write", 0), rows[i].field};
+        assert_int_equal(ask_with(fields, 2, ""), 1);
+        assert_non_null(strstr(output, rows[i].said));
+        assert_null(strstr(output, "When a quorum is lost"));
+    }
+    const struct proto_field lost[] = {FLAG("write", 0), TEXT("diagnosis", "no_quorum")};
+    assert_int_equal(ask_with(lost, 2, ""), 1);
+    assert_non_null(strstr(output, "When a quorum is lost"));
+}
+
+static void test_doctor__a_warning_of_the_node_is_a_finding(void **state)
+{
+    (void)state;
+    const struct proto_field fields[] = {TEXT("warning_hot", "At 90 \x1b degrees."),
+                                         TEXT("advice_hot", "Cool it.")};
+    assert_int_equal(ask_with(fields, 2, ""), 1);
+    assert_string_equal(output,
+                        "problem hot\n    At 90 \\x1b degrees.\n    Cool it.\nSee above.\n");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_doctor__finds_nothing_where_nothing_is_wrong),
         cmocka_unit_test(test_doctor__says_what_is_wrong_and_what_to_do),
         cmocka_unit_test(test_doctor__findings_are_objects_in_json),
+        cmocka_unit_test(test_doctor__advises_recovery_only_without_a_quorum),
+        cmocka_unit_test(test_doctor__a_warning_of_the_node_is_a_finding),
     };
     if (argc != 2) {
         (void)fprintf(stderr, "usage: test_doctor PROGRAM\n");

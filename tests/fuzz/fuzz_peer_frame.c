@@ -63,6 +63,7 @@ static void try_reads(uint8_t type, struct slice payload, struct buf *again)
 static void try_members(uint8_t type, struct slice payload, struct buf *again)
 {
     struct frame_leader leader;
+    struct frame_health health;
     struct frame_admit admit;
     struct frame_admit_reply admit_reply;
     struct frame_digest digest;
@@ -71,6 +72,9 @@ static void try_members(uint8_t type, struct slice payload, struct buf *again)
     uint32_t count = 0;
     if (type == FRAME_TYPE_LEADER && frame_leader_decode(payload, &leader) == STATUS_OK) {
         frame_leader_encode(&leader, again);
+        compare(again, payload, true);
+    } else if (type == FRAME_TYPE_LEADER && frame_health_decode(payload, &health) == STATUS_OK) {
+        frame_health_encode(&health, again);
         compare(again, payload, true);
     } else if (type == FRAME_TYPE_PEERS &&
                frame_peers_decode(payload, PEERS_MAX_HERE, peers, &count) == STATUS_OK) {

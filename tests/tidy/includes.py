@@ -22,7 +22,7 @@ LIBRARIES = [
 # Files of node/ that decide and do nothing else.
 NODE_PURE = (r"node/(config|request|router|waiters|watchers|roles|members|metrics|address)\w*\.[ch]"
              r"|node/(orders|reads|holds|window|leadership|agreement|peer_frame|endpoint)\.[ch]"
-             r"|node/(link_frame|link_peers|shared_owners)\.[ch]"
+             r"|node/(health|lag|link_frame|link_peers|shared_owners)\.[ch]"
              r"|node/gossip/(swim|packet|seal)\w*\.[ch]")
 CLIENT_PURE = r"client/(session|holding|protocol)\w*\.[ch]"
 RAFT_PURE = r"raft/(batch|cluster_clock|read_index|change_rules|message_codec)\.[ch]"
