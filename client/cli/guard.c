@@ -19,8 +19,7 @@
 
 #include "client/cli/cli.h"
 
-#define NS_PER_S     1000000000ull
-#define BEGIN_MS_MAX 250u /* for the loss watch to begin; it needs two round trips */
+#define NS_PER_S 1000000000ull
 
 /* How the process ends. */
 enum verdict {
@@ -52,7 +51,6 @@ __attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan
 static void change_name(char *const *argv);
 static bool pin(pid_t group);
 static bool open_files(struct watch *watch);
-static void await_loss_watch(const struct watch *watch);
 static bool step(struct watch *watch);
 static void read_loss_report(struct watch *watch);
 static bool obey(struct watch *watch);
@@ -81,6 +79,11 @@ bool guard_start(struct guard *guard, const struct guard_plan *plan)
         (void)waitpid(pid, NULL, 0);
     }
     return false;
+}
+
+void guard_await_watch(const struct guard *guard, int timeout_ms)
+{
+    (void)poll(&(struct pollfd){.fd = guard->orders_fd, .events = POLLIN}, 1, timeout_ms);
 }
 
 void guard_extend(const struct guard *guard, uint64_t until_ns)
@@ -121,15 +124,12 @@ __attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan
     (void)sigfillset(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
     change_name(plan->argv);
-    if (!pin(plan->group) || setsid() < 0 || !open_files(&watch)) {
-        _exit(VERDICT_BROKEN);
-    }
-    watch.loss_pid = loss_watch_start(plan->lease, &watch.loss_fd); /* its path may be relative */
-    await_loss_watch(&watch);
-    if (chdir("/") != 0 ||
+    if (!pin(plan->group) || setsid() < 0 || !open_files(&watch) ||
         send(watch.orders_fd, &ready, sizeof ready, MSG_NOSIGNAL) != sizeof ready) {
         _exit(VERDICT_BROKEN);
     }
+    watch.loss_pid = loss_watch_start(plan->lease, &watch.loss_fd);
+    (void)!chdir("/"); /* only now, since the socket's path may be relative */
     while (step(&watch)) {
     }
     if (watch.loss_pid > 0) {
@@ -178,15 +178,6 @@ static bool open_files(struct watch *watch)
     return watch->orders_fd >= 0 && watch->timer_fd >= 0;
 }
 
-/* Delays the command until the watch has begun, so that it sees each change that the command makes
- * or meets. A slow node delays it only by a small part of the TTL. */
-static void await_loss_watch(const struct watch *watch)
-{
-    uint64_t ms = watch->plan.ahead_ns / NS_PER_MS / 2;
-    struct pollfd report = {.fd = watch->loss_fd, .events = POLLIN};
-    (void)poll(&report, 1, (int)(ms < BEGIN_MS_MAX ? ms : BEGIN_MS_MAX));
-}
-
 /* False: there is nothing left to guard. */
 static bool step(struct watch *watch)
 {
@@ -217,7 +208,9 @@ static void read_loss_report(struct watch *watch)
     if (read(watch->loss_fd, &report, sizeof report) != sizeof report) {
         (void)close(watch->loss_fd);
         watch->loss_fd = -1;
-    } else if (report == LOSS_REPORT_LOST && !watch->killed) {
+    } else if (report == LOSS_REPORT_WATCHING) {
+        (void)!send(watch->orders_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
+    } else if (!watch->killed) {
         watch->killed = true;
         act(watch, SIGKILL);
     }

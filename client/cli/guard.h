@@ -38,6 +38,9 @@ struct guard_plan {
 /* When this returns the group is guarded. False: no process or no descriptor was left. */
 bool guard_start(struct guard *guard, const struct guard_plan *plan);
 
+/* Waits until the guard watches the key, but no longer than that. */
+void guard_await_watch(const struct guard *guard, int timeout_ms);
+
 /* The lease lasts until then. */
 void guard_extend(const struct guard *guard, uint64_t until_ns);
 

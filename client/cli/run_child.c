@@ -59,6 +59,7 @@ static void note_end(struct run *run, int status);
 static void note_stop(struct run *run, int signal_number);
 static bool stop_ourselves(void);
 static void resume(struct run *run);
+static int look_interval_ms(const struct run_plan *plan);
 static void look_at_lease(struct run *run);
 
 void ending_signals(sigset_t *out_signals)
@@ -190,6 +191,15 @@ static bool launch(struct run *run)
         close_gate(run);
         return run->lost;
     }
+    /* The watch should see each change that the command makes or meets. Meanwhile the lease is
+     * renewed, and with a short TTL the guard needs to know. */
+    look_at_lease(run);
+    guard_await_watch(&run->guard, look_interval_ms(plan));
+    look_at_lease(run);
+    if (run->lost) {
+        close_gate(run);
+        return true;
+    }
     /* In a pipeline its other end may be a pager, which needs the terminal more. */
     if (isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
         run->reads = terminal_lend(&run->terminal, run->leader);
@@ -256,10 +266,9 @@ static bool goes_on(const struct run *run)
 
 static void tend(struct run *run)
 {
-    uint64_t look_ms = run->plan->ttl_ms / LOOK_PARTS;
     struct pollfd files[] = {{.fd = run->signal_fd, .events = POLLIN},
                              {.fd = run->plan->news_fd, .events = POLLIN}};
-    (void)poll(files, 2, look_ms < LOOK_MS_MAX ? (int)look_ms + 1 : (int)LOOK_MS_MAX);
+    (void)poll(files, 2, look_interval_ms(run->plan));
     if (files[1].revents != 0) {
         uint64_t count = 0;
         (void)!read(run->plan->news_fd, &count, sizeof count);
@@ -375,6 +384,12 @@ static void resume(struct run *run)
         (void)terminal_lend(&run->terminal, run->leader);
     }
     guard_signal(&run->guard, SIGCONT);
+}
+
+static int look_interval_ms(const struct run_plan *plan)
+{
+    uint64_t part_ms = plan->ttl_ms / LOOK_PARTS;
+    return part_ms < LOOK_MS_MAX ? (int)part_ms + 1 : (int)LOOK_MS_MAX;
 }
 
 static void look_at_lease(struct run *run)
