@@ -728,7 +728,8 @@ static void on_fatal(void *ctx, enum status status, const char *detail)
     node->failed = true;
     LOG_EVENT(node->log, LOG_LEVEL_ERROR, "fail_stop", log_text("status", status_name(status)),
               log_text("why", detail));
-    node->exit = status == STATUS_INCOMPATIBLE ? NODE_EXIT_REFUSED : NODE_EXIT_FAILED;
+    bool refused = status == STATUS_INCOMPATIBLE || status == STATUS_CORRUPT;
+    node->exit = refused ? NODE_EXIT_REFUSED : NODE_EXIT_FAILED;
     node->callbacks.on_stuck(node->callbacks.ctx, node->exit);
 }
 

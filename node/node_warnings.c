@@ -29,6 +29,7 @@ struct warning {
     }
 
 static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_log_incomplete(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_twin(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_snapshot_damaged(const struct node *node, char out_what[WHAT_LEN]);
@@ -50,6 +51,9 @@ static const struct warning warnings[] = {
     WARNING("disk_full", detect_disk_full,
             "Make room on that file system, but delete nothing in the data directory. The node "
             "continues by itself."),
+    WARNING("log_incomplete", detect_log_incomplete,
+            "Start every voter that is down: the most complete log wins, and refills this one. "
+            "Recover the cluster only if the disk of such a voter is lost."),
     WARNING("snapshot_damaged", detect_snapshot_damaged,
             "This disk changed or lost a file. Check it and the kernel log, and replace the node "
             "if it happens again. The warning ends after an hour, or with a restart."),
@@ -101,6 +105,20 @@ static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN])
     (void)snprintf(out_what, WHAT_LEN, "There is no room for the log in %.400s.",
                    node->config.data);
     return view.disk_low;
+}
+
+/* A spare is sent no entries, and is refilled before it is given a vote. */
+static bool detect_log_incomplete(const struct node *node, char out_what[WHAT_LEN])
+{
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    struct dispatch_view told;
+    dispatch_view(node->dispatch, &told);
+    (void)snprintf(out_what, WHAT_LEN,
+                   "The log ends at entry %llu and may lack entries that this node acknowledged. "
+                   "It does not vote until a leader has refilled it or all voters are running.",
+                   (unsigned long long)view.last_index);
+    return view.log_incomplete && !told.spare && view.role != REPLICA_MEMBER_ROLE_SPARE;
 }
 
 static bool detect_twin(const struct node *node, char out_what[WHAT_LEN])

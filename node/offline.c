@@ -577,6 +577,9 @@ static void tell_directory(const struct recovery_found *found, struct findings *
     fields_add_u64(out, "token", found->token);
     fields_add_u64(out, "leases", found->leases);
     fields_add_u64(out, "files_mended", found->repairs);
+    if (found->incomplete) {
+        fields_add_bool(out, "log_incomplete", true);
+    }
 }
 
 /* Named as in the status of a node. */

@@ -22,9 +22,12 @@ tenure_library(raft-side SOURCES
     guard.c
     guard_election.c
     guard_log.c
+    guard_progress.c
     guard_receive.c
     guard_send.c
     guard_snapshots.c
+    log_audit.c
+    log_history.c
     log_write.c
     message_codec.c
     read_index.c

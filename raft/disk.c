@@ -27,7 +27,6 @@
 #include "raft/disk_trace.h"
 #include "raft/message_codec.h"
 
-#define SEGMENT_LEN         (8u * 1024u * 1024u)
 #define SPACE_LOW_LEN       (3ull * SEGMENT_LEN) /* two prepared segments and some */
 #define RESERVE_ROOM_LEN    (64ull * MIB)        /* must stay free when the reserve is made again */
 #define CAPACITY_LOW_KIB    (8u * 1024u)  /* of prepared segments; libraft refuses below 4 MiB */
@@ -359,6 +358,7 @@ static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool append_
         return JOB_REMOVE_OLD;
     }
     if (disk->noted - disk->watermark.index >= WATERMARK_ENTRIES ||
+        disk->watermark.index < min_u64(disk->noted, disk->configuration_index) ||
         (watermark_behind(disk) && now_ns - disk->behind_since_ns >= WATERMARK_PERIOD_NS) ||
         (append_waits && disk->log_ticket == 0)) {
         disk->behind_since_ns = now_ns; /* for what is noted while it is written */
@@ -391,6 +391,11 @@ void disk_note_durable(struct disk *disk, raft_index index)
     if (index > disk->noted) {
         disk->noted = index;
     }
+}
+
+void disk_note_configuration(struct disk *disk, raft_index index)
+{
+    disk->configuration_index = index;
 }
 
 uint64_t disk_oldest_write(const struct disk *disk)

@@ -3,6 +3,7 @@
  *   <dir>/lock       a kernel lock while the directory is in use; holds the pid for the message
  *   <dir>/identity   who the cluster and the node are; text with a checksum
  *   <dir>/watermark  up to which index the log was certainly on this disk (disk_check.h)
+ *   <dir>/incomplete, <dir>/contradicted   marks of the log, as a rule absent
  *   <dir>/reserve    space to give back when the disk is full, so that releases go on
  *   <dir>/raft/      libraft's own files
  *
@@ -97,9 +98,23 @@ NODISCARD enum status disk_identity_store(struct disk *disk, const struct disk_i
                                           struct disk_detail *out_detail);
 
 /* disk_check() on the log, with the stored watermark in place of options->watermark. Before
- * disk_start(). */
+ * disk_start(). Marks the log as incomplete before it cuts anything. */
 NODISCARD enum status disk_verify(struct disk *disk, const struct disk_check_options *options,
                                   struct disk_state *out_state, struct disk_detail *out_detail);
+
+/* Up to which index the file says that the log is durable and committed. */
+uint64_t disk_watermark(const struct disk *disk);
+
+/* What a node has to remember of its log (log_audit.h), each by an empty file of that name. */
+enum disk_mark {
+    DISK_MARK_INCOMPLETE,   /* it may lack entries that were acknowledged */
+    DISK_MARK_CONTRADICTED, /* a leader lacked entries that are committed in it */
+};
+
+/* Whether the mark is there; and sets or removes it, durably. STATUS_IO. */
+bool disk_marked(const struct disk *disk, enum disk_mark mark);
+NODISCARD enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
+                                      struct disk_detail *out_detail);
 
 /* The raft_io for guard_create(), on `loop` (borrowed until disk_close()'s callback). Also starts
  * to make the reserve. STATUS_IO. */
@@ -110,6 +125,10 @@ NODISCARD enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
 /* The log is durable and committed up to `index` (guard_durable_index()); cheap, at any time. The
  * file follows at most one second or 256 entries behind. */
 void disk_note_durable(struct disk *disk, raft_index index);
+
+/* The last committed configuration is at `index`. The file follows that far at the next tick: a
+ * node that cut a configuration from its log would wait for the wrong voters, or for none. */
+void disk_note_configuration(struct disk *disk, raft_index index);
 
 /* At every tick. `append_waits`: libraft has entries that are not persisted yet
  * (guard_pending_entries() > 0). If none of them was handed to the disk, because a segment is

@@ -34,6 +34,12 @@
 #include "fsm/base/units.h"
 #include "raft/crc32.h"
 
+/* Messages carry no higher term (message_codec.c). */
+#define TERM_MAX (UINT64_MAX / 4)
+
+/* Elections that a node may have missed in a row: twelve days of one a second. */
+#define TERM_STEP_MAX (1ull << 20)
+
 #define METADATA_LEN             32u
 #define SNAPSHOT_META_HEADER_LEN 32u
 #define CONFIGURATION_LEN_MAX    (1024u * 1024u)
@@ -214,6 +220,24 @@ static enum status read_metadata(struct check *check)
         return check_corrupt(check, "metadata1", 0, "missing, but there is a log");
     }
     return status;
+}
+
+/* A flipped bit that raises the term breaks no order. But libraft writes the vote right after each
+ * term, so both files have the same one unless the node died in between; and only one that has been
+ * away for long takes a large step. A smaller flip costs the cluster an election and no more. */
+static enum status check_term_plausible(struct check *check)
+{
+    size_t newer = check->metadata_version[0] > check->metadata_version[1] ? 0 : 1;
+    uint64_t known = max_u64(check->metadata_term[1 - newer],
+                             max_u64(check->last_term, check->state.snapshot_term));
+    uint64_t term = check->state.term;
+    if (term <= TERM_MAX && (known == 0 || term - known < TERM_STEP_MAX)) {
+        return STATUS_OK;
+    }
+    disk_say(check->detail,
+             "metadata%zu: offset 16: the term %llu is damaged; the other files reach term %llu",
+             newer + 1, (unsigned long long)term, (unsigned long long)known);
+    return STATUS_CORRUPT;
 }
 
 /* --- snapshots -------------------------------------------------------------------------------- */
@@ -429,6 +453,12 @@ enum status disk_check(const char *dir, const struct disk_check_options *options
     }
     if (status == STATUS_OK) {
         status = check_read_log(check);
+    }
+    if (status == STATUS_OK) {
+        status = check_term_plausible(check);
+    }
+    if (status == STATUS_OK && check->lossy && options->before_loss != NULL) {
+        status = options->before_loss(options->loss_ctx, out_detail);
     }
     if (status == STATUS_OK) {
         forget_unfinished_birth(check);

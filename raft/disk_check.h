@@ -4,8 +4,9 @@
  * committed entries in silence. So everything is read and checked here first: names, checksums of
  * every batch, formats of every entry and snapshot, gaps. Three verdicts:
  *
- *   - a *tail*: damage above the durable watermark that reaches no further than one write can. The
- *     power went away in the middle of it and nobody was told that it was there. It is cut.
+ *   - a *tail*: damage above the durable watermark that reaches no further than one write can. It
+ *     is cut. As a rule the power went away in the middle of that write, but entries that were
+ *     acknowledged and went bad afterwards look the same: the owner is told first (`before_loss`).
  *   - a *leftover* of something that a kill interrupted (temporary files, a snapshot without its
  *     other half, a truncation or installation that was under way). It is finished or removed.
  *   - anything else is corruption, or the work of another version: the start is refused, and not a
@@ -47,6 +48,11 @@ struct disk_check_options {
     uint64_t watermark;   /* durable and committed up to here; 0: nothing known */
     uint64_t closed;      /* and up to here in closed segments */
     size_t write_len_max; /* 0: DISK_WRITE_LEN_MAX */
+    size_t segment_len;   /* an open segment that is shorter was truncated; 0: not known */
+    /* The log may lack entries that were acknowledged. Called before the repair destroys the
+     * evidence; an error ends the check. May be NULL. */
+    enum status (*before_loss)(void *loss_ctx, struct disk_detail *out_detail);
+    void *loss_ctx;
 };
 
 /* What is in the directory. */

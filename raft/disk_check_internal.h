@@ -70,6 +70,7 @@ struct check {
     const struct segment *end; /* where the log ends; NULL: no segment has been written to */
     size_t end_offset;
     bool contradicted; /* the log has another entry where the snapshot ends */
+    bool lossy;        /* entries that were acknowledged may be missing at its end */
 };
 
 /* --- disk_check.c */

@@ -20,6 +20,7 @@ struct segment_scan {
     size_t damage_len; /* from there to the last byte that is not zero; or to the end of a file
                           that is shorter than it should be */
     bool damaged;
+    bool truncated; /* an open one that is shorter than it was made */
     const char *why;
 };
 
@@ -157,6 +158,7 @@ static enum status scan_segment(struct check *check, const struct segment *segme
         scan.why = "the file ends behind a batch";
     }
     scan.damaged = scan.damage_len > 0;
+    scan.truncated = segment->open && content.len < check->options->segment_len;
     free(content.base);
     *out_scan = scan;
     return status;
@@ -214,7 +216,8 @@ static enum status choose_closed(struct check *check, uint64_t *out_end)
         } else if (reach > 0 && check->options->watermark > 0 &&
                    reach >= check->options->watermark) {
             /* The removals of a truncation, in the order of their indexes, were cut short: all
-             * that is missing was not committed. */
+             * that is missing was not committed. Or a segment was lost, which looks the same. */
+            check->lossy = true;
             segment_drop(check, segment, "a truncation of the log had not got further");
         } else {
             disk_say(check->detail, "%s: offset 0: the entries from %llu to %llu are missing",
@@ -293,6 +296,7 @@ static enum status judge_damage(struct check *check, size_t idx, const struct se
     }
     struct step *step = check_plan(check, scan->count > 0 ? STEP_CUT : STEP_UNLINK, segment->name);
     step->cut_len = scan->valid_len;
+    check->lossy = true;
     (void)snprintf(step->why, sizeof(step->why),
                    "a tail of %zu bytes at offset %zu was cut: %s; the log ends at %llu",
                    scan->damage_len, scan->valid_len, why, (unsigned long long)end);
@@ -344,6 +348,10 @@ static enum status read_segment(struct check *check, size_t idx, uint64_t *next)
         if (status != STATUS_OK) {
             return status;
         }
+    }
+    /* The last one may have been in the making. */
+    if (scan.truncated && (scan.valid_len > 0 || idx + 1 < check->segment_count)) {
+        check->lossy = true;
     }
     if (scan.valid_len > 0) { /* not one that was only prepared */
         check->end = segment;

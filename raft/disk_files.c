@@ -352,6 +352,11 @@ int disk_watermark_write(struct disk *disk)
                         (off_t)(sequence % 2 * WATERMARK_SLOT_STEP));
 }
 
+uint64_t disk_watermark(const struct disk *disk)
+{
+    return disk->watermark.index;
+}
+
 /* Whether slot and checksum agree; an empty slot does not, and is not damaged. */
 static bool watermark_valid(const uint8_t *slot)
 {
@@ -403,12 +408,55 @@ static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
         return disk_failed(detail, "stat", "watermark");
     }
     if (info.st_size < (off_t)(2 * WATERMARK_SLOT_STEP)) {
+        /* It is made before the log. Without it nothing shows where the log has to reach. */
+        struct disk_detail ignored;
+        if (expect_no_log(disk, &ignored) == STATUS_CORRUPT) {
+            enum status status = disk_mark_store(disk, DISK_MARK_INCOMPLETE, true, detail);
+            if (status != STATUS_OK) {
+                return status;
+            }
+        }
         errno = posix_fallocate(disk->watermark_fd, 0, 2 * WATERMARK_SLOT_STEP);
         if (errno != 0 || fsync(disk->watermark_fd) != 0 || fsync(disk->dir_fd) != 0) {
             return disk_failed(detail, "allocate", "watermark");
         }
     }
     return watermark_load(disk, detail);
+}
+
+/* --- marks ------------------------------------------------------------------------------------ */
+
+static const char *mark_name(enum disk_mark mark)
+{
+    return mark == DISK_MARK_INCOMPLETE ? "incomplete" : "contradicted";
+}
+
+bool disk_marked(const struct disk *disk, enum disk_mark mark)
+{
+    struct stat info;
+    return fstatat(disk->dir_fd, mark_name(mark), &info, 0) == 0 || errno != ENOENT;
+}
+
+/* The file is empty, so that a full disk is no obstacle and no write can tear it. */
+enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
+                            struct disk_detail *out_detail)
+{
+    const char *name = mark_name(mark);
+    if (set) {
+        int fd = openat(disk->dir_fd, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+        if (fd < 0) {
+            return disk_failed(out_detail, "make", name);
+        }
+        (void)close(fd);
+    } else if (unlinkat(disk->dir_fd, name, 0) != 0 && errno != ENOENT) {
+        return disk_failed(out_detail, "remove", name);
+    }
+    return fsync(disk->dir_fd) == 0 ? STATUS_OK : disk_failed(out_detail, "sync", disk->dir);
+}
+
+static enum status on_loss(void *ctx, struct disk_detail *out_detail)
+{
+    return disk_mark_store(ctx, DISK_MARK_INCOMPLETE, true, out_detail);
 }
 
 /* --- opening ---------------------------------------------------------------------------------- */
@@ -510,5 +558,8 @@ enum status disk_verify(struct disk *disk, const struct disk_check_options *opti
     struct disk_check_options own = *options;
     own.watermark = disk->watermark.index;
     own.closed = disk->watermark.closed;
+    own.segment_len = SEGMENT_LEN;
+    own.before_loss = on_loss;
+    own.loss_ctx = disk;
     return disk_check(path, &own, out_state, out_detail);
 }

@@ -12,6 +12,7 @@
 #include "raft/disk_watch.h"
 
 #define PATH_LEN_MAX 1024u
+#define SEGMENT_LEN  (8u * 1024u * 1024u)
 
 enum job_kind {
     JOB_NONE,
@@ -46,6 +47,7 @@ struct disk {
     uint64_t noted;              /* the index that the next write will store */
     atomic_bool segment_closed;  /* since the last write */
     uint64_t behind_since_ns;    /* 0: not behind */
+    uint64_t configuration_index; /* the watermark follows up to here at once */
 
     bool started;
     bool closing;

@@ -96,6 +96,8 @@ static int guard_io_load(struct raft_io *io, raft_term *term, raft_id *voted_for
     }
     guard->next_index = *start_index + *n_entries;
     guard->persisted_index = guard->next_index - 1;
+    guard->durable_index = min_u64(guard->options.committed_index, guard->persisted_index);
+    log_history_append(guard->history, *start_index, *entries, *n_entries);
     return 0;
 }
 
@@ -269,6 +271,7 @@ struct guard *guard_create(struct raft_io *backend, const struct guard_options *
     guard->backend = backend;
     guard->options = *options;
     guard->next_index = 1;
+    guard->history = log_history_create();
     list_init(&guard->appends);
     list_init(&guard->puts);
     list_init(&guard->gets);
@@ -298,6 +301,7 @@ struct guard *guard_create(struct raft_io *backend, const struct guard_options *
 void guard_destroy(struct guard *guard)
 {
     CHECK(list_empty(&guard->appends) && list_empty(&guard->puts) && list_empty(&guard->gets));
+    log_history_destroy(guard->history);
     free(guard->sends);
     free(guard);
 }

@@ -44,6 +44,9 @@
  *   repeats  who has not answered for a tick is sent
  *       all that is under way again with each
  *       entry that is proposed                       send: what it was sent is left out
+ *   regression  a follower that has lost entries
+ *       is counted as having them, and is never
+ *       sent them again                              receive: the leader forgets its progress
  *
  * Fail-stop. On an error of term, vote, append, truncate or snapshot, and when the disk hangs, the
  * guard *fails*: it calls on_fatal once and from then on neither calls libraft nor lets anything
@@ -88,7 +91,8 @@ enum guard_cure {
     GUARD_CURE_HIDDEN = 1 << 14,
     GUARD_CURE_REMOVED = 1 << 15,
     GUARD_CURE_REPEATS = 1 << 16,
-    GUARD_CURES_ALL = (1 << 17) - 1,
+    GUARD_CURE_REGRESSION = 1 << 17,
+    GUARD_CURES_ALL = (1 << 18) - 1,
 };
 
 #define GUARD_DISK_STALL_NS_MAX 2000000000ull /* a write that hangs longer ends the node */
@@ -105,7 +109,14 @@ struct guard_options {
     /* The node must stop: see above. Called once, possibly inside libraft, which must not be
      * called from here or later. `detail` is one line, valid during the call. */
     void (*on_fatal)(void *ctx, enum status status, const char *detail);
+    /* This leader's follower had acknowledged the log up to `had`, and now it ends at `has` or
+     * before. Not called inside libraft. May be NULL. */
+    void (*on_regression)(void *ctx, raft_id peer, raft_index had, raft_index has);
+    /* From guard_fail_contradicted(), before on_fatal. May be NULL. */
+    void (*on_contradicted)(void *ctx);
     void *ctx;
+    /* An earlier process knew the log on this disk as committed up to here. */
+    raft_index committed_index;
     /* The owner calls guard_tick() by itself; else the backend's timer does. */
     bool owner_ticks;
     uint64_t disk_stall_ns_max;
@@ -156,6 +167,9 @@ const struct guard_stats *guard_stats(const struct guard *guard);
  * be NULL. */
 void guard_fail(struct guard *guard, enum status status, const char *detail);
 
+/* guard_fail() with STATUS_CORRUPT: a leader's log lacks entries that are committed here. */
+void guard_fail_contradicted(struct guard *guard);
+
 /* A message from the network. Takes its content (entries and their batch, snapshot data and
  * configuration, all from raft_malloc), whatever becomes of it; server_id and server_address are
  * borrowed. False when it was dropped. */
@@ -195,6 +209,13 @@ size_t guard_pending_len(const struct guard *guard); /* their bytes */
 /* The highest index that is on this node's disk and committed: never goes back and never lies in
  * a part of the log that may be truncated. */
 raft_index guard_durable_index(struct guard *guard);
+
+/* The highest index that this node knows as committed, also from before its start. */
+raft_index guard_committed_index(const struct guard *guard);
+
+/* Of the entry at `index`: its term, and its fingerprint (log_history.h). 0: not known. */
+raft_term guard_entry_term(const struct guard *guard, raft_index index);
+uint32_t guard_fingerprint(const struct guard *guard, raft_index index);
 
 /* raft_assign() with L8's cure: on failure `request` is forgotten and may be freed. */
 NODISCARD int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, int role,

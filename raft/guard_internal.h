@@ -4,6 +4,7 @@
 
 #include "fsm/base/list.h"
 #include "raft/guard.h"
+#include "raft/log_history.h"
 
 #define GUARD_PEERS_MAX 128u /* twice the members that a cluster may have */
 
@@ -48,6 +49,8 @@ struct guard_peer {
     struct raft_append_entries told;
     uint64_t repeat_tick;      /* from this tick on it may get again what it was sent */
     raft_index repeated_index; /* it had been sent so much when it last got some again */
+    bool link_new;             /* it has acknowledged nothing since its link was lost */
+    uint64_t doubted_tick;     /* from then on a log that ends too early is believed; 0: none */
 };
 
 struct guard {
@@ -71,6 +74,7 @@ struct guard {
     raft_index next_index;      /* of the next entry to be appended */
     raft_index persisted_index; /* on disk without a gap */
     raft_index durable_index;
+    struct log_history *history; /* owned */
 
     struct list puts;
     struct list gets; /* not handed to the backend yet */
@@ -174,6 +178,12 @@ struct guard_peer *guard_peer(struct guard *guard, raft_id id);
 
 /* Before a tick: a reluctant node's time has not come. */
 void guard_put_off_election(struct guard *guard);
+
+/* --- guard_progress.c */
+
+/* Before libraft sees this answer: if the peer has lost entries, the leader begins anew with it. */
+void guard_note_regression(struct guard *guard, raft_id peer_id,
+                           const struct raft_append_entries_result *result);
 
 /* --- guard_receive.c */
 

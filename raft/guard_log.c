@@ -1,6 +1,7 @@
 /* The guard, term, vote and log: what is written, how far it is on disk, and L7 of entries. */
 #include "raft/guard_internal.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "fsm/base/units.h"
@@ -69,6 +70,7 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
     for (unsigned idx = 0; idx < n; idx++) {
         append->len += entries[idx].buf.len;
     }
+    log_history_append(guard->history, guard->next_index, entries, n);
     guard->next_index += n;
     append->last_index = guard->next_index - 1;
     guard->pending_entries += n;
@@ -103,6 +105,7 @@ void guard_forget_entries(struct guard *guard, raft_index index)
         guard->persisted_index = index - 1;
     }
     guard->next_index = index;
+    log_history_append(guard->history, index, NULL, 0);
 }
 
 /* Libraft calls this before every append, mostly for nothing. */
@@ -113,7 +116,7 @@ int guard_io_truncate(struct raft_io *io, raft_index index)
         /* As known before this step: its commit index may already count the entries that are about
          * to replace what is persisted. */
         if (index <= guard->durable_index) {
-            guard_fail(guard, STATUS_CORRUPT, "libraft wants to truncate committed entries");
+            guard_fail_contradicted(guard);
         }
         guard_forget_entries(guard, index);
     }
@@ -125,6 +128,36 @@ int guard_io_truncate(struct raft_io *io, raft_index index)
         guard_fail_io(guard, code, "truncating the log");
     }
     return 0;
+}
+
+void guard_fail_contradicted(struct guard *guard)
+{
+    if (guard->options.on_contradicted != NULL && !guard->failed) {
+        guard->options.on_contradicted(guard->options.ctx);
+    }
+    char detail[320];
+    (void)snprintf(detail, sizeof(detail),
+                   "the leader's log contradicts committed entries (up to %llu): the other voters "
+                   "lost data or were put back to older copies. This node has the only good copy: "
+                   "keep its data directory, stop all nodes, run `tenure cluster recover "
+                   "--yes-i-know` here, start it, and let the others join with empty directories",
+                   guard_committed_index(guard));
+    guard_fail(guard, STATUS_CORRUPT, detail);
+}
+
+raft_index guard_committed_index(const struct guard *guard)
+{
+    return max_u64(guard->durable_index, guard_raft(guard)->commit_index);
+}
+
+raft_term guard_entry_term(const struct guard *guard, raft_index index)
+{
+    return guard_term_at(&guard_raft(guard)->trail, index);
+}
+
+uint32_t guard_fingerprint(const struct guard *guard, raft_index index)
+{
+    return log_history_fingerprint(guard->history, index);
 }
 
 size_t guard_pending_entries(const struct guard *guard)

@@ -37,26 +37,35 @@ raft_term guard_term_at(const struct raft_trail *trail, raft_index index)
     return index == trail->snapshot.index ? trail->snapshot.term : 0;
 }
 
+/* Whether a log that has an entry of `term` at `index` can't hold all that is committed here. Terms
+ * never go down along a log, so the last committed entry speaks for the indexes that we lack. */
+static bool guard_denies_entry(const struct guard *guard, raft_index index, raft_term term)
+{
+    raft_index committed = guard_committed_index(guard);
+    raft_term last = guard_entry_term(guard, committed);
+    if (index > committed) {
+        return term < last;
+    }
+    raft_term ours = guard_entry_term(guard, index);
+    return ours != 0 ? term != ours : last != 0 && term > last;
+}
+
 /* Whether a committed entry of ours is denied: the work of broken disks or hands, never of Raft.
- * Libraft notices too, but its error return frees the entries twice (L9). */
-static bool guard_denies_committed(const struct raft *raft,
+ * Libraft notices what it has seen committed since its start, but its error return frees the
+ * entries twice (L9). */
+static bool guard_denies_committed(const struct guard *guard,
                                    const struct raft_append_entries *append)
 {
+    const struct raft *raft = guard_raft(guard);
     if (append->term < raft->current_term || raft->snapshot.installing) {
         return false;
     }
-    for (unsigned idx = 0; idx <= append->n_entries; idx++) {
-        raft_index index = append->prev_log_index + idx;
-        raft_term term = idx == 0 ? append->prev_log_term : append->entries[idx - 1].term;
-        if (index > raft->commit_index) {
-            return false;
-        }
-        raft_term ours = index == 0 ? 0 : guard_term_at(&raft->trail, index);
-        if (ours != 0 && ours != term) {
-            return true;
-        }
+    bool denies = guard_denies_entry(guard, append->prev_log_index, append->prev_log_term);
+    for (unsigned idx = 0; idx < append->n_entries && !denies; idx++) {
+        denies = guard_denies_entry(guard, append->prev_log_index + 1 + idx,
+                                    append->entries[idx].term);
     }
-    return false;
+    return denies;
 }
 
 /* Hand libraft one AppendEntries, with L1's cure. */
@@ -64,9 +73,9 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
 {
     struct raft *raft = guard_raft(guard);
     struct raft_append_entries *append = &message->append_entries;
-    if (guard_denies_committed(raft, append)) {
+    if (guard_denies_committed(guard, append)) {
         guard_message_clear(message);
-        guard_fail(guard, STATUS_CORRUPT, "the leader's log contradicts committed entries");
+        guard_fail_contradicted(guard);
         return false;
     }
     if (guard_cures(guard, GUARD_CURE_L1) && append->leader_commit > raft->commit_index &&
@@ -90,7 +99,14 @@ static bool guard_receive_snapshot(struct guard *guard, struct raft_message *mes
         guard_message_clear(message);
         return false;
     }
-    guard->stale = message->install_snapshot.term < raft->current_term;
+    const struct raft_install_snapshot *install = &message->install_snapshot;
+    if (install->term >= raft->current_term &&
+        guard_denies_entry(guard, install->last_index, install->last_term)) {
+        guard_message_clear(message);
+        guard_fail_contradicted(guard);
+        return false;
+    }
+    guard->stale = install->term < raft->current_term;
     guard->recv(&guard->io, message);
     guard->stale = false;
     return true;
@@ -198,8 +214,8 @@ static void guard_calm_rejection(struct guard *guard, raft_id peer_id,
     }
 }
 
-/* L10; true: drop it. A follower never loses what it has acknowledged in a term, so a rejection at
- * or below that was overtaken by the acknowledgement. Libraft believes it while it probes, and puts
+/* L10; true: drop it. Unless the follower has lost entries (guard_progress.c), a rejection at or
+ * below its match index is a late one. Libraft believes it while it probes, and puts
  * the next index at or below the match index. The number of entries under way, their difference
  * less one, wraps, counts as too many, and no entry is sent until the log is compacted. */
 static bool guard_rejection_is_late(struct guard *guard, raft_id peer,
@@ -246,6 +262,7 @@ static bool guard_receive_result(struct guard *guard, struct raft_message *messa
 {
     struct raft_append_entries_result *result = &message->append_entries_result;
     guard_calm_rejection(guard, message->server_id, result);
+    guard_note_regression(guard, message->server_id, result);
     if (guard_rejection_is_late(guard, message->server_id, result)) {
         return false;
     }
@@ -312,9 +329,20 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
     guard->stats.votes_opened++;
 }
 
+/* Voters that have forgotten their votes can elect a second leader in one term. Libraft would
+ * follow it without stepping down. The one that has no majority steps down by itself. */
+static bool guard_meets_rival(const struct guard *guard, const struct raft_message *message)
+{
+    const struct raft *raft = guard_raft(guard);
+    return raft->state == RAFT_LEADER && ((message->type == RAFT_APPEND_ENTRIES &&
+                                           message->append_entries.term == raft->current_term) ||
+                                          (message->type == RAFT_INSTALL_SNAPSHOT &&
+                                           message->install_snapshot.term == raft->current_term));
+}
+
 bool guard_receive(struct guard *guard, struct raft_message *message)
 {
-    if (!guard_runs(guard)) {
+    if (!guard_runs(guard) || guard_meets_rival(guard, message)) {
         guard_message_clear(message);
         return false;
     }

@@ -9,6 +9,7 @@ void guard_link_lost(struct guard *guard, raft_id peer_id)
     for (size_t idx = 0; idx < GUARD_PEERS_MAX; idx++) {
         if (guard->peers[idx].id == peer_id) {
             guard->peers[idx].told.term = 0; /* of no leader */
+            guard->peers[idx].link_new = true;
         }
     }
 }

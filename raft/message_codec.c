@@ -22,6 +22,8 @@
 #define FLAG_GRANTED 4u        /* request vote result */
 #define FLAG_OK 1u             /* read confirm result */
 #define FLAG_REFUSED 1u        /* snapshot ack */
+#define FLAG_VOTER 1u          /* log report */
+#define FLAG_REGRESSED 2u      /* log report */
 
 struct reader {
     const uint8_t *at;
@@ -52,6 +54,7 @@ static void encode_append_entries_result(const struct raft_append_entries_result
 static void encode_snapshot_begin(const struct message *message, struct buf *out);
 static void encode_timeout_now(const struct raft_timeout_now *args, struct buf *out);
 static void encode_ours(const struct message *message, struct buf *out);
+static void encode_log_report(const struct message_log_report *report, struct buf *out);
 
 static enum status decode_body(const struct header *header, struct reader *reader,
                                struct message *out);
@@ -76,6 +79,10 @@ static enum status decode_chunk(const struct header *header, struct reader *read
                                 struct message_chunk *out);
 static enum status decode_ack(const struct header *header, struct reader *reader,
                               struct message_ack *out);
+static enum status decode_log_query(const struct header *header, struct reader *reader,
+                                    struct message_log_query *out);
+static enum status decode_log_report(const struct header *header, struct reader *reader,
+                                     struct message_log_report *out);
 static bool position_valid(raft_index index, raft_term index_term, raft_term term);
 
 enum message_kind message_kind_of(const struct raft_message *message)
@@ -138,6 +145,14 @@ static void encode_body(const struct message *message, struct buf *out)
     case MESSAGE_KIND_SNAPSHOT_CHUNK:
     case MESSAGE_KIND_SNAPSHOT_ACK:
         encode_ours(message, out);
+        break;
+    case MESSAGE_KIND_LOG_QUERY:
+        put_header(out, message->kind, 0, 0);
+        buf_append_u64(out, message->log_query.term);
+        buf_append_u64(out, message->log_query.index);
+        break;
+    case MESSAGE_KIND_LOG_REPORT:
+        encode_log_report(&message->log_report, out);
         break;
     }
 }
@@ -372,6 +387,18 @@ static void encode_ours(const struct message *message, struct buf *out)
     }
 }
 
+static void encode_log_report(const struct message_log_report *report, struct buf *out)
+{
+    unsigned flags = (report->voter ? FLAG_VOTER : 0) | (report->regressed ? FLAG_REGRESSED : 0);
+    put_header(out, MESSAGE_KIND_LOG_REPORT, 0, flags);
+    buf_append_u64(out, report->last_term);
+    buf_append_u64(out, report->last_index);
+    buf_append_u64(out, report->index);
+    for (unsigned i = 0; i < MESSAGE_FINGERPRINTS; i++) {
+        buf_append_u32(out, report->fingerprints[i]);
+    }
+}
+
 /* --- decoding */
 
 static enum status decode_body(const struct header *header, struct reader *reader,
@@ -403,6 +430,10 @@ static enum status decode_body(const struct header *header, struct reader *reade
         return decode_chunk(header, reader, &out->chunk);
     case MESSAGE_KIND_SNAPSHOT_ACK:
         return decode_ack(header, reader, &out->ack);
+    case MESSAGE_KIND_LOG_QUERY:
+        return decode_log_query(header, reader, &out->log_query);
+    case MESSAGE_KIND_LOG_REPORT:
+        return decode_log_report(header, reader, &out->log_report);
     }
     return STATUS_MALFORMED;
 }
@@ -617,6 +648,33 @@ static enum status decode_ack(const struct header *header, struct reader *reader
     out->refused = (header->flags & FLAG_REFUSED) != 0;
     bool valid = read_whole(reader) && header->version == 0 &&
                  (header->flags & ~FLAG_REFUSED) == 0;
+    return valid ? STATUS_OK : STATUS_MALFORMED;
+}
+
+static enum status decode_log_query(const struct header *header, struct reader *reader,
+                                    struct message_log_query *out)
+{
+    out->term = read_number(reader, 8);
+    out->index = read_number(reader, 8);
+    bool valid = read_whole(reader) && header->version == 0 && header->flags == 0 &&
+                 out->term <= INDEX_MAX && out->index <= INDEX_MAX;
+    return valid ? STATUS_OK : STATUS_MALFORMED;
+}
+
+static enum status decode_log_report(const struct header *header, struct reader *reader,
+                                     struct message_log_report *out)
+{
+    out->last_term = read_number(reader, 8);
+    out->last_index = read_number(reader, 8);
+    out->index = read_number(reader, 8);
+    for (unsigned i = 0; i < MESSAGE_FINGERPRINTS; i++) {
+        out->fingerprints[i] = (uint32_t)read_number(reader, 4);
+    }
+    out->voter = (header->flags & FLAG_VOTER) != 0;
+    out->regressed = (header->flags & FLAG_REGRESSED) != 0;
+    bool valid = read_whole(reader) && header->version == 0 &&
+                 (header->flags & ~(FLAG_VOTER | FLAG_REGRESSED)) == 0 && out->index <= INDEX_MAX &&
+                 position_valid(out->last_index, out->last_term, INDEX_MAX);
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 

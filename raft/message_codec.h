@@ -1,7 +1,8 @@
 /* What two replicas say to each other <-> bytes.
  *
- * Six kinds are libraft's own messages, the others are ours: confirmation rounds of reads, and the
- * pieces of a snapshot. Layout, all numbers little-endian: format version (1 byte), kind (1 byte),
+ * Six kinds are libraft's own messages, the others are ours: confirmation rounds of reads, the
+ * pieces of a snapshot, and the audit of logs.
+ * Layout, all numbers little-endian: format version (1 byte), kind (1 byte),
  * libraft's version of the message (1 byte), flags (1 byte), CRC-32C of all the rest (4 bytes),
  * then the fields of the kind in the order of their declaration. docs/protocol.md lists them;
  * golden bytes pin them.
@@ -46,6 +47,8 @@ enum message_kind {
     MESSAGE_KIND_READ_CONFIRM_RESULT = 17,
     MESSAGE_KIND_SNAPSHOT_CHUNK = 18,
     MESSAGE_KIND_SNAPSHOT_ACK = 19,
+    MESSAGE_KIND_LOG_QUERY = 20,
+    MESSAGE_KIND_LOG_REPORT = 21,
 };
 
 /* "Is it still so that nobody has a later term than mine?" and the answer. */
@@ -67,6 +70,23 @@ struct message_ack {
     bool refused;      /* the receiver can't take it; stop */
 };
 
+/* "In this term I know the log as committed up to that index. What do you have?" (log_audit.h) */
+struct message_log_query {
+    uint64_t term;
+    uint64_t index;
+};
+
+#define MESSAGE_FINGERPRINTS 8u
+
+struct message_log_report {
+    uint64_t last_term; /* where the sender's log ends */
+    uint64_t last_index;
+    uint64_t index; /* up to which both logs have to be equal; at most that of the query */
+    uint32_t fingerprints[MESSAGE_FINGERPRINTS]; /* from `index` downwards; 0: not known */
+    bool voter;                                  /* the sender knows itself as one */
+    bool regressed; /* unasked, from a leader: the receiver has lost what it acknowledged */
+};
+
 struct message {
     enum message_kind kind;
     uint64_t transfer; /* SNAPSHOT_BEGIN: its number */
@@ -77,6 +97,8 @@ struct message {
         struct message_confirm confirm;
         struct message_chunk chunk;
         struct message_ack ack;
+        struct message_log_query log_query;
+        struct message_log_report log_report;
     };
 };
 

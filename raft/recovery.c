@@ -247,6 +247,7 @@ static enum status load(struct shelf *shelf, uint64_t node_id, struct recovery_f
     };
     enum status status = disk_verify(shelf->disk, &check, &state, shelf->detail);
     command_decoder_destroy(looking.decoder);
+    found->incomplete = disk_marked(shelf->disk, DISK_MARK_INCOMPLETE);
     if (status == STATUS_OK) {
         status = shelf_start(shelf, node_id);
     }
@@ -547,6 +548,9 @@ static enum status recover(struct shelf *shelf, const char *dir,
     }
     if (status == STATUS_OK) {
         status = write_beside(beside, fsm, identity.node_id, found->term_seen + 1, shelf->detail);
+    }
+    if (status == STATUS_OK && disk_marked(shelf->disk, DISK_MARK_CONTRADICTED)) {
+        status = disk_mark_store(shelf->disk, DISK_MARK_CONTRADICTED, false, shelf->detail);
     }
     if (status == STATUS_OK) {
         status = take_over(shelf, dir, beside, &identity);

@@ -34,6 +34,7 @@ struct recovery_found {
     uint64_t token; /* the last one that was drawn */
     uint64_t leases;
     unsigned repairs; /* files that a start would have mended or removed, and that were */
+    bool incomplete; /* the log may lack entries that this node has acknowledged */
     bool member; /* of its cluster, by the last configuration that it knows */
     unsigned voter_count;
     uint64_t voters[RECOVERY_VOTERS_MAX]; /* by the last configuration, committed or not */

@@ -73,6 +73,7 @@ enum status replica_open(const struct replica_config *config,
     config_default(&replica->config);
     replica->callbacks = *callbacks;
     replica->state = REPLICA_STATE_EMPTY;
+    replica->audit = log_audit_create(replica);
     replica_entries_init(replica);
     replica->snapshots = replica_snapshots_create(replica);
     read_index_init(&replica->reads);
@@ -128,6 +129,7 @@ void replica_destroy(struct replica *replica)
     replica_entries_deinit(replica);
     replica_links_deinit(replica);
     replica_snapshots_destroy(replica->snapshots);
+    log_audit_destroy(replica->audit);
     buf_deinit(&replica->scratch_message);
     free(replica);
 }
@@ -298,6 +300,14 @@ static enum status open_disk(struct replica *replica, char *out_why)
             replica->identity.node_id = 0;
             return STATUS_OK;
         }
+        if (status == STATUS_OK && disk_marked(replica->disk, DISK_MARK_CONTRADICTED)) {
+            (void)snprintf(out_why, WHY_LEN,
+                           "contradicted: a leader lacked committed entries of which this node has "
+                           "the only good copy. Stop all nodes, run `tenure cluster recover "
+                           "--yes-i-know` here, start it, and let the others join with empty "
+                           "directories");
+            return STATUS_CORRUPT;
+        }
         /* What is to be finished may have been finished before, and its log lost: the tokens of
          * then lie below the floor of now, and not below the one that was kept. */
         struct disk_founding *founding = &replica->identity.founding;
@@ -341,6 +351,13 @@ static enum status start(struct replica *replica, bool bootstrap, char *out_why)
     options.on_fatal = on_guard_fatal;
     options.ctx = replica;
     options.owner_ticks = true;
+    options.on_regression = log_audit_on_regression;
+    options.on_contradicted = log_audit_on_contradicted;
+    if (replica->disk != NULL) {
+        options.committed_index = disk_watermark(replica->disk);
+    } else if (replica->config.backend_files != NULL) {
+        options.committed_index = replica->config.backend_files->watermark;
+    }
     replica->guard = guard_create(io, &options);
 
     struct fsm_adapter_hooks hooks;
@@ -352,6 +369,7 @@ static enum status start(struct replica *replica, bool bootstrap, char *out_why)
         return status;
     }
     replica->opening = false;
+    log_audit_start(replica->audit);
     return STATUS_OK;
 }
 

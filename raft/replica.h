@@ -83,6 +83,7 @@ struct replica_view {
     bool disk_full;      /* one of the next two */
     bool disk_low;       /* this node's own disk is full, or nearly */
     bool append_refused; /* this leader's last entry found too few voters with room for it */
+    bool log_incomplete; /* it may lack acknowledged entries, so this node does not vote freely */
     uint64_t clock_lost_ms; /* cluster time given away to stalls in this term */
 };
 
@@ -145,6 +146,13 @@ struct replica_callbacks {
     void (*on_log)(void *ctx, int level, const char *text);
 };
 
+/* What the data directory would hold beside log and identity, for a simulation. */
+struct replica_backend_files {
+    uint64_t watermark; /* the log is durable and committed up to here */
+    bool incomplete;    /* the marks of raft/disk.h */
+    bool contradicted;
+};
+
 struct replica_config {
     /* Production: a directory and the uv loop. Simulation: `backend` (borrowed) instead. */
     const char *dir;
@@ -156,6 +164,7 @@ struct replica_config {
     /* Likewise, for the disk watchdog: guard_watch(). NULL: that disk never hangs. */
     uint64_t (*backend_oldest_write)(void *ctx);
     void *backend_ctx;
+    struct replica_backend_files *backend_files; /* borrowed, read and written; NULL: none */
 
     uint64_t seed; /* of election timeouts */
     struct hash_key hash_key; /* fsm_set_hash_key(): random; simulations can do with zero */

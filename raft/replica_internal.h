@@ -21,6 +21,7 @@
 #include "raft/disk.h"
 #include "raft/fsm_adapter.h"
 #include "raft/guard.h"
+#include "raft/log_audit.h"
 #include "raft/message_codec.h"
 #include "raft/read_index.h"
 #include "raft/replica.h"
@@ -102,6 +103,7 @@ struct replica {
 
     struct disk *disk; /* NULL with a backend of the simulator */
     struct guard *guard;
+    struct log_audit *audit; /* owned */
     struct raft raft;
     struct fsm_adapter adapter;
     bool disk_started;

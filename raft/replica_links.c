@@ -75,6 +75,7 @@ void replica_link_down(struct replica *replica, uint64_t peer_id, uint64_t now_n
     if (replica_running(replica)) {
         guard_link_lost(replica->guard, peer_id);
     }
+    log_audit_link_lost(replica->audit, peer_id);
     leader_link_lost(replica, peer_id, now_ns);
 }
 
@@ -229,6 +230,10 @@ static void receive(struct replica *replica, struct replica_peer *peer, struct m
     case MESSAGE_KIND_SNAPSHOT_ACK:
         receive_ack(replica, peer, &message->ack, now_ns);
         break;
+    case MESSAGE_KIND_LOG_QUERY:
+    case MESSAGE_KIND_LOG_REPORT:
+        log_audit_receive(replica->audit, peer->id, message);
+        break;
     case MESSAGE_KIND_READ_CONFIRM:
         answer_confirm(replica, peer->id, &message->confirm);
         break;
@@ -248,6 +253,11 @@ static void receive_raft(struct replica *replica, uint64_t peer_id, struct messa
         replica->stats.messages_refused++;
         return;
     }
+    message->raft.server_id = peer_id;
+    if (!log_audit_admits(replica->audit, &message->raft)) {
+        guard_message_clear(&message->raft);
+        return;
+    }
     if (message->kind == MESSAGE_KIND_REQUEST_VOTE &&
         stands_before(replica, &message->raft.request_vote)) {
         return;
@@ -259,7 +269,6 @@ static void receive_raft(struct replica *replica, uint64_t peer_id, struct messa
     }
     char address[24];
     (void)snprintf(address, sizeof address, "%" PRIu64, peer_id);
-    message->raft.server_id = peer_id;
     message->raft.server_address = address;
     (void)guard_receive(replica->guard, &message->raft);
 }

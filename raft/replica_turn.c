@@ -47,6 +47,9 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
         replica_links_turn(replica, now_ns);
     }
     if (replica_running(replica)) {
+        log_audit_turn(replica->audit, now_ns);
+    }
+    if (replica_running(replica)) {
         (void)guard_notify_commit(replica->guard);
         guard_end_turn(replica->guard);
         replica_snapshots_turn(replica->snapshots, now_ns);
@@ -221,6 +224,9 @@ static void disk_turn(struct replica *replica, uint64_t now_ns)
 {
     if (replica->disk != NULL) {
         disk_note_durable(replica->disk, guard_durable_index(replica->guard));
+        disk_note_configuration(replica->disk, replica->raft.configuration_committed_index);
+    } else if (replica->config.backend_files != NULL) {
+        replica->config.backend_files->watermark = guard_durable_index(replica->guard);
     }
     if (now_ns < replica->watched_ns + ms_to_ns(replica->config.tick_ms)) {
         return;
@@ -269,6 +275,7 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
     out_view->disk_low = replica->disk != NULL && disk_low(replica->disk);
     out_view->append_refused = replica->disk_full;
     out_view->disk_full = out_view->disk_low || out_view->append_refused;
+    out_view->log_incomplete = log_audit_incomplete(replica->audit);
     if (out_view->leader) {
         out_view->leader_id = out_view->transferring ? 0 : replica->identity.node_id;
         out_view->clock_lost_ms =

@@ -1,6 +1,7 @@
 # Unit tests of raft/: tenure_test(test_MODULE LIBS raft-side), one line each.
 tenure_test(test_cluster_clock LIBS raft-side)
 tenure_test(test_crc32 LIBS raft-side)
+tenure_test(test_log_history LIBS raft-side)
 tenure_test(test_log_write LIBS raft-side)
 tenure_test(test_snapshot_transfer LIBS raft-side)
 tenure_test(test_read_index LIBS raft-side)

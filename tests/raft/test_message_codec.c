@@ -13,7 +13,7 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/rng.h"
 
-#define KIND_COUNT 10u
+#define KIND_COUNT 12u
 
 static const enum message_kind KINDS[KIND_COUNT] = {
     MESSAGE_KIND_APPEND_ENTRIES,   MESSAGE_KIND_APPEND_ENTRIES_RESULT,
@@ -21,6 +21,7 @@ static const enum message_kind KINDS[KIND_COUNT] = {
     MESSAGE_KIND_SNAPSHOT_BEGIN,   MESSAGE_KIND_TIMEOUT_NOW,
     MESSAGE_KIND_READ_CONFIRM,     MESSAGE_KIND_READ_CONFIRM_RESULT,
     MESSAGE_KIND_SNAPSHOT_CHUNK,   MESSAGE_KIND_SNAPSHOT_ACK,
+    MESSAGE_KIND_LOG_QUERY,        MESSAGE_KIND_LOG_REPORT,
 };
 
 static struct raft_configuration configuration_of(unsigned members)
@@ -119,6 +120,13 @@ static struct message sample(enum message_kind kind)
         break;
     case MESSAGE_KIND_SNAPSHOT_ACK:
         message.ack = (struct message_ack){12, 65536, false};
+        break;
+    case MESSAGE_KIND_LOG_QUERY:
+        message.log_query = (struct message_log_query){.term = 6, .index = 39};
+        break;
+    case MESSAGE_KIND_LOG_REPORT:
+        message.log_report =
+            (struct message_log_report){6, 41, 39, {1, 2, 3, 4, 5, 6, 7, 0}, true, false};
         break;
     }
     return message;
