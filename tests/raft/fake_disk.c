@@ -728,6 +728,33 @@ uint64_t fake_disk_oldest_write(const struct fake_disk *disk)
     return 0;
 }
 
+void fake_disk_copy(struct fake_disk *disk, const struct fake_disk *from)
+{
+    CHECK(!disk->booted);
+    disk->term = from->term;
+    disk->vote = from->vote;
+    stable_drop_from(disk, 0);
+    free(disk->entries);
+    disk->entries = fake_copy(from->entries, from->entry_count * sizeof(*from->entries));
+    disk->entry_count = from->entry_count;
+    disk->first_index = from->first_index;
+    for (size_t idx = 0; idx < from->entry_count; idx++) {
+        disk->entries[idx].base = fake_copy(from->entries[idx].base, from->entries[idx].len);
+    }
+    stable_snapshot_clear(&disk->snapshot);
+    if (from->snapshot.index != 0) {
+        disk->snapshot = from->snapshot;
+        configuration_copy(&from->snapshot.configuration, &disk->snapshot.configuration);
+        disk->snapshot.base = fake_copy(from->snapshot.base, from->snapshot.len);
+    }
+}
+
+void fake_disk_cut(struct fake_disk *disk, raft_index last_index)
+{
+    CHECK(!disk->booted && last_index + 1 >= disk->first_index);
+    stable_drop_from(disk, (size_t)(last_index + 1 - disk->first_index));
+}
+
 raft_term fake_disk_term(const struct fake_disk *disk)
 {
     return disk->term;

@@ -84,6 +84,11 @@ void fake_disk_set_capacity(struct fake_disk *disk, unsigned short capacity_kib)
 /* For guard_watch(). */
 uint64_t fake_disk_oldest_write(const struct fake_disk *disk);
 
+/* Of a disk on which no process runs: its stable state becomes what `from` has now; and its log
+ * loses the entries behind `last_index`. */
+void fake_disk_copy(struct fake_disk *disk, const struct fake_disk *from);
+void fake_disk_cut(struct fake_disk *disk, raft_index last_index);
+
 /* The stable state. */
 raft_term fake_disk_term(const struct fake_disk *disk);
 raft_id fake_disk_vote(const struct fake_disk *disk);

@@ -62,7 +62,6 @@ static void disk_create(struct sim_node *node);
 static void on_stopped(void *arg);
 static void forget(struct sim_node *node);
 static void form(struct sim *sim);
-static void steps(struct sim *sim, uint64_t ms);
 static void check_progress(struct sim *sim);
 static void check_whole(struct sim *sim, const char *since);
 static void check_trust(struct sim *sim);
@@ -258,7 +257,7 @@ void sim_turn_soon(struct sim_node *node)
 
 void sim_fail(struct sim *sim, const char *format, ...)
 {
-    if (sim->failure[0] != '\0') {
+    if (sim->failure[0] != '\0' || sim->forked) {
         return;
     }
     va_list args;
@@ -397,6 +396,7 @@ static void disk_create(struct sim_node *node)
         .random = disk_random,
     };
     node->disk = fake_disk_create(&env);
+    node->log_files = (struct replica_backend_files){0};
     sim_faults_disk_normal(node);
 }
 
@@ -419,6 +419,7 @@ static void boot(struct sim_node *node)
         .backend_identity = node->identity,
         .backend_oldest_write = disk_oldest_write_of,
         .backend_ctx = node,
+        .backend_files = &node->log_files,
         .seed = rng_next(&sim->rng) | 1,
         .tick_ms = 50,
         .election_ms = 500,
@@ -544,13 +545,13 @@ static void form(struct sim *sim)
     sim_glue_found(first);
     sim_turn_soon(first);
     for (unsigned waited = 0; sim_leader(sim) < 0 && waited < FORM_MS_MAX; waited++) {
-        steps(sim, 1);
+        sim_steps(sim, 1);
     }
     if (sim->config.replace_after_ms != 0) {
         sim_members_design(first);
     }
     for (unsigned waited = 0; !sim_members_designed(first) && waited < FORM_MS_MAX; waited++) {
-        steps(sim, 1);
+        sim_steps(sim, 1);
     }
     /* One after the other, so that the last ones are spare, but where things go wrong already. */
     for (unsigned i = 1; i < sim->config.nodes; i++) {
@@ -558,7 +559,7 @@ static void form(struct sim *sim)
         for (unsigned waited = 0; !sim_faults_from_birth(sim) && waited < FORM_MS_MAX &&
                                   !sim_glue_is_member(&sim->nodes[i]);
              waited++) {
-            steps(sim, 1);
+            sim_steps(sim, 1);
         }
     }
     if (sim_faults_from_birth(sim)) {
@@ -673,7 +674,7 @@ void sim_run(struct sim *sim, uint64_t seconds)
     sim_faults_begin(sim);
     sim_accidents_begin(sim);
     for (uint64_t ms = 0; ms < seconds * 1000 && sim->failure[0] == '\0'; ms += 100) {
-        steps(sim, 100);
+        sim_steps(sim, 100);
     }
     sim_accidents_heal(sim);
     if (sim->config.faults) {
@@ -682,7 +683,7 @@ void sim_run(struct sim *sim, uint64_t seconds)
     }
     sim->ending = true;
     for (unsigned s = 0; s < REST_S_MAX && !at_rest(sim) && sim->failure[0] == '\0'; s++) {
-        steps(sim, 1000);
+        sim_steps(sim, 1000);
     }
     if (!at_rest(sim)) {
         sim_fail(sim, "no rest %u s after the load ended", REST_S_MAX);
@@ -692,20 +693,23 @@ void sim_run(struct sim *sim, uint64_t seconds)
         sim_watch_end(sim);
     }
     sim_clients_end(sim);
+    if (sim->failure[0] == '\0') {
+        sim_accidents_finish(sim);
+    }
 }
 
 /* Whatever happened before: with everything healed there is a leader soon, and it serves. */
 static void check_progress(struct sim *sim)
 {
     for (unsigned ms = 0; ms < LEADER_S_MAX * 1000 && sim_leader(sim) < 0; ms += 10) {
-        steps(sim, 10);
+        sim_steps(sim, 10);
     }
     if (sim_leader(sim) < 0) {
         sim_fail(sim, "no leader %u s after everything healed", LEADER_S_MAX);
     }
     sim_clients_unserved(sim);
     for (unsigned ms = 0; ms < SERVED_S_MAX * 1000 && !sim_clients_served(sim); ms += 10) {
-        steps(sim, 10);
+        sim_steps(sim, 10);
     }
     if (!sim_clients_served(sim)) {
         sim_fail(sim, "a client was not served within %u s", SERVED_S_MAX);
@@ -720,7 +724,7 @@ static void check_progress(struct sim *sim)
 static void check_trust(struct sim *sim)
 {
     for (unsigned ms = 0; ms < TRUST_S_MAX * 1000 && !sim_trust_settled(sim); ms += 10) {
-        steps(sim, 10);
+        sim_steps(sim, 10);
     }
     if (!sim_trust_settled(sim)) {
         sim_fail(sim, "keys are still being changed %u s after everything healed", TRUST_S_MAX);
@@ -733,7 +737,7 @@ static void check_trust(struct sim *sim)
 static void check_whole(struct sim *sim, const char *since)
 {
     for (unsigned ms = 0; ms < FORM_MS_MAX && !sim_formed(sim); ms += 10) {
-        steps(sim, 10);
+        sim_steps(sim, 10);
     }
     if (!sim_formed(sim)) {
         int leader = sim_leader(sim);
@@ -796,6 +800,9 @@ void sim_destroy(struct sim *sim)
     }
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         fake_disk_destroy(sim->nodes[i].disk);
+        if (sim->nodes[i].copy != NULL) {
+            fake_disk_destroy(sim->nodes[i].copy);
+        }
         sim_seams_wipe(&sim->nodes[i]);
     }
     sim_network_deinit(sim);
@@ -809,7 +816,7 @@ void sim_destroy(struct sim *sim)
     free(sim);
 }
 
-static void steps(struct sim *sim, uint64_t ms)
+void sim_steps(struct sim *sim, uint64_t ms)
 {
     uint64_t end_ns = sim->clock.now_ns + ms * SIM_MS;
     while (sim->failure[0] == '\0' && sim->clock.now_ns < end_ns) {

@@ -14,6 +14,7 @@
  *   sim_machine.c  what the product asks its machine for: chance, and the wall clock
  *   sim_faults.c   what goes wrong, by the seed, and its healing
  *   sim_accidents.c  what happens to disks behind the back of their nodes
+ *   sim_logs.c     of those: logs that are damaged, or put back to older copies
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/holding)
@@ -100,6 +101,10 @@ struct sim_node {
     bool crowded;          /* what it sends waits behind something, as its transport tells */
     uint64_t worked_ns;    /* the time that its own work took, which the others' clock leaves out */
 
+    struct replica_backend_files log_files; /* on its disk */
+    struct fake_disk *copy;                 /* owned: an older one of that disk; NULL: none */
+    struct replica_backend_files copy_files;
+
     /* Among others: sim_glue.h. */
     struct node *self;        /* what the product keeps for that; NULL: not running */
     struct small_file *files; /* on its disk */
@@ -109,6 +114,15 @@ struct sim_node {
     unsigned moves;           /* how often its machine got another address */
     char address[32];
     bool seeks; /* it dials members by their names */
+};
+
+/* What the steps of an accident of sim_logs.c hand on. Sets of nodes have a bit for each. */
+struct sim_logs {
+    unsigned behind; /* who lacks the last entries */
+    unsigned voters; /* when the copy was made */
+    uint64_t faults; /* so many had begun */
+    uint64_t index;  /* that a log has to reach again */
+    uint64_t due_ns;
 };
 
 struct sim {
@@ -135,6 +149,8 @@ struct sim {
     unsigned log_events;     /* so many came */
     uint64_t accidents;      /* so many have begun */
     bool accidents_on;       /* more may */
+    struct sim_logs logs;    /* of the accident that runs */
+    bool forked;             /* a majority has forgotten: no promise holds, and none is judged */
     bool founded;            /* there is a cluster; whoever is new joins it */
     bool loaded;             /* clients are at work */
     bool ending;             /* they begin nothing new */
@@ -182,6 +198,9 @@ void sim_destroy(struct sim *sim);
 /* Record the first broken promise. */
 void sim_fail(struct sim *sim, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void sim_note(struct sim *sim, const char *what, uint64_t a, uint64_t b);
+
+/* Let so much time pass, or less if a promise is broken. Not from an event. */
+void sim_steps(struct sim *sim, uint64_t ms);
 
 /* The node's own clock, now; and when it will show that time. */
 uint64_t sim_local_ns(const struct sim_node *node);

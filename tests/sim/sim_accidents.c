@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "tests/sim/sim_logs.h"
 #include "tests/sim/sim_snapshot_damage.h"
 
 #define PAUSE_MS_MAX 1000u /* between two accidents */
@@ -22,12 +23,13 @@ struct step {
     void (*run)(struct sim_node *node);
 };
 
-static bool begin_restart(struct sim_node *node);
 static void draw_accident(struct sim_node *any);
 static void on_step(void *arg);
 
 static const struct accident accidents[] = {
-    {"restart", begin_restart},
+    {"damaged_log", sim_logs_damage},
+    {"torn_logs", sim_logs_tear_all},
+    {"rollback", sim_logs_roll_back},
     {"snapshot", sim_snapshot_damage_begin},
 };
 
@@ -53,6 +55,14 @@ void sim_accidents_begin(struct sim *sim)
 void sim_accidents_heal(struct sim *sim)
 {
     sim->accidents_on = false;
+}
+
+void sim_accidents_finish(struct sim *sim)
+{
+    const char *wanted = sim->config.accidents;
+    if (wanted != NULL && (strcmp(wanted, "all") == 0 || strcmp(wanted, "rollback") == 0)) {
+        sim_logs_roll_back_majority(sim);
+    }
 }
 
 void sim_accident_then(struct sim_node *node, uint64_t ms, void (*step)(struct sim_node *node))
@@ -81,14 +91,6 @@ void sim_accident_start(struct sim_node *node)
     if (node->replica == NULL) {
         sim_start(node);
     }
-}
-
-static bool begin_restart(struct sim_node *node)
-{
-    sim_accident_kill(node);
-    sim_accident_start(node);
-    sim_accident_end(node->sim);
-    return true;
 }
 
 static void draw_accident(struct sim_node *any)

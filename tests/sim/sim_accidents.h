@@ -18,6 +18,9 @@ void sim_accidents_begin(struct sim *sim);
 /* No further accident or step runs. sim_faults_heal() mends the network and starts who is down. */
 void sim_accidents_heal(struct sim *sim);
 
+/* When all else is judged: the accident that no cluster survives. */
+void sim_accidents_finish(struct sim *sim);
+
 /* --- for the scripts */
 
 /* Runs the next step of the accident after `ms`, unless everything has healed by then. */

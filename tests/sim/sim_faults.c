@@ -609,7 +609,8 @@ static void start_soon(struct sim_node *node, uint64_t ms)
 static void on_start(void *arg)
 {
     struct sim_node *node = arg;
-    if (node->sim->faults != NULL && node->replica == NULL && node->sim->failure[0] == '\0') {
+    if (node->sim->faults != NULL && node->replica == NULL && node->sim->failure[0] == '\0' &&
+        !node->log_files.contradicted) {
         node->moves += rng_chance(&node->sim->rng, MOVES_PER_MILLE) ? 1 : 0;
         sim_start(node);
     }
