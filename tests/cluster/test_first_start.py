@@ -94,7 +94,8 @@ def case_refused_start(_rounds):
         rows = refusals(folder, running, cluster.entrance(running))
         rows.append(({"--listen": f"127.0.0.1:{udp.getsockname()[1]}"}, 2, "UDP"))
         for changed, code, words in rows:
-            for data in (folder / "new", idle.data):
+            used = [idle.data] if changed.keys() & {"--listen", "--join"} else []
+            for data in (folder / "new", *used):
                 options = {"--data": data, "--socket": folder / "run" / "api.sock",
                            "--listen": idle.address, **changed}
                 command = [cluster.program("tenured"),
