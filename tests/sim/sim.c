@@ -17,6 +17,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_tls.h"
 #include "tests/sim/sim_trust.h"
+#include "tests/sim/sim_twin.h"
 #include "tests/sim/sim_waits.h"
 #include "tests/sim/sim_watch.h"
 
@@ -161,6 +162,9 @@ static void handle(struct event *event)
 static void arrive(struct sim_node *node, struct sim_arrival *arrival)
 {
     struct sim *sim = node->sim;
+    if (!sim_twin_arrive(node, arrival)) {
+        return;
+    }
     unsigned *link = &node->link[arrival->peer];
     bool is_news = arrival->kind == SIM_ARRIVAL_UP ? *link == 0 : *link == arrival->link;
     switch (arrival->kind) {
@@ -482,6 +486,24 @@ void sim_lose_disk(struct sim_node *node)
     node->node_id = 0;
 }
 
+void sim_copy_machine(struct sim_node *original)
+{
+    struct sim *sim = original->sim;
+    struct sim_node *copy = &sim->nodes[sim->config.nodes];
+    if (copy->disk == NULL) {
+        copy->sim = sim;
+        copy->idx = sim->config.nodes;
+        list_init(&copy->held);
+        disk_create(copy);
+    }
+    copy->rate = sim_faults_clock_rate(sim);
+    copy->node_id = original->node_id;
+    copy->identity = original->identity;
+    copy->log_files = original->log_files;
+    fake_disk_copy(copy->disk, original->disk);
+    sim_seams_copy(copy, original);
+}
+
 /* The process has ended by itself; whatever watches over it starts it again. */
 static void on_stopped(void *arg)
 {
@@ -776,6 +798,7 @@ void sim_report(const struct sim *sim, struct sim_report *out_report)
 void sim_destroy(struct sim *sim)
 {
     sim->ending = true;
+    sim_twin_end(sim);
     sim_faults_destroy(sim);
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
@@ -798,7 +821,7 @@ void sim_destroy(struct sim *sim)
         fake_disk_destroy(old->disk);
         free(old);
     }
-    for (unsigned i = 0; i < sim->config.nodes; i++) {
+    for (unsigned i = 0; i < SIM_NODES_MAX && sim->nodes[i].disk != NULL; i++) {
         fake_disk_destroy(sim->nodes[i].disk);
         if (sim->nodes[i].copy != NULL) {
             fake_disk_destroy(sim->nodes[i].copy);

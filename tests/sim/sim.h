@@ -15,6 +15,7 @@
  *   sim_faults.c   what goes wrong, by the seed, and its healing
  *   sim_accidents.c  what happens to disks behind the back of their nodes
  *   sim_logs.c     of those: logs that are damaged, or put back to older copies
+ *   sim_twin.c     a copy of a node's disk that runs beside it
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/holding)
@@ -52,6 +53,7 @@ struct sim_check;
 struct sim_faults;
 struct sim_tls;
 struct sim_trust;
+struct sim_twin;
 struct sim_wait;
 struct sim_watcher;
 
@@ -134,6 +136,7 @@ struct sim {
     struct sim_tls *tls;        /* owned */
     struct sim_trust *trust;    /* owned */
     struct sim_faults *faults;  /* owned */
+    struct sim_twin *twin;      /* owned; NULL: there is none now */
     struct sim_client *clients; /* owned */
     unsigned client_count;
     struct sim_wait *waits;       /* owned; of each client */
@@ -233,6 +236,9 @@ bool sim_keeps_log(const struct sim_node *node);
 void sim_kill(struct sim_node *node);
 void sim_start(struct sim_node *node);
 void sim_lose_disk(struct sim_node *node); /* of a node that does not run */
+
+/* The machine after the last node, on which nothing runs, gets all that is on that node's disk. */
+void sim_copy_machine(struct sim_node *original);
 
 /* SIGSTOP: its peers hear nothing of it any more. SIGCONT: everything that came meanwhile is read
  * at once. */

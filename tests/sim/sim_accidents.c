@@ -7,6 +7,7 @@
 #include "fsm/base/check.h"
 #include "tests/sim/sim_logs.h"
 #include "tests/sim/sim_snapshot_damage.h"
+#include "tests/sim/sim_twin.h"
 
 #define PAUSE_MS_MAX 1000u /* between two accidents */
 #define RETRY_MS     50u   /* after one that made no sense */
@@ -31,6 +32,7 @@ static const struct accident accidents[] = {
     {"torn_logs", sim_logs_tear_all},
     {"rollback", sim_logs_roll_back},
     {"snapshot", sim_snapshot_damage_begin},
+    {"twin", sim_twin_begin},
 };
 
 #define ACCIDENT_COUNT (sizeof accidents / sizeof accidents[0])
@@ -55,6 +57,7 @@ void sim_accidents_begin(struct sim *sim)
 void sim_accidents_heal(struct sim *sim)
 {
     sim->accidents_on = false;
+    sim_twin_end(sim);
 }
 
 void sim_accidents_finish(struct sim *sim)

@@ -45,6 +45,9 @@ void sim_seams_directory(struct sim_node *node, char *out_path, size_t len);
 /* The disk is lost. */
 void sim_seams_wipe(struct sim_node *node);
 
+/* Its files become those of the other one. */
+void sim_seams_copy(struct sim_node *node, struct sim_node *from);
+
 /* Write down where the node is reached, after a move. */
 void sim_seams_address(struct sim_node *node);
 

@@ -9,6 +9,7 @@
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_tls.h"
 #include "tests/sim/sim_trust.h"
+#include "tests/sim/sim_twin.h"
 
 #define LATENCY_NS_MIN    50000u
 #define LATENCY_NS_SPREAD 300000u
@@ -86,10 +87,11 @@ bool sim_network_send(struct sim_node *from, uint64_t peer_id, enum frame_type t
 {
     struct sim *sim = from->sim;
     unsigned to = 0;
-    while (to < sim->config.nodes && (sim->nodes[to].node_id != peer_id || peer_id == 0)) {
+    unsigned machines = sim_twin_machines(sim);
+    while (to < machines && (sim->nodes[to].node_id != peer_id || from->link[to] == 0)) {
         to++;
     }
-    if (to == sim->config.nodes || from->link[to] == 0 || from->stopped) {
+    if (to == machines || peer_id == 0 || from->stopped) {
         return false;
     }
     struct sim_way *way = &sim->network.ways[from->idx][to];
@@ -159,15 +161,16 @@ void sim_network_throw(struct sim_node *from, unsigned to, struct slice datagram
 
 void sim_network_changed(struct sim *sim)
 {
-    for (unsigned a = 0; a < sim->config.nodes; a++) {
-        for (unsigned b = 0; b < sim->config.nodes; b++) {
+    unsigned machines = sim_twin_machines(sim);
+    for (unsigned a = 0; a < machines; a++) {
+        for (unsigned b = 0; b < machines; b++) {
             if (a != b) {
                 hear(sim, a, b);
             }
         }
     }
-    for (unsigned a = 0; a < sim->config.nodes; a++) {
-        for (unsigned b = a + 1; b < sim->config.nodes; b++) {
+    for (unsigned a = 0; a < machines; a++) {
+        for (unsigned b = a + 1; b < machines; b++) {
             dial(sim, a, b);
         }
     }
@@ -228,7 +231,8 @@ static bool can_speak(const struct sim_node *node)
 static bool can_meet(const struct sim_node *a, const struct sim_node *b)
 {
     const struct sim *sim = a->sim;
-    return runs(a) && runs(b) && sim->network.ways[a->idx][b->idx].cuts == 0 &&
+    bool twins = a->node_id != 0 && a->node_id == b->node_id;
+    return !twins && runs(a) && runs(b) && sim->network.ways[a->idx][b->idx].cuts == 0 &&
            sim->network.ways[b->idx][a->idx].cuts == 0 && a->link[b->idx] == 0 &&
            b->link[a->idx] == 0 && sim_tls_speaks(a) && sim_tls_speaks(b) &&
            (sim_glue_finds(a, b) || sim_glue_finds(b, a));

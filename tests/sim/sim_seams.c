@@ -14,6 +14,7 @@
 #include "node/tls/session.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_trust.h"
+#include "tests/sim/sim_twin.h"
 
 #define PORT            7420
 #define FILE_LEN_MAX    PEERS_FILE_LEN_MAX
@@ -150,7 +151,7 @@ void log_write(struct log *log, enum log_level level, const char *event,
 static const struct sim_node *linked(const struct links *links, uint64_t peer_id)
 {
     const struct sim_node *node = node_of(links);
-    for (unsigned i = 0; i < node->sim->config.nodes; i++) {
+    for (unsigned i = 0; i < sim_twin_machines(node->sim); i++) {
         if (node->link[i] != 0 && node->peer_ids[i] == peer_id) {
             return &node->sim->nodes[i];
         }
@@ -306,6 +307,16 @@ void sim_seams_wipe(struct sim_node *node)
     node->files = NULL;
 }
 
+void sim_seams_copy(struct sim_node *node, struct sim_node *from)
+{
+    sim_seams_wipe(node);
+    for (unsigned i = 0; i < FILE_COUNT; i++) {
+        const struct small_file *file = &files_of(from)[i];
+        buf_append(&files_of(node)[i].bytes, file->bytes.base, file->bytes.len);
+        files_of(node)[i].there = file->there;
+    }
+}
+
 enum status small_file_read(const char *path, struct buf *out, bool *out_absent)
 {
     const char *name = strrchr(path, '/');
@@ -409,7 +420,7 @@ int uv_udp_try_send(uv_udp_t *socket, const uv_buf_t *bytes, unsigned count,
     struct sim_node *node = node_of(socket->loop);
     uint32_t ip = ntohl(((const struct sockaddr_in *)(const void *)name)->sin_addr.s_addr);
     unsigned to = (ip & 255) - 1;
-    if (to < node->sim->config.nodes && ip_of(&node->sim->nodes[to]) == ip) {
+    if (to < sim_twin_machines(node->sim) && ip_of(&node->sim->nodes[to]) == ip) {
         sim_network_throw(node, to, slice_from(bytes->base, bytes->len));
     }
     return (int)bytes->len;
