@@ -130,10 +130,28 @@ int guard_io_truncate(struct raft_io *io, raft_index index)
     return 0;
 }
 
+static bool guard_votes_alone(const struct raft *raft)
+{
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        const struct raft_server *server = &raft->configuration.servers[idx];
+        if ((server->role == RAFT_VOTER) != (server->id == raft->id)) {
+            return false;
+        }
+    }
+    return guard_self(raft) != NULL;
+}
+
 void guard_fail_contradicted(struct guard *guard)
 {
     if (guard->options.on_contradicted != NULL && !guard->failed) {
         guard->options.on_contradicted(guard->options.ctx);
+    }
+    if (guard_votes_alone(guard_raft(guard))) {
+        guard_fail(guard, STATUS_CORRUPT,
+                   "the leader's log contradicts committed entries, and this node took itself for "
+                   "the only voter: it was put back to a copy from before the cluster grew. What "
+                   "it has granted since is void. Empty its data directory and let it join anew");
+        return;
     }
     char detail[320];
     (void)snprintf(detail, sizeof(detail),

@@ -302,10 +302,10 @@ static enum status open_disk(struct replica *replica, char *out_why)
         }
         if (status == STATUS_OK && disk_marked(replica->disk, DISK_MARK_CONTRADICTED)) {
             (void)snprintf(out_why, WHY_LEN,
-                           "contradicted: a leader lacked committed entries of which this node has "
-                           "the only good copy. Stop all nodes, run `tenure cluster recover "
-                           "--yes-i-know` here, start it, and let the others join with empty "
-                           "directories");
+                           "contradicted: a leader lacked entries committed here. Unless this node "
+                           "was put back to an older copy, it has the only good copy: stop all "
+                           "nodes, run `tenure cluster recover --yes-i-know` here, and let the "
+                           "others join with empty directories");
             return STATUS_CORRUPT;
         }
         /* What is to be finished may have been finished before, and its log lost: the tokens of

@@ -235,6 +235,30 @@ def case_rollback_of_one(rounds):
     return "refilled"
 
 
+def case_rollback_of_founder(rounds):
+    """A copy from when the founder was alone elects itself. It stops, and claims no good copy."""
+    for _ in range(rounds):
+        with Cluster(3, ready=False) as cluster:
+            founder, *others = cluster.nodes
+            cluster.found()
+            entrance = cluster.entrance(founder, uses=2)
+            copy = copy_running(founder)
+            for node in others:
+                node.start(join=entrance)
+            wait_until(lambda: cluster.count_voters() == 3, "3 voters")
+            tokens = grant(founder, "key", 10)
+            founder.kill()
+            cluster.leader()
+            put_back(founder, copy)
+            founder.start()
+            wait_until(lambda: founder.process.poll() is not None, "the older copy stops", 8.0)
+            code, founder.process = founder.process.returncode, None
+            check(code == 3 and "only good copy" not in said(founder),
+                  f"exit {code}: {founder.tail(3)}")
+            expect_all(cluster.leader(), tokens)
+    return "the others go on"
+
+
 def log_files(node):
     paths = glob.glob(os.path.join(node.data, "raft", "[0s]*"))
     return {os.path.basename(path): read_file(path) for path in paths}

@@ -132,6 +132,26 @@ static void test_disk__watermark_is_at_most_a_second_behind(void **state)
     bed_destroy(node);
 }
 
+static void test_disk__watermark_follows_a_configuration_at_once(void **state)
+{
+    struct disk_bed *node = bed_create(*state);
+    bed_start(node);
+    uint64_t now_ns = uv_hrtime();
+    bed_tick_at(node, now_ns, false);
+    bed_write(node, 10, 104);
+    uint64_t index = 0;
+    uint64_t closed = 0;
+    bed_tick_at(node, now_ns + ms_to_ns(50), false);
+    read_watermark(node->dir, &index, &closed);
+    assert_true(index < raft_last_index(&node->raft));
+    disk_note_configuration(node->disk, raft_last_index(&node->raft));
+    bed_tick_at(node, now_ns + ms_to_ns(100), false);
+    read_watermark(node->dir, &index, &closed);
+    assert_int_equal(index, raft_last_index(&node->raft));
+    bed_stop(node);
+    bed_destroy(node);
+}
+
 /* Five seconds by the ticks, in each of which something is written. */
 static void test_disk__watermark_of_a_busy_log_is_written_twice_a_second(void **state)
 {
@@ -189,6 +209,7 @@ int main(void)
         DISK_TEST(watermark_knows_how_much_is_in_closed_segments),
         DISK_TEST(watermark_takes_no_other_file_for_a_segment),
         DISK_TEST(watermark_is_at_most_a_second_behind),
+        DISK_TEST(watermark_follows_a_configuration_at_once),
         DISK_TEST(watermark_of_a_busy_log_is_written_twice_a_second),
         DISK_TEST(one_slot_of_the_watermark_may_be_damaged_but_not_both),
     };
