@@ -207,6 +207,10 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
 /* Libraft makes no file before the identity is on disk. */
 static enum status expect_no_log(const struct disk *disk, struct disk_detail *detail)
 {
+    if (faccessat(disk->dir_fd, "raft-new", F_OK, 0) == 0) {
+        disk_say(detail, "identity: missing, since a recovery was interrupted: repeat it");
+        return STATUS_CORRUPT;
+    }
     char path[PATH_LEN_MAX + 8];
     disk_raft_path(disk, path);
     DIR *dir = opendir(path);

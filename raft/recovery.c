@@ -12,7 +12,8 @@
  * that is left to be done; or the old one's, and the identity goes back.
  *
  * A file system that can't exchange two names, such as NFS, does step 3 in three moves, by way of
- * before-generation-N/raft-new. Who finds the directory without a log makes the last one. */
+ * `raft-new`, which keeps a node from starting as a new one between the last two. Who finds the
+ * directory without a log makes the last move. */
 #include "raft/recovery.h"
 
 #include <dirent.h>
@@ -356,11 +357,15 @@ static enum status exchange_logs(const char *beside, const char *dir, struct dis
     if (errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP) {
         return disk_failed(detail, "exchange", from);
     }
-    enum status status = move(beside, "raft", beside, "raft-new", detail);
+    (void)snprintf(to, sizeof to, "%s/raft-new", dir);
+    enum status status = remove_tree(to, detail); /* of a try that got less far */
+    if (status == STATUS_OK) {
+        status = move(beside, "raft", dir, "raft-new", detail);
+    }
     if (status == STATUS_OK) {
         status = move(dir, "raft", beside, "raft", detail);
     }
-    return status == STATUS_OK ? move(beside, "raft-new", dir, "raft", detail) : status;
+    return status == STATUS_OK ? move(dir, "raft-new", dir, "raft", detail) : status;
 }
 
 static bool has(const char *dir, const char *name)
@@ -379,7 +384,7 @@ static enum status open_existing(struct shelf *shelf, const char *dir, struct di
         disk_say(detail, "the path of the data directory is longer than %u bytes", PATH_LEN / 2);
         return STATUS_INVALID;
     }
-    if (!has(dir, "raft") && !has(dir, "lock")) {
+    if (!has(dir, "raft") && !has(dir, "raft-new")) {
         disk_say(detail, "%s is no data directory", dir);
         return STATUS_UNINITIALISED;
     }
@@ -460,7 +465,7 @@ static enum status resume(struct shelf *shelf, const char *dir, uint64_t generat
     beside_of(dir, generation, beside);
     /* It replaces the empty folder that opening has made, and never a log. */
     struct disk_detail ignored;
-    (void)!move(beside, "raft-new", dir, "raft", &ignored);
+    (void)!move(dir, "raft-new", dir, "raft", &ignored);
     enum status status = load_old_identity(beside, &identity, shelf->detail);
     if (status != STATUS_OK) {
         return status;
@@ -506,7 +511,7 @@ static enum status take_over(struct shelf *shelf, const char *dir, const char *b
     enum status status = move(dir, "identity", beside, "identity", shelf->detail);
     if (status == STATUS_OK) {
         status = exchange_logs(beside, dir, shelf->detail);
-        if (status != STATUS_OK && has(dir, "raft") && !has(beside, "raft-new")) {
+        if (status != STATUS_OK && has(dir, "raft") && !has(dir, "raft-new")) {
             struct disk_detail ignored;
             (void)!move(beside, "identity", dir, "identity", &ignored);
         }

@@ -329,6 +329,13 @@ static void test_recovery__one_that_was_interrupted_anywhere_is_repeated(void **
     assert_true(at > 10);
 }
 
+static void test_recovery__likewise_where_names_can_not_be_exchanged(void **state)
+{
+    exchange_error = EINVAL;
+    test_recovery__one_that_was_interrupted_anywhere_is_repeated(state);
+    exchange_error = 0;
+}
+
 /* Whoever puts old files back by hand gets no second table under the new name, nor the new table
  * under the old one. */
 static void test_recovery__tables_and_names_are_not_mixed(void **state)
@@ -606,6 +613,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         ON_DIR(test_recovery__a_survivor_goes_on_alone_with_its_leases),
         ON_DIR(test_recovery__one_that_was_interrupted_anywhere_is_repeated),
+        ON_DIR(test_recovery__likewise_where_names_can_not_be_exchanged),
         ON_DIR(test_recovery__tables_and_names_are_not_mixed),
         ON_DIR(test_recovery__a_log_with_a_snapshot),
         ON_DIR(test_recovery__a_log_that_ends_with_changes_of_members),
