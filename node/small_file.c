@@ -23,6 +23,7 @@ struct small_file {
     bool busy;
     bool again; /* `waiting` holds something to be written */
     int error;  /* of the running write; written by the pool, read after it */
+    int last_error;
     void (*on_written)(void *ctx, int error);
     void (*on_closed)(void *ctx);
     void *written_ctx;
@@ -114,6 +115,16 @@ void small_file_write(struct small_file *file, struct slice bytes)
     }
 }
 
+int small_file_error(const struct small_file *file)
+{
+    return file->last_error;
+}
+
+const char *small_file_path(const struct small_file *file)
+{
+    return file->path;
+}
+
 void small_file_close(struct small_file *file, void (*cb)(void *ctx), void *ctx)
 {
     file->on_closed = cb;
@@ -146,6 +157,7 @@ static void on_work_done(uv_work_t *work, int st)
     struct small_file *file = work->data;
     wipe(&file->running);
     file->busy = false;
+    file->last_error = file->error;
     if (file->error != 0 || !file->again) {
         file->on_written(file->written_ctx, file->error);
     }

@@ -26,6 +26,10 @@ struct small_file *small_file_create(struct loop *loop, const char *path,
                                      void (*on_written)(void *ctx, int error), void *ctx);
 void small_file_write(struct small_file *file, struct slice bytes);
 
+/* The errno value of the last write that has ended, 0 if it succeeded or there was none. */
+int small_file_error(const struct small_file *file);
+const char *small_file_path(const struct small_file *file);
+
 /* Waits for what runs, then cb. Frees the file. */
 void small_file_close(struct small_file *file, void (*cb)(void *ctx), void *ctx);
 

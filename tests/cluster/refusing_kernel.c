@@ -45,9 +45,12 @@ static const struct refusal refusals[] = {
 static int install(const struct refusal *refusal)
 {
     uint32_t flags_at = (uint32_t)offsetof(struct seccomp_data, args) + 8 * refusal->argument;
+    uint8_t if_other_command = refusal->call == SYS_fcntl ? 3 : 0;
     struct sock_filter steps[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, refusal->call, 0, 3),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, refusal->call, 0, 5),
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args[1])),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, F_SETFL, 0, if_other_command),
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, flags_at),
         BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, refusal->flags, 0, refusal->flags != 0 ? 1 : 0),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | refusal->error),

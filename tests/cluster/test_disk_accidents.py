@@ -101,7 +101,7 @@ def replace_by_copy(path):
 
 
 LOSSES = {
-    "rm -r": lambda node: shutil.rmtree(node.data),
+    "rm -r": lambda node: shutil.rmtree(node.data, ignore_errors=True),
     "the open segment": lambda node: os.unlink(in_raft(node, "open-*")[0]),
     "replaced": lambda node: replace_by_copy(node.data),
     "renamed": lambda node: os.rename(node.data, f"{node.data}.old"),
@@ -130,6 +130,9 @@ def case_removed_files(rounds):
     for what, busy in plays:
         with Cluster(1, options=["--reserve", "1MiB"]) as cluster:
             node = cluster.nodes[0]
+            if what == "a closed segment":  # which the watermark has to know of
+                check(node.stop() == 0, "stops")
+                cluster.restart(node)
             if busy:
                 write_entries(node, 3)
             LOSSES[what](node)
