@@ -238,6 +238,8 @@ static void add_raft_metrics(const struct node *node, struct fields *out)
         {"tenure_raft_snapshots_taken_total", raft.snapshots_taken},
         {"tenure_raft_snapshots_sent_total", raft.snapshots_sent},
         {"tenure_raft_snapshots_installed_total", raft.snapshots_installed},
+        {"tenure_raft_snapshots_damaged_total", raft.snapshots_damaged},
+        {"tenure_raft_snapshots_rejected_total", raft.snapshots_rejected},
         {"tenure_raft_elections_won_total", raft.elections},
         {"tenure_raft_messages_sent_total", raft.messages_sent},
         {"tenure_raft_messages_received_total", raft.messages_received},

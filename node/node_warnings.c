@@ -6,6 +6,7 @@
  * part of the node that has the problem writes the log line. */
 #include <ctype.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "fsm/base/check.h"
 #include "node/node_internal.h"
@@ -37,6 +38,7 @@ static bool detect_snapshot_rejected(const struct node *node, char out_what[WHAT
 static bool detect_follower_stranded(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LEN]);
 static bool detect_replica_problem(const struct node *node, enum replica_problem problem,
                                    char out_what[WHAT_LEN]);
 
@@ -68,6 +70,9 @@ static const struct warning warnings[] = {
             "node retries each second."),
     WARNING("disk_retrying", detect_disk_retrying,
             "Remove the cause that is named; the node retries by itself."),
+    WARNING("file_unwritten", detect_file_unwritten,
+            "Remove the cause before this node is restarted, which would find that file out of "
+            "date. The warning ends with the next write that succeeds."),
 };
 
 #define WARNING_COUNT (sizeof warnings / sizeof warnings[0])
@@ -158,6 +163,20 @@ static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_
 static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN])
 {
     return detect_replica_problem(node, REPLICA_PROBLEM_DISK_RETRYING, out_what);
+}
+
+static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LEN])
+{
+    const struct small_file *files[] = {node->credentials_file, node->member_file,
+                                        node->peers_file};
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
+        if (files[i] != NULL && small_file_error(files[i]) != 0) {
+            (void)snprintf(out_what, WHAT_LEN, "%.400s can't be written: %s.",
+                           small_file_path(files[i]), strerror(small_file_error(files[i])));
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool detect_replica_problem(const struct node *node, enum replica_problem problem,

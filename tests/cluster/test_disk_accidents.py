@@ -180,4 +180,11 @@ def case_retried_work(_rounds):
         os.rmdir(f"{obstacle}.meta")
         write_entries(node, 40)
         expect_end_of_warning(node, "disk_retrying")
-    return "snapshots, segments and old files"
+
+        check(node.stop() == 0, "stops")
+        obstacle = block(node, "peers.tmp")
+        cluster.restart(node)
+        expect_warning(cluster, node, "file_unwritten", "Is a directory")
+        os.rmdir(obstacle)
+        expect_end_of_warning(node, "file_unwritten")
+    return "snapshots, segments, old files and small files"
