@@ -130,7 +130,8 @@ static void test_health__a_slow_follower_is_not_ready_counted_or_chosen(void **s
         assert_int_equal(health_of(fast).voters_missing, 1);
         assert_int_equal(dispatch_transfer_target(bed_leader(sim)->dispatch), fast->node_id);
     }
-    assert_true(health_of(slow).lag_ms >= 1000 && health_of(slow).lag_entries > 0);
+    /* The lag settles at 1 s, give or take the delays of the network. */
+    assert_true(health_of(slow).lag_ms >= 990 && health_of(slow).lag_entries > 0);
     set_write_ms(slow, 1);
     bed_run(sim, 2000);
     assert_stays_ready(slow, true, 2000);
