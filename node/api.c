@@ -148,7 +148,8 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     list_init(&api->held);
     list_init(&api->incomplete);
     list_init(&api->unread);
-    conn_pool_init(&api->pool, loop, API_INPUT_LEN_MAX);
+    /* Leaves room for the overdraft of conn.h: a quarter of the pool and one message. */
+    conn_pool_init(&api->pool, loop, (API_INPUT_LEN_MAX - MESSAGE_LEN_MAX) / 5 * 4);
     api->timer = loop_timer_create(loop, on_timer, api);
     api->unread_timer = loop_timer_create(loop, on_unread_timer, api);
     api->socket_timer = loop_timer_create(loop, on_socket_timer, api);

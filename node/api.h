@@ -2,7 +2,7 @@
  * owner and carries replies back, in any order.
  *
  * Bounded everywhere: a message is at most MESSAGE_LEN_MAX, all input buffers together
- * API_INPUT_LEN_MAX and the overdraft of conn.h, a connection has at most API_IN_FLIGHT_MAX calls
+ * API_INPUT_LEN_MAX (reading pauses before it), a connection has at most API_IN_FLIGHT_MAX calls
  * unanswered (the rest waits in its socket), connections are counted. What the owner keeps of calls
  * is counted too: a message waits, and its connection with it, until there is room for as many
  * bytes below API_KEPT_LEN_MAX; small ones have as much again, so that they pass whoever keeps

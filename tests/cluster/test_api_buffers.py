@@ -19,16 +19,17 @@ def memory_kib(node, field):
     return next(int(line.split()[1]) for line in lines.splitlines() if line.startswith(field))
 
 
-def send_evenly(apis, request):
-    """Sends the request on each connection, a piece at a time in turn, as far as they take it."""
-    left = {api.socket: memoryview(request) for api in apis}
-    while left:
-        writable = select.select([], list(left), [], 10.0)[1]
-        check(writable, f"nothing is read for 10 s; {len(left)} requests are incomplete")
+def send_evenly(left, keep=0, timeout_s=10.0):
+    """Sends what is left for each connection but `keep` bytes, a piece at a time in turn. False if
+    nothing is read for that long."""
+    while waiting := [connection for connection, rest in left.items() if len(rest) > keep]:
+        writable = select.select([], waiting, [], timeout_s)[1]
+        if not writable:
+            return False
         for connection in writable:
-            left[connection] = left[connection][connection.send(left[connection][:65536]):]
-            if not left[connection]:
-                del left[connection]
+            rest = left[connection]
+            left[connection] = rest[connection.send(rest[:min(65536, len(rest) - keep)]):]
+    return True
 
 
 def case_paced_requests(_rounds):
@@ -39,10 +40,12 @@ def case_paced_requests(_rounds):
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[0]
         stalled = [stack.enter_context(node.api()) for _ in range(2)]
-        send_evenly(stalled, request[:MIB])  # the oldest, and they never finish
+        # The oldest, and they never finish.
+        check(send_evenly({api.socket: request[:MIB] for api in stalled}), "the first are read")
         apis = [stack.enter_context(node.api(20.0)) for _ in range(16)]
-        send_evenly(apis, request[:-1000])
-        send_evenly(apis, request[-1000:])
+        left = {api.socket: memoryview(request) for api in apis}
+        check(not send_evenly(left, 1000, 0.5), "80 MB of incomplete requests were all read")
+        check(send_evenly(left), "the pool is full of beginnings: nothing is read for 10 s")
         for api in apis:
             _, reply = api.receive()
             check(reply.result and reply.result["outcomes"][0]["outcome"] == "GRANTED",

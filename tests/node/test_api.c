@@ -443,10 +443,10 @@ static void test_api__input_of_all_connections_is_bounded(void **state)
         }
         (void)uv_run(loop_uv(bed.loop), UV_RUN_NOWAIT);
         idle = all == before ? idle + 1 : 0;
-        assert_true(stats_of().input_len <= API_INPUT_LEN_MAX / 4 * 5 + MESSAGE_LEN_MAX + 65536);
+        assert_true(stats_of().input_len <= API_INPUT_LEN_MAX + 65536);
     }
     assert_true(all < MANY * part);
-    assert_true(stats_of().input_len > API_INPUT_LEN_MAX - 65536);
+    assert_true(stats_of().input_len > (API_INPUT_LEN_MAX - MESSAGE_LEN_MAX) / 5 * 4 - 65536);
 
     /* A small request is served all the same. */
     int small = bed_connect(&bed);
