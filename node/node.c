@@ -706,6 +706,13 @@ static void on_view(void *ctx)
     if (view.leader_id == 0 && last->leader_id != 0) {
         node_doubt_names(node);
     }
+    struct dispatch_stats stats;
+    dispatch_stats(node->dispatch, &stats);
+    if (stats.connectivity_transfers != node->connectivity_transfers) {
+        node->connectivity_transfers = stats.connectivity_transfers;
+        LOG_EVENT(node->log, LOG_LEVEL_WARN, "leadership_transfer",
+                  log_text("why", "another voter is better connected than this node"));
+    }
     node->view = view;
     dispatch_on_view(node->dispatch);
     node_see_format(node);

@@ -170,6 +170,7 @@ struct node {
     struct replica_view view; /* as of the last on_view, to log what changed */
     enum agreement_verdict verdict; /* as it was logged last; likewise the next */
     uint64_t differing_index;
+    uint64_t connectivity_transfers; /* that the log has told of */
 };
 
 /* node_cluster.c: the path of a file in the data directory. */

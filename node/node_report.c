@@ -503,6 +503,9 @@ static struct diagnosis diagnose(const struct node *node, const struct replica_v
     if (node->phase != NODE_PHASE_RUNNING) {
         return (struct diagnosis){"local", "this node is shutting down"};
     }
+    if (view->transferring) {
+        return (struct diagnosis){"electing", "leadership is being handed over"};
+    }
     if (health->leader_id == 0) {
         return diagnose_no_leader(node, health);
     }

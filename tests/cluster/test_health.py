@@ -84,6 +84,7 @@ def case_cut_from_leader(rounds):
             wait_for_doctor(cluster, lonely, "cut_off", "cut_off")
             wait_until(lambda: leader_of(cluster.nodes) is bridge, "leadership moves")
             took_s = time.monotonic() - began_s
+            check("event=leadership_transfer" in leader.tail(40), "the leader does not say why")
             for node in cluster.nodes:
                 with node.api() as api:
                     api.retry(lambda api=api: api.take("box", owner="a", ttl_ms=1000))
