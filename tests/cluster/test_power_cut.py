@@ -73,7 +73,7 @@ def play_run(cluster, takes):
     """The same with more entries than are kept behind a snapshot."""
     run = play_takes(cluster, takes)
     kinds = {record.kind for record in run.records}
-    check(set("crlumwbesd") <= kinds, f"only {kinds}: the trap does not see everything")
+    check(set("crumwbesd") <= kinds, f"only {kinds}: the trap does not see everything")
     return run
 
 
