@@ -1,11 +1,13 @@
 """Machines as they come: their openssl.cnf, their limit of open files, their address families."""
 import contextlib
+import glob
 import os
 import platform
 import resource
 import socket
 import subprocess
 import sys
+import time
 
 from harness import Cluster, Skip, check, wait_until
 from hosts import Names
@@ -104,16 +106,18 @@ def case_open_files(_rounds):
             api.status()
             for _ in range(256):
                 stack.enter_context(socket.socket(socket.AF_UNIX)).connect(node.socket_path)
+            wait_until(lambda: metrics(api)["tenure_api_connections_refused_total"] > 0,
+                       "the callers are at their limit")
             for _ in range(100):
                 stack.enter_context(socket.create_connection((node.host, node.port)))
-            peer.kill()
-            cluster.restart(peer)
+            time.sleep(0.2)  # until they are accepted
+            free = 256 - len(os.listdir(f"/proc/{node.process.pid}/fd"))
             for number in range(200):
                 api.take(f"key-{number}", owner="a", ttl_ms=60000)
-            wait_until(lambda: metrics(api)["tenure_raft_snapshots_taken_total"],
-                       "a snapshot")
-            check(metrics(api)["tenure_api_connections_refused_total"] > 0,
-                  "the callers are at their limit")
+            check(free >= 10, f"descriptors are left for the disk, not {free}")
+            wait_until(lambda: glob.glob(f"{node.data}/raft/snapshot-*"), "a snapshot")
+            peer.kill()
+            cluster.restart(peer)
         check(node.stop() == 0, "the node stops gracefully")
 
 
