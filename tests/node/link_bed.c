@@ -34,7 +34,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     (void)now_ns;
     struct link_bed *bed = ctx;
     for (unsigned i = 0; i < BED_NODES; i++) {
-        if (bed->nodes[i].links != NULL && !bed->nodes[i].frozen) {
+        if (bed->nodes[i].links != NULL) {
             links_flush(bed->nodes[i].links);
         }
     }

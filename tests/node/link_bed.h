@@ -47,7 +47,6 @@ struct bed_node {
     unsigned twins; /* on_twin */
     uint64_t twin_id;
     unsigned yields;
-    bool frozen; /* what it queues is not written, as of a process that is paused or dead */
     bool closed;
 };
 

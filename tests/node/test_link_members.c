@@ -118,17 +118,34 @@ static void test_link__a_peer_that_stops_is_down_at_once_and_back_when_it_return
     assert_string_equal(links_peer_address(a->links, 2), links_address(b->links));
 }
 
+/* Gives the second node's own loop a turn, too. */
+static bool is_linked_across_loops(void *ctx)
+{
+    struct bed_node **pair = ctx;
+    (void)uv_run(loop_uv(pair[1]->bed->loop), UV_RUN_NOWAIT);
+    return links_peer_up(pair[0]->links, pair[1]->id);
+}
+
 static void test_link__a_restarted_peer_replaces_its_dead_connection(void **state)
 {
     struct link_bed *bed = *state;
-    struct bed_node *a = bed_start_pair(bed);
+    struct link_bed machine;
+    bed_open(&machine);
+    machine.sealed = bed->sealed;
+    machine.authority = bed->authority;
+    struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
+    struct bed_node *pair[] = {a, bed_start(&machine, 0, 2, &bed_identity)};
+    bed_introduce(a, pair[1]);
+    assert_true(drive(bed->loop, is_linked_across_loops, pair));
     /* A second run of node 2, while the first one's connection, dialled by the lower id, still
-     * looks alive: as after a power cut of its machine. The first one sends nothing more. */
-    bed->nodes[1].frozen = true;
+     * looks alive: as after a power cut of its machine, whose loop gets no more turns. */
     struct bed_node *again = bed_start(bed, 2, 2, &bed_identity);
     bed_introduce(again, a);
     assert_true(bed_linked(again, a));
     assert_true(a->down[2] >= 1);
+    assert_int_equal(again->yields + a->twins, 0);
+    machine.sealed = false; /* the CA is the bed's */
+    bed_close(&machine);
 }
 
 /* M13: found by a seed, while we look for it where it was. */
