@@ -9,7 +9,7 @@ Blocking calls, from any thread, to the node of this host over its unix socket::
     if outcome.ok:
         ...  # ours until outcome.deadline_ns; outcome.token is the fencing token
 
-What is promised and what outcomes mean: docs/protocol.md.
+``tenure.aio`` has the same client for asyncio. The guide is docs/python.md.
 """
 
 from __future__ import annotations
@@ -21,12 +21,16 @@ from tenure.errors import (
     IncompatibleError,
     InternalError,
     InvalidError,
+    LockLostError,
+    LockTimeoutError,
     TenureError,
     UnavailableError,
     UnknownError,
+    WrongTypeError,
 )
 from tenure.events import Event, EventKind, Verdict
 from tenure.keeper import Keeper
+from tenure.lock import Lock, LockLease
 from tenure.process import new_owner, now_ns
 from tenure.reservation import Reservation
 from tenure.results import (
@@ -74,6 +78,10 @@ __all__ = [
     "Kind",
     "Lease",
     "ListAgain",
+    "Lock",
+    "LockLease",
+    "LockLostError",
+    "LockTimeoutError",
     "Outcome",
     "Outcomes",
     "Page",
@@ -89,6 +97,7 @@ __all__ = [
     "Value",
     "Verdict",
     "Watch",
+    "WrongTypeError",
     "__version__",
     "derive_id",
     "new_owner",

@@ -1,6 +1,6 @@
 """One call while it runs: what the session decides is done here, on one connection at a time.
 
-If anything is raised in the middle, KeyboardInterrupt by a signal among it, the connection is
+If anything is raised in the middle, a KeyboardInterrupt or a cancellation, the connection is
 closed and never used again: no later call can find this call's reply on it. A lease that the node
 has granted in a reply that nobody will see is released, by its token, as far as that is possible:
 an exception that comes when the call has just returned its outcome is the caller's.
@@ -12,7 +12,7 @@ import contextlib
 import itertools
 from typing import Callable, Generic, TypeVar
 
-from tenure.connection import Connection, wait_until
+from tenure.connection import Connection
 from tenure.errors import TenureError
 from tenure.pool import Connections
 from tenure.process import clock_offset_ns, now_ns, process_stamp
@@ -70,49 +70,49 @@ class Call(Generic[_Answer]):
         self._result: Result | None = None
         self._finish = finish
 
-    def run(self) -> _Answer:
+    async def run(self) -> _Answer:
         """The answer; raises a TenureError, by the deadline + 50 ms at the latest.
 
         CPython looks for signals after calls and on jumps: none are left behind the ``try``, so
         that an answer cannot be dropped on its way to the caller of the client.
         """
         try:
-            error = self._converse()
+            error = await self._converse()
             if error is not None:
                 raise error
             if self._result is None:
                 raise AssertionError("a call ends with an error or a result")
             answer = self._finish(self._result)
         except BaseException:
-            self._abandon()
+            await self._abandon()
             raise
         return answer
 
-    def attempt(self) -> None:
+    async def attempt(self) -> None:
         """As ``run`` where nobody wants to know how it ended: raises only what a signal handler
         raises."""
         try:
-            self._converse()
+            await self._converse()
         except BaseException:
-            self._abandon()
+            await self._abandon()
             raise
 
-    def _converse(self) -> TenureError | None:
+    async def _converse(self) -> TenureError | None:
         action = self._session.start()
         while action is not Action.FINISH:
-            event, error = self._perform(action)
+            event, error = await self._perform(action)
             action = self._session.step(event, error, now_ns())
         self._leave()
         return self._session.error
 
-    def _perform(self, action: Action) -> tuple[Event, TenureError | None]:
+    async def _perform(self, action: Action) -> tuple[Event, TenureError | None]:
         if action is Action.CONNECT:
             return self._connect()
         if action is Action.SEND:
-            return self._send()
+            return await self._send()
         if action is Action.RECEIVE:
-            return self._receive()
-        wait_until(self._session.wait_until_ns)
+            return await self._receive()
+        await self._pool.runtime.sleep_until(self._session.wait_until_ns)
         return Event.WAITED, None
 
     def _connect(self) -> tuple[Event, TenureError | None]:
@@ -128,22 +128,22 @@ class Call(Generic[_Answer]):
         self._connection = made
         return Event.CONNECTED, None
 
-    def _send(self) -> tuple[Event, TenureError | None]:
+    async def _send(self) -> tuple[Event, TenureError | None]:
         self._sent_ns = now_ns()
         self._is_asked = True
-        error = self._open().send(self._message, self._deadline_ns)
+        error = await self._open().send(self._message, self._deadline_ns)
         if error is not None:
             self._disconnect()
             return Event.SEND_FAILED, error
         return Event.SENT, None
 
-    def _receive(self) -> tuple[Event, TenureError | None]:
+    async def _receive(self) -> tuple[Event, TenureError | None]:
         connection = self._open()
         try:
             while (reply := self._find(connection.reader)) is None:
                 if connection.reader.is_ended:
                     raise BrokenReply("the connection ended")
-                if not connection.receive(self._deadline_ns + ANSWER_GRACE_NS):
+                if not await connection.receive(self._deadline_ns + ANSWER_GRACE_NS):
                     self._disconnect()
                     return Event.TIMED_OUT, None
             if reply.error is None:
@@ -195,7 +195,7 @@ class Call(Generic[_Answer]):
 
     # --- when something was raised in the middle ---
 
-    def _abandon(self) -> None:
+    async def _abandon(self) -> None:
         connection, self._connection = self._connection, None
         is_ours = self._stamp == process_stamp()
         if connection is not None:
@@ -207,7 +207,7 @@ class Call(Generic[_Answer]):
         # A child that was forked on top of the call leaves the answer to the parent.
         dropped = _new_grants(self._result) if is_ours else ()
         if dropped:
-            self._release(dropped)
+            await self._pool.runtime.finish(self._release(dropped))
 
     def _look_for_result(self, connection: Connection) -> None:
         """Either the answer is there, or the node can no longer write it and settles it."""
@@ -218,7 +218,7 @@ class Call(Generic[_Answer]):
             if reply is not None and reply.error is None:
                 self._decode(reply)
 
-    def _release(self, items: tuple[Item, ...]) -> None:
+    async def _release(self, items: tuple[Item, ...]) -> None:
         """Best effort: where it fails the leases end with their TTL."""
         request = Request(
             "release", namespace=self._request.namespace, owner=self._request.owner, items=items
@@ -226,7 +226,7 @@ class Call(Generic[_Answer]):
         began_ns = now_ns()
         length_ns = min(max(self._deadline_ns - began_ns, _RELEASE_NS_MIN), _RELEASE_NS_MAX)
         end_ns = min(began_ns + length_ns, self._deadline_ns + _OVERRUN_NS_MAX - ANSWER_GRACE_NS)
-        Call(self._pool, request, end_ns, _ignore).attempt()
+        await Call(self._pool, request, end_ns, _ignore).attempt()
 
 
 def _ignore(result: Result) -> None:

@@ -14,7 +14,6 @@ import contextlib
 import errno
 import os
 import socket
-import time
 import weakref
 from types import CodeType
 from typing import Iterator
@@ -23,10 +22,8 @@ from tenure.errors import DeniedError, TenureError, UnavailableError
 from tenure.origin import is_raised_in
 from tenure.process import now_ns, process_stamp
 from tenure.reader import MESSAGE_LEN_MAX, Reader
+from tenure.runtime import SLICE_S, Runtime
 from tenure.session import not_connected, not_submitted
-
-SLICE_S = 1.0
-"""The longest single wait: the kernel does not count suspend in a wait, and deadlines do."""
 
 _RECEIVE_LEN = 64 * 1024
 _NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # without it: Python ignores SIGPIPE
@@ -66,7 +63,8 @@ os.register_at_fork(after_in_child=_drop_copies)
 class Connection:
     """A connected socket, which it takes, and the reader of what comes from it."""
 
-    def __init__(self, connected: socket.socket) -> None:
+    def __init__(self, connected: socket.socket, runtime: Runtime) -> None:
+        self._runtime = runtime
         self.reader = Reader()
         self._socket = connected
         _sockets.add(weakref.ref(connected, _sockets.discard))
@@ -93,14 +91,14 @@ class Connection:
             return error.errno == errno.EAGAIN
         return False
 
-    def send(self, data: bytes, deadline_ns: int) -> TenureError | None:
+    async def send(self, data: bytes, deadline_ns: int) -> TenureError | None:
         """None when the last byte was handed over; else it was not, and why."""
         # What was read before is no part of the answer, and what is there unread belongs to nobody.
         self._is_spent = self._is_spent or not self.reader.is_empty
         self.reader.clear()
-        return self.add(data, deadline_ns)
+        return await self.add(data, deadline_ns)
 
-    def add(self, data: bytes, deadline_ns: int) -> TenureError | None:
+    async def add(self, data: bytes, deadline_ns: int) -> TenureError | None:
         """As ``send``, beside a request whose answer is being read."""
         left = memoryview(data)
         while left:
@@ -113,9 +111,10 @@ class Connection:
             except OSError as error:
                 if not _is_only_late(error):
                     return not_connected()
+                await self._runtime.ready(self._socket, deadline_ns, to_write=True)
         return None
 
-    def offer(self, data: bytearray, until_ns: int) -> int:
+    async def offer(self, data: bytearray, until_ns: int) -> int:
         """Sends as much as the socket takes by then, and returns how much. If the connection is
         broken the reader gets what is left to read, and its end."""
         try:
@@ -124,13 +123,15 @@ class Connection:
                 return self._socket.send(data, _NO_SIGNAL)
         except OSError as error:
             if _is_only_late(error):
+                await self._runtime.ready(self._socket, until_ns, to_write=True)
                 return 0
         self.last_look()
         self.reader.feed(b"")
         return 0
 
-    def collect(self, until_ns: int) -> None:
+    async def collect(self, until_ns: int) -> None:
         """Gives the reader what has come, also if that instant has passed. May return early."""
+        await self._runtime.ready(self._socket, until_ns, to_write=False)
         try:
             if self.is_ours:
                 self._allow(until_ns)
@@ -142,15 +143,16 @@ class Connection:
                 return
         self.reader.feed(b"")
 
-    def receive(self, deadline_ns: int) -> bool:
+    async def receive(self, deadline_ns: int) -> bool:
         """As ``listen``; but where nothing came until then nothing can come any more, as
         ``last_look`` says."""
-        return self.listen(deadline_ns) or self.last_look()
+        return await self.listen(deadline_ns) or self.last_look()
 
-    def listen(self, until_ns: int) -> bool:
+    async def listen(self, until_ns: int) -> bool:
         """True when the reader got something, be it that there is no more; False: nothing came
         until then."""
         while self._wait_until(until_ns):
+            await self._runtime.ready(self._socket, until_ns, to_write=False)
             if not self.is_ours:
                 self.reader.feed(b"")
                 return True
@@ -216,11 +218,12 @@ class Connection:
         left_ns = deadline_ns - now_ns()
         if left_ns <= 0:
             return False
-        self._socket.settimeout(min(left_ns / 1e9, SLICE_S))
+        if self._runtime.is_blocking:  # else the socket stays non-blocking
+            self._socket.settimeout(min(left_ns / 1e9, SLICE_S))
         return True
 
 
-def open_connection(path: bytes) -> Connection | TenureError:
+def open_connection(path: bytes, runtime: Runtime) -> Connection | TenureError:
     """A new one, at once; or that nobody listens (yet), that no descriptor is left, or that this
     user may not."""
     try:
@@ -237,13 +240,7 @@ def open_connection(path: bytes) -> Connection | TenureError:
     except BaseException:
         connecting.close()
         raise
-    return Connection(connecting)
-
-
-def wait_until(until_ns: int) -> None:
-    """Does nothing until that instant."""
-    while (left_ns := until_ns - now_ns()) > 0:
-        time.sleep(min(left_ns / 1e9, SLICE_S))
+    return Connection(connecting, runtime)
 
 
 def _error_of(error: OSError, path: bytes) -> TenureError:

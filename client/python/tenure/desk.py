@@ -1,14 +1,13 @@
-"""The one thread that touches a table. Others hand it steps, which it does one after the other."""
+"""The one worker that touches a table. Others hand it steps, which it does one after the other."""
 
 from __future__ import annotations
 
-import queue
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Callable
 
 from tenure import rules
 from tenure.holding import NEVER_NS
-from tenure.threads import Latch, receive, start_thread
+from tenure.runtime import Latch, Mailbox, Runtime
 
 RULE_OPEN = "must be open"
 
@@ -21,57 +20,58 @@ class _Asked:
     """A step, and whoever waits for its end."""
 
     step: Step
+    done: Latch
     is_awaited: bool
     is_given_up: bool = False
     error: Exception | None = None
-    done: Latch = field(default_factory=Latch)
 
 
 class Desk:
     """Does steps, and ``look`` in between, which says when to look again at the latest."""
 
-    def __init__(self, look: Callable[[], int]) -> None:
+    def __init__(self, runtime: Runtime, look: Callable[[], int]) -> None:
+        self._runtime = runtime
         self._look = look
-        self._inbox: queue.SimpleQueue[_Asked] = queue.SimpleQueue()
+        self._inbox: Mailbox[_Asked] = runtime.mailbox()
         self._waiting: list[_Asked] = []
         self._is_stopping = False
-        self.ended = Latch()
+        self.ended = runtime.latch()
 
     @property
     def is_closed(self) -> bool:
-        """Nobody does steps any more: the thread has ended, or is another process's."""
+        """Nobody does steps any more: the worker has ended, or is another process's."""
         return self.ended.is_open or not self.ended.is_ours
 
     def start(self) -> None:
-        """Starts the thread; see ``start_thread``."""
-        start_thread(self._run, "tenure-keeper")
+        """Starts the worker."""
+        self._runtime.spawn(self._run, "tenure-keeper", self._turn_away)
 
     def stop(self) -> None:
-        """Ends the thread; only for steps."""
+        """Ends the worker; only for steps."""
         self._is_stopping = True
 
     def do(self, step: Step) -> None:
         """Has it done after all that was asked before, without waiting for that."""
-        self._inbox.put(_Asked(step, is_awaited=False))
+        self._inbox.put(_Asked(step, self._runtime.latch(), is_awaited=False))
 
-    def tell(self, step: Step) -> None:
-        """As ``do``, and waits for it. Where the thread has ended nobody wants to know."""
-        told = _Asked(step, is_awaited=False)
+    async def tell(self, step: Step) -> None:
+        """As ``do``, and waits for it. Where the worker has ended nobody wants to know."""
+        told = _Asked(step, self._runtime.latch(), is_awaited=False)
         self._inbox.put(told)
         if not self.is_closed:
-            told.done.wait()
+            await told.done.wait()
 
-    def ask(self, step: Step, until_ns: int = NEVER_NS) -> bool:
+    async def ask(self, step: Step, until_ns: int = NEVER_NS) -> bool:
         """Waits until it is done. False: it was not until then, or only just.
 
-        Raises what the step raises, and InvalidError where the thread has ended, or a signal
+        Raises what the step raises, and InvalidError where the worker has ended, or a signal
         handler or the like has forked. Whoever is interrupted, or told False, has to undo the step
         by another one.
         """
-        asked = _Asked(step, is_awaited=True)
+        asked = _Asked(step, self._runtime.latch(), is_awaited=True)
         try:
             self._inbox.put(asked)
-            is_done = not self.is_closed and asked.done.wait(until_ns)
+            is_done = not self.is_closed and await asked.done.wait(until_ns)
         finally:
             asked.is_given_up = True
         if asked.error is not None:
@@ -80,16 +80,12 @@ class Desk:
             raise rules.invalid("keeper", "closed", RULE_OPEN)
         return is_done
 
-    def _run(self) -> None:
-        try:
-            while not self._is_stopping:
-                asked = receive(self._inbox, self._look())
-                if asked is not None:
-                    self._waiting.append(asked)
-                    self._work()
-        finally:
-            self.ended.open()
-            self._turn_away()
+    async def _run(self) -> None:
+        while not self._is_stopping:
+            asked = await self._inbox.get(self._look())
+            if asked is not None:
+                self._waiting.append(asked)
+                self._work()
 
     def _work(self) -> None:
         """All that can be done: what one step has done another one may have waited for."""
@@ -112,9 +108,8 @@ class Desk:
         return True
 
     def _turn_away(self) -> None:
-        """Nobody waits for a thread that has ended."""
-        while not self._inbox.empty():
-            self._waiting.append(self._inbox.get())
-        for asked in self._waiting:
+        """Nobody waits for a worker that has ended."""
+        self.ended.open()
+        for asked in self._waiting + self._inbox.drain():
             asked.error = rules.invalid("keeper", "closed", RULE_OPEN)
             asked.done.open()

@@ -1,16 +1,14 @@
-"""The threads of a keeper. One has the table and decides, and waits for nobody; one renews, and
+"""The workers of a keeper. One has the table and decides, and waits for nobody; one renews, and
 waits for the node; one tells, and waits for whoever listens; one watches, and waits for whoever
 takes a lease away."""
 
 from __future__ import annotations
 
-import queue
-import threading
 from functools import partial
-from typing import Callable
+from typing import TYPE_CHECKING, Callable
 
 from tenure import rules
-from tenure.client import Client
+from tenure.core.watch import Told
 from tenure.desk import Desk
 from tenure.errors import TenureError, UnknownError
 from tenure.events import Event, EventKind, Verdict
@@ -21,9 +19,11 @@ from tenure.pipeline import Job
 from tenure.process import now_ns, process_stamp
 from tenure.protocol import Request
 from tenure.results import ChangeKind, ListAgain, Outcomes, Position
+from tenure.runtime import Mailbox, Work
 from tenure.session import NS_PER_MS, no_answer
-from tenure.threads import report, start_thread
-from tenure.watch import Told
+
+if TYPE_CHECKING:
+    from tenure.core.client import BaseClient
 
 RULE_PROCESS = "belongs to another process: a child inherits no lease"
 
@@ -39,26 +39,28 @@ _KINDS = {
 
 
 class Engine:
-    """``keeping`` belongs to the thread of ``desk``; others read ``shown`` of its entries at most.
+    """``keeping`` belongs to the worker of ``desk``; others read ``shown`` of its entries at most.
     """
 
-    def __init__(self, client: Client, on_event: Listener | None) -> None:
+    def __init__(self, client: BaseClient, on_event: Listener | None) -> None:
         self.client = client
+        self.runtime = client.runtime
         self.owner = client.owner_id
         self.keeping = Keeping()
-        self.desk = Desk(self._look)
+        self.desk = Desk(self.runtime, self._look)
         self._on_event = on_event
         self._stamp = process_stamp()
-        self._passes: queue.SimpleQueue[list[Batch] | None] = queue.SimpleQueue()
-        self._events: queue.SimpleQueue[Event | None] = queue.SimpleQueue()
+        self._passes: Mailbox[list[Batch] | None] = self.runtime.mailbox()
+        self._events: Mailbox[Event | None] = self.runtime.mailbox()
         self._losses = Losses(
             client, self.owner, lambda told: self.desk.do(partial(self._doubt, told))
         )
-        self._threads = 0  # that renew and tell, and have not ended
+        self._workers = 0  # that renew and tell, and have not ended
         self._is_renewing = False
         self._is_telling = False
         self._is_stopping = False
-        self._teller: threading.Thread | None = None  # while it counts as one of those threads
+        self._listener: object = None  # the thread or task that ran ``on_event`` last
+        self._has_teller_ended = False
 
     @property
     def is_ours(self) -> bool:
@@ -71,33 +73,33 @@ class Engine:
             raise rules.invalid("keeper", "", RULE_PROCESS)
 
     def start(self) -> None:
-        """Starts the threads; UnavailableError: there is none left."""
+        """Starts the workers; UnavailableError: there is none left."""
         self.desk.start()
         try:
             self._start(self._renew, "tenure-renewer")
             if self._on_event is not None:
                 self._start(self._tell, "tenure-events")
-            # It decides nothing: nobody need wait for its end.
-            start_thread(self._losses.run, "tenure-watcher")
+            self._losses.start()
         except BaseException:
             self.desk.do(self._stop)
             raise
 
-    def stop(self, until_ns: int) -> bool:
-        """Lets the threads end. True: they have, and the table stands still. A listener who
+    async def stop(self, until_ns: int) -> bool:
+        """Lets the workers end. True: they have, and the table stands still. A listener who
         asks does not wait for himself."""
-        self._end_teller()
+        if self._listener is not None and self._listener is self.runtime.current():
+            self._end_teller()
         self.desk.do(self._stop)
-        return self.desk.ended.wait(until_ns)
+        return await self.desk.ended.wait(until_ns)
 
     # --- on the desk ---
 
-    def _start(self, run: Callable[[], None], name: str) -> None:
-        self._threads += 1
+    def _start(self, run: Work, name: str) -> None:
+        self._workers += 1
         try:
-            start_thread(run, name)
+            self.runtime.spawn(run, name)
         except TenureError:
-            self._threads -= 1
+            self._workers -= 1
             raise
 
     def _stop(self) -> None:
@@ -106,11 +108,11 @@ class Engine:
             self._passes.put(None)
             self._events.put(None)
             self._losses.stop()
-        if self._threads == 0:
+        if self._workers == 0:
             self.desk.stop()
 
-    def _end_thread(self) -> None:
-        self._threads -= 1
+    def _end_worker(self) -> None:
+        self._workers -= 1
         self._stop()
 
     def _look(self) -> int:
@@ -176,13 +178,13 @@ class Engine:
 
     # --- the others ---
 
-    def _renew(self) -> None:
-        while (batches := self._passes.get()) is not None:
-            self._run_pass(batches)
+    async def _renew(self) -> None:
+        while (batches := await self._passes.get()) is not None:
+            await self._run_pass(batches)
             self.desk.do(self._end_pass)
-        self.desk.do(self._end_thread)
+        self.desk.do(self._end_worker)
 
-    def _run_pass(self, batches: list[Batch]) -> None:
+    async def _run_pass(self, batches: list[Batch]) -> None:
         """Sends all batches at once, and hands each answer to the desk when it comes."""
         unanswered = {self._job_of(batch): batch for batch in batches}
 
@@ -191,9 +193,9 @@ class Engine:
             self.desk.do(partial(self._renewed, ended))
 
         try:
-            self.client.run_jobs(list(unanswered), on_ended)
+            await self.client.run_jobs(list(unanswered), on_ended)
         except Exception as error:  # a bug, for which the leases need not end
-            report(error)
+            self.runtime.report(error)
             for job in unanswered:
                 job.result = no_answer()
             on_ended(list(unanswered))
@@ -206,18 +208,18 @@ class Engine:
         length_ms = max(min(batch.ttl_ms // _CALLS_TTL, _CALL_MS_MAX), rules.DEADLINE_MS_MIN)
         return Job(request, now_ns() + length_ms * NS_PER_MS)
 
-    def _tell(self) -> None:
-        self._teller = threading.current_thread()
-        while (event := self._events.get()) is not None:
-            try:
-                if self._on_event is not None:
-                    self._on_event(event)
-            except BaseException as error:  # SystemExit would end the thread without a word
-                report(error)
+    async def _tell(self) -> None:
+        while (event := await self._events.get()) is not None:
+            await self.runtime.contain(self._listen(event))
             self.desk.do(self._told)
         self._end_teller()
 
+    async def _listen(self, event: Event) -> None:
+        self._listener = self.runtime.current()
+        if self._on_event is not None:
+            await self.runtime.call(partial(self._on_event, event))
+
     def _end_teller(self) -> None:
-        if self._teller is threading.current_thread():
-            self._teller = None
-            self.desk.do(self._end_thread)
+        if not self._has_teller_ended:
+            self._has_teller_ended = True
+            self.desk.do(self._end_worker)

@@ -9,6 +9,8 @@ kinds are those of docs/protocol.md, section 1.4, and nothing else is to be deci
     DeniedError        this caller may not do that
     IncompatibleError  versions or clusters that cannot work together; names both
     InternalError      a bug or a broken disk; certainly not done
+
+Only ``Client.lock``, which has no outcome to return, raises LockTimeoutError and LockLostError.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ class TenureError(Exception):
     """Base of everything that this package raises of its own.
 
     Attributes:
-        code: one of the six words of the protocol, e.g. ``"UNAVAILABLE"``.
+        code: one of the six words of the protocol, e.g. ``"UNAVAILABLE"``, or one of a lock.
         status: the exact reason, e.g. ``"NO_LEADER"``; for logs, not for decisions.
         detail: which node, limit or version is meant; None if there is none to name.
         field, value, rule: what broke which rule; None unless the error speaks of a field.
@@ -51,6 +53,10 @@ class InvalidError(TenureError, ValueError):
     code = "INVALID"
 
 
+class WrongTypeError(InvalidError, TypeError):
+    """A parameter has the wrong type, such as a float for ``ttl_ms``. Nothing was done."""
+
+
 class UnavailableError(TenureError):
     """Certainly not done: no node, no leader, no quorum, disk full, overloaded, a limit reached."""
 
@@ -79,6 +85,18 @@ class InternalError(TenureError):
     """A bug or a broken disk; certainly not done. The node's log has the details."""
 
     code = "INTERNAL"
+
+
+class LockTimeoutError(TenureError, TimeoutError):
+    """``Client.lock`` did not get its key within ``wait_ms``. The message names the holder."""
+
+    code = "LOCK_TIMEOUT"
+
+
+class LockLostError(TenureError):
+    """A lock's lease ended before its block did: another holder may have run meanwhile."""
+
+    code = "LOCK_LOST"
 
 
 ERRORS_BY_CODE: dict[str, type[TenureError]] = {

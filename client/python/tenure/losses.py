@@ -9,17 +9,18 @@ costs time and nothing else.
 
 from __future__ import annotations
 
-import queue
-from typing import Callable
+from typing import TYPE_CHECKING, Callable
 
-from tenure.client import Client
+from tenure.core.watch import Told
 from tenure.errors import TenureError
 from tenure.process import now_ns
 from tenure.protocol import Request
 from tenure.results import Change, ChangeKind, ListAgain
+from tenure.runtime import Mailbox
 from tenure.session import NS_PER_MS, retryable
-from tenure.threads import receive, report
-from tenure.watch import Told
+
+if TYPE_CHECKING:
+    from tenure.core.client import BaseClient
 
 _CALL_MS = 5000  # for finding the node
 _PAUSE_NS = 1000 * NS_PER_MS  # before a node is looked for again
@@ -29,16 +30,22 @@ _GAINS = frozenset((ChangeKind.GRANTED, ChangeKind.REESTABLISHED))
 
 
 class Losses:
-    """Of that owner, in all namespaces. ``hear`` is called on the thread that runs ``run``, with
+    """Of that owner, in all namespaces. ``hear`` is called by the worker of ``start``, with
     changes that may have cost a lease, REGRANTED among them, for another process may have our name;
     and with ListAgain: any may be lost."""
 
-    def __init__(self, client: Client, owner: str, hear: Callable[[Told], object]) -> None:
+    def __init__(self, client: BaseClient, owner: str, hear: Callable[[Told], object]) -> None:
         self._owner = owner
         self._hear = hear
         self._watch = client.follow(Request("watch", owner=owner), _CALL_MS)
-        self._orders: queue.SimpleQueue[bool] = queue.SimpleQueue()  # to begin, or to end
+        self._runtime = client.runtime
+        self._cancel: Callable[[], object] = lambda: None
+        self._orders: Mailbox[bool] = client.runtime.mailbox()  # to begin, or to end
         self._is_begun = False
+
+    def start(self) -> None:
+        """Starts the worker. It decides nothing: nobody need wait for its end."""
+        self._cancel = self._runtime.spawn(self._run, "tenure-watcher", self._watch.close)
 
     def begin(self) -> None:
         """There is something to lose; for one thread, and harmless once more."""
@@ -47,28 +54,28 @@ class Losses:
             self._orders.put(True)
 
     def stop(self) -> None:
-        """Ends the thread, within a second or with the call that looks for the node."""
+        """Ends a task at once; a thread within a second, or with its call to find the node."""
         self._orders.put(False)
         self._watch.stop()
+        self._cancel()
 
-    def run(self) -> None:
-        """Until it is stopped."""
-        order: bool | None = self._orders.get()
+    async def _run(self) -> None:
+        order = await self._orders.get()
         while order is not False:
-            order = receive(self._orders, now_ns() + self._follow())
-        self._watch.close()
+            pause_ns = await self._follow()
+            order = await self._orders.get(now_ns() + pause_ns)
 
-    def _follow(self) -> int:
+    async def _follow(self) -> int:
         """Until there are no more changes; returns for how long not to ask for any."""
         try:
-            for told in self._watch:
+            async for told in self._watch:
                 if isinstance(told, ListAgain) or self._is_loss(told):
                     self._hear(told)
         except TenureError as error:
             is_soon = retryable(error) and error.status != "OVERLOADED"
             return _PAUSE_NS if is_soon else _REFUSED_PAUSE_NS
         except Exception as error:  # a bug, for which nothing else need end
-            report(error)
+            self._runtime.report(error)
             return _REFUSED_PAUSE_NS
         return 0
 

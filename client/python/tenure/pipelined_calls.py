@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Callable, Sequence
 
-from tenure.connection import Connection, wait_until
+from tenure.connection import Connection
 from tenure.errors import TenureError
 from tenure.pipeline import Job, Pipeline
 from tenure.pool import Pool
@@ -18,7 +18,7 @@ _WRITE_NS = 5 * NS_PER_MS  # a blocked write yields to reading: the node may be 
 OnEnded = Callable[[list[Job]], object]
 
 
-def run_jobs(pool: Pool, jobs: Sequence[Job], on_ended: OnEnded) -> None:
+async def run_jobs(pool: Pool, jobs: Sequence[Job], on_ended: OnEnded) -> None:
     """Returns when all have ended; ``on_ended`` gets each of them once, as soon as it has."""
     for job in jobs:
         job.request.clock_offset_ns = clock_offset_ns()
@@ -27,13 +27,13 @@ def run_jobs(pool: Pool, jobs: Sequence[Job], on_ended: OnEnded) -> None:
     try:
         while not pipeline.is_done:
             if connection is None:
-                wait_until(pipeline.next_ns)
+                await pool.runtime.sleep_until(pipeline.next_ns)
             pipeline.prepare(now_ns())
             made = connection or pool.take() or pool.connect()
             connection = None if isinstance(made, TenureError) else made
             if isinstance(made, TenureError):
                 pipeline.disconnected(made, now_ns())
-            elif not pipeline.is_done and not _exchange(made, pipeline):
+            elif not pipeline.is_done and not await _exchange(made, pipeline):
                 made.close()
                 connection = None
                 pipeline.disconnected(not_connected(), now_ns())
@@ -47,12 +47,12 @@ def run_jobs(pool: Pool, jobs: Sequence[Job], on_ended: OnEnded) -> None:
             connection.close()
 
 
-def _exchange(connection: Connection, pipeline: Pipeline) -> bool:
+async def _exchange(connection: Connection, pipeline: Pipeline) -> bool:
     """Writes what the socket takes and reads what has come. False: the connection is broken."""
     if pipeline.output:
-        pipeline.wrote(connection.offer(pipeline.output, now_ns() + _WRITE_NS))
+        pipeline.wrote(await connection.offer(pipeline.output, now_ns() + _WRITE_NS))
     at_ns = now_ns()
-    connection.collect(0 if pipeline.output else pipeline.next_ns)
+    await connection.collect(0 if pipeline.output else pipeline.next_ns)
     reader = connection.reader
     try:
         while (message := reader.next()) is not None:

@@ -14,12 +14,16 @@ from typing import Protocol
 from tenure.connection import Connection, open_connection
 from tenure.errors import TenureError
 from tenure.origin import is_raised_in
+from tenure.runtime import Runtime
+from tenure.threads import THREADS
 
 _OURS = frozenset((__name__,))
 
 
 class Connections(Protocol):
     """Where a call has its connections from."""
+
+    runtime: Runtime
 
     def take(self) -> Connection | None:
         """One that is there already, or None. It is the caller's until given back."""
@@ -34,14 +38,15 @@ class Connections(Protocol):
 class Pool:
     """At most ``idle_max`` idle connections to the node at ``path``; makes new ones on demand."""
 
-    def __init__(self, path: bytes, idle_max: int) -> None:
+    def __init__(self, path: bytes, idle_max: int, runtime: Runtime = THREADS) -> None:
+        self.runtime = runtime
         self._path = path
         self._idle_max = idle_max
         self._idle: deque[Connection] = deque()
 
-    def __reduce__(self) -> tuple[type[Pool], tuple[bytes, int]]:
+    def __reduce__(self) -> tuple[type[Pool], tuple[bytes, int, Runtime]]:
         """A pickle or a deep copy starts without connections."""
-        return Pool, (self._path, self._idle_max)
+        return Pool, (self._path, self._idle_max, self.runtime)
 
     def take(self) -> Connection | None:
         """An idle connection that is fit for use, or None. It is the caller's until given back."""
@@ -62,7 +67,7 @@ class Pool:
 
     def connect(self) -> Connection | TenureError:
         """A new connection, or why there is none."""
-        return open_connection(self._path)
+        return open_connection(self._path, self.runtime)
 
     def give(self, connection: Connection) -> None:
         """Takes a connection back, whatever it has been through."""

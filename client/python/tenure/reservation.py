@@ -1,26 +1,13 @@
-"""Keys that are set aside for their teardown, against the acquires of this very process.
-
-A reservation is a mark in the keeper's table. It outlives the claim that makes a teardown of it,
-and ends behind the marker's release: there is no moment at which an acquire of our own could come
-between.
-"""
+"""A reservation of the blocking keeper."""
 
 from __future__ import annotations
 
 from types import TracebackType
-from typing import Callable
 
-from tenure import rules
-from tenure.acquiring import Closing
-from tenure.engine import Engine
-from tenure.holding import Answer
-from tenure.keeping import Kept, Mark
-from tenure.process import now_ns
-from tenure.results import Outcome
-from tenure.session import NS_PER_MS, not_submitted
+from tenure.blocking import blocking
+from tenure.core import reservation as core
 from tenure.teardown import Teardown
-
-RULE_RESERVED = "must be reserved still"
+from tenure.threads import run
 
 
 class Reservation:
@@ -29,60 +16,21 @@ class Reservation:
     It lasts until the end of its ``with`` block, or of the teardown that was made of it.
     """
 
-    def __init__(self, engine: Engine, namespace: str, key: str) -> None:
-        """For the keeper."""
-        self._engine = engine
-        self._namespace = namespace
-        self._key = key
-        self._kept: Kept | None = None
-        self._is_torn_down = False
+    _core: core.Reservation  # set from outside, as a teardown's is
 
     @property
     def key(self) -> str:
         """What is reserved."""
-        return self._key
+        return self._core.key
 
     def promote(self, *, ttl_ms: int, deadline_ms: int | None = None) -> Teardown:
-        """Claims the key for its destruction, and the keeper lets the lease go, if it has it.
-
-        Where that is granted the teardown takes the reservation, which ends with it. Where it is
-        refused, ``Teardown.ok`` is False and the key stays reserved. Raises a TenureError where
-        there was no outcome by the deadline; then it stays reserved, too. InvalidError: it was
-        promoted already, or has ended.
-        """
-        engine = self._engine
-        engine.check_process()
-        rules.check_ttl_ms(ttl_ms)
-        length_ms = rules.deadline_ms_or(deadline_ms, engine.client.deadline_ms)
-        if self._kept is None or self._is_torn_down:
-            raise rules.invalid("reservation", self._key, RULE_RESERVED)
-        began_ns = now_ns()
-        until_ns = began_ns + length_ms * NS_PER_MS
-        # The lease is let go first, or its next renewal would tell of a loss.
-        closing = Closing(engine, self._namespace, self._key)
-
-        def on_claimed(outcome: Outcome) -> None:
-            answer = Answer(0, began_ns, ttl_ms, engine.owner, outcome)
-            self._is_torn_down = outcome.ok
-            engine.desk.tell(lambda: closing.end(answer))
-
-        teardown = Teardown(engine.client, self._namespace, self._key, ttl_ms)
-        teardown.on_claimed, teardown.on_end = on_claimed, self._let_go
-        try:
-            if not engine.desk.ask(closing.begin, until_ns):
-                raise not_submitted()
-            left_ms = (until_ns - now_ns()) // NS_PER_MS
-            teardown.begin(max(left_ms, rules.DEADLINE_MS_MIN))
-        except BaseException:
-            teardown.abandon()
-            raise
+        teardown = Teardown()
+        teardown._core = run(self._core.promote(ttl_ms=ttl_ms, deadline_ms=deadline_ms).start())
         return teardown
 
-    def end(self) -> None:
-        """The key may be acquired again, unless a teardown has the reservation. Harmless where it
-        has ended."""
-        if not self._is_torn_down:
-            self._let_go()
+    promote.__doc__ = core.Reservation.promote.__doc__
+
+    end = blocking(core.Reservation.end)
 
     def __enter__(self) -> Reservation:
         return self
@@ -98,33 +46,3 @@ class Reservation:
         except BaseException:  # of a signal handler, before that was told
             self.end()
             raise
-
-    # --- its beginning and its end ---
-
-    def begin(self, is_idle: Callable[[], bool] | None) -> bool:
-        """For the keeper, once. Acquires of the key wait from the question to the mark. Where
-        anything is raised it has to be ended."""
-        desk = self._engine.desk
-        desk.ask(self._ask)
-        is_reserved = self._kept is not None and (is_idle is None or is_idle())
-        if is_reserved:
-            desk.ask(self._reserve)
-        else:
-            self._let_go()
-        return is_reserved
-
-    def _ask(self) -> None:
-        self._kept = self._engine.keeping.ask_idle(self._namespace, self._key)
-
-    def _reserve(self) -> None:
-        if self._kept is not None:
-            self._engine.keeping.mark(self._kept, Mark.RESERVED)
-
-    def _unmark(self) -> None:
-        kept, self._kept = self._kept, None
-        if kept is not None:
-            self._engine.keeping.mark(kept, Mark.NONE)
-
-    def _let_go(self) -> None:
-        if self._engine.is_ours:
-            self._engine.desk.tell(self._unmark)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-from tenure.errors import InvalidError
+from tenure.errors import InvalidError, WrongTypeError
 from tenure.origin import is_raised_in
 
 U32_MAX = 2**32 - 1
@@ -49,6 +49,7 @@ RULE_LIMIT = "must be a whole number in 1..1000"
 RULE_WAIT_MS = (
     "must be a whole number of milliseconds in 0..the deadline, and 0 with more than one key"
 )
+RULE_LOCK_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to wait for ever"
 RULE_FROM = "must be what a node has said as resume"
 RULE_DEADLINE_MS = "must be a whole number of milliseconds in 10..60000"
 RULE_SOCKET = "must be a path of 1..107 bytes"
@@ -106,6 +107,23 @@ def invalid(field: str, value: str, rule: str, *, status: str = "INVALID") -> In
     """The error that says which field broke which rule."""
     return InvalidError(
         f"{field} {rule}, got: {value}", status=status, field=field, value=value, rule=rule
+    )
+
+
+def wrong_type(field: str, value: object, expected: str, rule: str = "") -> WrongTypeError:
+    """The error for a value that is not of the ``expected`` type, such as "a str"."""
+    kind = type(value)
+    got = kind.__name__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__name__}"
+    if kind in (str, bytes, float, bool):
+        got += f" ({escape(_utf8(ascii(value)))})"
+    elif kind is int:
+        got += f" ({describe(value)})"
+    return WrongTypeError(
+        f"{field} must be {expected}, not {'None' if value is None else got}",
+        status="INVALID",
+        field=field,
+        value=describe(value),
+        rule=rule or f"must be {expected}",
     )
 
 

@@ -7,10 +7,12 @@ it waits for its turn is claimed all the same, unless somebody else has it by th
 from __future__ import annotations
 
 import itertools
+from functools import partial
 from typing import TYPE_CHECKING, Callable, Iterator
 
 from tenure import rules
-from tenure.connection import wait_until
+from tenure.core.held import PAUSE_NS
+from tenure.core.teardown import Teardown
 from tenure.errors import TenureError, UnknownError
 from tenure.keeping import Kept, Mark
 from tenure.pipeline import Job
@@ -18,11 +20,9 @@ from tenure.process import now_ns
 from tenure.protocol import Request
 from tenure.results import Item, Kind, Outcome, State
 from tenure.session import NS_PER_MS
-from tenure.teardown import PAUSE_NS, Teardown
-from tenure.threads import report
 
 if TYPE_CHECKING:
-    from tenure.client import Client
+    from tenure.core.client import BaseClient
 
 Stop = Callable[[str, str, int], object]
 """Stops the sandbox of (namespace, key), which should be done by that instant (``now_ns()``)."""
@@ -34,26 +34,26 @@ class Ending:
     """What has to be let go until ``end_ns``. Each method returns how many had to be left to their
     TTL."""
 
-    def __init__(self, client: Client, owner: str, end_ns: int) -> None:
+    def __init__(self, client: BaseClient, owner: str, end_ns: int) -> None:
         self._client = client
         self._owner = owner
         self._end_ns = end_ns
 
-    def tear_down(self, leases: list[Kept], stop: Stop) -> int:
+    async def tear_down(self, leases: list[Kept], stop: Stop) -> int:
         """One sandbox after the other, each under a marker."""
         left = 0
         for kept in leases:
-            left += not self._stop(kept, stop)
+            left += not await self._stop(kept, stop)
             _forget(kept)
         return left
 
-    def release(self, leases: list[Kept]) -> int:
+    async def release(self, leases: list[Kept]) -> int:
         """All of them, in all namespaces at once; again where the answer was lost."""
         left, pending = len(leases), leases
         while pending and (length_ms := self._left_ms()) > 0:
             deadline_ns = now_ns() + length_ms * NS_PER_MS
             jobs = {self._job_of(some, deadline_ns): some for some in _batches(pending)}
-            self._client.run_jobs(list(jobs), lambda ended: None)
+            await self._client.run_jobs(list(jobs), lambda ended: None)
             pending = []
             for job, some in jobs.items():
                 if isinstance(job.result, UnknownError):
@@ -62,7 +62,7 @@ class Ending:
                     left -= sum(outcome.kind in _GONE for outcome in job.result)
                     pending += [kept for kept, one in zip(some, job.result) if _rename(kept, one)]
             if any(isinstance(job.result, UnknownError) for job in jobs):
-                wait_until(min(now_ns() + PAUSE_NS, self._end_ns))
+                await self._client.runtime.sleep_until(min(now_ns() + PAUSE_NS, self._end_ns))
         for kept in leases:
             _forget(kept)
         return left
@@ -76,7 +76,7 @@ class Ending:
         left_ms = (self._end_ns - now_ns()) // NS_PER_MS
         return 0 if left_ms < rules.DEADLINE_MS_MIN else min(left_ms, rules.DEADLINE_MS_MAX)
 
-    def _stop(self, kept: Kept, stop: Stop) -> bool:
+    async def _stop(self, kept: Kept, stop: Stop) -> bool:
         """True: nothing of ours is left under that key, as far as the node can tell."""
         # The token keeps us from what another process has under our name. Where the lease has
         # lapsed there is none to name.
@@ -84,11 +84,11 @@ class Ending:
         while (length_ms := self._left_ms()) > 0:
             teardown = Teardown(self._client, kept.namespace, kept.key, kept.ttl_ms)
             try:
-                teardown.begin(length_ms, None if has_lapsed else kept.token)
+                await teardown.begin(length_ms, None if has_lapsed else kept.token)
                 if teardown.ok:
-                    return self._stop_under(teardown, kept, stop)
+                    return await self._stop_under(teardown, kept, stop)
             except BaseException as error:
-                teardown.abandon()
+                await teardown.abandon()
                 if not isinstance(error, TenureError):
                     raise
                 break
@@ -98,13 +98,13 @@ class Ending:
             has_lapsed = kind is Kind.LAPSED
         return False
 
-    def _stop_under(self, teardown: Teardown, kept: Kept, stop: Stop) -> bool:
+    async def _stop_under(self, teardown: Teardown, kept: Kept, stop: Stop) -> bool:
         """The marker is refreshed for as long as the stop runs, also beyond the deadline."""
         try:
-            stop(kept.namespace, kept.key, self._end_ns)
+            await self._client.runtime.call(partial(stop, kept.namespace, kept.key, self._end_ns))
         except Exception as error:  # the others are to be stopped all the same
-            report(error)
-        return teardown.end(deadline_ms=max(self._left_ms(), rules.DEADLINE_MS_MIN))
+            self._client.runtime.report(error)
+        return await teardown.end(deadline_ms=max(self._left_ms(), rules.DEADLINE_MS_MIN))
 
 
 def _rename(kept: Kept, outcome: Outcome) -> bool:

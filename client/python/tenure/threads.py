@@ -1,4 +1,4 @@
-"""Threads of the library, and how others wait for them.
+"""The runtime of the blocking client: waits block, and workers are threads.
 
 Signal handlers run on top of whatever the main thread does, and may raise there. So no state is
 kept under a lock: each piece belongs to one thread, which others ask by queues that may be used at
@@ -8,68 +8,44 @@ any moment, and which no handler interrupts.
 from __future__ import annotations
 
 import queue
+import socket
 import threading
+import time
 import traceback
-from typing import Callable, TypeVar
+from typing import Any, Callable, Coroutine, Generic, TypeVar
 
-from tenure.connection import SLICE_S
 from tenure.errors import UnavailableError
 from tenure.holding import NEVER_NS
-from tenure.process import now_ns, process_stamp
+from tenure.process import now_ns
+from tenure.runtime import SLICE_S, Latch, Work
 
-_Message = TypeVar("_Message")
+_T = TypeVar("_T")
 
 
-def start_thread(run: Callable[[], None], name: str) -> None:
-    """One that holds up no process that ends. Raises UnavailableError where there is none left."""
+def run(work: Coroutine[Any, Any, _T]) -> _T:
+    """Runs a coroutine that awaits only this runtime, and so ends at its first step.
+
+    CPython runs no signal handler between the coroutine's return and this function's: a result
+    cannot be lost on the way."""
     try:
-        threading.Thread(target=run, name=name, daemon=True).start()
-    except RuntimeError as error:
-        raise UnavailableError(f"out of memory: {error}", status="NO_MEMORY") from None
+        work.send(None)
+    except StopIteration as end:
+        result: _T = end.value
+        return result
+    raise AssertionError("a blocking call was suspended")
 
 
-def report(error: BaseException) -> None:
-    """Says what a user's function has raised where nobody can catch it, as threads do."""
-    parts = (type(error), error, error.__traceback__, threading.current_thread())
-    try:
-        threading.excepthook(threading.ExceptHookArgs(parts))
-    except Exception:  # of a hook that is the user's, too
-        traceback.print_exc()
-
-
-def receive(messages: queue.SimpleQueue[_Message], until_ns: int) -> _Message | None:
-    """The next one, or None: it is that late. In slices, for a wait does not count suspend."""
-    while True:
-        left_ns = until_ns - now_ns()
-        timeout_s = None if until_ns >= NEVER_NS else min(max(left_ns, 0) / 1e9, SLICE_S)
-        try:
-            return messages.get(timeout=timeout_s)
-        except queue.Empty:
-            if now_ns() >= until_ns:
-                return None
-
-
-class Latch:
-    """Something that happens once. One thread opens it, any number of others wait."""
-
+class _Latch(Latch):
     def __init__(self) -> None:
-        self.is_open = False
-        self._stamp = process_stamp()
+        super().__init__()
         self._waiters: list[threading.Lock] = []
 
-    @property
-    def is_ours(self) -> bool:
-        """It happens in this process, if it does."""
-        return self._stamp == process_stamp()
-
     def open(self) -> None:
-        """It has happened."""
         self.is_open = True
         while self._waiters:
             self._waiters.pop().release()
 
-    def wait(self, until_ns: int = NEVER_NS) -> bool:
-        """False: it has not happened until then, or it happens in another process."""
+    async def wait(self, until_ns: int = NEVER_NS) -> bool:
         waiter = threading.Lock()
         waiter.acquire()
         self._waiters.append(waiter)
@@ -79,3 +55,88 @@ class Latch:
                 return False
             waiter.acquire(timeout=min(left_ns / 1e9, SLICE_S))
         return True
+
+
+class _Mailbox(Generic[_T]):
+    def __init__(self) -> None:
+        self._messages: queue.SimpleQueue[_T] = queue.SimpleQueue()
+
+    def put(self, message: _T) -> None:
+        self._messages.put(message)
+
+    def drain(self) -> list[_T]:
+        return [self._messages.get() for _ in range(self._messages.qsize())]
+
+    async def get(self, until_ns: int = NEVER_NS) -> _T | None:
+        while True:
+            left_ns = until_ns - now_ns()
+            timeout_s = None if until_ns >= NEVER_NS else min(max(left_ns, 0) / 1e9, SLICE_S)
+            try:
+                return self._messages.get(timeout=timeout_s)
+            except queue.Empty:
+                if now_ns() >= until_ns:
+                    return None
+
+
+class Threads:
+    """A ``tenure.runtime.Runtime``. Its threads hold up no process that exits."""
+
+    is_blocking = True
+
+    async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
+        """The socket's own timeout does the waiting."""
+
+    async def sleep_until(self, until_ns: int) -> None:
+        while (left_ns := until_ns - now_ns()) > 0:
+            time.sleep(min(left_ns / 1e9, SLICE_S))
+
+    def latch(self) -> Latch:
+        return _Latch()
+
+    def mailbox(self) -> _Mailbox[Any]:
+        return _Mailbox()
+
+    def spawn(
+        self, work: Work, name: str, on_end: Callable[[], None] | None = None
+    ) -> Callable[[], object]:
+        def run_work() -> None:
+            try:
+                run(work())
+            finally:
+                if on_end is not None:
+                    on_end()
+
+        try:
+            threading.Thread(target=run_work, name=name, daemon=True).start()
+        except RuntimeError as error:
+            raise UnavailableError(
+                f"cannot start the thread {name}: {error}; check the process's limits on threads "
+                "and memory",
+                status="NO_MEMORY",
+            ) from None
+        return lambda: None
+
+    def current(self) -> object:
+        return threading.current_thread()
+
+    async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
+        return await work
+
+    async def call(self, function: Callable[[], object]) -> object:
+        return function()
+
+    async def contain(self, work: Coroutine[Any, Any, None]) -> None:
+        try:
+            await work
+        except BaseException as error:  # SystemExit would end the thread without a word
+            self.report(error)
+
+    def report(self, error: BaseException) -> None:
+        parts = (type(error), error, error.__traceback__, threading.current_thread())
+        try:
+            threading.excepthook(threading.ExceptHookArgs(parts))
+        except Exception:  # of a hook that is the user's, too
+            traceback.print_exc()
+
+
+THREADS = Threads()

@@ -1,39 +1,15 @@
-"""The stream of changes, over breaks of its connection.
-
-A message of the node says how to go on behind it. What was handed out counts as dealt with once the
-next change is asked for; whatever is raised in between, by a signal handler among it, ends the
-connection, and the stream begins again behind that: changes may come twice, but none is missed.
-"""
+"""The stream of changes of the blocking client."""
 
 from __future__ import annotations
 
-from collections import deque
-from dataclasses import replace
 from types import TracebackType
-from typing import Iterator, Union
+from typing import Iterator
 
-from tenure.call import PROBE_NUMBER, Call
-from tenure.connection import SLICE_S, Connection
-from tenure.errors import TenureError
-from tenure.pool import Pool
-from tenure.process import now_ns
-from tenure.protocol import (
-    Changes,
-    Request,
-    Result,
-    decode_result,
-    encode_request,
-    parse_reply,
-)
-from tenure.reader import BrokenReply
-from tenure.results import Change, ListAgain
-from tenure.session import NS_PER_MS
+from tenure.core import watch as core
+from tenure.core.watch import Told
+from tenure.threads import run
 
-_SLICE_NS = int(SLICE_S * 1e9)
-_QUIET_NS = 5000 * NS_PER_MS  # of a stream, before the node is asked whether it is there
-_PATIENCE_NS = 5000 * NS_PER_MS  # with its answer: a busy machine may stand still for a second
-
-Told = Union[Change, ListAgain]
+__all__ = ["Told", "Watch"]
 
 
 class Watch(Iterator[Told]):
@@ -59,31 +35,23 @@ class Watch(Iterator[Told]):
     signal handlers.
     """
 
-    def __init__(self, pool: Pool, request: Request, length_ms: int) -> None:
-        """For the client. ``length_ms``: of the call that begins the stream, each time."""
-        self._line = _Line(pool)
-        self._request = request
-        self._length_ms = length_ms
-        self._ahead: deque[Told] = deque()  # what was heard and is not handed out
-        self._dealt = request.resume  # how to go on behind what was dealt with
-        self._heard = request.resume  # and behind what was heard
-        self._is_stopped = False
+    def __init__(self, watch: core.Watch) -> None:
+        """For the client."""
+        self._core = watch
 
     @property
     def resume(self) -> bytes | None:
         """How to go on later, by ``Client.watch(resume=...)`` at this node, when all that was
         handed out has been dealt with. None: there is nothing to go on from."""
-        return self._dealt if self._ahead else self._heard
+        return self._core.resume
 
     def stop(self) -> None:
         """Ends the iteration, within a second or with the call that looks for the node."""
-        self._is_stopped = True
+        self._core.stop()
 
     def close(self) -> None:
         """Ends the stream; for the thread that iterates, which leaving the ``with`` block does."""
-        self._is_stopped = True
-        self._dealt = self.resume
-        self._go_back()
+        self._core.close()
 
     def __enter__(self) -> Watch:
         return self
@@ -98,110 +66,6 @@ class Watch(Iterator[Told]):
 
     def __next__(self) -> Told:
         try:
-            while self._is_stopped or not self._ahead:
-                self._dealt = self.resume
-                if self._is_stopped:
-                    raise StopIteration
-                self._read()
-            told = self._ahead.popleft()
-        except BaseException:
-            self._go_back()
-            raise
-        return told
-
-    def _go_back(self) -> None:
-        """The stream begins again behind what was dealt with."""
-        self._heard = self._dealt
-        self._ahead.clear()
-        self._line.close()
-
-    def _read(self) -> None:
-        """Takes in the next message, if it comes within a second."""
-        connection = self._line.connection
-        changes = self._begin() if connection is None else self._listen(connection)
-        if changes is None:
-            return
-        if changes.resume is None:
-            self._line.close()
-        elif self._dealt is None:
-            self._ahead.append(ListAgain())
-        self._ahead.extend(changes.changes)
-        self._heard = changes.resume
-
-    def _begin(self) -> Changes:
-        """The first message comes at once."""
-        request = replace(self._request, resume=self._dealt)
-        deadline_ns = now_ns() + self._length_ms * NS_PER_MS
-        return Call(self._line, request, deadline_ns, _changes).run()
-
-    def _listen(self, connection: Connection) -> Changes | None:
-        try:
-            while (message := connection.reader.next()) is None:
-                if connection.reader.is_ended:
-                    raise BrokenReply("the connection ended")
-                connection.reader.forget()
-                if not connection.listen(now_ns() + _SLICE_NS):
-                    self._line.look_after()
-                    return None
-                self._line.hear()
-            reply = parse_reply(message)
-            if reply.number == PROBE_NUMBER:
-                return None
-            if reply.error is None:
-                return _changes(decode_result(self._request, reply.result, 0))
-        except BrokenReply:
-            self._line.close()
-            return None
-        raise reply.error
-
-
-class _Line:
-    """Makes connections for the call that begins a stream, and keeps the one that it leaves: no
-    other call can have it."""
-
-    def __init__(self, pool: Pool) -> None:
-        self._pool = pool
-        self._heard_ns = 0
-        self._asked_ns = 0  # since when the node has not said whether it is there; 0: not asked
-        self.connection: Connection | None = None
-
-    def take(self) -> Connection | None:
-        """There is none yet."""
-        return None
-
-    def connect(self) -> Connection | TenureError:
-        """As the pool does."""
-        return self._pool.connect()
-
-    def give(self, connection: Connection) -> None:
-        """The stream goes on there."""
-        self.hear()
-        self.connection = connection
-
-    def hear(self) -> None:
-        """The node has said something."""
-        self._heard_ns = now_ns()
-        self._asked_ns = 0
-
-    def look_after(self) -> None:
-        """Where nothing happens and where the node is stopped or hangs, the stream looks the same.
-        So it is asked whether it is there, and the stream ends if it does not say so."""
-        at_ns = now_ns()
-        if self._asked_ns != 0:
-            if at_ns - self._asked_ns >= _PATIENCE_NS:
-                self.close()
-        elif at_ns - self._heard_ns >= _QUIET_NS and self.connection is not None:
-            self._asked_ns = at_ns
-            self.connection.add(encode_request(Request("hello"), PROBE_NUMBER), at_ns + _SLICE_NS)
-
-    def close(self) -> None:
-        """Harmless where there is none."""
-        connection, self.connection = self.connection, None
-        if connection is not None:
-            connection.close()
-
-
-def _changes(result: Result) -> Changes:
-    if not isinstance(result, Changes):
-        raise AssertionError("whoever watches is told changes")
-    return result
+            return run(self._core.__anext__())
+        except StopAsyncIteration:
+            raise StopIteration from None

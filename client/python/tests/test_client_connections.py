@@ -88,9 +88,10 @@ def test_bytes_that_nobody_asked_for_end_a_connection(fake: FakeNode, idle: bool
 FULL = """
 import os, resource, socket, sys
 from tenure.connection import Connection
+from tenure.threads import THREADS
 
 pairs = [socket.socketpair() for _ in range(int(sys.argv[1]))]
-connections = [Connection(ours) for ours, _ in pairs]
+connections = [Connection(ours, THREADS) for ours, _ in pairs]
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
 try:
     while True:

@@ -13,6 +13,7 @@ import pytest
 from client_bed import NS_PER_MS, SLACK_MS, Stopwatch
 from fake_node import FakeNode, Peer
 from tenure import Client, UnavailableError, UnknownError, connection, now_ns
+from tenure.threads import THREADS, run
 
 
 def test_the_deadline_travels(fake: FakeNode) -> None:
@@ -98,8 +99,8 @@ def test_a_long_wait_is_made_of_short_ones(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(connection, "SLICE_S", 0.01)
     ours, theirs = socket.socketpair()
     watched = Watched(fileno=ours.detach())
-    with contextlib.closing(connection.Connection(watched)) as receiving, theirs:
+    with contextlib.closing(connection.Connection(watched, THREADS)) as receiving, theirs:
         until_ns = now_ns() + 100 * NS_PER_MS
-        assert not receiving.receive(until_ns)
+        assert not run(receiving.receive(until_ns))
         assert now_ns() >= until_ns
     assert max(asked) <= 0.01 and len(asked) >= 5

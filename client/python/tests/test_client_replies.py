@@ -11,6 +11,7 @@ import pytest
 from client_bed import NS_PER_MS
 from fake_node import GRANTED, FakeNode, Peer, packed
 from tenure import Client, UnavailableError, UnknownError, connection, now_ns
+from tenure.threads import THREADS, run
 
 
 def test_a_large_answer_comes_in_pieces(fake: FakeNode) -> None:
@@ -24,10 +25,10 @@ def test_a_large_answer_comes_in_pieces(fake: FakeNode) -> None:
 def test_all_that_is_there_is_received_before_it_is_read() -> None:
     ours, theirs = socket.socketpair()
     message = packed(1, 1, None, {"filler": bytes(150_000)})
-    with contextlib.closing(connection.Connection(ours)) as receiving, theirs:
+    with contextlib.closing(connection.Connection(ours, THREADS)) as receiving, theirs:
         theirs.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
         theirs.sendall(message)
-        assert receiving.receive(now_ns() + 10_000 * NS_PER_MS)
+        assert run(receiving.receive(now_ns() + 10_000 * NS_PER_MS))
         assert receiving.reader.next() == message
 
 

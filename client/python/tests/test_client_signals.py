@@ -28,6 +28,7 @@ from tenure import (
     now_ns,
     pool,
     protocol,
+    threads,
 )
 
 
@@ -201,7 +202,7 @@ def test_the_release_of_a_grant_that_nobody_will_see_ends_with_the_call(
     request = protocol.Request("take", owner="me", items=(Item("a"),), ttl_ms=1000)
     late = call.Call(idle, request, now_ns() - 40 * NS_PER_MS, lambda result: result)
     late._result = (Outcome("a", Kind.GRANTED, Position(1, 0, 0), token=7),)
-    late._abandon()
+    threads.run(late._abandon())
     assert len(ends_ns) == 2
     assert ends_ns[1] + call.ANSWER_GRACE_NS <= ends_ns[0] + SLACK_MS * NS_PER_MS
 

@@ -51,6 +51,7 @@ def test_forked_children_with_one_pid_have_their_own_owners():
 
 def test_a_pickle_of_the_first_release_loses_its_owner():
     client = Client()
+    vars(client).update(vars(vars(client).pop("_core")))
     del client._generated
     client._made_owners = {(0, os.getpid()): "old"}
     assert pickle.loads(pickle.dumps(client)).owner_id != "old"

@@ -11,6 +11,9 @@ from tenure import Kind
 
 STEPS_MIN = 10
 
+# Struck between the making of a coroutine and its first step, where it has done nothing.
+pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+
 
 def interrupted(step, call):
     """Raises in `call` at its step-th function entry or return from C; False: it has fewer.

@@ -289,7 +289,7 @@ def test_a_key_is_free_where_the_end_of_a_call_is_interrupted(
     verdict = gateway.expect_loss("box").verdict
     gateway.other.release("box")
     reservation = gateway.keeper.reserve("box") if call == "end" else None
-    desk = gateway.keeper._engine.desk
+    desk = gateway.keeper._core._engine.desk
     tell = desk.tell
 
     def strike(_: Step) -> None:

@@ -10,6 +10,7 @@ from tenure.pipeline import IN_FLIGHT_MAX, Job, Pipeline
 from tenure.protocol import Reply, Request
 from tenure.reader import BrokenReply
 from tenure.session import ANSWER_GRACE_NS, PAUSE_NS_MAX, not_connected
+from tenure.threads import run
 
 S = 1_000_000_000
 RENEWED = {b"index": 1, b"place": 0, b"clock_ms": 0,
@@ -101,7 +102,7 @@ def test_more_than_the_sockets_hold_goes_both_ways(socket_path, ns):
     jobs = [Job(Request("release", ns, "me", items), now_ns() + 30 * S) for _ in range(50)]
     ended = []
     with Client(socket_path) as client:
-        client.run_jobs(jobs, ended.extend)
+        run(client._core.run_jobs(jobs, ended.extend))
     assert len(ended) == len(jobs)
     assert {one.kind for job in jobs for one in job.result} == {Kind.NOT_OWNER}
 

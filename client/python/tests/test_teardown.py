@@ -9,7 +9,8 @@ import pytest
 
 from fake_node import FakeNode, Peer
 from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, Gateway, outlast, wait_for
-from tenure import Client, InvalidError, Keeper, Kind, Outcome, Teardown, UnknownError, now_ns
+from tenure import Client, InvalidError, Keeper, Kind, UnknownError, now_ns
+from tenure.core import teardown as core
 
 DEADLINE_MS = 20_000  # for hangs
 
@@ -35,14 +36,14 @@ def test_it_ends_when_the_stop_fails(gateway: Gateway) -> None:
 def test_it_ends_when_its_beginning_or_end_is_interrupted(
     gateway: Gateway, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:
-    begin = Teardown.begin
+    begin = core.Teardown.begin
 
-    def strike(self: Teardown, *given: Any) -> None:
+    async def strike(self: core.Teardown, *given: Any) -> None:
         if step == "begin":
-            begin(self, *given)
+            await begin(self, *given)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(Teardown, step, strike)
+    monkeypatch.setattr(core.Teardown, {"begin": "begin", "end": "_end"}[step], strike)
     with pytest.raises(KeyboardInterrupt), gateway.client.teardown("box", ttl_ms=LONG_MS):
         pass
     wait_for(lambda: gateway.claimed_by_other("box") is Kind.GRANTED, "it is released")
@@ -135,14 +136,14 @@ def test_a_refresh_that_fails_by_a_bug_is_not_the_last(
 ) -> None:
     reported: list[object] = []
     monkeypatch.setattr(threading, "excepthook", lambda given: reported.append(given.exc_value))
-    heartbeat, failure = gateway.client.heartbeat, RuntimeError("a bug")
+    heartbeat, failure = gateway.client._core.heartbeat, RuntimeError("a bug")
 
-    def fail_once(*given: Any, **names: Any) -> Outcome:
+    def fail_once(*given: Any, **names: Any) -> Any:
         if not reported:
             raise failure
         return heartbeat(*given, **names)
 
-    monkeypatch.setattr(gateway.client, "heartbeat", fail_once)
+    monkeypatch.setattr(gateway.client._core, "heartbeat", fail_once)
     with gateway.client.teardown("box", ttl_ms=KEPT_MS) as teardown:
         outlast(KEPT_MS)
         assert reported == [failure] and teardown.holds()

@@ -194,9 +194,9 @@ def test_a_node_that_comes_back_is_found_by_the_stream(memory: MemoryNode) -> No
 
 def test_a_node_that_hangs_is_told(memory: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """One on which nothing happens is not."""
-    monkeypatch.setattr("tenure.watch._QUIET_NS", 0)
-    monkeypatch.setattr("tenure.watch._PATIENCE_NS", 1_000_000_000)
-    monkeypatch.setattr("tenure.watch._SLICE_NS", 50_000_000)
+    monkeypatch.setattr("tenure.core.watch._QUIET_NS", 0)
+    monkeypatch.setattr("tenure.core.watch._PATIENCE_NS", 1_000_000_000)
+    monkeypatch.setattr("tenure.core.watch._SLICE_NS", 50_000_000)
     with Client(memory.socket_path) as client, watching(client, deadline_ms=1000) as watch:
         assert isinstance(next(watch), ListAgain)
         claiming = threading.Timer(1.5, client.claim, ("a",), {"ttl_ms": 60_000})
@@ -274,10 +274,10 @@ def test_a_change_that_is_lost_on_its_way_comes_again(memory: MemoryNode) -> Non
     try:
         with Client(memory.socket_path) as client, watching(client) as watch:
             for wanted in (ListAgain, Change):
-                usual, watch._ahead = watch._ahead, Struck()
+                usual, watch._core._ahead = watch._core._ahead, Struck()
                 with pytest.raises(Signalled):
                     next(watch)
-                watch._ahead = usual
+                watch._core._ahead = usual
                 assert isinstance(next(watch), wanted)
                 client.take("a", ttl_ms=TTL_MS)
     finally:

@@ -1,0 +1,166 @@
+"""One lease with a worker of its own, which refreshes it and at last releases it.
+
+Teardowns and locks are built on it. Only that worker writes the lease once it runs, so no refresh
+can follow the release.
+"""
+
+from __future__ import annotations
+
+import threading
+from typing import TYPE_CHECKING
+
+from tenure import rules
+from tenure.errors import TenureError, UnknownError
+from tenure.holding import NOWHERE, Answer, Holding, sent_ns_of
+from tenure.process import now_ns
+from tenure.results import Kind, Outcome
+from tenure.runtime import Mailbox
+from tenure.session import NS_PER_MS
+
+if TYPE_CHECKING:
+    from tenure.core.client import BaseClient
+
+REFRESH_MS_MAX = 5000
+"""One refresh lasts no longer, nor longer than a third of the TTL."""
+
+_RETRY_PARTS = 20  # of the TTL: as a keeper does, when a refresh was not answered
+_RETRY_NS_MAX = 1000 * NS_PER_MS
+_ABANDON_NS = 1000 * NS_PER_MS
+
+PAUSE_NS = 50 * NS_PER_MS
+"""Before it is asked again, where a node breaks connections."""
+
+
+def left_ms(until_ns: int) -> int:
+    """The deadline of a call that should end by then."""
+    return max((until_ns - now_ns()) // NS_PER_MS, rules.DEADLINE_MS_MIN)
+
+
+class Held:
+    """A subclass claims the lease, and starts a worker that takes ``_turn``, awaits ``_hold`` and
+    is followed by the opening of ``_ended``."""
+
+    def __init__(
+        self, client: BaseClient, namespace: str, key: str, ttl_ms: int, owner: str
+    ) -> None:
+        self._client = client
+        self._runtime = client.runtime
+        self._namespace = namespace
+        self._owner = owner
+        self._key = key
+        self._ttl_ms = ttl_ms
+        self._holding = Holding()
+        self._until_ns = 0
+        self._orders: Mailbox[int] = self._runtime.mailbox()  # by when to release it
+        self._turn = threading.Lock()  # taken once, never waited for: by the worker or `abandon`
+        self._ended = self._runtime.latch()
+        self._is_refreshing = False
+        self._is_ending = False
+        self._release_outcome: Outcome | None = None
+        self._is_release_repeated = False
+        self.outcome = Outcome(key, Kind.UNAVAILABLE, NOWHERE)  # nobody has asked yet
+
+    @property
+    def key(self) -> str:
+        """What is held."""
+        return self._key
+
+    def holds(self) -> bool:
+        """Is everybody else still kept out? Answered without a round trip; False in a child."""
+        return self._ended.is_ours and not self._is_ending and now_ns() < self._until_ns
+
+    async def abandon(self) -> None:
+        """For the library, when the caller is interrupted: has the lease released, if there is one
+        or will be. Waits a second at most, since the process may be about to exit."""
+        self._is_ending = True
+        self._orders.put(now_ns() + self._client.deadline_ms * NS_PER_MS)
+        if self._turn.acquire(blocking=False):
+            self._ended.open()
+            await self._cancel_start(now_ns() + _ABANDON_NS)
+        await self._ended.wait(now_ns() + _ABANDON_NS)
+
+    async def _cancel_start(self, end_ns: int) -> None:
+        """In place of the worker, which will do nothing."""
+        raise NotImplementedError
+
+    async def _extend(self, deadline_ms: int) -> Outcome:
+        """The call that refreshes it."""
+        raise NotImplementedError
+
+    async def _end(self, deadline_ms: int | None) -> bool:
+        """False: the node could not be told in time."""
+        length_ms = rules.deadline_ms_or(deadline_ms, self._client.deadline_ms)
+        if not self.outcome.ok or not self._ended.is_ours:
+            return True
+        end_ns = now_ns() + length_ms * NS_PER_MS
+        self._is_ending = True
+        self._orders.put(end_ns)
+        if not await self._ended.wait(end_ns) and self._is_refreshing:
+            return False  # the worker tries the release when the refresh has ended
+        await self._ended.wait()
+        return self._release_outcome is not None
+
+    def _note_claim(self, called_ns: int, outcome: Outcome) -> None:
+        self._note(self._holding.ask(called_ns, self._ttl_ms), called_ns, outcome)
+
+    async def _hold(self) -> None:
+        at_ns = self._holding.renewal_ns(now_ns())
+        while (end_ns := await self._orders.get(at_ns)) is None:
+            self._is_refreshing = True
+            is_answered = await self._refresh()
+            self._is_refreshing = False
+            at_ns = self._holding.renewal_ns(max(at_ns, now_ns()))
+            if not is_answered:
+                pause_ns = self._ttl_ms * NS_PER_MS // _RETRY_PARTS
+                at_ns = min(at_ns, now_ns() + min(pause_ns, _RETRY_NS_MAX))
+        await self._release(end_ns)
+
+    def _note(self, number: int, called_ns: int, outcome: Outcome) -> None:
+        sent_ns = sent_ns_of(outcome, self._ttl_ms, called_ns)
+        self._holding.answered(Answer(number, sent_ns, self._ttl_ms, self._owner, outcome))
+        self._until_ns = self._holding.until_ns
+
+    async def _refresh(self) -> bool:
+        """False: it was not answered."""
+        called_ns = now_ns()
+        length_ms = min(self._ttl_ms // 3, REFRESH_MS_MAX)
+        self._holding.news(called_ns)  # its deadline may have passed
+        number = self._holding.ask(called_ns, self._ttl_ms)
+        self._until_ns = self._holding.until_ns
+        try:
+            outcome = await self._extend(max(length_ms, rules.DEADLINE_MS_MIN))
+        except UnknownError:
+            self._holding.unknown(number)
+        except TenureError:
+            self._holding.not_done(number)
+        except Exception as error:  # a bug, for which the lease need not end
+            self._runtime.report(error)
+            self._holding.unknown(number)
+        else:
+            self._note(number, called_ns, outcome)
+            return True
+        self._until_ns = self._holding.until_ns
+        return False
+
+    async def _release(self, end_ns: int) -> None:
+        """Asks again where the answer was lost: it names the token, so that harms nobody. If it
+        fails, the TTL ends the lease."""
+        self._until_ns = 0
+        while True:
+            try:
+                self._release_outcome = await self._client.release(
+                    self._key,
+                    if_token=self.outcome.token,
+                    namespace=self._namespace,
+                    owner=self._owner,
+                    deadline_ms=left_ms(end_ns),
+                )
+            except TenureError as error:
+                again_ns = now_ns() + PAUSE_NS
+                is_late = again_ns + rules.DEADLINE_MS_MIN * NS_PER_MS > end_ns
+                if is_late or not isinstance(error, UnknownError):
+                    return
+                self._is_release_repeated = True
+                await self._runtime.sleep_until(again_ns)
+            else:
+                return

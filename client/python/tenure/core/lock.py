@@ -1,0 +1,185 @@
+"""A distributed lock: wait for a key, renew it while the block runs, release it.
+
+Each acquisition claims under an owner of its own, the client's with a random suffix. So the node
+excludes threads and tasks of one client as it excludes other processes, and all wait in one queue.
+"""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from types import TracebackType
+from typing import TYPE_CHECKING
+
+from tenure import rules
+from tenure.core.held import PAUSE_NS, Held, left_ms
+from tenure.errors import LockLostError, LockTimeoutError, TenureError, UnknownError
+from tenure.holding import NEVER_NS
+from tenure.process import now_ns
+from tenure.protocol import Request
+from tenure.results import Item, Kind, Outcome
+from tenure.session import NS_PER_MS, retryable
+
+if TYPE_CHECKING:
+    from tenure.core.client import BaseClient
+
+_WAIT_MS_MAX = 50_000  # of one claim: its deadline has room for the answer
+
+
+class LockLease(Held):
+    """One acquisition of a lock. It is renewed each third of its TTL until it is released."""
+
+    @property
+    def token(self) -> int:
+        """The fencing token: larger than that of every earlier holder of the key."""
+        return self.outcome.token or 0
+
+    @property
+    def owner(self) -> str:
+        """Under which the cluster lists it: the client's owner, ``/lock-`` and a random suffix."""
+        return self._owner
+
+    async def release(self) -> None:
+        """Gives the key back; if the node cannot be told within the client's deadline, the TTL
+        does. Raises LockLostError if the lease was lost before. Harmless a second time."""
+        if self._is_ending or not self._ended.is_ours:
+            return
+        was_held, until_ns = self.holds(), self._until_ns
+        await self._end(None)
+        answer = self._release_outcome
+        if answer is not None and answer.kind is Kind.RELEASED:
+            return  # the node still had our token, so nobody else had the key in between
+        is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
+        if is_refused or not was_held:
+            holder = None if answer is None else answer.holder
+            why = "it expired or was removed" if holder is None else f"{holder.owner} has it now"
+            raise LockLostError(
+                f"the lock on {self._key!r} (token {self.token}) was lost before its release: "
+                f"{'it was not renewed within its TTL' if answer is None else why}; "
+                "another holder may have run at the same time"
+            )
+
+    async def begin(self, wait_ms: int | None, meta: bytes | None) -> None:
+        """For the library. The caller does the waiting, so that it can be interrupted."""
+        try:
+            await self._claim(wait_ms, meta)
+            self._runtime.spawn(self._run, "tenure-lock", self._ended.open)
+        except BaseException:
+            await self.abandon()
+            raise
+
+    async def _claim(self, wait_ms: int | None, meta: bytes | None) -> None:
+        """A claim that does not wait comes first, and again after an error: so a node that is gone
+        is reported within the client's deadline, however long the caller would wait for the key."""
+        end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
+        await self._claim_now(meta)
+        while not self.outcome.ok and (rest_ms := -((now_ns() - end_ns) // NS_PER_MS)) > 0:
+            rest_ms = min(rest_ms, _WAIT_MS_MAX)
+            length_ms = min(rest_ms + self._client.deadline_ms, rules.DEADLINE_MS_MAX)
+            try:
+                await self._claim_once(meta, rest_ms, length_ms)
+            except TenureError as error:
+                if not retryable(error) and not isinstance(error, UnknownError):
+                    raise
+                await self._claim_now(meta)
+        if not self.outcome.ok:
+            holder = self.outcome.holder
+            raise LockTimeoutError(
+                f"could not lock {self._key!r} within {wait_ms} ms: {self.outcome.kind.value}"
+                + ("" if holder is None else f" by {holder.owner}")
+            )
+
+    async def _claim_now(self, meta: bytes | None) -> None:
+        """Asks again where the answer was lost: nobody else has this owner."""
+        end_ns = now_ns() + self._client.deadline_ms * NS_PER_MS
+        while True:
+            try:
+                return await self._claim_once(meta, None, left_ms(end_ns))
+            except UnknownError:
+                if now_ns() + PAUSE_NS >= end_ns:
+                    raise
+            await self._runtime.sleep_until(now_ns() + PAUSE_NS)
+
+    async def _claim_once(self, meta: bytes | None, wait_ms: int | None, length_ms: int) -> None:
+        called_ns = now_ns()
+        self.outcome = await self._client.claim(
+            self._key,
+            ttl_ms=self._ttl_ms,
+            wait_ms=wait_ms,
+            meta=meta,
+            namespace=self._namespace,
+            owner=self._owner,
+            deadline_ms=length_ms,
+        )
+        if self.outcome.ok:
+            self._note_claim(called_ns, self.outcome)
+
+    async def _run(self) -> None:
+        if self._turn.acquire(blocking=False):
+            await self._hold()
+
+    async def _cancel_start(self, end_ns: int) -> None:
+        if self.outcome.ok:
+            await self._runtime.finish(self._release(end_ns))
+
+    async def _extend(self, deadline_ms: int) -> Outcome:
+        return await self._client.renew(
+            self._key,
+            ttl_ms=self._ttl_ms,
+            if_token=self.token,
+            namespace=self._namespace,
+            owner=self._owner,
+            deadline_ms=deadline_ms,
+        )
+
+
+class Lock:
+    """What ``Client.lock`` returns. It may be used again, and by many at once; like
+    ``threading.Lock`` it is not reentrant."""
+
+    def __init__(
+        self, client: BaseClient, claim: Request, item: Item, wait_ms: int | None
+    ) -> None:
+        """For the client. ``claim`` has namespace and TTL."""
+        claim.items = (item,)
+        claim.check()
+        if wait_ms is not None:
+            rules.check_number("wait_ms", wait_ms, 0, rules.U64_MAX, rules.RULE_LOCK_WAIT_MS)
+        self._client = client
+        self._new_lease = partial(LockLease, client, claim.namespace or "", item.key)
+        self._ttl_ms = claim.ttl_ms or 0
+        self._meta = item.meta
+        self._wait_ms = wait_ms
+        self._entered: dict[object, LockLease] = {}  # by thread or task
+
+    async def acquire(self) -> LockLease:
+        """Waits for the key. The caller must ``release`` the lease."""
+        suffix = f"/lock-{os.urandom(8).hex()}"
+        prefix = self._client.owner_id.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
+        lease = self._new_lease(self._ttl_ms, prefix.decode(errors="ignore") + suffix)
+        await lease.begin(self._wait_ms, self._meta)
+        return lease
+
+    async def __aenter__(self) -> LockLease:
+        current = self._client.runtime.current()
+        lease = self._entered[current] = await self.acquire()
+        return lease
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        # An exit stack may leave the block in another task than the one that entered it.
+        lease = self._entered.pop(self._client.runtime.current(), None)
+        if lease is None:
+            lease = self._entered.pop(next(iter(self._entered)))
+        try:
+            await lease.release()
+        except LockLostError:
+            if error is None:  # the block's own exception, a cancellation among them, goes first
+                raise
+        except BaseException:
+            await lease.abandon()
+            raise

@@ -1,0 +1,97 @@
+"""How the client waits and runs background work: all that differs between its two faces.
+
+Calls, keepers, teardowns, locks and watches are coroutines that await only a ``Runtime``. With
+``tenure.threads`` every wait blocks and a worker is a thread, so the coroutine never suspends. With
+``tenure.aio.tasks`` every wait suspends and a worker is a task.
+
+Instants are CLOCK_BOOTTIME in nanoseconds.
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import Any, Callable, Coroutine, Protocol, TypeVar
+
+from tenure.holding import NEVER_NS
+from tenure.process import process_stamp
+
+SLICE_S = 1.0
+"""The longest single wait: the kernel does not count suspend in a wait, and deadlines do."""
+
+_T = TypeVar("_T")
+
+Work = Callable[[], Coroutine[Any, Any, None]]
+
+
+class Latch:
+    """Something that happens once. One worker opens it, any number of others wait."""
+
+    def __init__(self) -> None:
+        self.is_open = False
+        self._stamp = process_stamp()
+
+    @property
+    def is_ours(self) -> bool:
+        """It happens in this process, if it does."""
+        return self._stamp == process_stamp()
+
+    def open(self) -> None:
+        """It has happened."""
+        raise NotImplementedError
+
+    async def wait(self, until_ns: int = NEVER_NS) -> bool:
+        """False: it has not happened until then, or it happens in another process."""
+        raise NotImplementedError
+
+
+class Mailbox(Protocol[_T]):
+    """An unbounded queue with one reader."""
+
+    def put(self, message: _T) -> None:
+        """Never waits."""
+
+    def drain(self) -> list[_T]:
+        """Takes all that is there."""
+
+    async def get(self, until_ns: int = NEVER_NS) -> _T | None:
+        """The next message, or None if there was none until then."""
+
+
+class Runtime(Protocol):
+    """Has no state, so that a client can be copied and pickled."""
+
+    is_blocking: bool
+    """Socket operations do their own waiting."""
+
+    async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
+        """Waits until a non-blocking socket can be read or written. May return early."""
+
+    async def sleep_until(self, until_ns: int) -> None:
+        """Does nothing until that instant."""
+
+    def latch(self) -> Latch:
+        """A closed one."""
+
+    def mailbox(self) -> Mailbox[Any]:
+        """An empty one."""
+
+    def spawn(
+        self, work: Work, name: str, on_end: Callable[[], None] | None = None
+    ) -> Callable[[], object]:
+        """Starts a worker; ``on_end`` follows it however it ends. Returns a function that cancels
+        it, where workers can be cancelled."""
+
+    def current(self) -> object:
+        """The thread or task of the caller."""
+
+    async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
+        """Awaits it. If the caller is cancelled, it still runs to its end."""
+
+    async def call(self, function: Callable[[], object]) -> object:
+        """Calls a function of the user, which on an event loop may be ``async``."""
+
+    async def contain(self, work: Coroutine[Any, Any, None]) -> None:
+        """Awaits it, and reports whatever it raises."""
+
+    def report(self, error: BaseException) -> None:
+        """Shows an exception that has no caller to catch it."""
