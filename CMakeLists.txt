@@ -93,9 +93,10 @@ endif()
 # libraft's archive, not its shared object: only there is the hidden LegacyFireCompletedRequests
 # found. raft.pc has no private libraries, hence uv and lz4 by name.
 add_library(Tenure::raft INTERFACE IMPORTED)
-# Its checksum of files byte by byte gives way to raft/crc32.c, which has the same one faster, its
-# log is written by raft/log_write.c; raft/file_calls.c sees to files that it does not expect, and
-# raft/disk_cut.c to failures that it keeps for itself; raft/disk_snapshot.c writes its snapshots.
+# Its checksum of files byte by byte gives way to raft/wrap/crc32.c, which has the same one faster,
+# its log is written by raft/wrap/log_write.c; raft/wrap/file_calls.c sees to files that it does not
+# expect, and raft/disk/disk_truncate.c to failures that it keeps for itself;
+# raft/disk/disk_snapshot.c writes its snapshots.
 foreach(function byteCrc32 UvOsIoSetup UvOsIoDestroy UvOsIoSubmit UvOsIoGetevents
         UvOsUnlink UvFsFileIsEmpty UvFsAllocateFile uvSegmentTruncate uv_fs_scandir
         UvOsSetDirectIo UvFsCreateTempFile UvFsFinalizeTempFile)
@@ -137,16 +138,15 @@ function(tenure_program name)
     install(TARGETS ${name} COMPONENT tenure)
 endfunction()
 
-# tenure_test(NAME [SOURCES FILE...] [LIBS TARGET...] [ARGS ARG...] [LABELS LABEL...]
-#             [TIMEOUT SECONDS]): a cmocka program; SOURCES defaults to NAME.c. ctest knows it as
+# tenure_test([SUBFOLDER/]NAME [SOURCES FILE...] [LIBS TARGET...] [ARGS ARG...] [LABELS LABEL...]
+#             [TIMEOUT SECONDS]): a cmocka program made of NAME.c and SOURCES. ctest knows it as
 # FOLDER/NAME, with the labels FOLDER and `unit`, or FOLDER and LABELS where they are given. The
 # target `threads` builds what has that label: tests of code that several threads run.
 add_custom_target(threads)
-function(tenure_test name)
+function(tenure_test path)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "TIMEOUT" "SOURCES;LIBS;ARGS;LABELS")
-    if(NOT arg_SOURCES)
-        set(arg_SOURCES ${name}.c)
-    endif()
+    list(PREPEND arg_SOURCES ${path}.c)
+    cmake_path(GET path FILENAME name)
     if(NOT arg_TIMEOUT)
         set(arg_TIMEOUT 120)
     endif()

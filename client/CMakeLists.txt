@@ -1,76 +1,83 @@
-# What a user links or runs. `tenure-protocol` (the local API's messages) serves both ends,
-# `tenure-client` is what tests and the command line link, `libtenure` (shared and static) the same
-# code for users, `tenure` the command line.
+# What a user links or runs: one library for each subfolder, from the bottom up. `tenure-protocol`
+# (the local API's messages) serves both ends, `tenure-client` (keeper/ and all below it) is what
+# tests and the command line link, `libtenure` (shared and static) the same code for users, `tenure`
+# the command line.
 tenure_library(tenure-protocol SOURCES
-    protocol.c
-    protocol_fit.c
-    protocol_request.c
-    protocol_reply.c
-    protocol_reply_read.c
-    time_namespace.c
+    protocol/protocol.c
+    protocol/reply_check.c
+    protocol/reply_decode.c
+    protocol/reply_encode.c
+    protocol/request.c
     LIBS fsm-base Tenure::msgpack
 )
-tenure_library(tenure-client SOURCES
-    answer.c
-    belief.c
-    client.c
-    holding.c
-    io.c
-    keeper.c
-    keeper_lock.c
-    keeper_release.c
-    keeper_renew.c
-    keeper_watch.c
-    keeping.c
-    keeping_group.c
-    keeping_release.c
-    partial.c
-    pipeline.c
-    process.c
-    reserve.c
-    seat.c
-    session.c
-    shutdown.c
-    sleeper.c
-    teardown.c
-    teardown_claim.c
-    watch.c
-    watching.c
+tenure_library(tenure-lease SOURCES
+    lease/held_lease.c
+    lease/lease_release.c
+    lease/lease_set.c
+    lease/renew_batch.c
+    LIBS fsm-base
+)
+tenure_library(tenure-rpc SOURCES
+    rpc/client.c
+    rpc/io.c
+    rpc/pipeline.c
+    rpc/pooled_conn.c
+    rpc/process.c
+    rpc/reply.c
+    rpc/retry.c
+    rpc/sleeper.c
+    rpc/time_namespace.c
+    rpc/watch.c
+    rpc/watch_stream.c
     LIBS tenure-protocol Threads::Threads
 )
-tenure_library(tenure-derive SOURCES derive.c LIBS PkgConfig::SODIUM)
+tenure_library(tenure-client SOURCES
+    keeper/keeper.c
+    keeper/keeper_lock.c
+    keeper/keeper_release.c
+    keeper/keeper_renew.c
+    keeper/keeper_watch.c
+    keeper/outcome_map.c
+    keeper/partial_call.c
+    keeper/reserve.c
+    keeper/shutdown.c
+    keeper/teardown.c
+    keeper/teardown_claim.c
+    LIBS tenure-rpc tenure-lease
+)
+tenure_library(tenure-derive SOURCES rpc/derive.c LIBS PkgConfig::SODIUM)
 tenure_program(tenure SOURCES
     cli/acquire_lock.c
-    cli/bulk.c
-    cli/cluster.c
+    cli/commands/bulk.c
+    cli/commands/cluster.c
     cli/deadline.c
     cli/default_ttl.c
-    cli/dev.c
-    cli/doctor.c
-    cli/guard.c
-    cli/hold.c
-    cli/invite.c
-    cli/lease.c
+    cli/commands/dev.c
+    cli/commands/doctor.c
+    cli/watchdog.c
+    cli/commands/hold.c
+    cli/commands/invite.c
+    cli/commands/lease.c
     cli/loss_watch.c
     cli/main.c
-    cli/offline.c
+    cli/commands/offline.c
     cli/options.c
     cli/output.c
     cli/output_file.c
-    cli/read.c
+    cli/commands/read.c
     cli/run_child.c
-    cli/settings.c
-    cli/snapshot.c
-    cli/status.c
+    cli/commands/settings.c
+    cli/commands/snapshot.c
+    cli/commands/status.c
     cli/terminal.c
-    cli/watch.c
+    cli/commands/watch.c
     LIBS tenure-client PkgConfig::JANSSON
 )
 
 # --- libtenure for users: one library each, with everything of ours inside and nothing of ours but
 # tenure_* to be seen.
 set(libtenure_sources "")
-foreach(part IN ITEMS fsm-base tenure-protocol tenure-client tenure-derive)
+foreach(part IN ITEMS fsm-base tenure-protocol tenure-lease tenure-rpc tenure-client tenure-derive)
     get_target_property(sources ${part} SOURCES)
     get_target_property(folder ${part} SOURCE_DIR)
     foreach(source IN LISTS sources)

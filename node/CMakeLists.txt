@@ -1,153 +1,165 @@
-# `node-core` decides: everything of a node but its input and output. The simulator links it without
-# sockets or a loop.
-tenure_library(node-core SOURCES
-    agreement.c
-    dispatch.c
-    dispatch_agreement.c
-    dispatch_feed.c
-    dispatch_health.c
-    dispatch_members.c
-    dispatch_orders.c
-    dispatch_reads.c
-    dispatch_watch.c
-    dispatch_writes.c
-    forwarder.c
-    health.c
-    holds.c
-    leadership.c
-    peer_frame.c
-    read_answer.c
-    reads.c
-    request.c
-    router.c
-    router_jobs.c
-    router_waits.c
-    waiters.c
-    watchers.c
-    window.c
-    LIBS raft-side fsm tenure-protocol node-members
+# The server: one library for each subfolder, from the bottom up. `node-server` is everything but
+# main, so that tests and the embedding library can link it; `tenured` is a thin main around it.
+tenure_library(node-os SOURCES
+    os/address.c
+    os/atomic_file.c
+    os/close_on_fork.c
+    os/conn.c
+    os/descriptors.c
+    os/endpoint.c
+    os/log.c
+    os/loop.c
+    os/process.c
+    os/resolver.c
+    os/wall_clock.c
+    LIBS fsm-base PkgConfig::UV
 )
-
-# Gossip decides likewise.
-tenure_library(node-gossip SOURCES
-    gossip/packet.c
-    gossip/seal.c
-    gossip/swim.c
-    gossip/swim_isolation.c
-    gossip/swim_members.c
-    LIBS fsm-base PkgConfig::SODIUM
+tenure_library(node-router SOURCES
+    router/barriers.c
+    router/lag.c
+    router/leadership.c
+    router/read_queue.c
+    router/request.c
+    router/router.c
+    router/router_jobs.c
+    router/router_waits.c
+    router/waiters.c
+    router/watchers.c
+    router/window.c
+    LIBS fsm tenure-protocol
 )
-
-# Gossip and the configuration of the log, seen together, and who should have which role.
-tenure_library(node-members SOURCES
-    lag.c
-    members.c
-    namesakes.c
-    orders.c
-    roles.c
-    twin.c
-    LIBS node-gossip
-)
-
-# Who belongs to a cluster, and TLS over any stream.
 tenure_library(node-tls SOURCES
-    tls/certificate.c
-    tls/join_token.c
-    tls/key_screen.c
-    tls/self_test.c
-    tls/session.c
+    net/tls/certificate.c
+    net/tls/join_token.c
+    net/tls/key_screen.c
+    net/tls/self_test.c
+    net/tls/session.c
     LIBS fsm-base PkgConfig::OPENSSL
 )
-
-# What a node holds for its cluster: certificates and the keys of gossip.
-tenure_library(node-credentials SOURCES
-    common_time.c
-    credentials.c
-    LIBS node-gossip node-tls
+tenure_library(node-gossip SOURCES
+    net/gossip/gossip.c
+    net/gossip/packet.c
+    net/gossip/seal.c
+    net/gossip/swim.c
+    net/gossip/swim_isolation.c
+    net/gossip/swim_members.c
+    LIBS node-os PkgConfig::SODIUM
 )
-
-# The server: `node-side` is everything but main, so that tests and the embedding library can link
-# it; `tenured` is a thin main around it.
-tenure_library(node-side SOURCES
-    address.c
-    api.c
-    api_peer.c
-    api_socket.c
-    channel.c
-    config.c
-    config_scan.c
-    config_text.c
-    config_value.c
-    conn.c
-    descriptors.c
-    endpoint.c
-    fields.c
-    findings.c
-    gossip/gossip.c
-    knock.c
-    left_behind.c
-    link.c
-    link_connect.c
-    link_frame.c
-    link_greet.c
-    link_io.c
-    link_peers.c
-    link_twin.c
-    log.c
-    loop.c
-    node.c
-    node_again.c
-    node_cluster.c
-    node_generation.c
-    node_gossip.c
-    node_join.c
-    node_membership.c
-    node_names.c
-    node_report.c
-    node_report_members.c
-    node_rotation.c
-    node_snapshot.c
-    node_trust.c
-    node_twin.c
-    node_warnings.c
-    offline.c
-    options.c
-    own_files.c
-    peers.c
-    preflight.c
-    process.c
-    request_rules.c
-    resolver.c
-    service.c
-    service_call.c
-    service_task.c
-    service_watch.c
-    shared_owners.c
-    small_file.c
-    token_floor.c
-    LIBS node-core node-credentials node-gossip node-members PkgConfig::UV PkgConfig::LIBCONFIG
+tenure_library(node-net SOURCES
+    net/peer_frame.c
+    LIBS fsm tenure-protocol
+)
+tenure_library(node-link SOURCES
+    net/link/channel.c
+    net/link/dial.c
+    net/link/handshake.c
+    net/link/link_frame.c
+    net/link/link_io.c
+    net/link/link_twin.c
+    net/link/links.c
+    net/link/targets.c
+    net/link/twin.c
+    LIBS node-tls node-os
+)
+tenure_library(node-config SOURCES
+    config/config.c
+    config/config_scan.c
+    config/config_text.c
+    config/config_value.c
+    config/options.c
+    LIBS node-tls node-os PkgConfig::LIBCONFIG
+)
+tenure_library(node-membership SOURCES
+    membership/autopilot.c
+    membership/health.c
+    membership/health_monitor.c
+    membership/members.c
+    membership/name_conflict.c
+    membership/peer_table.c
+    membership/reconfig.c
+    membership/reconfig_plan.c
+    membership/roles.c
+    LIBS node-router node-net node-gossip raft-side node-dispatch
+)
+tenure_library(node-dispatch SOURCES
+    dispatch/change_feed.c
+    dispatch/consistency.c
+    dispatch/digest_vote.c
+    dispatch/dispatch.c
+    dispatch/forward_gate.c
+    dispatch/proposer.c
+    dispatch/read_reply.c
+    dispatch/reader.c
+    dispatch/watch_hub.c
+    LIBS node-membership
+)
+tenure_library(node-trust SOURCES
+    cluster/trust/credentials.c
+    cluster/trust/keyring.c
+    cluster/trust/majority_clock.c
+    cluster/trust/rotation.c
+    LIBS node-dispatch node-link node-config node-server
+)
+tenure_library(node-cluster SOURCES
+    cluster/cluster.c
+    cluster/discovery.c
+    cluster/discovery_resend.c
+    cluster/dns.c
+    cluster/generation.c
+    cluster/join.c
+    cluster/node_twin.c
+    cluster/roster.c
+    cluster/superseded.c
+    LIBS node-trust
+)
+tenure_library(node-api SOURCES
+    api/api.c
+    api/api_peer.c
+    api/api_socket.c
+    api/fields.c
+    api/service.c
+    api/service_call.c
+    api/service_task.c
+    api/service_watch.c
+    api/shared_owners.c
+    api/validate.c
+    LIBS node-dispatch node-os tenure-rpc
+)
+tenure_library(node-server SOURCES
+    server/backup.c
+    server/node.c
+    server/offline.c
+    server/offline_report.c
+    server/port_probe.c
+    server/preflight.c
+    server/status.c
+    server/status_members.c
+    server/status_warnings.c
+    LIBS node-api node-cluster
 )
 
 # A node inside another process: `node-embedded` is what tests link, `libtenure-node` the same code
 # for users.
 tenure_library(node-embedded SOURCES
-    direct.c
-    host_exit.c
+    api/inproc.c
+    os/exit_hook.c
     tenure_node.c
-    LIBS node-side tenure-client
+    LIBS node-server tenure-client
 )
 
 tenure_program(tenured SOURCES
     main.c
-    LIBS node-side
+    LIBS node-server
 )
 
 # --- libtenure-node: with the whole client, everything of ours and libraft inside, and nothing but
 # tenure_* to be seen. Shared only: a static one would hand its users libraft's archive. It is never
 # unloaded: exit() calls it.
-add_library(tenure-node SHARED direct.c host_exit.c program_data.c tenure_node.c)
+add_library(tenure-node SHARED api/inproc.c os/exit_hook.c os/pic_shim.c tenure_node.c)
 target_link_libraries(tenure-node PRIVATE
-    $<LINK_LIBRARY:WHOLE_ARCHIVE,tenure-client,tenure-derive> node-side)
+    tenure-client tenure-derive node-server)
+set_property(TARGET tenure-node PROPERTY
+    LINK_LIBRARY_OVERRIDE WHOLE_ARCHIVE,tenure-client,tenure-rpc,tenure-derive)
 set(map ${PROJECT_SOURCE_DIR}/client/libtenure.map)
 target_link_options(tenure-node PRIVATE
     -Wl,--wrap=stderr,--wrap=__progname -Wl,-z,nodelete -Wl,--version-script=${map})
@@ -183,7 +195,7 @@ install(FILES tenure-node-config.cmake
 # reproducible; whole days, so that configuring anew compiles nothing anew.
 string(TIMESTAMP build_unix_s "%s" UTC)
 math(EXPR build_unix_s "${build_unix_s} / 86400 * 86400")
-set_property(SOURCE main.c node.c node_gossip.c node_report.c APPEND PROPERTY COMPILE_DEFINITIONS
-    TENURE_VERSION="${PROJECT_VERSION}")
-set_property(SOURCE token_floor.c APPEND PROPERTY COMPILE_DEFINITIONS
+set_property(SOURCE main.c server/node.c cluster/discovery.c server/status.c APPEND
+    PROPERTY COMPILE_DEFINITIONS TENURE_VERSION="${PROJECT_VERSION}")
+set_property(SOURCE os/wall_clock.c APPEND PROPERTY COMPILE_DEFINITIONS
     TENURE_BUILD_UNIX_S=${build_unix_s}u)

@@ -1,15 +1,15 @@
-/* tenured: options, configuration, run, exit code. Everything else is node/node.c. */
+/* tenured: options, configuration, run, exit code. Everything else is node/server/node.c. */
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "node/descriptors.h"
-#include "node/node.h"
-#include "node/offline.h"
-#include "node/options.h"
-#include "node/process.h"
+#include "node/config/options.h"
+#include "node/os/descriptors.h"
+#include "node/os/process.h"
+#include "node/server/node.h"
+#include "node/server/offline.h"
 
 #define TEXT_LEN_MAX 65536u
 /* libraft works in libuv's pool, of four threads by default; a stuck write must not keep the others

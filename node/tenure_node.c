@@ -16,15 +16,15 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/answer.h"
-#include "client/client.h"
-#include "client/sleeper.h"
+#include "client/rpc/client.h"
+#include "client/rpc/reply.h"
+#include "client/rpc/sleeper.h"
 #include "fsm/base/units.h"
-#include "node/direct.h"
-#include "node/host_exit.h"
-#include "node/node_internal.h"
-#include "node/options.h"
-#include "node/process.h"
+#include "node/api/inproc.h"
+#include "node/config/options.h"
+#include "node/os/exit_hook.h"
+#include "node/os/process.h"
+#include "node/server/node_internal.h"
 
 _Static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
                    (int)TENURE_NODE_END_FAILED == (int)NODE_EXIT_FAILED &&

@@ -1,45 +1,66 @@
-# The only folder that knows libraft. Everything that links `raft-side` gets libraft's archive,
-# libuv, lz4 and liburing with it.
-tenure_library(raft-side SOURCES
-    batch.c
-    change_rules.c
-    cluster_clock.c
-    crc32.c
-    disk.c
-    disk_check.c
-    disk_check_list.c
-    disk_check_log.c
-    disk_cut.c
-    disk_files.c
-    disk_old.c
-    disk_retry.c
-    disk_shelf.c
-    disk_snapshot.c
-    disk_trace.c
-    disk_watch.c
-    file_calls.c
-    fsm_adapter.c
-    guard.c
-    guard_election.c
-    guard_log.c
-    guard_progress.c
-    guard_receive.c
-    guard_send.c
-    guard_snapshots.c
-    log_audit.c
-    log_history.c
-    log_write.c
-    message_codec.c
-    read_index.c
-    recovery.c
-    replica.c
-    replica_entries.c
-    replica_links.c
-    replica_members.c
-    replica_reads.c
-    replica_snapshots.c
-    replica_turn.c
-    snapshot_transfer.c
-    status_map.c
-    LIBS fsm Tenure::raft
+# The only folder that knows libraft: one library for each subfolder, from the bottom up. Users link
+# `raft-side`, which brings libraft's archive, libuv, lz4 and liburing with it.
+tenure_library(raft-wrap SOURCES
+    wrap/crc32.c
+    wrap/file_calls.c
+    wrap/log_write.c
+    LIBS fsm-base Tenure::raft
 )
+tenure_library(raft-wire SOURCES
+    wire/message_codec.c
+    wire/snapshot_transfer.c
+    LIBS fsm-base Tenure::raft
+)
+tenure_library(raft-guard SOURCES
+    guard/guard.c
+    guard/guard_election.c
+    guard/guard_log.c
+    guard/guard_progress.c
+    guard/guard_receive.c
+    guard/guard_send.c
+    guard/guard_snapshots.c
+    guard/log_history.c
+    guard/status_map.c
+    LIBS fsm-base Tenure::raft
+)
+tenure_library(raft-fsck SOURCES
+    fsck/fsck.c
+    fsck/fsck_list.c
+    fsck/fsck_log.c
+    LIBS raft-wrap
+)
+tenure_library(raft-disk SOURCES
+    disk/disk.c
+    disk/disk_files.c
+    disk/disk_prune.c
+    disk/disk_retry.c
+    disk/disk_snapshot.c
+    disk/disk_trace.c
+    disk/disk_truncate.c
+    disk/disk_watch.c
+    LIBS raft-fsck raft-wire
+)
+tenure_library(raft-recovery SOURCES
+    recovery/offline_disk.c
+    recovery/recovery.c
+    LIBS raft-disk fsm
+)
+tenure_library(raft-replica SOURCES
+    replica/batch.c
+    replica/change_rules.c
+    replica/cluster_clock.c
+    replica/fsm_adapter.c
+    replica/log_audit.c
+    replica/read_index.c
+    replica/replica.c
+    replica/replica_entries.c
+    replica/replica_links.c
+    replica/replica_members.c
+    replica/replica_reads.c
+    replica/replica_snapshots.c
+    replica/replica_turn.c
+    LIBS raft-disk raft-guard fsm
+)
+
+add_library(raft-side INTERFACE)
+target_link_libraries(raft-side INTERFACE raft-replica raft-recovery)

@@ -15,8 +15,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "client/cli/guard.h"
 #include "client/cli/terminal.h"
+#include "client/cli/watchdog.h"
 
 #define AHEAD_MS_MAX    5000u
 #define AHEAD_PARTS     6u   /* of the TTL */

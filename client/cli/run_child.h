@@ -2,7 +2,7 @@
  *
  * The command gets a process group of its own, and the terminal if we had it. It is asked to end
  * (SIGTERM) shortly before the lease would, and killed with all its group when the lease has ended;
- * a guard does that also where we can't (guard.h). Signals sent to us are passed on to it. */
+ * a guard does that also where we can't (watchdog.h). Signals sent to us are passed on to it. */
 #ifndef CLIENT_CLI_RUN_CHILD_H_
 #define CLIENT_CLI_RUN_CHILD_H_
 

@@ -24,7 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "client/protocol.h"
+#include "client/protocol/protocol.h"
 #include "fsm/base/rng.h"
 #include "tests/bench/histogram.h"
 

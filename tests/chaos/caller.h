@@ -8,8 +8,8 @@
 
 #include <stdio.h>
 
-#include "client/holding.h"
-#include "client/protocol.h"
+#include "client/lease/held_lease.h"
+#include "client/protocol/protocol.h"
 
 #define CALLER_TEXT_LEN 48u
 #define CALL_KEYS_MAX   3u

@@ -1,48 +1,44 @@
 # Unit tests of client/: tenure_test(test_MODULE LIBS tenure-client), one line each.
-tenure_test(test_protocol_golden SOURCES test_protocol_golden.c protocol_bed.c samples.c
+tenure_test(protocol/test_protocol_golden SOURCES protocol/protocol_bed.c samples.c
     LIBS tenure-protocol fsm golden)
-tenure_test(test_protocol_message SOURCES test_protocol_message.c protocol_bed.c samples.c
+tenure_test(protocol/test_protocol_message SOURCES protocol/protocol_bed.c samples.c
     LIBS tenure-protocol fsm)
-tenure_test(test_protocol_values SOURCES test_protocol_values.c protocol_bed.c
+tenure_test(protocol/test_protocol_values SOURCES protocol/protocol_bed.c LIBS tenure-protocol fsm)
+tenure_test(protocol/test_protocol_parameters SOURCES protocol/protocol_bed.c
     LIBS tenure-protocol fsm)
-tenure_test(test_protocol_parameters SOURCES test_protocol_parameters.c protocol_bed.c
-    LIBS tenure-protocol fsm)
-tenure_test(test_protocol_reply SOURCES test_protocol_reply.c protocol_bed.c
-    LIBS tenure-protocol fsm)
-tenure_test(test_protocol_fit LIBS tenure-protocol fsm)
-tenure_test(test_holding LIBS tenure-client)
-tenure_test(test_keeping LIBS tenure-client)
-tenure_test(test_keeping_anew LIBS tenure-client)
-tenure_test(test_keeping_batch LIBS tenure-client)
-tenure_test(test_keeping_taken LIBS tenure-client)
-tenure_test(test_keeping_overtaken LIBS tenure-client)
-tenure_test(test_keeping_races LIBS tenure-client)
+tenure_test(protocol/test_protocol_reply SOURCES protocol/protocol_bed.c LIBS tenure-protocol fsm)
+tenure_test(protocol/test_protocol_fit LIBS tenure-protocol fsm)
+tenure_test(lease/test_held_lease LIBS tenure-client)
+tenure_test(lease/test_lease_set LIBS tenure-client)
+tenure_test(lease/test_lease_set_anew LIBS tenure-client)
+tenure_test(lease/test_lease_set_batch LIBS tenure-client)
+tenure_test(lease/test_lease_set_taken LIBS tenure-client)
+tenure_test(lease/test_lease_set_overtaken LIBS tenure-client)
+tenure_test(lease/test_lease_set_races LIBS tenure-client)
 file(GLOB traces CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/golden/keeper/*.trace)
-tenure_test(test_keeping_traces LIBS tenure-client ARGS ${traces})
-tenure_test(test_keeping_unheard LIBS tenure-client)
-tenure_test(test_derive LIBS tenure-derive golden)
-tenure_test(test_pipeline SOURCES test_pipeline.c fake_node.c LIBS tenure-client)
-tenure_test(test_process LIBS tenure-client)
-tenure_test(test_seat LIBS tenure-client)
-tenure_test(test_session LIBS tenure-client)
-tenure_test(test_watching LIBS tenure-client)
-tenure_test(test_watch SOURCES test_watch.c fake_node.c LIBS tenure-client)
-tenure_test(test_watch_silent LIBS tenure-client)
-tenure_test(test_teardown SOURCES test_teardown.c fake_node.c LIBS tenure-client
-    LABELS unit threads)
-tenure_test(test_malformed SOURCES test_malformed.c fake_node.c LIBS tenure-client)
-tenure_test(test_client SOURCES test_client.c fake_node.c samples.c LIBS tenure-client
-    LABELS unit threads)
-tenure_test(test_forked SOURCES test_forked.c fake_node.c LIBS tenure-client ${CMAKE_DL_LIBS}
+tenure_test(lease/test_lease_set_traces LIBS tenure-client ARGS ${traces})
+tenure_test(lease/test_lease_set_unheard LIBS tenure-client)
+tenure_test(rpc/test_derive LIBS tenure-derive golden)
+tenure_test(rpc/test_pipeline SOURCES fake_node.c LIBS tenure-client)
+tenure_test(rpc/test_process LIBS tenure-client)
+tenure_test(rpc/test_pooled_conn LIBS tenure-client)
+tenure_test(rpc/test_retry LIBS tenure-client)
+tenure_test(rpc/test_watch_stream LIBS tenure-client)
+tenure_test(rpc/test_watch SOURCES fake_node.c LIBS tenure-client)
+tenure_test(rpc/test_watch_silent LIBS tenure-client)
+tenure_test(keeper/test_teardown SOURCES fake_node.c LIBS tenure-client LABELS unit threads)
+tenure_test(rpc/test_malformed SOURCES fake_node.c LIBS tenure-client)
+tenure_test(rpc/test_client SOURCES fake_node.c samples.c LIBS tenure-client LABELS unit threads)
+tenure_test(rpc/test_forked SOURCES fake_node.c LIBS tenure-client ${CMAKE_DL_LIBS}
     ARGS $<TARGET_FILE:tenure-shared>)
-tenure_test(test_cli SOURCES test_cli.c fake_node.c samples.c LIBS tenure-client
-    PkgConfig::JANSSON
+tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgConfig::JANSSON
     ARGS $<TARGET_FILE:tenure>)
-tenure_test(test_doctor SOURCES test_doctor.c fake_node.c LIBS tenure-client PkgConfig::JANSSON
+tenure_test(cli/test_doctor SOURCES fake_node.c LIBS tenure-client PkgConfig::JANSSON
     ARGS $<TARGET_FILE:tenure>)
-foreach(test IN ITEMS test_keeper test_keeper_hazards test_keeper_latency test_keeper_release
-        test_keeper_renew test_reserve test_shutdown test_teardown_claim)
-    tenure_test(${test} SOURCES ${test}.c keeper_bed.c fake_node.c LIBS tenure-client
+foreach(test IN ITEMS keeper/test_keeper keeper/test_keeper_hazards
+    keeper/test_keeper_latency keeper/test_keeper_release keeper/test_keeper_renew
+    keeper/test_reserve keeper/test_shutdown keeper/test_teardown_claim)
+    tenure_test(${test} SOURCES keeper/keeper_bed.c fake_node.c LIBS tenure-client
         ARGS $<TARGET_FILE:tenured> LABELS unit threads)
 endforeach()
 add_dependencies(threads tenured)

@@ -6,7 +6,7 @@
 #ifndef TESTS_CLIENT_FAKE_NODE_H_
 #define TESTS_CLIENT_FAKE_NODE_H_
 
-#include "client/protocol.h"
+#include "client/protocol/protocol.h"
 
 #define FAKE_NODE_STEPS_MAX 16u
 

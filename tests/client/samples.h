@@ -3,7 +3,7 @@
 #ifndef TESTS_CLIENT_SAMPLES_H_
 #define TESTS_CLIENT_SAMPLES_H_
 
-#include "client/protocol.h"
+#include "client/protocol/protocol.h"
 
 struct request_sample {
     const char *name;

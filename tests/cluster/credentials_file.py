@@ -1,4 +1,4 @@
-"""A node's file of credentials, read and forged; node/credentials.h has its form.
+"""A node's file of credentials, read and forged; node/cluster/trust/credentials.h has its form.
 
 It looks like text and is none: a gossip key is 32 bytes of any value, line ends among them. So
 every part is taken by the length that stands before it.

@@ -1,6 +1,6 @@
 """The peer port as a stranger sees it: frames, a greeting, and a link that came up.
 
-Written from the layouts in node/link_frame.h and node/peer_frame.c.
+Written from the layouts in node/net/link/link_frame.h and node/net/peer_frame.c.
 """
 import os
 import socket

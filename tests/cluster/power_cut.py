@@ -230,7 +230,7 @@ def rename(names, change):
 
 def watermark_of(image):
     """Up to which index the log was certainly on that disk, and up to which in closed segments
-    (raft/disk_files.c); 0: not known."""
+    (raft/disk/disk_files.c); 0: not known."""
     blocks, _ = image.get("watermark") or ({}, 0)
     slots = [WATERMARK.unpack_from(blocks.get(block, bytes(BLOCK))) for block in (0, 1)]
     return max(slot[2:] for slot in slots)[1:]

@@ -1,4 +1,4 @@
-/* Fuzz target: certificates and requests for them (node/tls/certificate and key_screen).
+/* Fuzz target: certificates and requests for them (node/net/tls/certificate and key_screen).
  *
  * In a handshake they are encrypted and in a frame they are base64, so that other targets hardly
  * get there. The input is tried as it is, and as DER in each wrapping. A request that names a node
@@ -6,8 +6,8 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
-#include "node/tls/key_screen.h"
-#include "tests/tls/tls_people.h"
+#include "node/net/tls/key_screen.h"
+#include "tests/node/net/tls/tls_people.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

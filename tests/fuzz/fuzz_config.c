@@ -1,8 +1,8 @@
-/* Fuzz target: the text of a configuration file (node/config).
+/* Fuzz target: the text of a configuration file (node/config/config).
  *
  * Whatever is accepted must be printed to a text that gives the same configuration; whatever is
  * refused must be so in one printable line. */
-#include "node/config.h"
+#include "node/config/config.h"
 
 #include <stdlib.h>
 #include <string.h>

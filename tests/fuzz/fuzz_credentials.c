@@ -1,10 +1,10 @@
-/* Fuzz target: what another member hands on (node/credentials), but for the last line, which is
- * made to fit. What is read can be written and read again. */
+/* Fuzz target: what another member hands on (node/cluster/trust/credentials), but for the last
+ * line, which is made to fit. What is read can be written and read again. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "fsm/base/hash.h"
-#include "node/credentials.h"
+#include "node/cluster/trust/credentials.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

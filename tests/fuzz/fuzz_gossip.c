@@ -1,14 +1,14 @@
-/* Fuzz target: what comes to the port of the gossip (node/gossip/seal, packet and swim).
+/* Fuzz target: what comes to the port of the gossip (node/net/gossip/seal, packet and swim).
  *
  * The input is a packet, or behind a byte 0xc1, which begins none, a table. What is read must be
  * the same after it was written again, and a member that hears it goes on with bounded memory.
  * It is also a stranger's datagram, which is never heard, and the content of a member's, which is
  * heard once. */
-#include "node/gossip/swim.h"
+#include "node/net/gossip/swim.h"
 
 #include <string.h>
 
-#include "node/gossip/seal.h"
+#include "node/net/gossip/seal.h"
 
 #define DATAGRAM_MARKED_LEN 5u /* version and mark of the key, which anybody can copy */
 

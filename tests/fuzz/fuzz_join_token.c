@@ -1,6 +1,6 @@
-/* Fuzz target: a join token as somebody pasted it (node/tls/join_token). What is read is written as
- * the same text again. */
-#include "node/tls/join_token.h"
+/* Fuzz target: a join token as somebody pasted it (node/net/tls/join_token). What is read is
+ * written as the same text again. */
+#include "node/net/tls/join_token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -1,14 +1,15 @@
-/* Fuzz target: the bytes of a peer link (node/link_frame), and addresses in them (node/address).
+/* Fuzz target: the bytes of a peer link (node/net/link/link_frame), and addresses in them
+ * (node/os/address).
  *
- * The input is a stream that a peer sent: it is cut into frames as node/link_io.c does, and each
- * greeting and refusal is read. What is read must be written to the same bytes again, less what a
- * later version may have put behind them. It is also the address that a peer gives. */
-#include "node/link_frame.h"
+ * The input is a stream that a peer sent: it is cut into frames as node/net/link/link_io.c does,
+ * and each greeting and refusal is read. What is read must be written to the same bytes again, less
+ * what a later version may have put behind them. It is also the address that a peer gives. */
+#include "node/net/link/link_frame.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
-#include "node/address.h"
+#include "node/os/address.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -1,15 +1,15 @@
-/* Fuzz target: messages between replicas (raft/message_codec).
+/* Fuzz target: messages between replicas (raft/wire/message_codec).
  *
  * Format version and checksum are made right, since a fuzzer would spend its life on them. What
  * decodes must encode to the same bytes again: then nothing in them went unread. A piece of a
- * snapshot goes to a receiver (raft/snapshot_transfer) that waits for a short one. */
-#include "raft/message_codec.h"
+ * snapshot goes to a receiver (raft/wire/snapshot_transfer) that waits for a short one. */
+#include "raft/wire/message_codec.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
-#include "raft/snapshot_transfer.h"
+#include "raft/wire/snapshot_transfer.h"
 
 #define AWAITED_LEN 48u
 

@@ -1,14 +1,14 @@
-/* Fuzz target: payloads of peer frames (node/peer_frame) and what a leader makes of a forwarded
- * command (node/forwarder).
+/* Fuzz target: payloads of peer frames (node/net/peer_frame) and what a leader makes of a forwarded
+ * command (node/dispatch/forward_gate).
  *
  * The first byte is the frame's type, the rest its payload. What is read must be written to the
  * same bytes again; where a status has no number of its own it comes back as UNKNOWN. */
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
-#include "node/forwarder.h"
-#include "node/peer_frame.h"
-#include "node/transport.h"
+#include "node/dispatch/forward_gate.h"
+#include "node/net/peer_frame.h"
+#include "node/net/transport.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -1,8 +1,8 @@
-/* Fuzz target: messages of the local API (client/protocol).
+/* Fuzz target: messages of the local API (client/protocol/protocol).
  *
  * Every input is tried as a request and as the reply to each method. What decodes must encode to a
  * message that decodes to the same again: then nothing was kept that cannot be said. */
-#include "client/protocol.h"
+#include "client/protocol/protocol.h"
 
 #include <stdlib.h>
 

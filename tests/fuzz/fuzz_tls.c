@@ -1,9 +1,9 @@
-/* Fuzz target: what a stranger sends to a listener (node/tls/session).
+/* Fuzz target: what a stranger sends to a listener (node/net/tls/session).
  *
  * The input comes in pieces, each behind a byte with its length. Nothing of it may be heard before
  * it is known who speaks, and what it costs has a bound. */
-#include "node/tls/session.h"
-#include "tests/tls/tls_people.h"
+#include "node/net/tls/session.h"
+#include "tests/node/net/tls/tls_people.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

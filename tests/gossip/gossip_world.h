@@ -6,7 +6,7 @@
 #include "fsm/base/heap.h"
 #include "fsm/base/rng.h"
 #include "fsm/base/units.h"
-#include "node/gossip/swim.h"
+#include "node/net/gossip/swim.h"
 
 struct world_member {
     struct swim *swim; /* NULL while it is down */

@@ -7,7 +7,7 @@
 #include <uv.h>
 
 #include "fsm/base/units.h"
-#include "node/loop.h"
+#include "node/os/loop.h"
 
 #define DRIVE_MS 20000u
 

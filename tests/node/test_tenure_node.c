@@ -19,7 +19,7 @@
 
 #include <cmocka.h>
 
-#include "node/request.h"
+#include "node/router/request.h"
 #include "tests/node/host_bed.h"
 #include "tests/node/silent_name.h"
 

@@ -7,7 +7,7 @@
 #include <uv.h>
 
 #include "fsm/command.h"
-#include "raft/replica.h"
+#include "raft/replica/replica.h"
 
 struct disk_node {
     uv_loop_t loop;

@@ -10,7 +10,7 @@
 #include <stdint.h>
 
 #include "fsm/base/rng.h"
-#include "raft/guard.h"
+#include "raft/guard/guard.h"
 #include "tests/raft/fake_clock.h"
 #include "tests/raft/fake_disk.h"
 #include "tests/raft/sum_state.h"

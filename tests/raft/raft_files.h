@@ -1,5 +1,5 @@
 /* Files as libraft writes them, made by hand: an encoder of its own, so that the check in
- * raft/disk_check.c is not tested against itself. Everything lives in one temporary directory. */
+ * raft/fsck/fsck.c is not tested against itself. Everything lives in one temporary directory. */
 #ifndef TESTS_RAFT_RAFT_FILES_H_
 #define TESTS_RAFT_RAFT_FILES_H_
 

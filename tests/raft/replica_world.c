@@ -9,7 +9,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/command_codec.h"
-#include "raft/message_codec.h"
+#include "raft/wire/message_codec.h"
 
 #define LATENCY_NS_MIN 100000u
 #define LATENCY_NS_SPREAD 400000u

@@ -1,19 +1,20 @@
 /* Replicas on fake disks with a network between them, all in one virtual time: the test bed of
- * raft/replica.
+ * raft/replica/replica.
  *
  * Every event of a node (a message, a disk completion, a timer) is followed by its replica_turn, as
  * the loop of a node does it. Messages take 0.1 to 0.5 ms and keep their order per direction; links
  * come up 1 ms after both ends are there and break 1 ms after one is gone. A stopped node (SIGSTOP)
  * sees nothing until it goes on, and then everything at once.
  *
- * The leader gives members their roles as node/roles asks for, like the dispatcher of a node. */
+ * The leader gives members their roles as node/membership/roles asks for, like the dispatcher of a
+ * node. */
 #ifndef TESTS_RAFT_REPLICA_WORLD_H_
 #define TESTS_RAFT_REPLICA_WORLD_H_
 
 #include "fsm/base/rng.h"
 #include "fsm/result.h"
-#include "node/members.h"
-#include "raft/replica.h"
+#include "node/membership/members.h"
+#include "raft/replica/replica.h"
 #include "tests/raft/fake_clock.h"
 #include "tests/raft/fake_disk.h"
 

@@ -4,18 +4,18 @@ add_library(sim-nodes STATIC
     sim.c sim_accidents.c sim_check.c sim_clients.c sim_faults.c sim_history.c sim_logs.c
     sim_members.c sim_network.c sim_snapshot_damage.c sim_tls.c sim_twin.c sim_waits.c sim_watch.c
     $<TARGET_OBJECTS:sim-glue>)
-target_link_libraries(sim-nodes PUBLIC node-side raft-bench tenure-client)
+target_link_libraries(sim-nodes PUBLIC node-server raft-bench tenure-client)
 
 # What keeps a node among others is the product's, once more, on the simulator's seams.
 set(node ${PROJECT_SOURCE_DIR}/node)
-add_library(sim-glue OBJECT
-    sim_glue.c sim_machine.c sim_seams.c sim_trust.c ${node}/gossip/gossip.c
-    ${node}/node_again.c ${node}/node_cluster.c ${node}/node_gossip.c ${node}/node_join.c
-    ${node}/node_membership.c ${node}/node_rotation.c ${node}/node_trust.c)
+add_library(sim-glue OBJECT sim_glue.c sim_machine.c sim_seams.c sim_trust.c
+    ${node}/net/gossip/gossip.c ${node}/cluster/discovery_resend.c
+    ${node}/cluster/cluster.c ${node}/cluster/discovery.c ${node}/cluster/join.c
+    ${node}/cluster/roster.c ${node}/cluster/trust/rotation.c ${node}/cluster/trust/keyring.c)
 target_compile_options(sim-glue PRIVATE
     "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/sim_seams.h")
 target_compile_definitions(sim-glue PRIVATE TENURE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(sim-glue PRIVATE node-side raft-bench)
+target_link_libraries(sim-glue PRIVATE node-server raft-bench)
 add_executable(sim main.c)
 target_link_libraries(sim PRIVATE sim-nodes)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -199,7 +199,7 @@ static void arrive(struct sim_node *node, struct sim_arrival *arrival)
         break;
     case SIM_ARRIVAL_SILENT:
     case SIM_ARRIVAL_HEARD:
-        CHECK(arrival->link != 0); /* as in node/link: said of connections only */
+        CHECK(arrival->link != 0); /* as in node/net/link/links: said of connections only */
         break;
     }
     bool datagram = arrival->kind == SIM_ARRIVAL_DATAGRAM;

@@ -8,7 +8,7 @@
  * dispatch_delivered.
  *
  *   sim.c          time, events, the life of nodes, a run from birth to rest
- *   sim_network.c  connections that live and die as those of node/link do
+ *   sim_network.c  connections that live and die as those of node/net/link/links do
  *   sim_tls.c      the two ends of a connection that is sealed
  *   sim_glue.c     a node among others: the product's gossip, peers and joining, on sim_seams.c
  *   sim_machine.c  what the product asks its machine for: chance, and the wall clock
@@ -18,7 +18,7 @@
  *   sim_twin.c     a copy of a node's disk that runs beside it
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
- *   sim_clients.c  gateways that fight for keys, and what they believe (client/holding)
+ *   sim_clients.c  gateways that fight for keys, and what they believe (client/lease/held_lease)
  *   sim_watch.c    gateways that follow who has which key
  *   sim_waits.c    claims that wait for their key, and whose turn it is
  *   sim_history.c  what they saw, for tests/checker
@@ -32,8 +32,8 @@
 #include <stdio.h>
 
 #include "fsm/base/rng.h"
-#include "node/dispatch.h"
-#include "raft/replica.h"
+#include "node/dispatch/dispatch.h"
+#include "raft/replica/replica.h"
 #include "tests/raft/fake_clock.h"
 #include "tests/raft/fake_disk.h"
 #include "tests/sim/sim_network.h"

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/holding.h"
+#include "client/lease/held_lease.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"

@@ -3,7 +3,7 @@
  * a pause. A gateway outlives its node and goes on when that is back; now and then one dies, and
  * another one with new names takes its place.
  *
- * What each believes is computed by client/holding, on the clock of its host. */
+ * What each believes is computed by client/lease/held_lease, on the clock of its host. */
 #ifndef TESTS_SIM_SIM_CLIENTS_H_
 #define TESTS_SIM_SIM_CLIENTS_H_
 

@@ -6,12 +6,12 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
-#include "node/node_internal.h"
-#include "node/tls/session.h"
+#include "node/net/tls/session.h"
+#include "node/server/node_internal.h"
 #include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_members.h"
 
-/* As in node/node.c and node/node_names.c. */
+/* As in node/server/node.c and node/cluster/dns.c. */
 #define UPKEEP_NS      (200 * SIM_MS)
 #define UPKEEP_SLOW_NS (5000 * SIM_MS)
 #define NAMES_NS       (500 * SIM_MS)

@@ -1,11 +1,11 @@
-/* A simulated node among others, kept there by the product's own code: node/node_gossip.c (what
- * gossip is told, and what becomes of what it finds), node/gossip/gossip.c (its socket),
- * node/node_cluster.c (peers and their addresses, joining, birth), node/node_membership.c,
- * node/node_trust.c (keys and certificates), node/node_join.c (invitations) and
- * node/node_rotation.c. They are compiled as they are, on the seams of sim_seams.h.
+/* A simulated node among others, kept there by the product's own code: node/cluster/discovery.c
+ * (what gossip is told, and what becomes of what it finds), node/net/gossip/gossip.c (its socket),
+ * node/cluster/cluster.c (peers and their addresses, joining, birth), node/cluster/roster.c,
+ * node/cluster/trust/keyring.c (keys and certificates), node/cluster/join.c (invitations) and
+ * node/cluster/trust/rotation.c. They are compiled as they are, on the seams of sim_seams.h.
  *
- * What the composition root (node/node.c) does with them stands in sim_glue.c once more: at the
- * start, when the view changes, at the end of a turn, and in the upkeep. */
+ * What the composition root (node/server/node.c) does with them stands in sim_glue.c once more: at
+ * the start, when the view changes, at the end of a turn, and in the upkeep. */
 #ifndef TESTS_SIM_SIM_GLUE_H_
 #define TESTS_SIM_SIM_GLUE_H_
 

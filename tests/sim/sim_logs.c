@@ -6,7 +6,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/command_codec.h"
-#include "raft/message_codec.h"
+#include "raft/wire/message_codec.h"
 #include "tests/sim/sim_accidents.h"
 #include "tests/sim/sim_faults.h"
 

@@ -10,8 +10,8 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "node/credentials.h"
-#include "node/token_floor.h"
+#include "node/cluster/trust/credentials.h"
+#include "node/os/wall_clock.h"
 #include "tests/sim/sim.h"
 
 #define WALL_START_S 1800000000u /* some day in 2027 */

@@ -1,5 +1,5 @@
-/* Orders (node/orders.h) come from the seed, sensible or not: the leader has to refuse what would
- * leave the cluster without a majority, and whatever it accepts must end well. */
+/* Orders (node/membership/reconfig_plan.h) come from the seed, sensible or not: the leader has to
+ * refuse what would leave the cluster without a majority, and whatever it accepts must end well. */
 #include "tests/sim/sim_members.h"
 
 #include <stdlib.h>

@@ -20,7 +20,7 @@
 #define QUESTION_NS       (4000 * SIM_MS) /* a stranger waits so long */
 #define DOUBLE_NS_MAX     (20 * SIM_MS)
 #define DATAGRAM_NS_MAX   (2 * SIM_MS)
-#define SILENT_NS         (300 * SIM_MS)  /* node/link tells it after so long */
+#define SILENT_NS         (300 * SIM_MS)  /* node/net/link/links tells it after so long */
 #define DEAD_NS           (2000 * SIM_MS) /* and gives up after so long */
 
 struct sim_frame {

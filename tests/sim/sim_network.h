@@ -1,5 +1,6 @@
 /* The network of the simulator: one connection per pair of nodes that lives and dies as those of
- * node/link do, and ways between them that can be cut, slow or crowded, each direction for itself.
+ * node/net/link/links do, and ways between them that can be cut, slow or crowded, each direction
+ * for itself.
  *
  * What a node writes arrives in order while its connection lives. Written into a cut it waits, as
  * TCP sends it again, and comes in one go when the cut ends. A node that hears nothing of a peer is
@@ -18,7 +19,7 @@
 
 #include "fsm/base/list.h"
 #include "fsm/base/slice.h"
-#include "node/transport.h"
+#include "node/net/transport.h"
 
 #define SIM_NODES_MAX 8u
 

@@ -9,9 +9,9 @@
 #include <uv.h>
 
 #include "fsm/base/check.h"
-#include "node/node_internal.h"
-#include "node/own_files.h"
-#include "node/tls/session.h"
+#include "node/net/tls/session.h"
+#include "node/os/close_on_fork.h"
+#include "node/server/node_internal.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_trust.h"
 #include "tests/sim/sim_twin.h"

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
-#include "node/tls/session.h"
+#include "node/net/tls/session.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_glue.h"
 
@@ -98,7 +98,7 @@ bool sim_tls_greet(struct sim_node *dialled, struct sim_node *by, unsigned link)
     connection->ends[dialled->idx > by->idx] = theirs;
     connection->ends[dialled->idx < by->idx] = ours;
     const char *why = greet(ours, theirs);
-    /* As node/link_greet.c has it: who says who it is has to prove it. */
+    /* As node/net/link/handshake.c has it: who says who it is has to prove it. */
     if (why == NULL && (tls_session_peer_id(ours) != dialled->node_id ||
                         tls_session_peer_id(theirs) != by->node_id)) {
         why = "its certificate is another node's";

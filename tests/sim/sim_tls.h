@@ -1,5 +1,5 @@
-/* Connections whose two ends are the product's TLS (node/tls/session.h), each with what its node
- * proves itself with at that moment.
+/* Connections whose two ends are the product's TLS (node/net/tls/session.h), each with what its
+ * node proves itself with at that moment.
  *
  * Greetings take no time of their own: dialling does. A payload is sealed when it is its turn on
  * the way, which is when it arrives, since what waits for that waits in clear in the product, too.

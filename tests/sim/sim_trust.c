@@ -1,11 +1,11 @@
-/* See the header. What `tenure cluster invite` does (node/service.c) stands here once more. */
+/* See the header. What `tenure cluster invite` does (node/api/service.c) stands here once more. */
 #include "tests/sim/sim_trust.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
-#include "node/node_internal.h"
-#include "node/tls/session.h"
+#include "node/net/tls/session.h"
+#include "node/server/node_internal.h"
 #include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_members.h"

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
-#include "node/link_frame.h"
-#include "node/node_internal.h"
-#include "node/twin.h"
+#include "node/net/link/link_frame.h"
+#include "node/net/link/twin.h"
+#include "node/server/node_internal.h"
 #include "tests/sim/sim_accidents.h"
 #include "tests/sim/sim_faults.h"
 

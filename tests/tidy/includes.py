@@ -1,101 +1,143 @@
 """Who may include whom: the table of the architecture, as code.
 
-A file belongs to the first row of OURS whose pattern it matches; it says which of our headers its
-files may include. LIBRARIES says which files may include which third-party headers. The C
-library is open to all but the pure files, which see no clock, no thread and no socket.
+A folder includes only itself and the folders below it (BELOW, which is transitive). Some folders
+have a face, the headers that others may include (FACES). LIBRARIES says which files may include
+which third-party headers. The C library is open to all but the pure files, which see no clock, no
+thread and no socket, and include only other pure files.
 """
+import os
 import re
+
+# Each folder, and the folders directly below it. A folder stands after those that it names, so
+# that the table cannot have a cycle.
+BELOW = {
+    "fsm/base": [],
+    "fsm": ["fsm/base"],
+
+    "raft/wrap": ["fsm"],
+    "raft/wire": ["fsm"],
+    "raft/guard": ["fsm"],
+    "raft/fsck": ["raft/wrap"],
+    "raft/disk": ["raft/fsck", "raft/wire"],
+    "raft/recovery": ["raft/disk"],
+    "raft/replica": ["raft/disk", "raft/guard"],
+
+    "client": [],  # the installed headers
+    "client/protocol": ["fsm"],
+    "client/lease": ["fsm"],
+    "client/rpc": ["client/protocol", "client"],
+    "client/keeper": ["client/rpc", "client/lease"],
+    "client/cli": ["client"],
+    "client/cli/commands": ["client/cli"],
+
+    "node/os": ["fsm"],
+    "node/router": ["client/protocol"],
+    "node/net": ["node/os", "client/protocol"],
+    "node/net/tls": ["node/os"],
+    "node/net/gossip": ["node/os"],
+    "node/net/link": ["node/net", "node/net/tls"],
+    "node/config": ["node/net/tls"],
+    "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],
+    "node/dispatch": ["node/membership"],
+    "node/cluster/trust": ["node/dispatch", "node/net/link", "node/config"],
+    "node/cluster": ["node/cluster/trust"],
+    "node/api": ["node/dispatch", "client/rpc"],
+    "node/server": ["node/api", "node/cluster", "raft/recovery"],
+    "node": ["node/server"],
+}
+
+# Headers that folders below their own still include.
+OPEN_UPWARD = ("node/server/node_internal.h", "node/dispatch/dispatch_internal.h",
+               "node/membership/reconfig_plan.h", "raft/disk/disk_retry.h")
+
+# (headers, the only files outside their own top folder that may include them); the first row that
+# matches a header decides.
+FACES = [
+    (r"raft/replica/replica\.h", r"node/(server|cluster|dispatch|membership)/.*"),
+    (r"raft/recovery/recovery\.h", r"node/server/offline\.c"),
+    (r"raft/.*", r""),
+    (r"client/rpc/(process|time_namespace)\.h", r"node/api/.*"),
+    (r"client/rpc/.*", r"node/tenure_node\.c|node/api/inproc\.[ch]"),
+    (r"fsm/(base/\w+|types)\.h", r".*"),
+    (r"fsm/(command|result|changes)\.h", r"(raft|node)/.*"),
+    (r"fsm/.*", r"raft/.*|node/(server|cluster|dispatch|membership)/.*"),
+]
 
 # Third-party headers and the only files that may include them.
 LIBRARIES = [
-    (r"msgpack(/.*)?\.h", r"fsm/\w*codec\.[ch]|fsm/(result|snapshot)\.c|client/protocol\w*\.c"
-                          r"|node/gossip/packet\.c"),
-    (r"raft(/.*)?\.h", r"raft/(?!replica\.h)\w+\.[ch]"),
-    (r"uv\.h", r"raft/(disk|guard)\w*\.[ch]|node/.*"),
-    (r"libconfig\.h", r"node/config\w*\.c"),
-    (r"openssl/.*", r"node/tls/\w+\.c|node/tls/certificate_internal\.h|node/host_exit\.c"),
-    (r"sodium\.h", r"node/gossip/seal\.c|client/derive\.c"),
-    (r"microhttpd\.h", r"node/http\.c"),
+    (r"msgpack(/.*)?\.h", r"fsm/\w*codec\.[ch]|fsm/(result|snapshot)\.c|client/protocol/\w+\.c"
+                          r"|node/net/gossip/packet\.c"),
+    (r"raft(/.*)?\.h", r"raft/(?!replica/replica\.h).*"),
+    (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
+    (r"libconfig\.h", r"node/config/\w+\.c"),
+    (r"openssl/.*", r"node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
+    (r"sodium\.h", r"node/net/gossip/seal\.c|client/rpc/derive\.c"),
     (r"jansson\.h", r"client/cli/.*"),
 ]
 
-# Files of node/ that decide and do nothing else.
-NODE_PURE = (r"node/(config|request|router|waiters|watchers|roles|members|metrics|address)\w*\.[ch]"
-             r"|node/(orders|reads|holds|window|leadership|agreement|peer_frame|endpoint)\.[ch]"
-             r"|node/(health|lag|link_frame|link_peers|shared_owners)\.[ch]"
-             r"|node/gossip/(swim|packet|seal)\w*\.[ch]")
-CLIENT_PURE = r"client/(session|holding|protocol)\w*\.[ch]"
-RAFT_PURE = r"raft/(batch|cluster_clock|read_index|change_rules|message_codec)\.[ch]"
+# Files that decide and do nothing else.
+PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
+        r"|node/net/(transport|peer_frame)|node/net/link/(link_frame|targets|twin)"
+        r"|node/net/gossip/(swim\w*|packet|seal)|node/api/(validate|shared_owners)"
+        r"|node/membership/(roles|members|health|reconfig_plan)"
+        r"|node/dispatch/(digest_vote|forward_gate|read_reply)"
+        r"|client/(protocol|lease)/\w+|client/rpc/retry|raft/wire/message_codec"
+        r"|raft/replica/(replica(?=\.h)|batch|cluster_clock|read_index|change_rules))\.[ch]")
 
 FREESTANDING = {"stdbool.h", "stddef.h", "stdint.h", "limits.h", "stdarg.h", "stdalign.h",
                 "stdnoreturn.h", "float.h", "iso646.h", "string.h", "stdlib.h", "inttypes.h"}
 # Headers that a pure file has no business with: clocks, threads, sockets, files.
-IMPURE = re.compile(r"time\.h|sys/.*|netinet/.*|arpa/.*|pthread\.h|threads\.h|unistd\.h|poll\.h"
-                    r"|fcntl\.h|signal\.h|netdb\.h")
+IMPURE = (r"time\.h|sys/.*|netinet/.*|arpa/.*|pthread\.h|threads\.h|unistd\.h|poll\.h|fcntl\.h"
+          r"|signal\.h|netdb\.h|uv\.h")
 
-PURE_NODE_SEES = r"fsm/base/\w+\.h|fsm/(types|command|result|changes)\.h|client/protocol\w*\.h"
 
-# (files, our headers that they may include)
-OURS = [
-    (r"fsm/base/.*", r"fsm/base/.*"),
-    (r"fsm/.*", r"fsm/.*"),
-    (r"raft/replica\.h", r"fsm/.*"),
-    (r"raft/.*", r"(raft|fsm)/.*"),
-    (NODE_PURE, PURE_NODE_SEES + r"|node/transport\.h|" + NODE_PURE),
-    # As pure; they read the table and the bytes of commands.
-    (r"node/(read_answer|forwarder)\.[ch]",
-     r"fsm/.*|client/protocol\w*\.h|node/(peer_frame|read_answer|forwarder)\.h"),
-    (r"node/(dispatch\w*|node\w*)\.c", r"fsm/.*|node/.*|client/protocol\w*\.h|raft/replica\.h"),
-    # A node inside another process, with clients that need no socket.
-    (r"node/(tenure_node\.c|direct\.[ch])", r"fsm/.*|node/.*|client/(?!cli/).*|raft/replica\.h"),
-    (r"node/offline\.c", r"fsm/.*|node/.*|client/protocol\w*\.h|raft/recovery\.h"),
-    (r"node/(dispatch|node)_internal\.h", r"fsm/.*|node/.*|client/protocol\w*\.h|raft/replica\.h"),
-    (r"node/(dispatch|node)\.h", r"fsm/.*|node/.*|client/protocol\w*\.h"),
-    (r"node/(api|api_peer|service)\.c", PURE_NODE_SEES + r"|node/.*|client/time_namespace\.h"),
-    (r"node/.*", PURE_NODE_SEES + r"|node/.*"),
-    (r"client/tenure(_admin)?\.h", r"tenure\.h"),  # beside it, where both are installed
-    (r"client/cli/.*", r"client/tenure(_admin)?\.h|client/cli/.*"),
-    (CLIENT_PURE, r"fsm/base/.*|fsm/types\.h|" + CLIENT_PURE),
-    (r"client/.*", r"fsm/base/.*|fsm/types\.h|client/(?!cli/).*"),
-    (r"tests/.*", r".*\.h"),
-]
+def _visible():
+    visible = {}
+    for folder, below in BELOW.items():
+        visible[folder] = {folder}.union(*(visible[other] for other in below))
+    return visible
+
+
+VISIBLE = _visible()
 
 
 def _matches(pattern, path):
     return re.fullmatch(pattern, path) is not None
 
 
-def _library_error(path, header):
-    for library, users in LIBRARIES:
-        if not _matches(library, header):
-            continue
-        if path.startswith("tests/"):
-            return None
-        if library == r"uv\.h" and _matches(NODE_PURE, path):
-            return "a pure file may not include <uv.h>"
-        if not _matches(users, path):
-            return f"<{header}> belongs to other files"
-    return None
-
-
 def _system_error(path, header):
-    if path == "fsm/base/check.c":  # which writes to standard error as the process dies
-        return None
-    if path.startswith("fsm/base/") and header not in FREESTANDING:
-        return f"fsm/base may not include <{header}>"
-    if path.startswith("fsm/") and header not in FREESTANDING and not header.startswith("msgpack"):
-        return f"fsm may not include <{header}>"
-    pure = "|".join((NODE_PURE, CLIENT_PURE, RAFT_PURE))
-    if _matches(pure, path) and _matches(IMPURE.pattern, header):
+    if _matches(PURE, path) and _matches(IMPURE, header):
         return f"a pure file may not include <{header}>"
+    for library, users in LIBRARIES:
+        if _matches(library, header):
+            return None if _matches(users, path) else f"<{header}> belongs to other files"
+    # check.c writes to standard error as the process dies.
+    if path.startswith("fsm/") and header not in FREESTANDING and path != "fsm/base/check.c":
+        return f"{os.path.dirname(path)} may not include <{header}>"
     return None
+
+
+def _is_allowed(path, header):
+    folder = os.path.dirname(path)
+    if header == "tenure.h":  # the installed headers find each other wherever they are
+        return folder == "client"
+    if header in OPEN_UPWARD:
+        return True
+    if os.path.dirname(header) not in VISIBLE.get(folder, ()):
+        return False
+    if _matches(PURE, path) and not header.startswith("fsm/") and not _matches(PURE, header):
+        return False
+    if header.split("/")[0] == path.split("/")[0]:
+        return True
+    return _matches(next((users for face, users in FACES if _matches(face, header)), ".*"), path)
 
 
 def error_of(path, is_ours, header):
     """Why that file may not include that header, or None."""
-    if not is_ours:
-        return _library_error(path, header) or _system_error(path, header)
-    for files, headers in OURS:
-        if _matches(files, path):
-            return None if _matches(headers, header) else f'may not include "{header}"'
-    return None
+    if path.startswith("tests/"):
+        is_allowed = not is_ours or header.endswith(".h")
+    elif is_ours:
+        is_allowed = _is_allowed(path, header)
+    else:
+        return _system_error(path, header)
+    return None if is_allowed else f'may not include "{header}"'

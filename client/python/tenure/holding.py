@@ -14,7 +14,8 @@ may shorten the lease is open, the smaller deadline counts::
                 verdict  ▼ │ after the deadline only       ▼ verdict
                          LOST ◄────────────────────────────┘
 
-The same machine as client/holding.h. Pure: time comes in. Times are CLOCK_BOOTTIME in nanoseconds.
+The same machine as client/lease/held_lease.h. Pure: time comes in. Times are CLOCK_BOOTTIME in
+nanoseconds.
 """
 
 from __future__ import annotations

@@ -13,8 +13,8 @@ any more.
 Leases of one namespace and TTL form a *group*, which one request renews. A *pass* has the requests
 of all groups that are due, to be sent together.
 
-The same machine as client/keeping.h; tests/golden/keeper holds the two together. Pure: time comes
-in. One thread at a time, but for ``Kept.shown``.
+The same machine as client/lease/lease_set.h; tests/golden/keeper holds the two together. Pure:
+time comes in. One thread at a time, but for ``Kept.shown``.
 """
 
 from __future__ import annotations

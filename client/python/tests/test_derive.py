@@ -11,7 +11,7 @@ from tenure import Client, InvalidError, Kind, derive_id
 
 X50 = "x" * 50
 
-# As in tests/client/test_derive.c.
+# As in tests/client/rpc/test_derive.c.
 SAMPLES = {
     "an empty part": ("",),
     "a user and a thread": ("alice", "thread-1"),

@@ -1,0 +1,264 @@
+/* The process is forked and goes on without exec, beside threads that exist only in its parent: it
+ * calls nothing that may need a lock of theirs.
+ *
+ * Where its parent is gone there is nobody to renew the lease. The command keeps what is left of
+ * its time all the same, but whatever it leaves behind ends with it. Under a second lease it has no
+ * time left: that one's guard kills only our parent, whose group the command has left. */
+#include "client/cli/watchdog.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/pidfd.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/timerfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "client/cli/cli.h"
+
+#define NS_PER_S 1000000000ull
+
+/* How the process ends. */
+enum verdict {
+    VERDICT_IDLE,
+    VERDICT_ACTED, /* by the clock, or for a loss */
+    VERDICT_BROKEN,
+};
+
+/* One of the two is given; neither: it is over. */
+struct order {
+    uint64_t until_ns;
+    uint64_t signal_number;
+};
+
+struct watch {
+    struct guard_plan plan;
+    int orders_fd; /* -1: nobody is there any more to give any */
+    int timer_fd;
+    int leader_fd; /* readable when the command has ended; -1: the kernel can't tell */
+    int loss_fd;   /* reports of the loss watch; -1: it has ended, or could not start */
+    pid_t loss_pid;
+    bool warned; /* of this deadline */
+    bool killed;
+    bool acted;
+};
+
+static void give(const struct guard *guard, struct order order);
+__attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan *plan);
+static void change_name(char *const *argv);
+static bool pin(pid_t group);
+static bool open_files(struct watch *watch);
+static bool step(struct watch *watch);
+static void read_loss_report(struct watch *watch);
+static bool obey(struct watch *watch);
+static void look_at_clock(struct watch *watch);
+static void act(struct watch *watch, int signal_number);
+
+bool guard_start(struct guard *guard, const struct guard_plan *plan)
+{
+    int ends[2];
+    char ready = 0;
+    *guard = (struct guard){.orders_fd = -1};
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+        return false;
+    }
+    pid_t pid = fork();
+    if (pid == 0) {
+        run(ends[1], plan);
+    }
+    (void)close(ends[1]);
+    if (pid > 0 && recv(ends[0], &ready, sizeof ready, 0) == sizeof ready) {
+        *guard = (struct guard){.pid = pid, .orders_fd = ends[0]};
+        return true;
+    }
+    (void)close(ends[0]);
+    if (pid > 0) {
+        (void)waitpid(pid, NULL, 0);
+    }
+    return false;
+}
+
+void guard_await_watch(const struct guard *guard, int timeout_ms)
+{
+    (void)poll(&(struct pollfd){.fd = guard->orders_fd, .events = POLLIN}, 1, timeout_ms);
+}
+
+void guard_extend(const struct guard *guard, uint64_t until_ns)
+{
+    give(guard, (struct order){.until_ns = until_ns});
+}
+
+void guard_signal(const struct guard *guard, int signal_number)
+{
+    give(guard, (struct order){.signal_number = (uint64_t)signal_number});
+}
+
+bool guard_end(struct guard *guard)
+{
+    int status = 0;
+    give(guard, (struct order){0});
+    bool ended = guard->pid != 0 && waitpid(guard->pid, &status, 0) == guard->pid;
+    if (guard->orders_fd >= 0) {
+        (void)close(guard->orders_fd);
+    }
+    *guard = (struct guard){.orders_fd = -1};
+    return ended && WIFEXITED(status) && WEXITSTATUS(status) == VERDICT_ACTED;
+}
+
+/* To one that is gone: nothing. */
+static void give(const struct guard *guard, struct order order)
+{
+    (void)!send(guard->orders_fd, &order, sizeof order, MSG_NOSIGNAL);
+}
+
+/* --- the process ------------------------------------------------------------------------------ */
+
+__attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan *plan)
+{
+    struct watch watch = {.plan = *plan, .orders_fd = orders_fd, .loss_fd = -1};
+    sigset_t all;
+    char ready = 1;
+    (void)sigfillset(&all);
+    (void)sigprocmask(SIG_SETMASK, &all, NULL);
+    change_name(plan->argv);
+    if (!pin(plan->group) || setsid() < 0 || !open_files(&watch) ||
+        send(watch.orders_fd, &ready, sizeof ready, MSG_NOSIGNAL) != sizeof ready) {
+        _exit(VERDICT_BROKEN);
+    }
+    watch.loss_pid = loss_watch_start(plan->lease, &watch.loss_fd);
+    (void)!chdir("/"); /* only now, since the socket's path may be relative */
+    while (step(&watch)) {
+    }
+    if (watch.loss_pid > 0) {
+        (void)kill(watch.loss_pid, SIGKILL);
+    }
+    while (wait(NULL) > 0) { /* the member, too: nothing will be sent to the group any more */
+    }
+    _exit(watch.acted ? VERDICT_ACTED : VERDICT_IDLE);
+}
+
+/* Somebody may kill or stop its parent by name, or by what stands in its command line. */
+static void change_name(char *const *argv)
+{
+    static const char name[] = "lease-guard";
+    char *line = program_invocation_name; /* all arguments stand behind it, one after the other */
+    const char *end = line;
+    for (size_t i = 0; argv[i] != NULL; i++) {
+        end = argv[i] + strlen(argv[i]);
+    }
+    (void)prctl(PR_SET_NAME, name);
+    if (end > line + sizeof name) {
+        memset(line, 0, (size_t)(end - line));
+        memcpy(line, name, sizeof name);
+    }
+}
+
+/* Only from within the group's session can a process enter it. */
+static bool pin(pid_t group)
+{
+    siginfo_t info = {0};
+    pid_t member = fork();
+    if (member == 0) {
+        _exit(setpgid(0, group) == 0 ? 0 : 1);
+    }
+    return member > 0 && waitid(P_PID, (id_t)member, &info, WEXITED | WNOWAIT) == 0 &&
+           info.si_code == CLD_EXITED && info.si_status == 0;
+}
+
+/* What was inherited would keep a pipe open that somebody reads to its end. */
+static bool open_files(struct watch *watch)
+{
+    watch->orders_fd = dup2(watch->orders_fd, 0);
+    closefrom(1); /* unlike close_range, this works before Linux 5.9 */
+    watch->timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
+    watch->leader_fd = pidfd_open(watch->plan.group, 0);
+    return watch->orders_fd >= 0 && watch->timer_fd >= 0;
+}
+
+/* False: there is nothing left to guard. */
+static bool step(struct watch *watch)
+{
+    bool orphaned = watch->orders_fd < 0;
+    uint64_t at_ns = watch->plan.until_ns - (watch->warned ? 0 : watch->plan.ahead_ns);
+    const struct itimerspec timer = {
+        .it_value = {.tv_sec = (time_t)(at_ns / NS_PER_S), .tv_nsec = (long)(at_ns % NS_PER_S)}};
+    struct pollfd files[] = {{.fd = watch->killed ? -1 : watch->timer_fd, .events = POLLIN},
+                             {.fd = watch->orders_fd, .events = POLLIN},
+                             {.fd = orphaned ? watch->leader_fd : -1, .events = POLLIN},
+                             {.fd = watch->loss_fd, .events = POLLIN}};
+    (void)timerfd_settime(watch->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL);
+    (void)poll(files, sizeof files / sizeof files[0], -1);
+    if (files[2].revents != 0 || (files[1].revents != 0 && !obey(watch))) {
+        (void)kill(-watch->plan.group, SIGKILL);
+        return false;
+    }
+    if (files[3].revents != 0) {
+        read_loss_report(watch);
+    }
+    look_at_clock(watch);
+    return !watch->killed || watch->orders_fd >= 0;
+}
+
+static void read_loss_report(struct watch *watch)
+{
+    char report = 0;
+    if (read(watch->loss_fd, &report, sizeof report) != sizeof report) {
+        (void)close(watch->loss_fd);
+        watch->loss_fd = -1;
+    } else if (report == LOSS_REPORT_WATCHING) {
+        (void)!send(watch->orders_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
+    } else if (!watch->killed) {
+        watch->killed = true;
+        act(watch, SIGKILL);
+    }
+}
+
+/* All that was said, so that the clock is held against the newest deadline. False: it is over. */
+static bool obey(struct watch *watch)
+{
+    struct order order;
+    ssize_t len = 0;
+    while ((len = recv(watch->orders_fd, &order, sizeof order, MSG_DONTWAIT)) == sizeof order) {
+        if (order.signal_number != 0) {
+            (void)kill(-watch->plan.group, (int)order.signal_number);
+        } else if (order.until_ns != 0) {
+            watch->plan.until_ns = order.until_ns;
+            watch->warned = false;
+        } else {
+            return false;
+        }
+    }
+    if (len >= 0 || errno != EAGAIN) {
+        (void)close(watch->orders_fd);
+        watch->orders_fd = -1;
+        return !watch->plan.nested;
+    }
+    return true;
+}
+
+static void look_at_clock(struct watch *watch)
+{
+    uint64_t now_ns = tenure_now_ns();
+    if (watch->killed) {
+        return;
+    }
+    if (now_ns >= watch->plan.until_ns) {
+        watch->killed = true;
+        act(watch, SIGKILL);
+    } else if (!watch->warned && now_ns >= watch->plan.until_ns - watch->plan.ahead_ns) {
+        watch->warned = true;
+        act(watch, SIGTERM);
+        (void)kill(-watch->plan.group, SIGCONT); /* a stopped one would not hear of it */
+    }
+}
+
+/* What befalls only those whom the command has left behind is none of its exit code. */
+static void act(struct watch *watch, int signal_number)
+{
+    struct pollfd leader = {.fd = watch->leader_fd, .events = POLLIN};
+    watch->acted = watch->acted || poll(&leader, 1, 0) == 0;
+    (void)kill(-watch->plan.group, signal_number);
+}

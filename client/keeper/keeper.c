@@ -1,0 +1,513 @@
+/* Threads around lease_set.h. The lock is held for decisions only, never during a call or an event.
+ */
+#include "client/keeper/keeper.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "client/keeper/outcome_map.h"
+#include "client/keeper/partial_call.h"
+#include "client/rpc/client.h"
+#include "client/rpc/process.h"
+#include "client/rpc/reply.h"
+#include "fsm/base/units.h"
+
+#define CANCEL_NS    (50 * NS_PER_MS) /* a condition can't wait for a file, too: look that often */
+#define RULE_OURS    "must be the client's own"
+#define RULE_DESTROY "must not be set: a teardown marker is no lease to be kept"
+#define RULE_PROCESS "belongs to another process: a child inherits no lease"
+
+#define TELLER_IDX (KEEPER_THREADS - 1u) /* the last, so that he can join all others */
+
+static void free_all(struct tenure_keeper *keeper);
+
+/* --- the thread ------------------------------------------------------------------------------- */
+
+void keeper_wake(struct tenure_keeper *keeper)
+{
+    sleeper_wake(&keeper->renewer_sleeper);
+    sleeper_wake(&keeper->teller_sleeper);
+}
+
+/* The lock is held, but while the event is handled. */
+static void tell(struct tenure_keeper *keeper, const struct keeping_event *news)
+{
+    struct buf id; /* the entry may go meanwhile */
+    buf_init(&id, news->kept->id.len);
+    buf_append(&id, news->kept->id.base, news->kept->id.len);
+    const struct tenure_event event = {
+        .kind = news->state == HOLDING_STATE_SAFE       ? TENURE_EVENT_SAFE
+                : news->state == HOLDING_STATE_JEOPARDY ? TENURE_EVENT_JEOPARDY
+                                                        : TENURE_EVENT_LOST,
+        .final = news->is_final,
+        .verdict = {.ns = (const char *)id.base,
+                    .key = (const char *)id.base + news->kept->ns.len + 1,
+                    .token = news->token,
+                    .epoch = news->epoch},
+        .present_token = news->present_token,
+    };
+    keeper_unlock(keeper);
+    keeper->options.on_event(keeper->options.ctx, &event);
+    buf_deinit(&id);
+    keeper_lock_first(keeper);
+}
+
+/* The lock is held. */
+static void end_thread(struct tenure_keeper *keeper)
+{
+    keeper->threads--;
+    (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
+}
+
+static void *run_teller(void *ctx)
+{
+    struct tenure_keeper *keeper = ctx;
+    keeper_lock_first(keeper);
+    while (!keeper->stopping) {
+        struct keeping_event news;
+        if (keeping_news(&keeper->keeping, tenure_now_ns(), &news)) {
+            if (keeper->options.on_event != NULL) {
+                tell(keeper, &news);
+            } else if (news.is_final && news.kept->acquires == 0) {
+                /* Nobody will ever drop it. */
+                struct kept *kept =
+                    keeping_drop(&keeper->keeping, news.kept->ns, news.kept->key, news.epoch);
+                keeping_dropped(&keeper->keeping, kept);
+            }
+            continue;
+        }
+        uint64_t at_ns = keeping_news_ns(&keeper->keeping);
+        keeper_unlock(keeper);
+        sleeper_wait(&keeper->teller_sleeper, at_ns);
+        keeper_lock_first(keeper);
+    }
+    bool abandoned = keeper->abandoned;
+    end_thread(keeper);
+    if (abandoned) {
+        free_all(keeper);
+    }
+    return NULL;
+}
+
+static void *run_renewer(void *ctx)
+{
+    struct tenure_keeper *keeper = ctx;
+    keeper_lock_first(keeper);
+    keeper_renew(keeper);
+    end_thread(keeper);
+    return NULL;
+}
+
+static void *run_watcher(void *ctx)
+{
+    struct tenure_keeper *keeper = ctx;
+    keeper_lock_first(keeper);
+    keeper_watch(keeper);
+    end_thread(keeper);
+    return NULL;
+}
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+static void free_all(struct tenure_keeper *keeper)
+{
+    sleeper_deinit(&keeper->renewer_sleeper);
+    sleeper_deinit(&keeper->teller_sleeper);
+    sleeper_deinit(&keeper->watcher_sleeper);
+    keeping_deinit(&keeper->keeping);
+    (void)pthread_cond_destroy(&keeper->changed);
+    (void)pthread_mutex_destroy(&keeper->lock);
+    (void)pthread_mutex_destroy(&keeper->gate);
+    (void)pthread_mutex_destroy(&keeper->door);
+    free(keeper->due);
+    free(keeper);
+}
+
+static void stop(struct tenure_keeper *keeper)
+{
+    keeper_lock(keeper);
+    keeper->stopping = true;
+    keeper_unlock(keeper);
+    keeper_wake(keeper);
+    sleeper_wake(&keeper->watcher_sleeper);
+}
+
+static bool in_listener(const struct tenure_keeper *keeper)
+{
+    return pthread_equal(pthread_self(), keeper->thread[TELLER_IDX]) != 0;
+}
+
+/* So many of its threads are there. */
+static void stop_and_join(struct tenure_keeper *keeper, unsigned count)
+{
+    stop(keeper);
+    for (unsigned i = 0; i < count; i++) {
+        CHECK(pthread_join(keeper->thread[i], NULL) == 0);
+    }
+}
+
+/* A time of CLOCK_BOOTTIME for a condition, which knows no suspend: it wakes late after one. */
+static struct timespec condition_time(uint64_t at_ns)
+{
+    struct timespec now;
+    CHECK(clock_gettime(CLOCK_MONOTONIC, &now) == 0);
+    uint64_t ns = (uint64_t)now.tv_nsec + sub_or_zero_u64(at_ns, tenure_now_ns());
+    return (struct timespec){.tv_sec = now.tv_sec + (time_t)(ns / NS_PER_S),
+                             .tv_nsec = (long)(ns % NS_PER_S)};
+}
+
+bool keeper_stop(struct tenure_keeper *keeper, uint64_t end_ns)
+{
+    stop(keeper);
+    keeper_lock(keeper);
+    unsigned own = in_listener(keeper) ? 1 : 0;
+    while (keeper->threads > own && tenure_now_ns() < end_ns) {
+        const struct timespec until = condition_time(end_ns);
+        (void)pthread_cond_timedwait(&keeper->changed, &keeper->lock, &until);
+    }
+    bool stopped = keeper->threads == own;
+    keeper_unlock(keeper);
+    return stopped;
+}
+
+enum tenure_error keeper_time_of(const struct tenure_keeper *keeper, const struct tenure_call *call,
+                                 struct keeper_time *out_time, struct tenure_failure *out_failure)
+{
+    uint64_t length_ms = 0;
+    enum tenure_error error =
+        client_deadline(keeper->client, call->deadline_ms, &length_ms, out_failure);
+    if (error == TENURE_ERROR_NONE) {
+        *out_time = (struct keeper_time){.length_ms = length_ms,
+                                         .end_ns = tenure_now_ns() + ms_to_ns(length_ms),
+                                         .cancel_fd = call->cancel_fd};
+    }
+    return error;
+}
+
+bool keeper_wait(struct tenure_keeper *keeper, const struct keeper_time *time)
+{
+    const struct io *io = io_system();
+    uint64_t now_ns = tenure_now_ns();
+    if (now_ns >= time->end_ns ||
+        (time->cancel_fd > 0 &&
+         io->await(io->ctx, -1, time->cancel_fd, now_ns) == IO_EVENT_CANCELLED)) {
+        return false;
+    }
+    const struct timespec until = condition_time(
+        time->cancel_fd > 0 ? min_u64(now_ns + CANCEL_NS, time->end_ns) : time->end_ns);
+    (void)pthread_cond_timedwait(&keeper->changed, &keeper->lock, &until);
+    return true;
+}
+
+struct tenure_call keeper_rest(const struct tenure_call *call, const struct keeper_time *time)
+{
+    struct tenure_call rest = *call;
+    uint64_t left_ms = sub_or_zero_u64(time->end_ns, tenure_now_ns()) / NS_PER_MS;
+    rest.deadline_ms = max_u64(left_ms, DEADLINE_MS_MIN);
+    if (call->wait_ms <= time->length_ms) { /* else it is refused */
+        rest.wait_ms = min_u64(call->wait_ms, rest.deadline_ms);
+    }
+    return rest;
+}
+
+int keeper_defer_cancel(void)
+{
+    int state = 0;
+    (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    return state;
+}
+
+void keeper_allow_cancel(int state)
+{
+    (void)pthread_setcancelstate(state, &state);
+}
+
+static void init_condition(pthread_cond_t *condition)
+{
+    pthread_condattr_t attributes;
+    (void)pthread_condattr_init(&attributes);
+    CHECK(pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC) == 0);
+    (void)pthread_cond_init(condition, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
+}
+
+enum tenure_error tenure_keeper_create(struct tenure_client *client,
+                                       const struct tenure_keeper_options *options,
+                                       struct tenure_keeper **out_keeper,
+                                       struct tenure_failure *out_failure)
+{
+    static void *(*const runs[KEEPER_THREADS])(void *ctx) = {run_renewer, run_watcher, run_teller};
+    struct tenure_keeper *keeper = calloc(1, sizeof *keeper);
+    if (keeper == NULL) {
+        return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
+    }
+    keeper->client = client;
+    keeper->options = options != NULL ? *options : (struct tenure_keeper_options){0};
+    keeper->process = process_stamp();
+    (void)pthread_mutex_init(&keeper->lock, NULL);
+    (void)pthread_mutex_init(&keeper->gate, NULL);
+    (void)pthread_mutex_init(&keeper->door, NULL);
+    init_condition(&keeper->changed);
+    keeping_init(&keeper->keeping);
+    keeper->threads = KEEPER_THREADS;
+    keeper->due = calloc(KEEPING_BATCH_MAX, sizeof *keeper->due);
+    CHECK(keeper->due != NULL);
+    bool files = sleeper_init(&keeper->renewer_sleeper);
+    files = sleeper_init(&keeper->teller_sleeper) && files;
+    files = sleeper_init(&keeper->watcher_sleeper) && files;
+    unsigned count = 0;
+    while (files && count < KEEPER_THREADS &&
+           sleeper_thread(&keeper->thread[count], runs[count], keeper)) {
+        count++;
+    }
+    if (count < KEEPER_THREADS) {
+        stop_and_join(keeper, count);
+        free_all(keeper);
+        return failure_set(out_failure, STATUS_NO_MEMORY,
+                           slice_text("no thread or no descriptor is left"), NULL);
+    }
+    *out_keeper = keeper;
+    return TENURE_ERROR_NONE;
+}
+
+/* In a child the lock may be somebody's who is not there, and the memory is the parent's copy. */
+void tenure_keeper_destroy(struct tenure_keeper *keeper)
+{
+    if (keeper == NULL || keeper->process != process_stamp()) {
+        return;
+    }
+    if (in_listener(keeper)) {
+        stop_and_join(keeper, TELLER_IDX);
+        CHECK(pthread_detach(pthread_self()) == 0);
+        keeper->abandoned = true;
+        return;
+    }
+    stop_and_join(keeper, KEEPER_THREADS);
+    free_all(keeper);
+}
+
+struct slice keeper_space(const struct tenure_keeper *keeper, const char *ns)
+{
+    return slice_text(ns != NULL ? ns : keeper->client->ns);
+}
+
+static struct slice key_of(const struct tenure_item *item)
+{
+    return slice_text(item->key != NULL ? item->key : "");
+}
+
+/* --- acquiring -------------------------------------------------------------------------------- */
+
+static enum tenure_error refuse(struct tenure_failure *out_failure, const char *field,
+                                const char *value, const char *rule)
+{
+    struct violation violation;
+    violation_set(&violation, field, slice_text(value), rule);
+    return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+}
+
+enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure_call *call,
+                               struct tenure_failure *out_failure)
+{
+    if (keeper->process != process_stamp()) {
+        return refuse(out_failure, "keeper", "", RULE_PROCESS);
+    }
+    if (call->owner != NULL && strcmp(call->owner, tenure_client_owner(keeper->client)) != 0) {
+        return refuse(out_failure, "owner", call->owner, RULE_OURS);
+    }
+    return call->destroy ? refuse(out_failure, "destroy", "true", RULE_DESTROY) : TENURE_ERROR_NONE;
+}
+
+/* One key of a call while it runs. */
+struct part {
+    struct kept *kept;
+    uint64_t number;
+    uint64_t sent_ns;
+};
+
+static struct part *make_parts(const struct tenure_call *call)
+{
+    struct part *parts = calloc(call->item_count + 1, sizeof *parts);
+    CHECK(parts != NULL);
+    return parts;
+}
+
+static bool *make_reserved(const struct tenure_call *call)
+{
+    bool *reserved = calloc(call->item_count + 1, sizeof *reserved);
+    CHECK(reserved != NULL);
+    return reserved;
+}
+
+static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_call *call)
+{
+    for (size_t i = 0; i < call->item_count; i++) {
+        if (keeping_admission(&keeper->keeping, keeper_space(keeper, call->ns),
+                              key_of(&call->items[i])) == KEEPING_ADMISSION_WAIT) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* All keys at once: whoever holds some and waits for others could wait for ever. What is reserved
+ * has no part. False: there was no time left for that, and nothing has begun. */
+static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
+                  const struct keeper_time *time, struct part *parts, bool *out_reserved)
+{
+    keeper_lock(keeper);
+    bool waits = any_waits(keeper, call);
+    while (waits && keeper_wait(keeper, time)) {
+        waits = any_waits(keeper, call);
+    }
+    for (size_t i = 0; !waits && i < call->item_count; i++) {
+        const struct keeping_wish wish = {.ns = keeper_space(keeper, call->ns),
+                                          .key = key_of(&call->items[i]),
+                                          .sent_ns = tenure_now_ns(),
+                                          .ttl_ms = call->ttl_ms};
+        out_reserved[i] =
+            keeping_admission(&keeper->keeping, wish.ns, wish.key) == KEEPING_ADMISSION_RESERVED;
+        if (!out_reserved[i]) {
+            parts[i].sent_ns = wish.sent_ns;
+            parts[i].kept = keeping_acquire(&keeper->keeping, &wish, &parts[i].number);
+        }
+    }
+    keeper_unlock(keeper);
+    return !waits;
+}
+
+static struct slice optional_bytes(const void *bytes, size_t len)
+{
+    return bytes != NULL ? slice_from(bytes, len) : (struct slice){0};
+}
+
+/* `reply` NULL: there was none. */
+static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
+                   const struct part *parts, const struct tenure_reply *reply, bool unknown)
+{
+    struct slice owner = slice_text(tenure_client_owner(keeper->client));
+    keeper_lock(keeper);
+    uint64_t now_ns = tenure_now_ns();
+    for (size_t i = 0; i < call->item_count; i++) {
+        const struct tenure_item *item = &call->items[i];
+        struct outcome outcome;
+        struct holding_answer answer;
+        if (parts[i].kept == NULL) {
+            continue;
+        }
+        if (reply == NULL) {
+            keeping_not_acquired(&keeper->keeping, parts[i].kept, parts[i].number, unknown, now_ns);
+            continue;
+        }
+        belief_of(&reply->outcomes[i], parts[i].sent_ns, call->ttl_ms, &outcome, &answer);
+        answer.number = parts[i].number;
+        answer.owner = owner;
+        const struct keeping_attached attached = {
+            .meta = optional_bytes(item->meta, item->meta_len),
+            .identity = optional_bytes(item->identity, item->identity_len),
+        };
+        keeping_acquired(&keeper->keeping, parts[i].kept, &answer, &attached, now_ns);
+    }
+    if (!keeper->watches) {
+        sleeper_wake(&keeper->watcher_sleeper);
+    }
+    (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
+    keeper_wake(keeper);
+}
+
+static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask,
+                                 const struct tenure_call *call, struct tenure_reply **out_reply,
+                                 struct tenure_failure *out_failure)
+{
+    size_t count_max = ask == tenure_take ? 1 : KEYS_MAX;
+    struct keeper_time time = {0};
+    enum tenure_error error = keeper_check(keeper, call, out_failure);
+    if (error == TENURE_ERROR_NONE) {
+        error = keeper_time_of(keeper, call, &time, out_failure);
+    }
+    if (error != TENURE_ERROR_NONE) {
+        return error;
+    }
+    if (call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX || call->item_count > count_max) {
+        return ask(keeper->client, call, out_reply, out_failure); /* which says what is wrong */
+    }
+    struct part *parts = make_parts(call);
+    bool *reserved = make_reserved(call);
+    int cancel_state = keeper_defer_cancel();
+    if (begin(keeper, call, &time, parts, reserved)) {
+        const struct tenure_call rest = keeper_rest(call, &time);
+        const struct partial_call partial = {.client = keeper->client,
+                                             .ask = ask,
+                                             .call = &rest,
+                                             .reserved = reserved,
+                                             .refusal = TENURE_OUTCOME_TEARDOWN};
+        error = partial_ask(&partial, out_reply, out_failure);
+        finish(keeper, call, parts, error == TENURE_ERROR_NONE ? *out_reply : NULL,
+               error == TENURE_ERROR_UNKNOWN);
+    } else {
+        error = failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+    }
+    free(reserved);
+    free(parts);
+    keeper_allow_cancel(cancel_state);
+    return error;
+}
+
+enum tenure_error tenure_keeper_take(struct tenure_keeper *keeper, const struct tenure_call *call,
+                                     struct tenure_reply **out_reply,
+                                     struct tenure_failure *out_failure)
+{
+    return acquire(keeper, tenure_take, call, out_reply, out_failure);
+}
+
+enum tenure_error tenure_keeper_claim(struct tenure_keeper *keeper, const struct tenure_call *call,
+                                      struct tenure_reply **out_reply,
+                                      struct tenure_failure *out_failure)
+{
+    return acquire(keeper, tenure_claim, call, out_reply, out_failure);
+}
+
+/* --- asking ----------------------------------------------------------------------------------- */
+
+bool tenure_keeper_holds(struct tenure_keeper *keeper, const char *ns, const char *key)
+{
+    return tenure_keeper_until_ns(keeper, ns, key) != 0;
+}
+
+uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, const char *key)
+{
+    if (keeper->process != process_stamp()) {
+        return 0;
+    }
+    keeper_lock(keeper);
+    const struct kept *kept =
+        keeping_find(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
+    bool holds = kept != NULL && keeping_believes(kept, tenure_now_ns());
+    uint64_t until_ns = holds ? holding_until_ns(&kept->holding) : 0;
+    keeper_unlock(keeper);
+    return until_ns;
+}
+
+bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdict *verdict,
+                        void (*drop)(void *ctx), void *ctx)
+{
+    if (keeper->process != process_stamp()) {
+        return false;
+    }
+    keeper_lock(keeper);
+    struct kept *kept = keeping_drop(&keeper->keeping, slice_text(verdict->ns),
+                                     slice_text(verdict->key), verdict->epoch);
+    keeper_unlock(keeper);
+    if (kept == NULL) {
+        return false;
+    }
+    drop(ctx);
+    keeper_lock(keeper);
+    keeping_dropped(&keeper->keeping, kept);
+    (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
+    return true;
+}

@@ -1,0 +1,167 @@
+/* tenure_keeper_release: waits for the keys, sends what lease_release.h decides, and applies the
+ * answers. The lock is never held during a call. */
+#include <stdlib.h>
+
+#include "client/keeper/keeper.h"
+#include "client/keeper/outcome_map.h"
+#include "client/keeper/partial_call.h"
+#include "client/lease/lease_release.h"
+#include "client/rpc/reply.h"
+
+/* One call while it runs; each array has an element for each of its items. */
+struct release_call {
+    struct tenure_keeper *keeper;
+    const struct tenure_call *call;
+    struct keeper_time time;
+    struct release *releases;
+    struct tenure_item *items; /* with their guards */
+    bool *skipped;             /* not to be sent */
+};
+
+static bool any_busy(const struct release_call *run)
+{
+    for (size_t i = 0; i < run->call->item_count; i++) {
+        if (keeping_busy(&run->keeper->keeping, run->releases[i].ns, run->releases[i].key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* False: something else went on at a key until the deadline, and nothing has begun. */
+static bool begin_releases(struct release_call *run)
+{
+    struct tenure_keeper *keeper = run->keeper;
+    for (size_t i = 0; i < run->call->item_count; i++) {
+        const struct tenure_item *item = &run->call->items[i];
+        run->items[i] = *item;
+        run->releases[i] = (struct release){.ns = keeper_space(keeper, run->call->ns),
+                                            .key = slice_text(item->key != NULL ? item->key : ""),
+                                            .named = item->has_if_token,
+                                            .token = item->if_token};
+    }
+    keeper_lock(keeper);
+    bool busy = any_busy(run);
+    while (busy && keeper_wait(keeper, &run->time)) {
+        busy = any_busy(run);
+    }
+    for (size_t i = 0; !busy && i < run->call->item_count; i++) {
+        run->skipped[i] = !release_begin(&keeper->keeping, &run->releases[i]);
+    }
+    keeper_unlock(keeper);
+    return !busy;
+}
+
+static enum tenure_error send_releases(struct release_call *run, struct tenure_reply **out_reply,
+                                       struct tenure_failure *out_failure)
+{
+    for (size_t i = 0; i < run->call->item_count; i++) {
+        run->items[i].has_if_token = true;
+        run->items[i].if_token = run->releases[i].token;
+    }
+    struct tenure_call rest = keeper_rest(run->call, &run->time);
+    rest.items = run->items;
+    const struct partial_call partial = {.client = run->keeper->client,
+                                         .ask = tenure_release,
+                                         .call = &rest,
+                                         .reserved = run->skipped,
+                                         .refusal = TENURE_OUTCOME_NOT_OWNER};
+    return partial_ask(&partial, out_reply, out_failure);
+}
+
+/* Releases once more what the reply has named under a token that we had not heard of, and puts the
+ * new outcomes into it. */
+static void resend_retargeted(struct release_call *run, struct tenure_reply *reply)
+{
+    bool any = false;
+    for (size_t i = 0; i < run->call->item_count; i++) {
+        struct outcome outcome;
+        struct holding_answer answer;
+        belief_of(&reply->outcomes[i], 0, 0, &outcome, &answer);
+        run->skipped[i] = !release_retarget(&run->releases[i], &outcome);
+        any = any || !run->skipped[i];
+    }
+    if (!any) {
+        return;
+    }
+    struct tenure_reply *second = NULL;
+    enum tenure_error error = send_releases(run, &second, NULL);
+    for (size_t i = 0; i < run->call->item_count; i++) {
+        if (!run->skipped[i]) {
+            struct tenure_outcome *outcome = answer_outcome(reply, i);
+            const char *key = outcome->key;
+            outcome->kind = TENURE_OUTCOME_UNKNOWN;
+            *outcome = error == TENURE_ERROR_NONE ? second->outcomes[i] : *outcome;
+            outcome->key = key;
+            outcome->holder = (struct tenure_holder){0}; /* its texts end with `second` */
+        }
+    }
+    tenure_reply_free(second);
+}
+
+/* A renewal that was gathered before the release is waited for, while there is time: else it could
+ * be sent after the release has returned (hazard D12). `reply` counts where there was no error. */
+static void end_releases(struct release_call *run, enum tenure_error error,
+                         struct tenure_reply *reply)
+{
+    struct tenure_keeper *keeper = run->keeper;
+    bool waits = error == TENURE_ERROR_NONE;
+    keeper_lock(keeper);
+    for (size_t i = 0; i < run->call->item_count; i++) {
+        const struct release *release = &run->releases[i];
+        struct outcome outcome = {.kind = OUTCOME_KIND_UNKNOWN};
+        struct holding_answer answer = {.outcome = &outcome};
+        if (error == TENURE_ERROR_NONE) {
+            belief_of(&reply->outcomes[i], 0, 0, &outcome, &answer);
+        }
+        bool stale = outcome.kind == OUTCOME_KIND_STALE;
+        if (stale && !release->named) { /* the caller has asked about no token */
+            answer_outcome(reply, i)->kind = TENURE_OUTCOME_NOT_OWNER;
+        }
+        while (waits && !stale && release->kept != NULL && release->kept->renewal != 0) {
+            waits = keeper_wait(keeper, &run->time);
+        }
+        release_end(&keeper->keeping, release, error == TENURE_ERROR_INVALID ? NULL : &answer,
+                    tenure_now_ns());
+    }
+    (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
+    keeper_wake(keeper);
+}
+
+enum tenure_error tenure_keeper_release(struct tenure_keeper *keeper,
+                                        const struct tenure_call *call,
+                                        struct tenure_reply **out_reply,
+                                        struct tenure_failure *out_failure)
+{
+    struct release_call run = {.keeper = keeper, .call = call};
+    enum tenure_error error = keeper_check(keeper, call, out_failure);
+    if (error == TENURE_ERROR_NONE) {
+        error = keeper_time_of(keeper, call, &run.time, out_failure);
+    }
+    if (error != TENURE_ERROR_NONE) {
+        return error;
+    }
+    if (call->item_count > KEYS_MAX) {
+        return tenure_release(keeper->client, call, out_reply, out_failure); /* which refuses it */
+    }
+    run.releases = calloc(call->item_count + 1, sizeof *run.releases);
+    run.items = calloc(call->item_count + 1, sizeof *run.items);
+    run.skipped = calloc(call->item_count + 1, sizeof *run.skipped);
+    CHECK(run.releases != NULL && run.items != NULL && run.skipped != NULL);
+    int cancel_state = keeper_defer_cancel();
+    if (begin_releases(&run)) {
+        error = send_releases(&run, out_reply, out_failure);
+        if (error == TENURE_ERROR_NONE) {
+            resend_retargeted(&run, *out_reply);
+        }
+        end_releases(&run, error, error == TENURE_ERROR_NONE ? *out_reply : NULL);
+    } else {
+        error = failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+    }
+    free(run.releases);
+    free(run.items);
+    free(run.skipped);
+    keeper_allow_cancel(cancel_state);
+    return error;
+}

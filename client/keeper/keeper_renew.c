@@ -1,0 +1,218 @@
+/* Renews what is due and lets go of what came too late, in passes. A pass has one call for each
+ * namespace and TTL, and all of them are in flight together.
+ *
+ * The table's part in a call of 10,000 leases takes milliseconds, before and after it. It is done
+ * in slices, between which others get the lock: neither a loss nor "is it still mine" waits for the
+ * whole. To a lease that looks like a call which takes a little longer. */
+#include <stdlib.h>
+
+#include "client/keeper/keeper.h"
+#include "client/keeper/outcome_map.h"
+#include "client/rpc/pipeline.h"
+#include "fsm/base/units.h"
+
+#define CALLS_TTL   3u               /* a renewal ends before the next one is due */
+#define SLICE_COUNT 512u             /* leases: a quarter of a millisecond */
+#define PATIENCE_NS (20 * NS_PER_MS) /* four times what all slices take alone */
+
+/* The keys stay as long as their call is under way; what an acquire may replace meanwhile is
+ * copied. The leases are in keeper->due, call after call. */
+struct pass {
+    struct tenure_keeper *keeper;
+    uint64_t called_ns;
+    unsigned count;      /* leases */
+    size_t len;          /* of their keys and metadata */
+    struct buf calls;    /* struct pipeline_call */
+    struct buf items;    /* struct tenure_item, one for each lease */
+    struct buf attached; /* metadata and identity of those that are to be established again */
+};
+
+static struct pipeline_call *calls_of(const struct pass *pass)
+{
+    return (struct pipeline_call *)(void *)pass->calls.base;
+}
+
+static struct tenure_item *items_of(const struct pass *pass)
+{
+    return (struct tenure_item *)(void *)pass->items.base;
+}
+
+static void add_item(struct pass *pass, const struct kept *kept, uint64_t token, bool reestablish)
+{
+    struct tenure_item item = {
+        .key = (const char *)kept->key.base, .has_if_token = true, .if_token = token};
+    if (reestablish) {
+        item.meta_len = kept->meta.len;
+        item.identity_len = kept->identity.len;
+        buf_append(&pass->attached, kept->meta.base, kept->meta.len);
+        buf_append(&pass->attached, kept->identity.base, kept->identity.len);
+    }
+    buf_append(&pass->items, &item, sizeof item);
+}
+
+static uint64_t call_ms(uint64_t ttl_ms)
+{
+    return min_u64(max_u64(ttl_ms / CALLS_TTL, DEADLINE_MS_MIN), TENURE_DEADLINE_MS_DEFAULT);
+}
+
+static void add_call(struct pass *pass, enum proto_method method, const struct keeping_batch *batch)
+{
+    const struct pipeline_call call = {
+        .method = method,
+        .call = {.ns = (const char *)batch->kept[0]->ns.base,
+                 .deadline_ms = call_ms(batch->ttl_ms),
+                 .ttl_ms = method == PROTO_METHOD_RENEW ? batch->ttl_ms : 0,
+                 .reestablish = batch->reestablish,
+                 .item_count = batch->count},
+    };
+    buf_append(&pass->calls, &call, sizeof call);
+    pass->count += batch->count;
+    pass->len += batch->len;
+}
+
+/* On a machine that is overloaded each waiter takes long to wake: then renewing comes first. */
+static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
+{
+    if (tenure_now_ns() - began_ns < PATIENCE_NS) {
+        keeper_give_way(keeper);
+    }
+}
+
+/* Adds one call. The lock is held, but between slices. False: nothing more is due, or fits. */
+static bool gather_renewal(struct pass *pass)
+{
+    struct tenure_keeper *keeper = pass->keeper;
+    struct keeping_batch batch = {.kept = keeper->due + pass->count, .joins = pass->count > 0};
+    unsigned more = 0;
+    do {
+        unsigned gathered = pass->count + batch.count;
+        unsigned room =
+            (unsigned)min_u64(SLICE_COUNT - gathered % SLICE_COUNT, KEEPING_BATCH_MAX - gathered);
+        more = keeping_due(&keeper->keeping, tenure_now_ns(), room, &batch);
+        for (unsigned i = batch.count - more; i < batch.count; i++) {
+            add_item(pass, batch.kept[i], batch.kept[i]->token, batch.reestablish);
+        }
+        if (more > 0 && (gathered + more) % SLICE_COUNT == 0) {
+            end_slice(keeper, pass->called_ns);
+        }
+    } while (more > 0);
+    if (batch.count > 0) {
+        add_call(pass, PROTO_METHOD_RENEW, &batch);
+    }
+    return batch.count > 0 && pass->len < KEEPING_BATCH_LEN_MAX;
+}
+
+/* Adds one call for what came too late. The lock is held. False: nothing more did, or fits. */
+static bool gather_release(struct pass *pass)
+{
+    struct keeping_batch batch = {.kept = pass->keeper->due + pass->count};
+    if (pass->count < KEEPING_BATCH_MAX) {
+        batch.count =
+            keeping_late(&pass->keeper->keeping, batch.kept, KEEPING_BATCH_MAX - pass->count);
+    }
+    if (batch.count == 0) {
+        return false;
+    }
+    for (unsigned i = 0; i < batch.count; i++) {
+        add_item(pass, batch.kept[i], batch.kept[i]->leftover, false);
+    }
+    batch.ttl_ms = batch.kept[0]->group->ttl_ms;
+    add_call(pass, PROTO_METHOD_RELEASE, &batch);
+    return true;
+}
+
+/* When all are there, so that nothing moves any more. Returns the number of calls. */
+static size_t link_items(struct pass *pass)
+{
+    CHECK(!buf_overflown(&pass->calls) && !buf_overflown(&pass->items) &&
+          !buf_overflown(&pass->attached));
+    struct tenure_item *items = items_of(pass);
+    size_t at = 0;
+    for (unsigned i = 0; i < pass->count; i++) {
+        items[i].meta = items[i].meta_len > 0 ? pass->attached.base + at : NULL;
+        at += items[i].meta_len;
+        items[i].identity = items[i].identity_len > 0 ? pass->attached.base + at : NULL;
+        at += items[i].identity_len;
+    }
+    size_t count = pass->calls.len / sizeof(struct pipeline_call);
+    for (size_t i = 0; i < count; i++) {
+        calls_of(pass)[i].call.items = items;
+        items += calls_of(pass)[i].call.item_count;
+    }
+    return count;
+}
+
+static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
+                         const struct tenure_reply *reply)
+{
+    const struct pass *pass = ctx;
+    struct tenure_keeper *keeper = pass->keeper;
+    const struct pipeline_call *done = &calls_of(pass)[idx];
+    struct kept **leases = keeper->due + (done->call.items - items_of(pass));
+    struct slice owner = slice_text(tenure_client_owner(keeper->client));
+    keeper_lock_first(keeper);
+    uint64_t began_ns = tenure_now_ns();
+    uint64_t news_ns = keeping_news_ns(&keeper->keeping);
+    for (size_t i = 0; i < done->call.item_count; i++) {
+        if (i > 0 && i % SLICE_COUNT == 0) {
+            end_slice(keeper, began_ns);
+        }
+        if (done->method == PROTO_METHOD_RELEASE) {
+            keeping_late_ended(&keeper->keeping, leases[i]);
+        } else if (error != TENURE_ERROR_NONE) {
+            keeping_not_renewed(&keeper->keeping, leases[i], error == TENURE_ERROR_UNKNOWN,
+                                tenure_now_ns());
+        } else {
+            struct outcome outcome;
+            struct holding_answer answer;
+            belief_of(&reply->outcomes[i], pass->called_ns, done->call.ttl_ms, &outcome, &answer);
+            answer.number = leases[i]->renewal;
+            answer.owner = owner;
+            keeping_renewed(&keeper->keeping, leases[i], &answer, tenure_now_ns());
+        }
+    }
+    bool sooner = keeping_news_ns(&keeper->keeping) < max_u64(news_ns, 1);
+    (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
+    if (sooner) {
+        sleeper_wake(&keeper->teller_sleeper);
+    }
+}
+
+/* The lock is held, but meanwhile. False: there was nothing to do. */
+static bool run_pass(struct tenure_keeper *keeper)
+{
+    struct pass pass = {.keeper = keeper, .called_ns = tenure_now_ns()};
+    buf_init(&pass.calls, KEEPING_BATCH_MAX * sizeof(struct pipeline_call));
+    buf_init(&pass.items, KEEPING_BATCH_MAX * sizeof(struct tenure_item));
+    buf_init(&pass.attached, 2 * KEEPING_BATCH_LEN_MAX); /* the last call may have as much again */
+    while (gather_renewal(&pass)) {
+    }
+    while (gather_release(&pass)) {
+    }
+    if (pass.count == 0) {
+        return false;
+    }
+    keeper_unlock(keeper);
+    size_t count = link_items(&pass);
+    pipeline_run(keeper->client, calls_of(&pass), count, on_call_done, &pass);
+    buf_deinit(&pass.calls);
+    buf_deinit(&pass.items);
+    buf_deinit(&pass.attached);
+    sleeper_wake(&keeper->teller_sleeper);
+    keeper_lock_first(keeper);
+    return true;
+}
+
+void keeper_renew(struct tenure_keeper *keeper)
+{
+    while (!keeper->stopping) {
+        if (run_pass(keeper)) {
+            continue;
+        }
+        uint64_t at_ns = keeping_due_ns(&keeper->keeping);
+        keeper_unlock(keeper);
+        sleeper_wait(&keeper->renewer_sleeper, at_ns);
+        keeper_lock_first(keeper);
+    }
+}

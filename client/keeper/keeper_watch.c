@@ -1,0 +1,108 @@
+/* Hears of a loss when it happens. Without that a lease which somebody has taken is missed when it
+ * is renewed the next time, a third of its TTL later.
+ *
+ * Whom a change names as the next holder has the lease: that is told at once, and no renewal is
+ * waited for, which may be behind one of thousands of leases. Where a change leaves open whether
+ * the lease is ours, as when another process under our name has acquired it, it is renewed at once,
+ * and the answer counts like any other. So a node that shows no changes costs time and nothing
+ * else. */
+#include <string.h>
+
+#include "client/keeper/keeper.h"
+#include "fsm/base/units.h"
+
+#define PAUSE_NS (10 * NS_PER_S) /* before a node is asked again that shows none */
+
+/* Did the owner lose the lease by it? */
+static bool is_loss(const struct tenure_change *change, const char *owner)
+{
+    switch (change->kind) {
+    case TENURE_CHANGE_LIST_AGAIN:
+    case TENURE_CHANGE_GRANTED:
+    case TENURE_CHANGE_REGRANTED:
+    case TENURE_CHANGE_REESTABLISHED:
+        return false;
+    case TENURE_CHANGE_TRANSFERRED:
+        return strcmp(change->owner, owner) != 0;
+    case TENURE_CHANGE_TEARDOWN:
+    case TENURE_CHANGE_RELEASED:
+    case TENURE_CHANGE_EXPIRED:
+    case TENURE_CHANGE_SETTLED:
+    case TENURE_CHANGE_PURGED:
+    case TENURE_CHANGE_RESTORED:
+        break;
+    }
+    return true;
+}
+
+/* The lock is held. */
+static void take_change(struct tenure_keeper *keeper, const struct tenure_change *change)
+{
+    const struct position position = {.index = change->index, .place = change->place};
+    const char *owner = tenure_client_owner(keeper->client);
+    uint64_t now_ns = tenure_now_ns();
+    if (change->kind == TENURE_CHANGE_LIST_AGAIN) {
+        keeping_doubt_all(&keeper->keeping, now_ns);
+    } else if (change->kind == TENURE_CHANGE_TRANSFERRED && is_loss(change, owner)) {
+        const struct keeping_loss loss = {.ns = slice_text(change->ns),
+                                          .key = slice_text(change->key),
+                                          .owner = slice_text(change->owner),
+                                          .token = change->token,
+                                          .position = position};
+        keeping_taken(&keeper->keeping, &loss, now_ns);
+        sleeper_wake(&keeper->teller_sleeper);
+    } else if (change->kind == TENURE_CHANGE_REGRANTED) {
+        keeping_regranted(&keeper->keeping, slice_text(change->ns), slice_text(change->key),
+                          position, now_ns);
+    } else if (is_loss(change, owner)) {
+        keeping_doubt(&keeper->keeping, slice_text(change->ns), slice_text(change->key), position,
+                      now_ns);
+    }
+    if (keeping_due_ns(&keeper->keeping) <= now_ns) {
+        sleeper_wake(&keeper->renewer_sleeper);
+    }
+}
+
+/* The next change, or none: then a wake is used up, which would end the next call, too. */
+static const struct tenure_change *wait_for_change(struct tenure_keeper *keeper,
+                                                   struct tenure_watch *watch)
+{
+    const struct tenure_change *change = NULL;
+    enum tenure_error error = tenure_watch_next(watch, DEADLINE_MS_MAX, &change, NULL);
+    if (change == NULL) {
+        uint64_t pause_ns = error != TENURE_ERROR_NONE ? PAUSE_NS : 0;
+        sleeper_wait(&keeper->watcher_sleeper, tenure_now_ns() + pause_ns);
+    }
+    return change;
+}
+
+void keeper_watch(struct tenure_keeper *keeper)
+{
+    const struct tenure_watch_options options = {
+        .all_namespaces = true,
+        .owner = tenure_client_owner(keeper->client),
+        .cancel_fd = keeper->watcher_sleeper.event_fd,
+    };
+    struct tenure_watch *watch = NULL;
+    while (!keeper->stopping) {
+        keeper->watches = keeper->keeping.groups.count > 0;
+        bool watches = keeper->watches;
+        keeper_unlock(keeper);
+        const struct tenure_change *change = NULL;
+        if (watches && watch == NULL) {
+            CHECK(tenure_watch_create(keeper->client, &options, &watch, NULL) == TENURE_ERROR_NONE);
+        }
+        if (watches) {
+            change = wait_for_change(keeper, watch);
+        } else {
+            tenure_watch_destroy(watch);
+            watch = NULL;
+            sleeper_wait(&keeper->watcher_sleeper, UINT64_MAX);
+        }
+        keeper_lock_first(keeper);
+        if (change != NULL) {
+            take_change(keeper, change);
+        }
+    }
+    tenure_watch_destroy(watch);
+}

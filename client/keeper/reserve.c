@@ -1,0 +1,171 @@
+/* A reservation is a mark in the keeper's table (lease_set.h). It outlives the claim that makes a
+ * teardown of it, and ends behind the marker's release: there is no moment at which an acquire of
+ * our own could come between. */
+#include <stdlib.h>
+
+#include "client/keeper/keeper.h"
+#include "client/keeper/outcome_map.h"
+#include "client/keeper/teardown.h"
+#include "client/rpc/process.h"
+#include "client/rpc/reply.h"
+
+#define RULE_NO_KEYS "must be none: it is the key that was reserved"
+
+struct tenure_reservation {
+    struct tenure_keeper *keeper;
+    struct kept *kept;
+};
+
+/* After any change to what acquires and releases wait for. The lock is held. */
+static void unlock_changed(struct tenure_keeper *keeper)
+{
+    (void)pthread_cond_broadcast(&keeper->changed);
+    keeper_unlock(keeper);
+}
+
+struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, const char *ns,
+                                                 const char *key, bool (*is_idle)(void *ctx),
+                                                 void *ctx)
+{
+    if (keeper->process != process_stamp()) {
+        return NULL;
+    }
+    keeper_lock(keeper);
+    struct kept *kept =
+        keeping_ask_idle(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
+    keeper_unlock(keeper);
+    if (kept == NULL) {
+        return NULL;
+    }
+    bool idle = is_idle == NULL || is_idle(ctx);
+    struct tenure_reservation *reservation = idle ? calloc(1, sizeof *reservation) : NULL;
+    keeper_lock(keeper);
+    if (reservation != NULL) {
+        *reservation = (struct tenure_reservation){.keeper = keeper, .kept = kept};
+        keeping_reserve(&keeper->keeping, kept);
+    } else {
+        keeping_unreserve(&keeper->keeping, kept);
+    }
+    unlock_changed(keeper);
+    return reservation;
+}
+
+/* Both at once: between two questions there would be room for a whole teardown. */
+bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const char *key)
+{
+    if (keeper->process != process_stamp()) {
+        return false;
+    }
+    struct slice space = keeper_space(keeper, ns);
+    keeper_lock(keeper);
+    const struct kept *kept = keeping_find(&keeper->keeping, space, slice_text(key));
+    while (kept != NULL && kept->mark == KEPT_MARK_ASKED) {
+        (void)pthread_cond_wait(&keeper->changed, &keeper->lock);
+        kept = keeping_find(&keeper->keeping, space, slice_text(key));
+    }
+    bool reusable =
+        kept != NULL && kept->mark == KEPT_MARK_NONE && keeping_believes(kept, tenure_now_ns());
+    keeper_unlock(keeper);
+    return reusable;
+}
+
+void tenure_reservation_end(struct tenure_reservation *reservation)
+{
+    if (reservation == NULL || reservation->keeper->process != process_stamp()) {
+        return;
+    }
+    struct tenure_keeper *keeper = reservation->keeper;
+    keeper_lock(keeper);
+    keeping_unreserve(&keeper->keeping, reservation->kept);
+    unlock_changed(keeper);
+    free(reservation);
+}
+
+/* --- its teardown ----------------------------------------------------------------------------- */
+
+static void on_teardown_ended(void *ctx)
+{
+    tenure_reservation_end(ctx);
+}
+
+/* The keeper lets the lease go, or its next renewal would tell of a loss: as for a release, nothing
+ * that is asked of the key may be under way. False: all the time something was. */
+static bool begin_claim(struct tenure_reservation *reservation, const struct keeper_time *time)
+{
+    struct tenure_keeper *keeper = reservation->keeper;
+    const struct kept *kept = reservation->kept;
+    keeper_lock(keeper);
+    bool busy = keeping_busy(&keeper->keeping, kept->ns, kept->key);
+    while (busy && keeper_wait(keeper, time)) {
+        busy = keeping_busy(&keeper->keeping, kept->ns, kept->key);
+    }
+    if (!busy) {
+        (void)keeping_release(&keeper->keeping, kept->ns, kept->key);
+    }
+    keeper_unlock(keeper);
+    return !busy;
+}
+
+/* The keeper learns from it what it would from an acquire. */
+static void end_claim(struct tenure_reservation *reservation, uint64_t called_ns, uint64_t ttl_ms,
+                      enum tenure_error error, const struct tenure_reply *reply)
+{
+    struct tenure_keeper *keeper = reservation->keeper;
+    struct outcome outcome = {.kind = error == TENURE_ERROR_UNKNOWN ? OUTCOME_KIND_UNKNOWN
+                                                                    : OUTCOME_KIND_UNAVAILABLE};
+    struct holding_answer answer = {.sent_ns = called_ns, .ttl_ms = ttl_ms, .outcome = &outcome};
+    if (error == TENURE_ERROR_NONE) {
+        belief_of(&reply->outcomes[0], called_ns, ttl_ms, &outcome, &answer);
+    }
+    answer.owner = slice_text(tenure_client_owner(keeper->client));
+    keeper_lock(keeper);
+    keeping_claimed(&keeper->keeping, reservation->kept, &answer, tenure_now_ns());
+    unlock_changed(keeper);
+    keeper_wake(keeper);
+}
+
+enum tenure_error tenure_reservation_promote(struct tenure_reservation **reservation,
+                                             const struct tenure_call *call,
+                                             struct tenure_teardown **out_teardown,
+                                             struct tenure_reply **out_reply,
+                                             struct tenure_failure *out_failure)
+{
+    struct tenure_reservation *reserved = *reservation;
+    struct tenure_call claim = *call;
+    claim.destroy = false; /* understood, where the keeper's own calls refuse it */
+    *out_teardown = NULL;
+    struct keeper_time time = {0};
+    enum tenure_error error = keeper_check(reserved->keeper, &claim, out_failure);
+    if (error == TENURE_ERROR_NONE) {
+        error = keeper_time_of(reserved->keeper, &claim, &time, out_failure);
+    }
+    if (error != TENURE_ERROR_NONE) {
+        return error;
+    }
+    if (call->item_count != 0) {
+        struct violation violation;
+        violation_set_u64(&violation, "keys", call->item_count, RULE_NO_KEYS);
+        return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+    }
+    const struct tenure_item item = {.key = (const char *)reserved->kept->key.base};
+    claim.ns = (const char *)reserved->kept->ns.base;
+    claim.items = &item;
+    claim.item_count = 1;
+    int cancel_state = keeper_defer_cancel();
+    if (!begin_claim(reserved, &time)) {
+        keeper_allow_cancel(cancel_state);
+        return failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+    }
+    claim = keeper_rest(&claim, &time);
+    uint64_t called_ns = tenure_now_ns();
+    error = tenure_teardown_begin(reserved->keeper->client, &claim, out_teardown, out_reply,
+                                  out_failure);
+    end_claim(reserved, called_ns, call->ttl_ms, error,
+              error == TENURE_ERROR_NONE ? *out_reply : NULL);
+    if (*out_teardown != NULL) {
+        teardown_on_end(*out_teardown, on_teardown_ended, reserved);
+        *reservation = NULL;
+    }
+    keeper_allow_cancel(cancel_state);
+    return error;
+}

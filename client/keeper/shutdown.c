@@ -1,0 +1,240 @@
+/* One deadline for everything: each step gets what is left of it. The keeper ends first, so that no
+ * renewal of its comes behind a release. A lease that lapses while it waits for its turn is claimed
+ * all the same, unless somebody else has it by then. */
+#include <stdlib.h>
+
+#include "client/keeper/keeper.h"
+#include "client/rpc/client.h"
+#include "client/rpc/pipeline.h"
+#include "client/rpc/process.h"
+#include "fsm/base/units.h"
+
+#define PAUSE_NS (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
+
+struct ending {
+    struct tenure_client *client;
+    const struct tenure_shutdown *how;
+    uint64_t end_ns;
+    size_t left; /* to their TTL */
+};
+
+/* For the next call; 0: there is no time for one. */
+static uint64_t left_ms(const struct ending *ending)
+{
+    uint64_t ms = sub_or_zero_u64(ending->end_ns, tenure_now_ns()) / NS_PER_MS;
+    return ms < DEADLINE_MS_MIN ? 0 : min_u64(ms, DEADLINE_MS_MAX);
+}
+
+/* Is there nothing of ours any more under that key, as far as the node can tell? */
+static bool is_gone(enum tenure_outcome_kind kind)
+{
+    return kind == TENURE_OUTCOME_RELEASED || kind == TENURE_OUTCOME_NOT_OWNER ||
+           kind == TENURE_OUTCOME_HELD;
+}
+
+/* An acquire of ours that was not answered may have drawn another token than the one we know. Then
+ * the refusal names the lease that we mean. */
+static bool is_renamed(const struct kept *kept, uint64_t token,
+                       const struct tenure_outcome *outcome)
+{
+    return outcome->kind == TENURE_OUTCOME_STALE && kept->unsettled != 0 &&
+           outcome->holder.state == TENURE_STATE_OWN && outcome->holder.token > token;
+}
+
+/* --- with its sandbox ------------------------------------------------------------------------- */
+
+/* The token keeps us from what another process has under our name (hazard D18). Where the lease has
+ * lapsed there is none to name. Returns NULL also where a peer has it; *out_gone tells. */
+static struct tenure_teardown *claim(const struct ending *ending, const struct kept *kept,
+                                     bool *out_gone)
+{
+    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = NULL;
+    struct tenure_item item = {
+        .key = (const char *)kept->key.base, .has_if_token = true, .if_token = kept->token};
+    struct tenure_call call = {.ns = (const char *)kept->ns.base,
+                               .ttl_ms = kept->group->ttl_ms,
+                               .items = &item,
+                               .item_count = 1};
+    *out_gone = false;
+    while ((call.deadline_ms = left_ms(ending)) != 0 &&
+           tenure_teardown_begin(ending->client, &call, &teardown, &reply, NULL) ==
+               TENURE_ERROR_NONE) {
+        const struct tenure_outcome *outcome = &reply->outcomes[0];
+        bool lapsed = outcome->kind == TENURE_OUTCOME_LAPSED && item.has_if_token;
+        bool again = lapsed || is_renamed(kept, item.if_token, outcome);
+        *out_gone = is_gone(outcome->kind);
+        item.has_if_token = !lapsed;
+        item.if_token = outcome->holder.token;
+        tenure_reply_free(reply);
+        if (!again) {
+            break;
+        }
+    }
+    return teardown;
+}
+
+static void tear_down(struct ending *ending, const struct kept *kept)
+{
+    bool gone = false;
+    struct tenure_teardown *teardown = claim(ending, kept, &gone);
+    if (teardown != NULL) {
+        ending->how->stop(ending->how->ctx, (const char *)kept->ns.base,
+                          (const char *)kept->key.base, ending->end_ns);
+        uint64_t ms = max_u64(left_ms(ending), DEADLINE_MS_MIN);
+        gone = tenure_teardown_end(teardown, ms, NULL) == TENURE_ERROR_NONE;
+    }
+    ending->left += gone ? 0 : 1;
+}
+
+/* --- without ---------------------------------------------------------------------------------- */
+
+/* Leases in the order of their namespaces, each with its item. */
+struct releases {
+    struct ending *ending;
+    struct kept **leases; /* NULL: nothing more is to be asked for it */
+    struct tenure_item *items;
+    size_t count;
+    struct pipeline_call *calls;
+    bool unanswered;
+};
+
+/* A release whose answer was lost is asked again. That harms nobody, since it names its token. */
+static void on_released(void *ctx, size_t idx, enum tenure_error error,
+                        const struct tenure_reply *reply)
+{
+    struct releases *releases = ctx;
+    const struct tenure_call *call = &releases->calls[idx].call;
+    size_t first = (size_t)(call->items - releases->items);
+    if (error == TENURE_ERROR_UNKNOWN) {
+        releases->unanswered = true;
+        return;
+    }
+    for (size_t i = 0; i < call->item_count; i++) {
+        struct tenure_item *item = &releases->items[first + i];
+        if (reply != NULL &&
+            is_renamed(releases->leases[first + i], item->if_token, &reply->outcomes[i])) {
+            item->if_token = reply->outcomes[i].holder.token;
+            continue;
+        }
+        releases->ending->left -= reply != NULL && is_gone(reply->outcomes[i].kind) ? 1 : 0;
+        releases->leases[first + i] = NULL;
+    }
+}
+
+/* Drops the leases that are done with, and cuts the rest into calls. Returns how many. */
+static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
+{
+    struct tenure_call *call = NULL;
+    size_t call_count = 0;
+    size_t count = 0;
+    size_t len = 0;
+    for (size_t i = 0; i < releases->count; i++) {
+        struct kept *kept = releases->leases[i];
+        if (kept == NULL) {
+            continue;
+        }
+        if (call == NULL || call->item_count == KEEPING_BATCH_MAX || len > KEEPING_BATCH_LEN_MAX ||
+            !slice_equal(slice_text(call->ns), kept->ns)) {
+            releases->calls[call_count] =
+                (struct pipeline_call){.method = PROTO_METHOD_RELEASE,
+                                       .call = {.ns = (const char *)kept->ns.base,
+                                                .deadline_ms = deadline_ms,
+                                                .items = &releases->items[count]}};
+            call = &releases->calls[call_count++].call;
+            len = 0;
+        }
+        releases->leases[count] = kept;
+        releases->items[count++] = releases->items[i];
+        call->item_count++;
+        len += kept->id.len;
+    }
+    releases->count = count;
+    return call_count;
+}
+
+/* All namespaces at once. `leases` is written to. */
+static void release_all(struct ending *ending, struct kept **leases, size_t count)
+{
+    const struct io *io = ending->client->io;
+    struct releases releases = {.ending = ending, .leases = leases, .count = count};
+    releases.items = calloc(count + 1, sizeof *releases.items);
+    releases.calls = calloc(count + 1, sizeof *releases.calls);
+    CHECK(releases.items != NULL && releases.calls != NULL);
+    for (size_t i = 0; i < count; i++) {
+        releases.items[i] = (struct tenure_item){.key = (const char *)leases[i]->key.base,
+                                                 .has_if_token = true,
+                                                 .if_token = leases[i]->token};
+    }
+    ending->left += count;
+    uint64_t ms = 0;
+    size_t call_count = 0;
+    while ((ms = left_ms(ending)) != 0 && (call_count = plan_releases(&releases, ms)) > 0) {
+        releases.unanswered = false;
+        pipeline_run(ending->client, releases.calls, call_count, on_released, &releases);
+        if (releases.unanswered) {
+            (void)io->await(io->ctx, -1, 0, min_u64(tenure_now_ns() + PAUSE_NS, ending->end_ns));
+        }
+    }
+    free(releases.calls);
+    free(releases.items);
+}
+
+/* --- all of it -------------------------------------------------------------------------------- */
+
+/* What is held now, in the order of namespaces. The lock is held. */
+static struct kept **list_held(const struct keeping *keeping, size_t *out_count)
+{
+    struct kept **leases = calloc(keeping->all.count + 1, sizeof(struct kept *));
+    CHECK(leases != NULL);
+    size_t count = 0;
+    uint64_t now_ns = tenure_now_ns();
+    for (struct tree_node *node = tree_first(&keeping->all); node != NULL; node = tree_next(node)) {
+        struct kept *kept = CONTAINER_OF(node, struct kept, node);
+        if (keeping_believes(kept, now_ns)) {
+            leases[count++] = kept;
+        }
+    }
+    *out_count = count;
+    return leases;
+}
+
+/* False: it hangs. */
+static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
+{
+    size_t count = 0;
+    bool stopped = keeper_stop(keeper, ending->end_ns);
+    keeper_lock(keeper);
+    struct kept **leases = list_held(&keeper->keeping, &count);
+    keeper_unlock(keeper);
+    if (!stopped) {
+        ending->left = count;
+    } else if (ending->how->stop == NULL) {
+        release_all(ending, leases, count);
+    } else {
+        for (size_t i = 0; i < count; i++) {
+            tear_down(ending, leases[i]);
+        }
+    }
+    free(leases);
+    return stopped;
+}
+
+size_t tenure_client_shutdown(struct tenure_client **client, struct tenure_keeper **keeper,
+                              const struct tenure_shutdown *how)
+{
+    uint64_t length_ms = how->deadline_ms != 0 ? how->deadline_ms : (*client)->deadline_ms;
+    struct ending ending = {.client = *client,
+                            .how = how,
+                            .end_ns = tenure_now_ns() + ms_to_ns(min_u64(length_ms, TTL_MS_MAX))};
+    if (keeper != NULL && *keeper != NULL) {
+        if ((*keeper)->process == process_stamp() && !end_keeper(&ending, *keeper)) {
+            return ending.left;
+        }
+        tenure_keeper_destroy(*keeper);
+        *keeper = NULL;
+    }
+    tenure_client_destroy(*client);
+    *client = NULL;
+    return ending.left;
+}

@@ -1,0 +1,299 @@
+/* One thread for each: there are few at a time, and one whose node hangs must not hold up another.
+ * That thread alone writes the marker after the claim, so that no refresh can follow the release.
+ */
+#include "client/keeper/teardown.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/keeper/outcome_map.h"
+#include "client/keeper/teardown_claim.h"
+#include "client/lease/lease_set.h"
+#include "client/rpc/client.h"
+#include "client/rpc/process.h"
+#include "client/rpc/reply.h"
+#include "client/rpc/sleeper.h"
+#include "fsm/base/units.h"
+
+#define RULE_ITEMS  "must be one key"
+#define RETRY_PARTS 20u /* of the TTL: as a keeper does, when a refresh was not answered */
+#define PAUSE_NS    (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
+
+struct tenure_teardown {
+    struct tenure_client *client;
+    uint64_t process; /* whose thread it is */
+    char *ns;
+    char *key;
+    char *owner;
+    uint64_t ttl_ms;
+    void (*on_end)(void *ctx); /* NULL: nobody waits for it */
+    void *on_end_ctx;
+    pthread_t thread;
+    struct sleeper sleeper;
+    pthread_mutex_t lock; /* of all that follows */
+    struct holding holding;
+    bool ending;
+    uint64_t end_ns;            /* when the release must have ended */
+    enum tenure_error released; /* for whoever joins the thread, as the next */
+    struct tenure_failure failure;
+};
+
+/* --- the marker's thread ---------------------------------------------------------------------- */
+
+static struct tenure_call call_of(const struct tenure_teardown *teardown,
+                                  const struct tenure_item *item)
+{
+    return (struct tenure_call){
+        .ns = teardown->ns, .owner = teardown->owner, .items = item, .item_count = 1};
+}
+
+static void note(struct tenure_teardown *teardown, uint64_t number, uint64_t called_ns,
+                 const struct tenure_outcome *given)
+{
+    struct outcome outcome;
+    struct holding_answer answer;
+    belief_of(given, called_ns, teardown->ttl_ms, &outcome, &answer);
+    answer.number = number;
+    answer.owner = slice_text(teardown->owner);
+    holding_answered(&teardown->holding, &answer);
+}
+
+/* Returns when to do it again. The lock is held, but for the call. */
+static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
+{
+    const struct tenure_item item = {
+        .key = teardown->key, .has_if_token = true, .if_token = teardown->holding.token};
+    struct tenure_call call = call_of(teardown, &item);
+    struct tenure_reply *reply = NULL;
+    uint64_t called_ns = tenure_now_ns();
+    uint64_t number = holding_ask(&teardown->holding, called_ns, teardown->ttl_ms);
+    uint64_t length_ms = min_u64(teardown->ttl_ms / 3, TENURE_DEADLINE_MS_DEFAULT);
+    call.ttl_ms = teardown->ttl_ms;
+    call.deadline_ms = max_u64(length_ms, DEADLINE_MS_MIN);
+    call.cancel_fd = teardown->sleeper.timer_fd; /* tenure_teardown_end sets it to its deadline */
+    sleeper_alarm(&teardown->sleeper, UINT64_MAX);
+    pthread_mutex_unlock(&teardown->lock);
+    enum tenure_error error = tenure_heartbeat(teardown->client, &call, &reply, NULL);
+    pthread_mutex_lock(&teardown->lock);
+    if (error == TENURE_ERROR_NONE) {
+        note(teardown, number, called_ns, &reply->outcomes[0]);
+    } else if (error == TENURE_ERROR_UNKNOWN) {
+        holding_unknown(&teardown->holding, number);
+    } else {
+        holding_not_done(&teardown->holding, number);
+    }
+    tenure_reply_free(reply);
+    uint64_t now_ns = tenure_now_ns();
+    uint64_t next_ns = holding_renew_ns(&teardown->holding, max_u64(at_ns, now_ns));
+    uint64_t pause_ns = min_u64(ms_to_ns(teardown->ttl_ms) / RETRY_PARTS, KEEPING_RETRY_NS_MAX);
+    return error == TENURE_ERROR_NONE ? next_ns : min_u64(next_ns, now_ns + pause_ns);
+}
+
+/* Where the answer is lost it is asked again: that harms nobody, since the item names its token.
+ * Once it may have been done no refusal of the next asking says that it was not. */
+static enum tenure_error release_until(struct tenure_client *client,
+                                       const struct tenure_call *given, uint64_t end_ns,
+                                       struct tenure_reply **out_reply,
+                                       struct tenure_failure *out_failure)
+{
+    const struct io *io = client->io;
+    struct tenure_call call = *given;
+    for (bool unknown = false;; unknown = true) {
+        struct tenure_failure failure;
+        uint64_t left_ms = sub_or_zero_u64(end_ns, tenure_now_ns()) / NS_PER_MS;
+        call.deadline_ms = min_u64(max_u64(left_ms, DEADLINE_MS_MIN), DEADLINE_MS_MAX);
+        enum tenure_error error = tenure_release(client, &call, out_reply, &failure);
+        if (error == TENURE_ERROR_NONE || !unknown) {
+            *out_failure = failure;
+        }
+        uint64_t again_ns = tenure_now_ns() + PAUSE_NS;
+        if (error != TENURE_ERROR_UNKNOWN || again_ns + ms_to_ns(DEADLINE_MS_MIN) > end_ns) {
+            return out_failure->error;
+        }
+        (void)io->await(io->ctx, -1, 0, again_ns);
+    }
+}
+
+static void release(struct tenure_teardown *teardown)
+{
+    const struct tenure_item item = {
+        .key = teardown->key, .has_if_token = true, .if_token = teardown->holding.token};
+    const struct tenure_call call = call_of(teardown, &item);
+    struct tenure_reply *reply = NULL;
+    uint64_t end_ns = teardown->end_ns;
+    holding_let_go(&teardown->holding);
+    pthread_mutex_unlock(&teardown->lock);
+    teardown->released = release_until(teardown->client, &call, end_ns, &reply, &teardown->failure);
+    pthread_mutex_lock(&teardown->lock);
+    tenure_reply_free(reply);
+}
+
+static void *run(void *ctx)
+{
+    struct tenure_teardown *teardown = ctx;
+    pthread_mutex_lock(&teardown->lock);
+    uint64_t at_ns = holding_renew_ns(&teardown->holding, tenure_now_ns());
+    while (!teardown->ending) {
+        enum holding_state ignored;
+        (void)holding_news(&teardown->holding, tenure_now_ns(), &ignored);
+        if (tenure_now_ns() >= at_ns) {
+            at_ns = refresh(teardown, at_ns);
+            continue;
+        }
+        pthread_mutex_unlock(&teardown->lock);
+        sleeper_wait(&teardown->sleeper, at_ns);
+        pthread_mutex_lock(&teardown->lock);
+    }
+    release(teardown);
+    pthread_mutex_unlock(&teardown->lock);
+    return NULL;
+}
+
+/* --- its beginning ---------------------------------------------------------------------------- */
+
+static void free_all(struct tenure_teardown *teardown)
+{
+    sleeper_deinit(&teardown->sleeper);
+    (void)pthread_mutex_destroy(&teardown->lock);
+    free(teardown->ns);
+    free(teardown->key);
+    free(teardown->owner);
+    free(teardown);
+}
+
+static struct tenure_teardown *create(struct tenure_client *client, const struct tenure_call *call)
+{
+    struct tenure_teardown *teardown = calloc(1, sizeof *teardown);
+    CHECK(teardown != NULL);
+    teardown->client = client;
+    teardown->process = process_stamp();
+    teardown->ns = strdup(call->ns != NULL ? call->ns : client->ns);
+    teardown->key = strdup(call->items[0].key != NULL ? call->items[0].key : "");
+    teardown->owner = strdup(call->owner != NULL ? call->owner : tenure_client_owner(client));
+    CHECK(teardown->ns != NULL && teardown->key != NULL && teardown->owner != NULL);
+    teardown->ttl_ms = call->ttl_ms;
+    (void)pthread_mutex_init(&teardown->lock, NULL);
+    holding_init(&teardown->holding);
+    return teardown;
+}
+
+/* Whether the call breaks a rule that the claims of teardown_claim.h would not show to the node. */
+static bool is_invalid(const struct tenure_client *client, const struct tenure_call *call)
+{
+    const struct tenure_item *item = &call->items[0];
+    uint64_t deadline_ms = 0;
+    return client_deadline(client, call->deadline_ms, &deadline_ms, NULL) != TENURE_ERROR_NONE ||
+           call->wait_ms > deadline_ms || call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX ||
+           (item->identity != NULL && item->identity_len > IDENTITY_LEN_MAX);
+}
+
+/* Starts to refresh the marker that was granted. False: there is no thread for that, and the marker
+ * was released. */
+static bool hold_marker(struct tenure_teardown *teardown, const struct tenure_outcome *granted)
+{
+    uint64_t now_ns = tenure_now_ns();
+    note(teardown, holding_ask(&teardown->holding, now_ns, teardown->ttl_ms), now_ns, granted);
+    if (sleeper_thread(&teardown->thread, run, teardown)) {
+        return true;
+    }
+    teardown->ending = true;
+    teardown->end_ns = now_ns + ms_to_ns(teardown->client->deadline_ms);
+    (void)run(teardown);
+    return false;
+}
+
+enum tenure_error tenure_teardown_begin(struct tenure_client *client,
+                                        const struct tenure_call *call,
+                                        struct tenure_teardown **out_teardown,
+                                        struct tenure_reply **out_reply,
+                                        struct tenure_failure *out_failure)
+{
+    *out_teardown = NULL;
+    if (call->item_count != 1) {
+        struct violation violation;
+        violation_set_u64(&violation, "keys", call->item_count, RULE_ITEMS);
+        return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+    }
+    if (is_invalid(client, call)) {
+        struct tenure_call refused = *call; /* by whoever says what is wrong */
+        refused.destroy = true;
+        return tenure_claim(client, &refused, out_reply, out_failure);
+    }
+    struct tenure_teardown *teardown = create(client, call);
+    if (!sleeper_init(&teardown->sleeper)) {
+        free_all(teardown);
+        return failure_set(out_failure, STATUS_NO_MEMORY, slice_text("no descriptor is left"),
+                           NULL);
+    }
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    enum tenure_error error = teardown_claim(client, call, &reply, &failure);
+    bool granted = error == TENURE_ERROR_NONE && reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
+    if (granted && !hold_marker(teardown, &reply->outcomes[0])) {
+        tenure_reply_free(reply);
+        granted = false;
+        error = failure_set(&failure, STATUS_UNKNOWN, slice_text("no thread is left"), NULL);
+    }
+    if (out_failure != NULL) {
+        *out_failure = failure;
+    }
+    if (error == TENURE_ERROR_NONE) {
+        *out_reply = reply;
+    }
+    if (granted) {
+        *out_teardown = teardown;
+    } else {
+        free_all(teardown);
+    }
+    return error;
+}
+
+/* --- and its end ------------------------------------------------------------------------------ */
+
+void teardown_on_end(struct tenure_teardown *teardown, void (*on_end)(void *ctx), void *ctx)
+{
+    teardown->on_end = on_end;
+    teardown->on_end_ctx = ctx;
+}
+
+bool tenure_teardown_holds(struct tenure_teardown *teardown)
+{
+    return tenure_teardown_until_ns(teardown) != 0;
+}
+
+uint64_t tenure_teardown_until_ns(struct tenure_teardown *teardown)
+{
+    if (teardown->process != process_stamp()) {
+        return 0;
+    }
+    pthread_mutex_lock(&teardown->lock);
+    bool holds = holding_believes(&teardown->holding, tenure_now_ns());
+    uint64_t until_ns = holds ? holding_until_ns(&teardown->holding) : 0;
+    pthread_mutex_unlock(&teardown->lock);
+    return until_ns;
+}
+
+enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown, uint64_t deadline_ms,
+                                      struct tenure_failure *out_failure)
+{
+    if (teardown == NULL || teardown->process != process_stamp()) {
+        return TENURE_ERROR_NONE; /* a child has no marker */
+    }
+    uint64_t length_ms = deadline_ms != 0 ? deadline_ms : teardown->client->deadline_ms;
+    pthread_mutex_lock(&teardown->lock);
+    teardown->end_ns = tenure_now_ns() + ms_to_ns(min_u64(length_ms, DEADLINE_MS_MAX));
+    teardown->ending = true;
+    sleeper_alarm(&teardown->sleeper, teardown->end_ns);
+    pthread_mutex_unlock(&teardown->lock);
+    sleeper_wake(&teardown->sleeper);
+    CHECK(pthread_join(teardown->thread, NULL) == 0);
+    enum tenure_error error = teardown->released;
+    if (error != TENURE_ERROR_NONE && out_failure != NULL) {
+        *out_failure = teardown->failure;
+    }
+    if (teardown->on_end != NULL) {
+        teardown->on_end(teardown->on_end_ctx);
+    }
+    free_all(teardown);
+    return error;
+}

@@ -1,0 +1,54 @@
+/* Every release is sent with a guard, so the cluster decides whether the token is still current. */
+#include "client/lease/lease_release.h"
+
+/* Also of a lease that was lost: the cluster may still have it. */
+static uint64_t held_token(const struct kept *kept)
+{
+    if (kept == NULL) {
+        return 0;
+    }
+    return kept->leftover != 0 ? kept->leftover : kept->token;
+}
+
+bool release_begin(struct keeping *keeping, struct release *release)
+{
+    if (!release->named && keeping_is_claimed(keeping, release->ns, release->key)) {
+        return false;
+    }
+    const struct kept *kept = keeping_find(keeping, release->ns, release->key);
+    uint64_t held = held_token(kept);
+    release->token = release->named ? release->token : held;
+    release->unsettled = kept != NULL && kept->unsettled != 0;
+    bool ours = release->token == held || (release->unsettled && release->token > held);
+    bool closes = ours && !keeping_busy(keeping, release->ns, release->key);
+    release->kept = closes ? keeping_release(keeping, release->ns, release->key) : NULL;
+    return true;
+}
+
+bool release_retarget(struct release *release, const struct outcome *outcome)
+{
+    if (release->named || !release->unsettled || outcome->kind != OUTCOME_KIND_STALE ||
+        outcome->holder.state != LEASE_STATE_OWN || outcome->holder.token < release->token) {
+        return false;
+    }
+    release->token = outcome->holder.token;
+    release->unsettled = false;
+    return true;
+}
+
+void release_end(struct keeping *keeping, const struct release *release,
+                 const struct holding_answer *answer, uint64_t now_ns)
+{
+    if (release->kept != NULL) {
+        bool refused =
+            answer == NULL || (release->named && answer->outcome->kind == OUTCOME_KIND_STALE);
+        keeping_released(keeping, release->kept, refused);
+    } else if (answer != NULL && answer->outcome->kind == OUTCOME_KIND_RELEASED) {
+        /* The key had another token than ours, so our lease had ended before. */
+        const struct keeping_loss loss = {.ns = release->ns,
+                                          .key = release->key,
+                                          .token = release->token,
+                                          .position = answer->position};
+        keeping_taken(keeping, &loss, now_ns);
+    }
+}

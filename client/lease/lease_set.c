@@ -1,0 +1,689 @@
+/* Renewals and news are apart: who waits for its renewal must not hold up the news that another
+ * lease is lost. Whatever happens to an entry ends in settle(), which puts it where it belongs. */
+#include "client/lease/lease_set.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/lease/renew_batch.h"
+#include "fsm/base/units.h"
+
+#define RETRY_PARTS 20u  /* of the TTL */
+#define EARLY_PARTS 100u /* that part of it is given up, as in held_lease.c */
+#define AT_ONCE_NS  1u   /* has always passed */
+
+static bool ends_before(const struct heap_node *a, const struct heap_node *b)
+{
+    return CONTAINER_OF_CONST(a, struct kept, end)->end_ns <
+           CONTAINER_OF_CONST(b, struct kept, end)->end_ns;
+}
+
+void keeping_init(struct keeping *keeping)
+{
+    *keeping = (struct keeping){0};
+    tree_init(&keeping->all);
+    heap_init(&keeping->ends, ends_before);
+    list_init(&keeping->news);
+    list_init(&keeping->late);
+    keeping_groups_init(keeping);
+}
+
+/* --- entries ---------------------------------------------------------------------------------- */
+
+static void forget(struct keeping *keeping, struct kept *kept)
+{
+    CHECK(kept->acquires == 0 && kept->renewal == 0);
+    keeping_group_leave(keeping, kept);
+    tree_remove(&keeping->all, &kept->node);
+    heap_remove(&keeping->ends, &kept->end);
+    list_remove(&kept->news);
+    list_remove(&kept->late);
+    buf_deinit(&kept->id);
+    buf_deinit(&kept->meta);
+    buf_deinit(&kept->identity);
+    free(kept);
+}
+
+void keeping_deinit(struct keeping *keeping)
+{
+    struct tree_node *node;
+    while ((node = tree_first(&keeping->all)) != NULL) {
+        forget(keeping, CONTAINER_OF(node, struct kept, node));
+    }
+    heap_deinit(&keeping->ends);
+    heap_deinit(&keeping->turns);
+}
+
+/* No namespace and no key has a zero byte. */
+static void write_id(struct buf *id, struct slice ns, struct slice key)
+{
+    buf_append(id, ns.base, ns.len);
+    buf_append_u8(id, 0);
+    buf_append(id, key.base, key.len);
+    buf_append_u8(id, 0);
+}
+
+struct kept *keeping_find(const struct keeping *keeping, struct slice ns, struct slice key)
+{
+    struct buf id;
+    buf_init(&id, ns.len + key.len + 2);
+    write_id(&id, ns, key);
+    struct tree_node *node = tree_find(&keeping->all, buf_slice(&id));
+    buf_deinit(&id);
+    return node != NULL ? CONTAINER_OF(node, struct kept, node) : NULL;
+}
+
+static struct kept *find_or_create(struct keeping *keeping, struct slice ns, struct slice key)
+{
+    struct kept *kept = keeping_find(keeping, ns, key);
+    if (kept != NULL) {
+        return kept;
+    }
+    kept = calloc(1, sizeof *kept);
+    CHECK(kept != NULL);
+    holding_init(&kept->holding);
+    buf_init(&kept->id, ns.len + key.len + 2);
+    buf_init(&kept->meta, SIZE_MAX / 2);
+    buf_init(&kept->identity, SIZE_MAX / 2);
+    write_id(&kept->id, ns, key);
+    kept->ns = slice_from(kept->id.base, ns.len);
+    kept->key = slice_from(kept->id.base + ns.len + 1, key.len);
+    tree_insert(&keeping->all, &kept->node, buf_slice(&kept->id));
+    heap_node_init(&kept->due);
+    heap_node_init(&kept->end);
+    list_init(&kept->news);
+    list_init(&kept->late);
+    kept->end_ns = UINT64_MAX;
+    heap_insert(&keeping->ends, &kept->end);
+    return kept;
+}
+
+static bool is_held(const struct kept *kept)
+{
+    return kept->holding.state == HOLDING_STATE_SAFE ||
+           kept->holding.state == HOLDING_STATE_JEOPARDY;
+}
+
+bool keeping_believes(const struct kept *kept, uint64_t now_ns)
+{
+    return !kept->closed && holding_believes(&kept->holding, now_ns);
+}
+
+static uint64_t next_renewal_ns(const struct kept *kept)
+{
+    if (kept->renewal != 0 || kept->closed) {
+        return UINT64_MAX;
+    }
+    if (is_held(kept) && kept->lapsed) {
+        return 0;
+    }
+    uint64_t slot_ns = holding_renew_ns(&kept->holding, kept->slot_ns);
+    bool retries = kept->retry_ns != 0 && slot_ns != UINT64_MAX; /* else there is nothing to ask */
+    return retries ? min_u64(slot_ns, kept->retry_ns) : slot_ns;
+}
+
+static void settle(struct keeping *keeping, struct kept *kept)
+{
+    bool busy = kept->acquires > 0 || kept->renewal != 0 || kept->closed || kept->leftover != 0 ||
+                kept->mark != KEPT_MARK_NONE;
+    if (kept->holding.state == HOLDING_STATE_NONE && !busy) {
+        forget(keeping, kept);
+        return;
+    }
+    /* While it is closed its owner lets it go by itself. */
+    uint64_t until_ns = kept->closed ? 0 : holding_until_ns(&kept->holding);
+    kept->end_ns = until_ns != 0 ? until_ns : UINT64_MAX;
+    heap_moved(&keeping->ends, &kept->end);
+    bool news = !kept->closed && holding_has_news(&kept->holding);
+    if (news && !list_linked(&kept->news)) {
+        list_append(&keeping->news, &kept->news);
+    } else if (!news) {
+        list_remove(&kept->news);
+    }
+    if (kept->group != NULL) {
+        keeping_group_schedule(keeping, kept, next_renewal_ns(kept));
+    }
+}
+
+/* What can't be believed any more is lost, whether its owner could be told of it or not: a listener
+ * may take longer than a lease lasts, and a process may be stopped for as long. */
+static void expire(struct keeping *keeping, uint64_t now_ns)
+{
+    struct heap_node *next;
+    while ((next = heap_min(&keeping->ends)) != NULL &&
+           CONTAINER_OF(next, struct kept, end)->end_ns <= now_ns) {
+        struct kept *kept = CONTAINER_OF(next, struct kept, end);
+        holding_expire(&kept->holding, now_ns);
+        kept->lapsed = false;
+        settle(keeping, kept);
+    }
+}
+
+/* What was told does not count any more: the same state is news again. */
+static void tell_again(struct kept *kept)
+{
+    kept->holding.told = HOLDING_STATE_NONE;
+}
+
+/* --- writes ----------------------------------------------------------------------------------- */
+
+static uint64_t ask(struct kept *kept, uint64_t sent_ns, uint64_t ttl_ms)
+{
+    bool alone = kept->holding.open_count == 0;
+    kept->open_ttl_ms = alone ? ttl_ms : min_u64(kept->open_ttl_ms, ttl_ms);
+    return holding_ask(&kept->holding, sent_ns, ttl_ms);
+}
+
+static uint64_t token_in(const struct outcome *outcome)
+{
+    return max_u64(outcome->token, outcome->holder.token);
+}
+
+/* Until it is answered a write counts as if it was done at once, but it may wait at the node for
+ * longer than its TTL. One that was done before the lease was extended has no effect any more, and
+ * one that is done later lasts for its TTL from then on. */
+static void take_answer(struct kept *kept, const struct holding_answer *answer)
+{
+    enum outcome_kind kind = answer->outcome->kind;
+    uint64_t ttl_ns = ms_to_ns(kept->open_ttl_ms);
+    struct holding_answer placed = *answer;
+    if (token_in(answer->outcome) != 0 && token_in(answer->outcome) < kept->named) {
+        placed.position = (struct position){0}; /* maybe of a log that has ended, at a higher one */
+    }
+    holding_answered(&kept->holding, &placed);
+    if (kind != OUTCOME_KIND_GRANTED && kind != OUTCOME_KIND_RENEWED &&
+        kind != OUTCOME_KIND_REESTABLISHED) {
+        return;
+    }
+    for (unsigned i = 0; i < kept->holding.open_count; i++) {
+        struct holding_open *open = &kept->holding.open[i];
+        open->until_ns = max_u64(open->until_ns, answer->sent_ns + ttl_ns - ttl_ns / EARLY_PARTS);
+    }
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+static bool is_definite(const struct outcome *outcome)
+{
+    return outcome->kind != OUTCOME_KIND_UNKNOWN && outcome->kind != OUTCOME_KIND_UNAVAILABLE;
+}
+
+/* Within one cluster a larger token has a later place in the log. One with an earlier place comes
+ * from a cluster that was made anew, where everything begins again but the tokens. Those of others
+ * count as well: a grant may be heard of when somebody has taken the key since. An answer that
+ * names none, for nobody has the key, says nothing of that: an older grant has a larger one. */
+static void meet(struct kept *kept, const struct holding_answer *answer)
+{
+    const struct outcome *outcome = answer->outcome;
+    uint64_t token = token_in(outcome);
+    bool granted =
+        outcome->kind == OUTCOME_KIND_GRANTED || outcome->kind == OUTCOME_KIND_REESTABLISHED;
+    if (granted && token > kept->named && holding_is_later(kept->named_at, answer->position)) {
+        kept->holding.position = (struct position){0};
+    }
+    if (token != 0 && token >= kept->named) {
+        kept->named = token;
+        kept->named_at = answer->position;
+    }
+}
+
+/* It was not ours any more there: a grant that is not heard of yet may be older. */
+static void doubt_grants(struct kept *kept, struct position position)
+{
+    if (kept->acquires > 0 && holding_is_later(position, kept->doubt)) {
+        kept->doubt = position;
+    }
+}
+
+static void note_absent(struct kept *kept, const struct holding_answer *answer)
+{
+    enum outcome_kind kind = answer->outcome->kind;
+    if (kind == OUTCOME_KIND_GRACE || kind == OUTCOME_KIND_LAPSED) {
+        doubt_grants(kept, answer->position);
+    }
+}
+
+/* A definite answer to what was asked after it had ended has seen what an acquire did. */
+static void note_settled(struct kept *kept, uint64_t number, const struct outcome *outcome)
+{
+    if (is_definite(outcome) && number > kept->unsettled) {
+        kept->unsettled = 0;
+    }
+}
+
+/* --- acquiring -------------------------------------------------------------------------------- */
+
+/* Who reserved it may be closing it: that is no reason to wait for the same answer. */
+enum keeping_admission keeping_admission(const struct keeping *keeping, struct slice ns,
+                                         struct slice key)
+{
+    const struct kept *kept = keeping_find(keeping, ns, key);
+    if (kept == NULL) {
+        return KEEPING_ADMISSION_FREE;
+    }
+    if (kept->mark == KEPT_MARK_RESERVED || kept->mark == KEPT_MARK_CLAIMED) {
+        return KEEPING_ADMISSION_RESERVED;
+    }
+    bool leaves = kept->leftover != 0 && !list_linked(&kept->late);
+    return kept->closed || leaves || kept->mark == KEPT_MARK_ASKED ? KEEPING_ADMISSION_WAIT
+                                                                   : KEEPING_ADMISSION_FREE;
+}
+
+struct kept *keeping_acquire(struct keeping *keeping, const struct keeping_wish *wish,
+                             uint64_t *out_number)
+{
+    struct kept *kept = find_or_create(keeping, wish->ns, wish->key);
+    CHECK(!kept->closed && kept->mark == KEPT_MARK_NONE);
+    kept->acquires++;
+    kept->epoch = ++keeping->epoch;
+    *out_number = ask(kept, wish->sent_ns, wish->ttl_ms);
+    settle(keeping, kept);
+    return kept;
+}
+
+static void replace(struct buf *bytes, struct slice with)
+{
+    if (with.base != NULL) {
+        buf_clear(bytes);
+        buf_append(bytes, with.base, with.len);
+    }
+}
+
+static void end_acquire(struct keeping *keeping, struct kept *kept)
+{
+    CHECK(kept->acquires > 0);
+    kept->acquires--;
+    if (kept->acquires == 0) {
+        /* Nothing that was granted from here is newer than the newest answer. */
+        bool elsewhere = holding_is_later(kept->regranted, kept->holding.position);
+        kept->retry_ns = elsewhere && is_held(kept) ? AT_ONCE_NS : kept->retry_ns;
+        kept->regranted = (struct position){0};
+        kept->doubt = (struct position){0};
+    }
+    kept->epoch = ++keeping->epoch;
+    if (kept->holding.state == HOLDING_STATE_LOST) {
+        tell_again(kept); /* the verdict of before is of no use */
+    }
+    settle(keeping, kept);
+}
+
+static void take_grant(struct keeping *keeping, struct kept *kept,
+                       const struct holding_answer *answer, const struct keeping_attached *attached)
+{
+    kept->granted = answer->outcome->token;
+    kept->slot_ns = answer->sent_ns;
+    bool doubted = is_held(kept) && holding_is_later(kept->doubt, answer->position);
+    kept->retry_ns = doubted ? answer->sent_ns : 0;
+    kept->lapsed = false;
+    kept->leftover = 0; /* it was replaced by that */
+    list_remove(&kept->late);
+    if (attached != NULL) {
+        replace(&kept->meta, attached->meta);
+        replace(&kept->identity, attached->identity);
+    }
+    keeping_group_join(keeping, kept, answer->ttl_ms);
+}
+
+void keeping_acquired(struct keeping *keeping, struct kept *kept,
+                      const struct holding_answer *answer, const struct keeping_attached *attached,
+                      uint64_t now_ns)
+{
+    const struct outcome *outcome = answer->outcome;
+    if (!is_definite(outcome)) {
+        bool unknown = outcome->kind == OUTCOME_KIND_UNKNOWN;
+        keeping_not_acquired(keeping, kept, answer->number, unknown, now_ns);
+        return;
+    }
+    expire(keeping, now_ns);
+    note_absent(kept, answer);
+    meet(kept, answer);
+    if (outcome->kind == OUTCOME_KIND_GRACE && is_held(kept)) {
+        /* Nobody has it: the table has lost it, which its next renewal will find as well. */
+        holding_not_done(&kept->holding, answer->number);
+        kept->lapsed = true;
+    } else {
+        take_answer(kept, answer);
+    }
+    if (outcome->kind == OUTCOME_KIND_GRANTED && outcome->token > kept->granted) {
+        take_grant(keeping, kept, answer, attached);
+    }
+    note_settled(kept, answer->number, outcome);
+    kept->token = kept->holding.token;
+    end_acquire(keeping, kept);
+}
+
+/* That somebody could not acquire it again says nothing of the lease that there is. Where it may
+ * have been done the lease may end earlier than at its next renewal, or be a marker by now. */
+void keeping_not_acquired(struct keeping *keeping, struct kept *kept, uint64_t number, bool unknown,
+                          uint64_t now_ns)
+{
+    expire(keeping, now_ns);
+    enum holding_state before = kept->holding.state;
+    if (unknown) {
+        holding_unknown(&kept->holding, number);
+        kept->unsettled = kept->holding.asked;
+        kept->retry_ns = is_held(kept) ? AT_ONCE_NS : kept->retry_ns;
+    } else {
+        holding_not_done(&kept->holding, number);
+        kept->holding.state = before;
+    }
+    end_acquire(keeping, kept);
+}
+
+/* --- releasing -------------------------------------------------------------------------------- */
+
+bool keeping_busy(const struct keeping *keeping, struct slice ns, struct slice key)
+{
+    const struct kept *kept = keeping_find(keeping, ns, key);
+    return kept != NULL && (kept->acquires > 0 || kept->restoring || kept->closed);
+}
+
+struct kept *keeping_release(struct keeping *keeping, struct slice ns, struct slice key)
+{
+    struct kept *kept = find_or_create(keeping, ns, key);
+    CHECK(!kept->closed && kept->acquires == 0);
+    kept->closed = true;
+    settle(keeping, kept);
+    return kept;
+}
+
+void keeping_released(struct keeping *keeping, struct kept *kept, bool refused)
+{
+    kept->closed = false;
+    if (!refused) {
+        holding_let_go(&kept->holding);
+        kept->unsettled = 0; /* whatever there was of ours went with it */
+        kept->leftover = list_linked(&kept->late) ? 0 : kept->leftover;
+        list_remove(&kept->late);
+    }
+    settle(keeping, kept);
+}
+
+void keeping_late_ended(struct keeping *keeping, struct kept *kept)
+{
+    kept->leftover = 0;
+    settle(keeping, kept);
+}
+
+/* --- reserving -------------------------------------------------------------------------------- */
+
+struct kept *keeping_ask_idle(struct keeping *keeping, struct slice ns, struct slice key)
+{
+    struct kept *kept = find_or_create(keeping, ns, key);
+    if (kept->acquires > 0 || kept->mark != KEPT_MARK_NONE) {
+        return NULL;
+    }
+    kept->mark = KEPT_MARK_ASKED;
+    settle(keeping, kept);
+    return kept;
+}
+
+void keeping_reserve(struct keeping *keeping, struct kept *kept)
+{
+    CHECK(kept->mark == KEPT_MARK_ASKED && kept->acquires == 0);
+    kept->mark = KEPT_MARK_RESERVED;
+    settle(keeping, kept);
+}
+
+void keeping_unreserve(struct keeping *keeping, struct kept *kept)
+{
+    CHECK(kept->mark != KEPT_MARK_NONE);
+    kept->mark = KEPT_MARK_NONE;
+    settle(keeping, kept);
+}
+
+void keeping_claimed(struct keeping *keeping, struct kept *kept,
+                     const struct holding_answer *answer, uint64_t now_ns)
+{
+    CHECK(kept->closed && kept->mark == KEPT_MARK_RESERVED);
+    enum outcome_kind kind = answer->outcome->kind;
+    if (kind == OUTCOME_KIND_GRANTED) {
+        kept->mark = KEPT_MARK_CLAIMED;
+    } else if (kind != OUTCOME_KIND_UNAVAILABLE) {
+        /* Drawn this late it counts whatever was heard meanwhile: a refusal gives nothing back. */
+        struct holding_answer numbered = *answer;
+        numbered.number = ask(kept, answer->sent_ns, answer->ttl_ms);
+        kept->acquires++;
+        keeping_acquired(keeping, kept, &numbered, NULL, now_ns);
+    }
+    keeping_released(keeping, kept, kind != OUTCOME_KIND_GRANTED);
+}
+
+bool keeping_is_claimed(const struct keeping *keeping, struct slice ns, struct slice key)
+{
+    const struct kept *kept = keeping_find(keeping, ns, key);
+    return kept != NULL && kept->mark == KEPT_MARK_CLAIMED;
+}
+
+/* --- renewing --------------------------------------------------------------------------------- */
+
+static void begin_renewal(struct keeping *keeping, struct kept *kept, uint64_t now_ns)
+{
+    kept->slot_ns = max_u64(kept->due_ns, now_ns);
+    kept->restoring = kept->lapsed;
+    kept->lapsed = false;
+    kept->retry_ns = 0;
+    kept->renewal = ask(kept, now_ns, kept->group->ttl_ms);
+    settle(keeping, kept);
+}
+
+unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, unsigned more_max,
+                     struct keeping_batch *batch)
+{
+    expire(keeping, now_ns);
+    const struct kept_group *group = keeping_group_of_batch(keeping, batch, now_ns);
+    unsigned more = 0;
+    while (group != NULL && more < more_max && keeping_group_pick(group, now_ns, batch)) {
+        begin_renewal(keeping, batch->kept[batch->count - 1], now_ns);
+        more++;
+    }
+    return more;
+}
+
+/* Is that our own lease under a token that an acquire of ours may have drawn? */
+static bool is_ours_anew(const struct kept *kept, const struct outcome *outcome)
+{
+    if (outcome->kind == OUTCOME_KIND_RENEWED) { /* heard of in time, and extended too late */
+        return !is_held(kept) && kept->holding.token != 0 && outcome->token > kept->holding.token;
+    }
+    return outcome->kind == OUTCOME_KIND_STALE && outcome->holder.state == LEASE_STATE_OWN &&
+           outcome->holder.token > kept->holding.token &&
+           (kept->acquires > 0 || kept->unsettled != 0);
+}
+
+/* The token of a lease that is ours by that answer, and that nobody here believes in, for it came
+ * behind the deadline or behind a drop; 0: there is none. */
+static uint64_t leftover_of(const struct kept *kept, const struct outcome *outcome, bool ours)
+{
+    bool left = !is_held(kept) && (ours || outcome->kind == OUTCOME_KIND_REESTABLISHED);
+    return left ? token_in(outcome) : 0;
+}
+
+void keeping_renewed(struct keeping *keeping, struct kept *kept,
+                     const struct holding_answer *answer, uint64_t now_ns)
+{
+    CHECK(answer->number == kept->renewal);
+    const struct outcome *outcome = answer->outcome;
+    if (!is_definite(outcome)) {
+        keeping_not_renewed(keeping, kept, outcome->kind == OUTCOME_KIND_UNKNOWN, now_ns);
+        return;
+    }
+    expire(keeping, now_ns);
+    note_absent(kept, answer);
+    bool ours = is_ours_anew(kept, outcome);
+    if (ours && kept->acquires > 0 && (!is_held(kept) || kept->unsettled == 0)) {
+        keeping_not_renewed(keeping, kept, false, now_ns); /* the acquire will tell whose it is */
+        return;
+    }
+    bool anew = is_held(kept) && ours;
+    bool was_final = kept->holding.is_final;
+    /* LAPSED to one that was to be established again: somebody had it since. */
+    kept->lapsed = outcome->kind == OUTCOME_KIND_LAPSED && is_held(kept) && !kept->restoring;
+    kept->renewal = 0;
+    kept->restoring = false;
+    if (kept->lapsed || anew) {
+        holding_not_done(&kept->holding, answer->number);
+        kept->token = anew ? outcome->holder.token : kept->token;
+        kept->retry_ns = anew ? AT_ONCE_NS : kept->retry_ns;
+    } else {
+        meet(kept, answer);
+        take_answer(kept, answer);
+        kept->token = kept->holding.token;
+    }
+    note_settled(kept, answer->number, outcome);
+    if (kept->holding.is_final && !was_final) {
+        tell_again(kept); /* also where it was told lost before */
+    }
+    uint64_t leftover = leftover_of(kept, outcome, ours);
+    if (leftover != 0) {
+        kept->leftover = leftover;
+        list_remove(&kept->late);
+        list_append(&keeping->late, &kept->late);
+    }
+    settle(keeping, kept);
+}
+
+void keeping_not_renewed(struct keeping *keeping, struct kept *kept, bool unknown, uint64_t now_ns)
+{
+    uint64_t number = kept->renewal;
+    uint64_t pause_ns = ms_to_ns(kept->group->ttl_ms) / RETRY_PARTS;
+    if (unknown && kept->restoring) {
+        kept->unsettled = kept->holding.asked;
+    }
+    kept->renewal = 0;
+    kept->restoring = false;
+    kept->retry_ns = now_ns + min_u64(pause_ns, KEEPING_RETRY_NS_MAX);
+    if (unknown) {
+        holding_unknown(&kept->holding, number);
+    } else {
+        holding_not_done(&kept->holding, number);
+    }
+    settle(keeping, kept);
+}
+
+static void doubt(struct keeping *keeping, struct kept *kept, struct position position,
+                  uint64_t now_ns)
+{
+    doubt_grants(kept, position);
+    if (is_held(kept)) {
+        kept->retry_ns = now_ns;
+        settle(keeping, kept);
+    }
+}
+
+void keeping_doubt(struct keeping *keeping, struct slice ns, struct slice key,
+                   struct position position, uint64_t now_ns)
+{
+    struct kept *kept = keeping_find(keeping, ns, key);
+    /* What is under way may be answered from a log that began anew, at a lower index. */
+    bool open = kept != NULL && (kept->acquires > 0 || kept->renewal != 0);
+    if (open || (kept != NULL && holding_is_later(position, kept->holding.position))) {
+        doubt(keeping, kept, position, now_ns);
+    }
+}
+
+/* Its answer is numbered as if it was asked for now: it counts whatever is heard of after it from
+ * before. */
+void keeping_taken(struct keeping *keeping, const struct keeping_loss *loss, uint64_t now_ns)
+{
+    struct kept *kept = keeping_find(keeping, loss->ns, loss->key);
+    bool drawing = kept != NULL && (kept->acquires > 0 || kept->restoring || kept->unsettled != 0);
+    if (kept == NULL || drawing || !is_held(kept) || loss->token <= kept->token) {
+        keeping_doubt(keeping, loss->ns, loss->key, loss->position, now_ns);
+        return;
+    }
+    const struct outcome outcome = {
+        .kind = OUTCOME_KIND_LOST,
+        .holder = {.owner = loss->owner, .state = LEASE_STATE_OWN, .token = loss->token},
+    };
+    const struct holding_answer answer = {
+        .number = ask(kept, now_ns, kept->group->ttl_ms),
+        .sent_ns = now_ns,
+        .ttl_ms = kept->group->ttl_ms,
+        .outcome = &outcome,
+        .position = loss->position,
+        .owner = (struct slice){0},
+    };
+    meet(kept, &answer);
+    take_answer(kept, &answer);
+    tell_again(kept); /* it may have been told lost before, but not for good */
+    kept->lapsed = false;
+    kept->retry_ns = 0;
+    settle(keeping, kept);
+}
+
+void keeping_doubt_all(struct keeping *keeping, uint64_t now_ns)
+{
+    const struct position anywhere = {.index = UINT64_MAX};
+    for (struct tree_node *node = tree_first(&keeping->all); node != NULL; node = tree_next(node)) {
+        doubt(keeping, CONTAINER_OF(node, struct kept, node), anywhere, now_ns);
+    }
+}
+
+void keeping_regranted(struct keeping *keeping, struct slice ns, struct slice key,
+                       struct position position, uint64_t now_ns)
+{
+    struct kept *kept = keeping_find(keeping, ns, key);
+    if (kept == NULL || !holding_is_later(position, kept->holding.position)) {
+        return;
+    }
+    if (kept->acquires == 0) {
+        doubt(keeping, kept, position, now_ns);
+    } else if (holding_is_later(position, kept->regranted)) {
+        kept->regranted = position; /* when they have ended it shows whose that was */
+    }
+}
+
+/* --- telling ---------------------------------------------------------------------------------- */
+
+bool keeping_news(struct keeping *keeping, uint64_t now_ns, struct keeping_event *out_event)
+{
+    expire(keeping, now_ns);
+    struct list *next = list_first(&keeping->news);
+    if (next == NULL) {
+        return false;
+    }
+    struct kept *kept = CONTAINER_OF(next, struct kept, news);
+    enum holding_state state;
+    CHECK(holding_news(&kept->holding, now_ns, &state));
+    bool succeeded = kept->holding.is_final && kept->named > kept->holding.token;
+    *out_event = (struct keeping_event){
+        .kept = kept,
+        .state = state,
+        .token = kept->holding.told_token,
+        .present_token = succeeded ? kept->named : 0,
+        .epoch = kept->epoch,
+        .is_final = kept->holding.is_final,
+    };
+    settle(keeping, kept);
+    return true;
+}
+
+uint64_t keeping_news_ns(const struct keeping *keeping)
+{
+    const struct heap_node *next = heap_min(&keeping->ends);
+    if (!list_empty(&keeping->news)) {
+        return 0;
+    }
+    return next != NULL ? CONTAINER_OF_CONST(next, struct kept, end)->end_ns : UINT64_MAX;
+}
+
+struct kept *keeping_drop(struct keeping *keeping, struct slice ns, struct slice key,
+                          uint64_t epoch)
+{
+    struct kept *kept = keeping_find(keeping, ns, key);
+    if (kept == NULL || kept->epoch != epoch || kept->acquires > 0 || kept->closed ||
+        is_held(kept)) {
+        return NULL;
+    }
+    kept->closed = true;
+    holding_let_go(&kept->holding); /* whatever is answered from now on */
+    settle(keeping, kept);
+    return kept;
+}
+
+void keeping_dropped(struct keeping *keeping, struct kept *kept)
+{
+    kept->closed = false;
+    settle(keeping, kept);
+}

@@ -1,0 +1,256 @@
+/* All that one process holds: which leases to renew now, what came of it, and what its owner is to
+ * be told. What may be believed of a single lease is held_lease.h's.
+ *
+ * A lease is renewed each third of its TTL, on a schedule that no answer delays, and soon again
+ * after a failure. Who is due soon is taken along, so that thousands of leases cost a few round
+ * trips each period. A lease that the table has lost, while it is still believed to be ours, is
+ * established again at once, with all that belongs to it. One whose deadline has passed is only
+ * asked after: its owner does not believe in it any more, told or not.
+ *
+ * Whatever is asked about a lease names the token that it was granted, so that nothing late revives
+ * what was let go, and two processes under one owner's name don't both believe. STALE, the answer
+ * to another token, is no loss where an acquire of our own may have drawn it.
+ *
+ * An *epoch* is drawn when an acquire of a key begins and when it ends. A verdict carries the one
+ * that it saw: if the key has another by now, somebody here acquired it since, and the verdict says
+ * nothing any more. Where that acquire failed, the loss is told again.
+ *
+ *   acquired ──► kept, renewed ──► lost ──► dropped, or acquired again
+ *                  └──► released
+ *
+ * Pure: time comes in (CLOCK_BOOTTIME, ns). One thread at a time. */
+#ifndef CLIENT_LEASE_LEASE_SET_H_
+#define CLIENT_LEASE_LEASE_SET_H_
+
+#include "client/lease/held_lease.h"
+#include "fsm/base/buf.h"
+#include "fsm/base/heap.h"
+#include "fsm/base/list.h"
+#include "fsm/base/tree.h"
+
+#define KEEPING_BATCH_MAX     KEYS_MAX
+#define KEEPING_BATCH_LEN_MAX (4u << 20) /* bytes of keys and metadata in one call */
+#define KEEPING_EARLY_PARTS   12u        /* due within this part of the TTL: taken along */
+#define KEEPING_RETRY_NS_MAX  1000000000ull
+
+/* Whether somebody here is after it to tear it down. */
+enum kept_mark {
+    KEPT_MARK_NONE,
+    KEPT_MARK_ASKED,    /* whether it is idle: acquires wait */
+    KEPT_MARK_RESERVED, /* acquires are refused */
+    KEPT_MARK_CLAIMED,  /* its marker stands: releases are refused, too */
+};
+
+/* Leases that can be renewed in one call: of one namespace and TTL. */
+struct kept_group {
+    struct tree_node node; /* in keeping.groups */
+    struct heap_node turn; /* in keeping.turns */
+    struct buf id;         /* TTL and namespace */
+    uint64_t ttl_ms;
+    struct heap due; /* by due_ns; never empty */
+};
+
+struct kept {
+    /* Side by side: a step in a heap of many leases then misses the cache once, not twice. */
+    struct heap_node end; /* in keeping.ends */
+    uint64_t end_ns;      /* when it can't be believed any more */
+    struct heap_node due; /* in group->due */
+    uint64_t due_ns;      /* when to renew it */
+
+    struct tree_node node;    /* in keeping.all */
+    struct list news;         /* in keeping.news */
+    struct list late;         /* in keeping.late */
+    struct kept_group *group; /* NULL: it was never granted */
+    struct holding holding;
+    struct buf id;   /* namespace and key, C strings behind each other */
+    struct slice ns; /* into `id`, as the next */
+    struct slice key;
+    struct buf meta; /* what a table that lost it is given again, as the next */
+    struct buf identity;
+    struct position doubt;     /* where it was not ours any more, heard during an acquire */
+    struct position regranted; /* where our name was granted it again, likewise */
+    uint64_t granted;          /* token of the newest grant, with which these were asked for */
+    uint64_t named;            /* largest token that an answer has named */
+    struct position named_at;  /* by the last answer that did */
+    uint64_t open_ttl_ms;      /* smallest one of the writes that are not answered */
+    uint64_t slot_ns;          /* of the schedule, that was renewed last */
+    uint64_t retry_ns;         /* after a failure; 0: there was none */
+    uint64_t epoch;
+    uint64_t token;     /* to ask with */
+    uint64_t unsettled; /* writes asked until one ended that may have drawn another one; 0: none */
+    uint64_t renewal;   /* number of the renewal under way; 0: none */
+    uint64_t leftover;  /* token of a lease that came too late to be believed; 0: none */
+    bool restoring;     /* it is to be established again by that */
+    bool lapsed;        /* the table has lost it */
+    unsigned acquires;  /* under way */
+    bool closed;        /* while it is released or dropped: nobody may acquire or renew it */
+    enum kept_mark mark;
+};
+
+struct keeping {
+    struct tree all;    /* by namespace and key */
+    struct heap ends;   /* by end_ns */
+    struct list news;   /* of whom there is something to tell, in that order */
+    struct list late;   /* whose leftovers nobody lets go yet */
+    struct tree groups; /* by TTL and namespace */
+    struct heap turns;  /* the groups, by the due_ns of their first lease */
+    uint64_t epoch;     /* drawn last */
+};
+
+void keeping_init(struct keeping *keeping);
+
+/* No call may be under way. */
+void keeping_deinit(struct keeping *keeping);
+
+struct kept *keeping_find(const struct keeping *keeping, struct slice ns, struct slice key);
+
+/* May it be believed to be ours? */
+bool keeping_believes(const struct kept *kept, uint64_t now_ns);
+
+/* --- Acquiring. Each begin has one end, of either kind, with the number that it was given; the
+ * entry stays until then. */
+
+enum keeping_admission {
+    KEEPING_ADMISSION_FREE, /* only now an acquire may begin */
+    KEEPING_ADMISSION_WAIT, /* until what goes on there has ended */
+    KEEPING_ADMISSION_RESERVED,
+};
+
+enum keeping_admission keeping_admission(const struct keeping *keeping, struct slice ns,
+                                         struct slice key);
+
+struct keeping_wish {
+    struct slice ns;
+    struct slice key;
+    uint64_t sent_ns;
+    uint64_t ttl_ms;
+};
+
+struct kept *keeping_acquire(struct keeping *keeping, const struct keeping_wish *wish,
+                             uint64_t *out_number);
+
+/* As it was asked for; absent ones leave what there is. */
+struct keeping_attached {
+    struct slice meta;
+    struct slice identity;
+};
+
+/* `attached` NULL: nothing was. */
+void keeping_acquired(struct keeping *keeping, struct kept *kept,
+                      const struct holding_answer *answer, const struct keeping_attached *attached,
+                      uint64_t now_ns);
+void keeping_not_acquired(struct keeping *keeping, struct kept *kept, uint64_t number, bool unknown,
+                          uint64_t now_ns);
+
+/* --- Releasing. lease_release.h decides which releases concern the lease. */
+
+/* Whether a release has to wait: what is asked of the key now may reach the node after it. */
+bool keeping_busy(const struct keeping *keeping, struct slice ns, struct slice key);
+
+/* A release is about to be sent: `closed`, and not ours, until it has ended. `refused`: its guard
+ * named another token, and nothing was released. */
+struct kept *keeping_release(struct keeping *keeping, struct slice ns, struct slice key);
+void keeping_released(struct keeping *keeping, struct kept *kept, bool refused);
+
+/* --- Reserving for a teardown, whether the key is ours or not. To the cluster an acquire and a
+ * reaper of one process are one owner; only here they are two.
+ *
+ *    NONE ──► ASKED ──► RESERVED ──► CLAIMED ──► NONE
+ *               └─ not idle ─┴─ no marker ────────►
+ */
+
+/* The entry stays until its mark is gone. NULL: it is being acquired, or somebody else's. */
+struct kept *keeping_ask_idle(struct keeping *keeping, struct slice ns, struct slice key);
+void keeping_reserve(struct keeping *keeping, struct kept *kept);
+void keeping_unreserve(struct keeping *keeping, struct kept *kept);
+
+/* The claim of its marker has ended, for which it was closed as for a release. Where there is no
+ * marker the lease learns from that what it would from an acquire; the number is drawn here. */
+void keeping_claimed(struct keeping *keeping, struct kept *kept,
+                     const struct holding_answer *answer, uint64_t now_ns);
+
+/* Is the marker of a teardown what there is to be released? */
+bool keeping_is_claimed(const struct keeping *keeping, struct slice ns, struct slice key);
+
+/* --- Renewing. */
+
+/* Leases that may be asked for in one call: of one namespace and TTL, and all to be renewed or all
+ * to be established again. It begins with nothing but `kept` and `joins`. */
+struct keeping_batch {
+    struct kept **kept; /* borrowed; room for all that are added, at most KEEPING_BATCH_MAX */
+    bool joins;         /* it is sent with another batch: none of its leases has to be quite due */
+    unsigned count;
+    size_t len; /* of keys and metadata */
+    uint64_t ttl_ms;
+    bool reestablish;
+};
+
+/* Adds at most `more_max` leases that are due, or nearly, and returns how many; 0: the batch is
+ * whole. Anything may happen to the table between two calls. Each lease gets one answer. */
+unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, unsigned more_max,
+                     struct keeping_batch *batch);
+
+/* `answer->number` is the renewal's. */
+void keeping_renewed(struct keeping *keeping, struct kept *kept,
+                     const struct holding_answer *answer, uint64_t now_ns);
+void keeping_not_renewed(struct keeping *keeping, struct kept *kept, bool unknown, uint64_t now_ns);
+
+/* The lease was not ours any more at that place in the log, or may have been lost unseen: unless
+ * what we know is newer, what is held is due at once. */
+void keeping_doubt(struct keeping *keeping, struct slice ns, struct slice key,
+                   struct position position, uint64_t now_ns);
+void keeping_doubt_all(struct keeping *keeping, uint64_t now_ns);
+
+/* At that place in the log somebody else was granted it. */
+struct keeping_loss {
+    struct slice ns;
+    struct slice key;
+    struct slice owner; /* who has it now, and with which token */
+    uint64_t token;
+    struct position position;
+};
+
+/* It is lost for good, and nobody has to be asked: tokens only grow. Where something of ours may
+ * have drawn a later one it is in doubt, as above. */
+void keeping_taken(struct keeping *keeping, const struct keeping_loss *loss, uint64_t now_ns);
+
+/* Our name was granted it again at that place: by an acquire from here, or else by another process
+ * under that name, and the lease is in doubt. */
+void keeping_regranted(struct keeping *keeping, struct slice ns, struct slice key,
+                       struct position position, uint64_t now_ns);
+
+/* When to ask for them again; UINT64_MAX: when something happens. */
+uint64_t keeping_due_ns(const struct keeping *keeping);
+
+/* --- Letting go what came too late: the table has given us a lease in which nobody here believes
+ * any more. Without that it would keep everybody out for its whole TTL. */
+
+/* Leases of one namespace, to be released by the token `leftover`; acquires of them wait. Returns
+ * how many. Each ends once, however that went: what is not released then ends by itself. */
+unsigned keeping_late(struct keeping *keeping, struct kept **out_kept, unsigned kept_max);
+void keeping_late_ended(struct keeping *keeping, struct kept *kept);
+
+/* --- Telling. */
+
+struct keeping_event {
+    struct kept *kept; /* borrowed until the next call */
+    enum holding_state state;
+    uint64_t token;
+    uint64_t present_token; /* as in struct tenure_event */
+    uint64_t epoch;
+    bool is_final;
+};
+
+/* The next thing to be told; false: there is none. */
+bool keeping_news(struct keeping *keeping, uint64_t now_ns, struct keeping_event *out_event);
+
+/* When to ask for news again; UINT64_MAX: when something happens. */
+uint64_t keeping_news_ns(const struct keeping *keeping);
+
+/* May somebody act upon that verdict? Then the entry is `closed` until keeping_dropped(), and gone
+ * with it. NULL: no. */
+struct kept *keeping_drop(struct keeping *keeping, struct slice ns, struct slice key,
+                          uint64_t epoch);
+void keeping_dropped(struct keeping *keeping, struct kept *kept);
+
+#endif

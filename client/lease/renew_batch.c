@@ -1,0 +1,158 @@
+/* There may be as many groups as leases: a tree finds them, and a heap orders them. */
+#include "client/lease/renew_batch.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/units.h"
+
+static bool due_before(const struct heap_node *a, const struct heap_node *b)
+{
+    return CONTAINER_OF_CONST(a, struct kept, due)->due_ns <
+           CONTAINER_OF_CONST(b, struct kept, due)->due_ns;
+}
+
+static struct kept *first_of(const struct kept_group *group)
+{
+    return CONTAINER_OF(heap_min(&group->due), struct kept, due);
+}
+
+static bool turn_before(const struct heap_node *a, const struct heap_node *b)
+{
+    return first_of(CONTAINER_OF_CONST(a, struct kept_group, turn))->due_ns <
+           first_of(CONTAINER_OF_CONST(b, struct kept_group, turn))->due_ns;
+}
+
+void keeping_groups_init(struct keeping *keeping)
+{
+    tree_init(&keeping->groups);
+    heap_init(&keeping->turns, turn_before);
+}
+
+void keeping_group_leave(struct keeping *keeping, struct kept *kept)
+{
+    struct kept_group *group = kept->group;
+    if (group == NULL) {
+        return;
+    }
+    kept->group = NULL;
+    if (group->due.count > 1) {
+        heap_remove(&group->due, &kept->due);
+        heap_moved(&keeping->turns, &group->turn);
+        return;
+    }
+    heap_remove(&keeping->turns, &group->turn);
+    heap_remove(&group->due, &kept->due);
+    tree_remove(&keeping->groups, &group->node);
+    heap_deinit(&group->due);
+    buf_deinit(&group->id);
+    free(group);
+}
+
+static struct buf group_id(struct slice ns, uint64_t ttl_ms)
+{
+    struct buf id;
+    buf_init(&id, sizeof ttl_ms + ns.len);
+    buf_append_u64(&id, ttl_ms);
+    buf_append(&id, ns.base, ns.len);
+    return id;
+}
+
+static struct kept_group *find_group(const struct keeping *keeping, struct slice ns,
+                                     uint64_t ttl_ms)
+{
+    struct buf id = group_id(ns, ttl_ms);
+    struct tree_node *node = tree_find(&keeping->groups, buf_slice(&id));
+    buf_deinit(&id);
+    return node != NULL ? CONTAINER_OF(node, struct kept_group, node) : NULL;
+}
+
+void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl_ms)
+{
+    if (kept->group != NULL && kept->group->ttl_ms == ttl_ms) {
+        return;
+    }
+    keeping_group_leave(keeping, kept);
+    struct kept_group *group = find_group(keeping, kept->ns, ttl_ms);
+    if (group == NULL) {
+        group = calloc(1, sizeof *group);
+        CHECK(group != NULL);
+        group->ttl_ms = ttl_ms;
+        group->id = group_id(kept->ns, ttl_ms);
+        heap_init(&group->due, due_before);
+        heap_node_init(&group->turn);
+        tree_insert(&keeping->groups, &group->node, buf_slice(&group->id));
+    }
+    kept->group = group;
+    kept->due_ns = UINT64_MAX;
+    heap_insert(&group->due, &kept->due);
+    if (!heap_contains(&group->turn)) {
+        heap_insert(&keeping->turns, &group->turn);
+    }
+}
+
+void keeping_group_schedule(struct keeping *keeping, struct kept *kept, uint64_t due_ns)
+{
+    kept->due_ns = due_ns;
+    heap_moved(&kept->group->due, &kept->due);
+    heap_moved(&keeping->turns, &kept->group->turn);
+}
+
+static const struct kept_group *next_group(const struct keeping *keeping)
+{
+    const struct heap_node *next = heap_min(&keeping->turns);
+    return next != NULL ? CONTAINER_OF_CONST(next, struct kept_group, turn) : NULL;
+}
+
+const struct kept_group *keeping_group_of_batch(const struct keeping *keeping,
+                                                const struct keeping_batch *batch, uint64_t now_ns)
+{
+    if (batch->count > 0) {
+        return find_group(keeping, batch->kept[0]->ns, batch->ttl_ms);
+    }
+    return batch->joins || keeping_due_ns(keeping) <= now_ns ? next_group(keeping) : NULL;
+}
+
+bool keeping_group_pick(const struct kept_group *group, uint64_t now_ns,
+                        struct keeping_batch *batch)
+{
+    struct kept *kept = first_of(group);
+    size_t len = batch->len + kept->id.len + kept->meta.len + kept->identity.len;
+    bool fits = batch->count < KEEPING_BATCH_MAX && len <= KEEPING_BATCH_LEN_MAX &&
+                kept->lapsed == batch->reestablish;
+    if (kept->due_ns > now_ns + ms_to_ns(group->ttl_ms) / KEEPING_EARLY_PARTS ||
+        (batch->count > 0 && !fits)) {
+        return false;
+    }
+    batch->kept[batch->count++] = kept;
+    batch->len = len;
+    batch->ttl_ms = group->ttl_ms;
+    batch->reestablish = kept->lapsed;
+    return true;
+}
+
+uint64_t keeping_due_ns(const struct keeping *keeping)
+{
+    const struct kept_group *group = next_group(keeping);
+    return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
+}
+
+/* A key that is being acquired has its turn when that has ended: it may be granted once more. */
+unsigned keeping_late(struct keeping *keeping, struct kept **out_kept, unsigned kept_max)
+{
+    unsigned count = 0;
+    size_t len = 0;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &keeping->late)
+    {
+        struct kept *kept = CONTAINER_OF(link, struct kept, late);
+        bool fits = count == 0 || (count < kept_max && slice_equal(kept->ns, out_kept[0]->ns) &&
+                                   len + kept->id.len <= KEEPING_BATCH_LEN_MAX);
+        if (fits && kept->acquires == 0) {
+            list_remove(link);
+            len += kept->id.len;
+            out_kept[count++] = kept;
+        }
+    }
+    return count;
+}

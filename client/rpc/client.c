@@ -1,0 +1,656 @@
+/* Blocking calls, each on a seat of its own (pooled_conn.h). The session decides what happens next,
+ * io does it. */
+#include "client/rpc/client.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "client/protocol/protocol.h"
+#include "client/rpc/pooled_conn.h"
+#include "client/rpc/process.h"
+#include "client/rpc/reply.h"
+#include "client/rpc/retry.h"
+#include "client/tenure_admin.h"
+
+#define HOST_LEN_MAX     200u /* of a host's name in an owner */
+#define UUID_LEN         36u
+#define RULE_DEADLINE_MS "must be a whole number of milliseconds in 10..60000"
+#define RULE_SOCKET      "must be a path of 1..107 bytes"
+#define RULE_SETTING     "must be names that cluster_settings shows"
+#define RULE_ONCE        "must be named once"
+#define SOCKET_LEN_MAX   107u
+
+/* An owner that the client made for one process; older ones stay, somebody may be using them. */
+struct made_owner {
+    struct made_owner *older;
+    uint64_t process;
+    char text[HOST_LEN_MAX + 1 + UUID_LEN + 1];
+};
+
+/* When a call is over, whether it was answered or not. */
+struct call_end {
+    uint64_t deadline_ms; /* 0: the client's */
+    int cancel_fd;        /* 0: none */
+};
+
+/* One call while it runs. */
+struct exchange {
+    struct tenure_client *client;
+    struct proto_request *request;
+    struct seat *seat;
+    struct session session;
+    uint64_t sent_ns; /* before the last sending */
+    struct proto_reply reply;
+    size_t reply_len;
+    bool replied; /* reply has what the node said last */
+    int cancel_fd;
+    bool cancelled; /* in a pause or while it was sent: what was tried last was not done */
+};
+
+static enum tenure_error lease_call(struct tenure_client *client, enum proto_method method,
+                                    const struct tenure_call *call, struct tenure_reply **out_reply,
+                                    struct tenure_failure *out_failure);
+static enum tenure_error cluster_call(struct tenure_client *client, enum proto_method method,
+                                      const struct tenure_cluster_call *call,
+                                      struct tenure_reply **out_reply,
+                                      struct tenure_failure *out_failure);
+static struct proto_request request_of(struct tenure_client *client, enum proto_method method,
+                                       const struct tenure_call *call);
+static struct key_item item_of(const struct tenure_item *item);
+static struct slice optional_text(const char *text);
+static enum tenure_error run(struct tenure_client *client, struct proto_request *request,
+                             struct call_end end, struct tenure_reply **out_reply,
+                             struct tenure_failure *out_failure);
+static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply **out_reply,
+                                  struct tenure_failure *out_failure);
+static enum session_event perform(struct exchange *exchange, enum session_action action,
+                                  enum status *out_status);
+static enum session_event perform_connect(struct exchange *exchange, enum status *out_status);
+static enum session_event perform_send(struct exchange *exchange, enum status *out_status);
+static enum session_event perform_receive(struct exchange *exchange, enum status *out_status);
+static enum status receive_more(struct exchange *exchange);
+static bool read_message(struct exchange *exchange, struct slice message,
+                         enum session_event *out_event, enum status *out_status);
+static const char *owner_of_process(struct tenure_client *client);
+static struct made_owner *owner_make(void);
+static bool read_only(enum proto_method method);
+static enum tenure_error refuse(struct tenure_failure *out_failure, const char *field,
+                                struct slice value, const char *rule);
+
+enum tenure_error tenure_client_create(const struct tenure_options *options,
+                                       struct tenure_client **out_client,
+                                       struct tenure_failure *out_failure)
+{
+    return client_create_with(io_system(), options, out_client, out_failure);
+}
+
+enum tenure_error client_create_with(const struct io *io, const struct tenure_options *options,
+                                     struct tenure_client **out_client,
+                                     struct tenure_failure *out_failure)
+{
+    static const struct tenure_options defaults;
+    const struct tenure_options *given = options == NULL ? &defaults : options;
+    const char *path = given->socket == NULL ? TENURE_SOCKET_DEFAULT : given->socket;
+    uint64_t deadline_ms = given->deadline_ms == 0 ? DEADLINE_MS_DEFAULT : given->deadline_ms;
+    if (path[0] == '\0' || strlen(path) > SOCKET_LEN_MAX) {
+        return refuse(out_failure, "socket", slice_text(path), RULE_SOCKET);
+    }
+    if (deadline_ms < DEADLINE_MS_MIN || deadline_ms > DEADLINE_MS_MAX) {
+        struct violation violation;
+        violation_set_u64(&violation, "deadline_ms", deadline_ms, RULE_DEADLINE_MS);
+        return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+    }
+    struct tenure_client *client = calloc(1, sizeof *client);
+    if (client == NULL) {
+        return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
+    }
+    client->io = io;
+    if (io->count != NULL) {
+        io->count(io->ctx, 1);
+    }
+    client->deadline_ms = deadline_ms;
+    client->socket = strdup(path);
+    client->ns = strdup(given->ns == NULL ? NAMESPACE_DEFAULT : given->ns);
+    client->owner = given->owner == NULL ? NULL : strdup(given->owner);
+    if (client->socket == NULL || client->ns == NULL ||
+        (given->owner != NULL && client->owner == NULL)) {
+        tenure_client_destroy(client);
+        return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
+    }
+    *out_client = client;
+    return TENURE_ERROR_NONE;
+}
+
+void tenure_client_destroy(struct tenure_client *client)
+{
+    if (client == NULL) {
+        return;
+    }
+    seats_clear(client);
+    struct made_owner *made = atomic_load(&client->made);
+    while (made != NULL) {
+        struct made_owner *older = made->older;
+        free(made);
+        made = older;
+    }
+    if (client->io->count != NULL) {
+        client->io->count(client->io->ctx, -1);
+    }
+    free(client->socket);
+    free(client->ns);
+    free(client->owner);
+    free(client);
+}
+
+const char *tenure_client_owner(struct tenure_client *client)
+{
+    return client->owner != NULL ? client->owner : owner_of_process(client);
+}
+
+enum tenure_error client_deadline(const struct tenure_client *client, uint64_t given_ms,
+                                  uint64_t *out_ms, struct tenure_failure *out_failure)
+{
+    uint64_t deadline_ms = given_ms == 0 ? client->deadline_ms : given_ms;
+    if (deadline_ms < DEADLINE_MS_MIN || deadline_ms > DEADLINE_MS_MAX) {
+        struct violation violation;
+        violation_set_u64(&violation, "deadline_ms", deadline_ms, RULE_DEADLINE_MS);
+        return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+    }
+    *out_ms = deadline_ms;
+    return TENURE_ERROR_NONE;
+}
+
+uint32_t client_draw_ids(struct tenure_client *client, uint32_t count)
+{
+    uint32_t last = 0;
+    do {
+        last = atomic_fetch_add(&client->last_id, count);
+    } while (last > UINT32_MAX - count);
+    return last + 1;
+}
+
+struct proto_request client_request(struct tenure_client *client, enum proto_method method,
+                                    const struct tenure_call *call, struct key_item *keys)
+{
+    struct proto_request request = request_of(client, method, call);
+    for (size_t i = 0; i < call->item_count; i++) {
+        keys[i] = item_of(&call->items[i]);
+    }
+    request.op.keys = keys;
+    request.op.key_count = (uint32_t)call->item_count;
+    return request;
+}
+
+uint64_t tenure_now_ns(void)
+{
+    return io_system()->now(NULL);
+}
+
+void tenure_reply_free(struct tenure_reply *reply)
+{
+    free(reply);
+}
+
+#define LEASE_CALL(name, METHOD)                                                                   \
+    enum tenure_error tenure_##name(struct tenure_client *client, const struct tenure_call *call,  \
+                                    struct tenure_reply **out_reply,                               \
+                                    struct tenure_failure *out_failure)                            \
+    {                                                                                              \
+        return lease_call(client, PROTO_METHOD_##METHOD, call, out_reply, out_failure);            \
+    }
+
+LEASE_CALL(take, TAKE)
+LEASE_CALL(claim, CLAIM)
+LEASE_CALL(renew, RENEW)
+LEASE_CALL(heartbeat, HEARTBEAT)
+LEASE_CALL(release, RELEASE)
+LEASE_CALL(renew_all, RENEW_ALL)
+LEASE_CALL(release_all, RELEASE_ALL)
+LEASE_CALL(purge, PURGE)
+LEASE_CALL(owner, OWNER)
+LEASE_CALL(list, LIST)
+LEASE_CALL(count, COUNT)
+LEASE_CALL(status, STATUS)
+LEASE_CALL(members, MEMBERS)
+LEASE_CALL(metrics, METRICS)
+
+#define CLUSTER_CALL(name, METHOD)                                                                 \
+    enum tenure_error tenure_cluster_##name(                                                       \
+        struct tenure_client *client, const struct tenure_cluster_call *call,                      \
+        struct tenure_reply **out_reply, struct tenure_failure *out_failure)                       \
+    {                                                                                              \
+        return cluster_call(client, PROTO_METHOD_CLUSTER_##METHOD, call, out_reply, out_failure);  \
+    }
+
+CLUSTER_CALL(init, INIT)
+CLUSTER_CALL(transfer, TRANSFER)
+CLUSTER_CALL(remove, REMOVE)
+CLUSTER_CALL(replace, REPLACE)
+CLUSTER_CALL(leave, LEAVE)
+CLUSTER_CALL(settings, SETTINGS)
+CLUSTER_CALL(set, SET)
+CLUSTER_CALL(invite, INVITE)
+CLUSTER_CALL(invites, INVITES)
+CLUSTER_CALL(revoke, REVOKE)
+CLUSTER_CALL(rotate_keys, ROTATE_KEYS)
+CLUSTER_CALL(rotate_authority, ROTATE_AUTHORITY)
+
+enum tenure_error tenure_snapshot(struct tenure_client *client,
+                                  const struct tenure_cluster_call *call,
+                                  struct tenure_reply **out_reply,
+                                  struct tenure_failure *out_failure)
+{
+    return cluster_call(client, PROTO_METHOD_SNAPSHOT, call, out_reply, out_failure);
+}
+
+static enum tenure_error lease_call(struct tenure_client *client, enum proto_method method,
+                                    const struct tenure_call *call, struct tenure_reply **out_reply,
+                                    struct tenure_failure *out_failure)
+{
+    static const struct tenure_call nothing;
+    const struct tenure_call *given = call == NULL ? &nothing : call;
+    struct violation violation;
+    if (given->item_count > KEYS_MAX) {
+        violation_set_u64(&violation, "keys", given->item_count, RULE_KEYS);
+        return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+    }
+    if (given->limit > UINT32_MAX) {
+        violation_set_u64(&violation, "limit", given->limit, PROTO_RULE_LIMIT);
+        return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+    }
+    struct key_item single;
+    struct key_item *items = &single;
+    if (given->item_count > 1) {
+        items = calloc(given->item_count, sizeof *items);
+        if (items == NULL) {
+            return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
+        }
+    }
+    struct proto_request request = client_request(client, method, given, items);
+    const struct call_end end = {.deadline_ms = given->deadline_ms, .cancel_fd = given->cancel_fd};
+    enum tenure_error error = run(client, &request, end, out_reply, out_failure);
+    if (items != &single) {
+        free(items);
+    }
+    return error;
+}
+
+static enum tenure_error cluster_call(struct tenure_client *client, enum proto_method method,
+                                      const struct tenure_cluster_call *call,
+                                      struct tenure_reply **out_reply,
+                                      struct tenure_failure *out_failure)
+{
+    static const struct tenure_cluster_call nothing;
+    const struct tenure_cluster_call *given = call == NULL ? &nothing : call;
+    struct proto_request request = {
+        .method = method,
+        .has_token_floor = given->has_token_floor,
+        .token_floor = given->token_floor,
+        .voters_wanted = given->voters,
+        .ca_cert = optional_text(given->ca_cert),
+        .ca_key = optional_text(given->ca_key),
+        .node_id = given->node_id,
+        .force = given->force,
+        .dry_run = given->dry_run,
+        .invite_id = given->invite_id,
+        .op = {.ttl_ms = given->ttl_ms, .uses = given->uses},
+        .snapshot = given->snapshot,
+        .offset = given->offset,
+    };
+    for (size_t i = 0; i < given->setting_count; i++) {
+        const struct tenure_setting *setting = &given->settings[i];
+        struct slice name = optional_text(setting->name);
+        unsigned idx = 0;
+        if (!settings_find(name, &idx)) {
+            return refuse(out_failure, "settings", name, RULE_SETTING);
+        }
+        if ((request.op.settings_given >> idx & 1) != 0) {
+            return refuse(out_failure, setting->name, slice_text("twice"), RULE_ONCE);
+        }
+        request.op.settings_given |= 1u << idx;
+        *settings_at(&request.op.settings, idx) = setting->value;
+    }
+    const struct call_end end = {.deadline_ms = given->deadline_ms};
+    return run(client, &request, end, out_reply, out_failure);
+}
+
+/* All but the keys. What a method does not know is passed on, so that the node says so. */
+static struct proto_request request_of(struct tenure_client *client, enum proto_method method,
+                                       const struct tenure_call *call)
+{
+    struct proto_request request = {
+        .method = method,
+        .wait_ms = call->wait_ms,
+        .stale = call->stale,
+        .prefix = optional_text(call->prefix),
+        .after = optional_text(call->after),
+        .state = (enum lease_state)call->state,
+        .limit = (uint32_t)call->limit,
+    };
+    bool writes = method >= PROTO_METHOD_TAKE && method <= PROTO_METHOD_PURGE;
+    bool owned = writes && method != PROTO_METHOD_PURGE;
+    bool spaced = writes || read_only(method);
+    spaced = spaced && method != PROTO_METHOD_STATUS && method != PROTO_METHOD_MEMBERS &&
+             method != PROTO_METHOD_METRICS;
+    request.op = (struct op){
+        .ttl_ms = call->ttl_ms,
+        .destroy = call->destroy,
+        .adopt = call->adopt,
+        .grace_ms = call->grace_ms,
+        .reestablish = call->reestablish,
+        .has_set_version = call->has_set_version,
+        .set_version = call->set_version,
+    };
+    if (spaced) {
+        request.op.ns = slice_text(call->ns != NULL ? call->ns : client->ns);
+    }
+    request.op.owner = optional_text(call->owner);
+    if (owned && call->owner == NULL) {
+        request.op.owner = slice_text(tenure_client_owner(client));
+    }
+    return request;
+}
+
+static struct key_item item_of(const struct tenure_item *item)
+{
+    struct key_item key = {
+        .key = slice_text(item->key == NULL ? "" : item->key),
+        .has_if_token = item->has_if_token,
+        .if_token = item->if_token,
+    };
+    if (item->meta != NULL) {
+        key.meta = slice_from(item->meta, item->meta_len);
+    }
+    if (item->identity != NULL) {
+        key.identity = slice_from(item->identity, item->identity_len);
+    }
+    return key;
+}
+
+static struct slice optional_text(const char *text)
+{
+    return text == NULL ? (struct slice){0} : slice_text(text);
+}
+
+/* Does the request, whatever it is. */
+static enum tenure_error run(struct tenure_client *client, struct proto_request *request,
+                             struct call_end end, struct tenure_reply **out_reply,
+                             struct tenure_failure *out_failure)
+{
+    uint64_t length_ms = 0;
+    enum tenure_error refused = client_deadline(client, end.deadline_ms, &length_ms, out_failure);
+    if (refused != TENURE_ERROR_NONE) {
+        return refused;
+    }
+    if (request->wait_ms > length_ms) {
+        struct violation violation;
+        violation_set_u64(&violation, "wait_ms", request->wait_ms, PROTO_RULE_WAIT_MS);
+        return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+    }
+    uint64_t now_ns = client->io->now(client->io->ctx);
+    request->deadline_ns = now_ns + ms_to_ns(length_ms);
+    request->id = client_draw_ids(client, 1);
+    struct exchange exchange = {.client = client, .request = request, .cancel_fd = end.cancel_fd};
+    exchange.seat = seat_take(client, request->op.key_count);
+    buf_clear(&exchange.seat->out);
+    seat_encode(exchange.seat, request);
+    if (buf_overflown(&exchange.seat->out)) {
+        seat_return(client, exchange.seat);
+        return failure_set(out_failure, STATUS_TOO_LARGE, (struct slice){0}, NULL);
+    }
+    enum session_action action = session_start(&exchange.session, request->deadline_ns,
+                                               read_only(request->method), now_ns ^ request->id);
+    while (action != SESSION_ACTION_FINISH && !exchange.cancelled) {
+        enum status status = STATUS_OK;
+        enum session_event event = perform(&exchange, action, &status);
+        action = session_step(&exchange.session, event, status, client->io->now(client->io->ctx));
+    }
+    enum tenure_error error = conclude(&exchange, out_reply, out_failure);
+    seat_return(client, exchange.seat);
+    return error;
+}
+
+static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply **out_reply,
+                                  struct tenure_failure *out_failure)
+{
+    enum status status = exchange->session.status;
+    if (status != STATUS_OK) {
+        bool said = exchange->replied && exchange->reply.status == status;
+        struct slice detail = said ? exchange->reply.detail : (struct slice){0};
+        if (status == STATUS_NOT_CONNECTED || (status == STATUS_DENIED && !said)) {
+            detail = slice_text(exchange->client->socket);
+        }
+        return failure_set(out_failure, status, detail, said ? &exchange->reply.violation : NULL);
+    }
+    struct answer_source source = {
+        .reply = &exchange->reply,
+        .message_len = exchange->reply_len,
+        .request = exchange->request,
+        .sent_ns = exchange->sent_ns,
+    };
+    struct tenure_reply *reply = answer_create(&source);
+    CHECK(reply != NULL); /* it is done and cannot be undone: there is no status to say that in */
+    *out_reply = reply;
+    if (out_failure != NULL) {
+        *out_failure = (struct tenure_failure){.error = TENURE_ERROR_NONE};
+    }
+    return TENURE_ERROR_NONE;
+}
+
+static enum session_event perform(struct exchange *exchange, enum session_action action,
+                                  enum status *out_status)
+{
+    const struct io *io = exchange->client->io;
+    switch (action) {
+    case SESSION_ACTION_CONNECT:
+        return perform_connect(exchange, out_status);
+    case SESSION_ACTION_SEND:
+        return perform_send(exchange, out_status);
+    case SESSION_ACTION_RECEIVE:
+        return perform_receive(exchange, out_status);
+    case SESSION_ACTION_WAIT:
+        exchange->cancelled = io->await(io->ctx, -1, exchange->cancel_fd,
+                                        exchange->session.wait_until_ns) == IO_EVENT_CANCELLED;
+        return SESSION_EVENT_WAITED;
+    case SESSION_ACTION_FINISH:
+        break;
+    }
+    CHECK(false);
+    return SESSION_EVENT_LOST;
+}
+
+static enum session_event perform_connect(struct exchange *exchange, enum status *out_status)
+{
+    enum session_event event =
+        seat_connect(exchange->client, exchange->seat, exchange->session.fresh, out_status);
+    exchange->replied = exchange->replied && event != SESSION_EVENT_CONNECT_FAILED;
+    return event;
+}
+
+static enum session_event perform_send(struct exchange *exchange, enum status *out_status)
+{
+    const struct io *io = exchange->client->io;
+    struct seat *seat = exchange->seat;
+    buf_clear(&seat->in);
+    exchange->replied = false;
+    exchange->sent_ns = io->now(io->ctx);
+    enum status st = io->send(io->ctx, seat->conn, buf_slice(&seat->out),
+                              exchange->session.deadline_ns, exchange->cancel_fd);
+    if (st == STATUS_OK) {
+        return SESSION_EVENT_SENT;
+    }
+    exchange->cancelled = st == STATUS_DEADLINE;
+    seat_disconnect(io, seat);
+    *out_status = st;
+    return SESSION_EVENT_SEND_FAILED;
+}
+
+/* Until the reply with our id is there; others are dropped. */
+static enum session_event perform_receive(struct exchange *exchange, enum status *out_status)
+{
+    struct seat *seat = exchange->seat;
+    struct proto_scanner scanner;
+    proto_scanner_init(&scanner);
+    for (;;) {
+        size_t len = 0;
+        enum session_event event = SESSION_EVENT_LOST;
+        enum proto_verdict verdict = proto_scanner_look(&scanner, buf_slice(&seat->in), &len);
+        if (verdict == PROTO_VERDICT_WHOLE) {
+            struct slice message = slice_from(seat->in.base, len);
+            if (read_message(exchange, message, &event, out_status)) {
+                if (event != SESSION_EVENT_ANSWERED) {
+                    seat_disconnect(exchange->client->io, seat);
+                }
+                return event;
+            }
+            buf_consume(&seat->in, len);
+            continue;
+        }
+        enum status st = STATUS_NOT_CONNECTED;
+        if (verdict == PROTO_VERDICT_MORE) {
+            st = receive_more(exchange);
+        }
+        if (st != STATUS_OK) {
+            seat_disconnect(exchange->client->io, seat);
+            return st == STATUS_DEADLINE ? SESSION_EVENT_TIMED_OUT : SESSION_EVENT_LOST;
+        }
+    }
+}
+
+/* A call that is cancelled gives its answer up as one whose deadline has passed. */
+static enum status receive_more(struct exchange *exchange)
+{
+    const struct io *io = exchange->client->io;
+    struct seat *seat = exchange->seat;
+    uint64_t until_ns = exchange->session.deadline_ns + CLIENT_ANSWER_GRACE_NS;
+    if (exchange->cancel_fd > 0 &&
+        io->await(io->ctx, seat->conn, exchange->cancel_fd, until_ns) == IO_EVENT_CANCELLED) {
+        until_ns = exchange->sent_ns;
+    }
+    return io->receive(io->ctx, seat->conn, &seat->in, until_ns);
+}
+
+/* True when this message ends the waiting: it is our reply, speaks of the connection, or is none.
+ */
+static bool read_message(struct exchange *exchange, struct slice message,
+                         enum session_event *out_event, enum status *out_status)
+{
+    uint32_t id = 0;
+    *out_event = SESSION_EVENT_LOST;
+    if (proto_reply_id(message, &id) != STATUS_OK) {
+        return true;
+    }
+    if (id != exchange->request->id && id != 0) {
+        return false;
+    }
+    if (proto_decode_reply(exchange->seat->decoder, message, exchange->request->method,
+                           &exchange->reply) != STATUS_OK ||
+        !proto_reply_fits(exchange->request, &exchange->reply)) {
+        return true;
+    }
+    bool whole_connection = id == 0;
+    if (whole_connection && status_class(exchange->reply.status) == STATUS_CLASS_DONE) {
+        return true;
+    }
+    exchange->replied = true;
+    exchange->reply_len = message.len;
+    *out_status = exchange->reply.status;
+    *out_event = whole_connection ? SESSION_EVENT_REFUSED : SESSION_EVENT_ANSWERED;
+    return true;
+}
+
+/* The owner that was made for this process; made now if there is none. */
+static const char *owner_of_process(struct tenure_client *client)
+{
+    uint64_t process = process_stamp();
+    struct made_owner *newest = atomic_load(&client->made);
+    if (newest != NULL && newest->process == process) {
+        return newest->text;
+    }
+    struct made_owner *owner = owner_make();
+    owner->process = process;
+    owner->older = newest;
+    while (!atomic_compare_exchange_strong(&client->made, &newest, owner)) {
+        if (newest->process == process) { /* another thread was faster */
+            free(owner);
+            return newest->text;
+        }
+        owner->older = newest;
+    }
+    return owner->text;
+}
+
+/* HOST:UUID, the UUID random (RFC 9562, version 4). */
+static struct made_owner *owner_make(void)
+{
+    struct made_owner *owner = calloc(1, sizeof *owner);
+    CHECK(owner != NULL);
+    char host[HOST_LEN_MAX + 1] = "host";
+    if (gethostname(host, sizeof host - 1) != 0 || host[0] == '\0') {
+        memcpy(host, "host", sizeof "host");
+    }
+    for (char *at = host; *at != '\0'; at++) {
+        bool plain = *at > ' ' && *at <= '~';
+        *at = plain ? *at : '-'; /* an owner is UTF-8 without control characters */
+    }
+    uint8_t bytes[16];
+    CHECK(getrandom(bytes, sizeof bytes, 0) == (ssize_t)sizeof bytes);
+    bytes[6] = (uint8_t)((bytes[6] & 0x0fu) | 0x40u);
+    bytes[8] = (uint8_t)((bytes[8] & 0x3fu) | 0x80u);
+    int at = snprintf(owner->text, sizeof owner->text, "%s:", host);
+    for (size_t i = 0; i < sizeof bytes; i++) {
+        const char *dash = i == 4 || i == 6 || i == 8 || i == 10 ? "-" : "";
+        at += snprintf(owner->text + at, sizeof owner->text - (size_t)at, "%s%02x", dash, bytes[i]);
+    }
+    return owner;
+}
+
+/* True for methods that change nothing and may be asked again. */
+static bool read_only(enum proto_method method)
+{
+    switch (method) {
+    case PROTO_METHOD_HELLO:
+    case PROTO_METHOD_OWNER:
+    case PROTO_METHOD_LIST:
+    case PROTO_METHOD_COUNT:
+    case PROTO_METHOD_STATUS:
+    case PROTO_METHOD_MEMBERS:
+    case PROTO_METHOD_METRICS:
+    case PROTO_METHOD_CLUSTER_SETTINGS:
+    case PROTO_METHOD_CLUSTER_INVITES:
+    case PROTO_METHOD_SNAPSHOT:
+        return true;
+    case PROTO_METHOD_TAKE:
+    case PROTO_METHOD_CLAIM:
+    case PROTO_METHOD_RENEW:
+    case PROTO_METHOD_HEARTBEAT:
+    case PROTO_METHOD_RELEASE:
+    case PROTO_METHOD_RENEW_ALL:
+    case PROTO_METHOD_RELEASE_ALL:
+    case PROTO_METHOD_PURGE:
+    case PROTO_METHOD_CLUSTER_INIT:
+    case PROTO_METHOD_CLUSTER_TRANSFER:
+    case PROTO_METHOD_CLUSTER_REMOVE:
+    case PROTO_METHOD_CLUSTER_REPLACE:
+    case PROTO_METHOD_CLUSTER_LEAVE:
+    case PROTO_METHOD_CLUSTER_SET:
+    case PROTO_METHOD_CLUSTER_INVITE:
+    case PROTO_METHOD_CLUSTER_REVOKE:
+    case PROTO_METHOD_CLUSTER_ROTATE_KEYS:
+    case PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY:
+    case PROTO_METHOD_WATCH:
+        return false;
+    }
+    CHECK(false);
+    return false;
+}
+
+static enum tenure_error refuse(struct tenure_failure *out_failure, const char *field,
+                                struct slice value, const char *rule)
+{
+    struct violation violation;
+    violation_set(&violation, field, value, rule);
+    return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
+}

@@ -1,0 +1,290 @@
+/* A round takes the calls whose pause is over through one connection; those that were certainly not
+ * done wait for a later round. A window bounds what is in flight: the node stops reading at 1,024
+ * requests or 1 MiB of unread replies, and a write that blocked then would never end. */
+#include "client/rpc/pipeline.h"
+
+#include <stdlib.h>
+
+#include "client/rpc/client.h"
+#include "client/rpc/pooled_conn.h"
+#include "client/rpc/reply.h"
+#include "client/rpc/retry.h"
+
+#define WINDOW_CALLS   1024u
+#define WINDOW_KEYS    2048u /* an outcome has less than 512 bytes; one call alone may have more */
+#define ROUND_PAUSE_NS (SESSION_PAUSE_NS_MIN / 2) /* the shortest pause of a session */
+
+struct flight {
+    struct proto_request request;
+    struct session session;
+    enum session_action action;
+    uint64_t sent_ns;
+};
+
+struct pipeline {
+    struct tenure_client *client;
+    pipeline_done_cb cb;
+    void *ctx;
+    struct seat *seat;
+    struct flight *flights; /* their request ids are consecutive */
+    size_t count;
+    size_t open; /* calls that have not ended */
+
+    /* Of the round. */
+    size_t oldest; /* no call before it is in flight */
+    size_t next;   /* no call before it is to be sent */
+    size_t window_calls;
+    size_t window_keys;
+    bool timed_out; /* a reply may still come that nobody waits for */
+    struct proto_scanner scanner;
+};
+
+static uint64_t pipeline_now(const struct pipeline *pipeline)
+{
+    return pipeline->client->io->now(pipeline->client->io->ctx);
+}
+
+/* Tells the call's session what happened, and ends the call if that has an error for it. */
+static void flight_step(struct pipeline *pipeline, struct flight *flight, enum session_event event,
+                        enum status status)
+{
+    if (flight->action == SESSION_ACTION_RECEIVE) {
+        pipeline->window_calls--;
+        pipeline->window_keys -= flight->request.op.key_count;
+    }
+    flight->action = session_step(&flight->session, event, status, pipeline_now(pipeline));
+    if (flight->action != SESSION_ACTION_FINISH) {
+        return;
+    }
+    pipeline->open--;
+    if (flight->session.status != STATUS_OK) {
+        pipeline->cb(pipeline->ctx, (size_t)(flight - pipeline->flights),
+                     failure_set(NULL, flight->session.status, (struct slice){0}, NULL), NULL);
+    }
+}
+
+/* The same happens to every call in flight. */
+static void drop_connection(struct pipeline *pipeline, enum session_event event, enum status status)
+{
+    seat_disconnect(pipeline->client->io, pipeline->seat);
+    for (size_t i = pipeline->oldest; i < pipeline->next; i++) {
+        if (pipeline->flights[i].action == SESSION_ACTION_RECEIVE) {
+            flight_step(pipeline, &pipeline->flights[i], event, status);
+        }
+    }
+}
+
+static bool window_has_room(const struct pipeline *pipeline, const struct flight *flight)
+{
+    return pipeline->window_calls == 0 ||
+           (pipeline->window_calls < WINDOW_CALLS &&
+            pipeline->window_keys + flight->request.op.key_count <= WINDOW_KEYS &&
+            pipeline->seat->out.len < SEAT_LEN_MAX / 2);
+}
+
+/* Writes all that fits the window at once. If that fails, any of it may have arrived, except the
+ * last request. */
+static void fill_window(struct pipeline *pipeline)
+{
+    const struct io *io = pipeline->client->io;
+    struct seat *seat = pipeline->seat;
+    struct flight *last = NULL;
+    uint64_t now_ns = pipeline_now(pipeline);
+    uint64_t deadline_ns = 0;
+    buf_clear(&seat->out);
+    for (; pipeline->next < pipeline->count; pipeline->next++) {
+        struct flight *flight = &pipeline->flights[pipeline->next];
+        if (flight->action != SESSION_ACTION_SEND) {
+            continue;
+        }
+        if (!window_has_room(pipeline, flight)) {
+            break;
+        }
+        seat_encode(seat, &flight->request);
+        flight->sent_ns = now_ns;
+        flight->action = session_step(&flight->session, SESSION_EVENT_SENT, STATUS_OK, now_ns);
+        pipeline->window_calls++;
+        pipeline->window_keys += flight->request.op.key_count;
+        deadline_ns = max_u64(deadline_ns, flight->session.deadline_ns);
+        last = flight;
+    }
+    if (last == NULL) {
+        return;
+    }
+    enum status st = buf_overflown(&seat->out)
+                         ? STATUS_TOO_LARGE
+                         : io->send(io->ctx, seat->conn, buf_slice(&seat->out), deadline_ns, 0);
+    if (st != STATUS_OK) {
+        flight_step(pipeline, last, SESSION_EVENT_SEND_FAILED, st);
+        drop_connection(pipeline, SESSION_EVENT_LOST, st);
+    }
+}
+
+/* A message with id 0 speaks of the connection: the node has done nothing that was sent on it. */
+static void take_refusal(struct pipeline *pipeline, struct slice message)
+{
+    struct proto_reply reply;
+    bool refused = proto_decode_reply(pipeline->seat->decoder, message, PROTO_METHOD_HELLO,
+                                      &reply) == STATUS_OK &&
+                   status_class(reply.status) != STATUS_CLASS_DONE;
+    drop_connection(pipeline, refused ? SESSION_EVENT_REFUSED : SESSION_EVENT_LOST,
+                    refused ? reply.status : STATUS_OK);
+}
+
+static void take_message(struct pipeline *pipeline, struct slice message)
+{
+    uint32_t id = 0;
+    if (proto_reply_id(message, &id) != STATUS_OK || id == 0) {
+        take_refusal(pipeline, message);
+        return;
+    }
+    size_t idx = id - pipeline->flights[0].request.id;
+    if (idx >= pipeline->count || pipeline->flights[idx].action != SESSION_ACTION_RECEIVE) {
+        return;
+    }
+    struct flight *flight = &pipeline->flights[idx];
+    struct proto_reply reply;
+    if (proto_decode_reply(pipeline->seat->decoder, message, flight->request.method, &reply) !=
+            STATUS_OK ||
+        !proto_reply_fits(&flight->request, &reply)) {
+        drop_connection(pipeline, SESSION_EVENT_LOST, STATUS_OK);
+        return;
+    }
+    flight_step(pipeline, flight, SESSION_EVENT_ANSWERED, reply.status);
+    if (reply.status == STATUS_OK) {
+        const struct answer_source source = {.reply = &reply,
+                                             .message_len = message.len,
+                                             .request = &flight->request,
+                                             .sent_ns = flight->sent_ns};
+        struct tenure_reply *answer = answer_create(&source);
+        CHECK(answer != NULL);
+        pipeline->cb(pipeline->ctx, idx, TENURE_ERROR_NONE, answer);
+        tenure_reply_free(answer);
+    }
+}
+
+static void read_replies(struct pipeline *pipeline)
+{
+    const struct io *io = pipeline->client->io;
+    struct seat *seat = pipeline->seat;
+    enum proto_verdict verdict = PROTO_VERDICT_REFUSED;
+    size_t used = 0;
+    if (io->receive(io->ctx, seat->conn, &seat->in, 0) != STATUS_NOT_CONNECTED) {
+        verdict = PROTO_VERDICT_MORE;
+    }
+    while (verdict != PROTO_VERDICT_REFUSED && seat->conn >= 0 && used < seat->in.len) {
+        size_t len = 0;
+        struct slice rest = slice_from(seat->in.base + used, seat->in.len - used);
+        verdict = proto_scanner_look(&pipeline->scanner, rest, &len);
+        if (verdict != PROTO_VERDICT_WHOLE) {
+            break;
+        }
+        take_message(pipeline, slice_from(rest.base, len));
+        used += len;
+    }
+    buf_consume(&seat->in, used);
+    if (verdict == PROTO_VERDICT_REFUSED) {
+        drop_connection(pipeline, SESSION_EVENT_LOST, STATUS_OK);
+    }
+}
+
+/* Ends the calls in flight that were not answered by `now_ns`, and returns when the next would. */
+static uint64_t expire_flights(struct pipeline *pipeline, uint64_t now_ns)
+{
+    uint64_t next_ns = UINT64_MAX;
+    for (size_t i = pipeline->oldest; i < pipeline->next; i++) {
+        struct flight *flight = &pipeline->flights[i];
+        uint64_t end_ns = flight->session.deadline_ns + CLIENT_ANSWER_GRACE_NS;
+        if (flight->action == SESSION_ACTION_RECEIVE && end_ns <= now_ns) {
+            pipeline->timed_out = true;
+            flight_step(pipeline, flight, SESSION_EVENT_TIMED_OUT, STATUS_OK);
+        }
+        if (flight->action == SESSION_ACTION_RECEIVE) {
+            next_ns = min_u64(next_ns, end_ns);
+        } else if (i == pipeline->oldest) {
+            pipeline->oldest++;
+        }
+    }
+    return next_ns;
+}
+
+static void exchange_calls(struct pipeline *pipeline)
+{
+    const struct io *io = pipeline->client->io;
+    struct seat *seat = pipeline->seat;
+    pipeline->oldest = 0;
+    pipeline->next = 0;
+    pipeline->timed_out = false;
+    proto_scanner_init(&pipeline->scanner);
+    buf_clear(&seat->in);
+    while (seat->conn >= 0 && (pipeline->next < pipeline->count || pipeline->window_calls > 0)) {
+        fill_window(pipeline);
+        uint64_t until_ns = expire_flights(pipeline, 0);
+        if (pipeline->window_calls > 0 &&
+            io->await(io->ctx, seat->conn, 0, until_ns) == IO_EVENT_READABLE) {
+            read_replies(pipeline);
+        }
+        if (pipeline_now(pipeline) >= until_ns) {
+            (void)expire_flights(pipeline, pipeline_now(pipeline));
+        }
+    }
+    if (pipeline->timed_out || seat->in.len > 0) {
+        seat_disconnect(io, seat);
+    }
+}
+
+/* Returns when the next round is due. */
+static uint64_t run_round(struct pipeline *pipeline)
+{
+    enum status st = STATUS_OK;
+    enum session_event event = seat_connect(pipeline->client, pipeline->seat, false, &st);
+    uint64_t now_ns = pipeline_now(pipeline);
+    for (size_t i = 0; i < pipeline->count; i++) {
+        struct flight *flight = &pipeline->flights[i];
+        if (flight->action != SESSION_ACTION_FINISH && flight->session.wait_until_ns <= now_ns) {
+            flight_step(pipeline, flight, event, st);
+        }
+    }
+    exchange_calls(pipeline);
+    uint64_t next_ns = UINT64_MAX;
+    for (size_t i = 0; i < pipeline->count; i++) {
+        if (pipeline->flights[i].action != SESSION_ACTION_FINISH) {
+            next_ns = min_u64(next_ns, pipeline->flights[i].session.wait_until_ns);
+        }
+    }
+    return max_u64(next_ns, pipeline_now(pipeline) + ROUND_PAUSE_NS);
+}
+
+void pipeline_run(struct tenure_client *client, const struct pipeline_call *calls, size_t count,
+                  pipeline_done_cb cb, void *ctx)
+{
+    struct pipeline pipeline = {
+        .client = client, .cb = cb, .ctx = ctx, .count = count, .open = count};
+    size_t key_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        key_count += calls[i].call.item_count;
+    }
+    struct key_item *keys = calloc(key_count + 1, sizeof *keys);
+    pipeline.flights = calloc(count + 1, sizeof *pipeline.flights);
+    CHECK(keys != NULL && pipeline.flights != NULL && count < UINT32_MAX);
+    uint32_t first_id = client_draw_ids(client, (uint32_t)count);
+    uint64_t now_ns = pipeline_now(&pipeline);
+    for (size_t i = 0, at = 0; i < count; at += calls[i++].call.item_count) {
+        struct flight *flight = &pipeline.flights[i];
+        flight->request = client_request(client, calls[i].method, &calls[i].call, &keys[at]);
+        flight->request.id = first_id + (uint32_t)i;
+        flight->request.deadline_ns = now_ns + ms_to_ns(calls[i].call.deadline_ms);
+        flight->action = session_start(&flight->session, flight->request.deadline_ns, false,
+                                       now_ns ^ flight->request.id);
+    }
+    pipeline.seat = seat_take(client, (uint32_t)min_u64(key_count, KEYS_MAX));
+    while (pipeline.open > 0) {
+        uint64_t next_ns = run_round(&pipeline);
+        if (pipeline.open > 0) {
+            (void)client->io->await(client->io->ctx, -1, 0, next_ns);
+        }
+    }
+    seat_return(client, pipeline.seat);
+    free(pipeline.flights);
+    free(keys);
+}

@@ -1,0 +1,66 @@
+/* What a node says to whoever watches, as one run of changes: each once, in the order of the log,
+ * however many connections it takes.
+ *
+ *   watching_ask ──► connection ──► bytes into `in` ──► watching_next: change by change
+ *        ▲                                                  │
+ *        └─────────────── BROKEN, REFUSED, ASK ◄────────────┘
+ *
+ * A message says how to resume behind it. That counts when the last of its changes was given away;
+ * what the next stream repeats of an entry is dropped. Where there is nothing to resume from, or
+ * the node has forgotten what came after it, a stream begins anew: LIST_AGAIN, before its first
+ * change. Who lists from then on has missed nothing.
+ *
+ * Pure. One thread at a time. Who drives it: watch.c. */
+#ifndef CLIENT_RPC_WATCH_STREAM_H_
+#define CLIENT_RPC_WATCH_STREAM_H_
+
+#include "client/protocol/protocol.h"
+
+enum watching_step {
+    WATCHING_STEP_READ,       /* all that has come is dealt with */
+    WATCHING_STEP_CHANGE,     /* there is the next change */
+    WATCHING_STEP_LIST_AGAIN, /* what was before the next change is to be listed */
+    WATCHING_STEP_ASK,        /* the stream has ended: ask again, on the same connection */
+    WATCHING_STEP_REFUSED,    /* `reply` says why there is none */
+    WATCHING_STEP_BROKEN,     /* what came is no message of a node */
+};
+
+struct watching {
+    struct proto_request request;
+    struct slice key;
+    struct buf in;
+    struct buf resume;        /* behind all that was given away; empty: there is none yet */
+    struct proto_reply reply; /* valid until the next step, as is a change */
+    bool open;                /* the node has answered what was asked last */
+
+    struct proto_decoder *decoder;
+    struct mp_scanner scanner;
+    struct proto_changes part; /* of the message that begins `in` */
+    size_t part_len;           /* of that message; 0: there is none */
+    uint32_t next;             /* change in `part` */
+    struct position seen;      /* of the last change */
+    uint64_t seen_count;       /* changes there: those of one command have one position */
+    uint64_t repeats;          /* of them, that this stream may show again */
+    bool begins;
+};
+
+/* `request` has the filters, whose texts are borrowed, and `from`, which is copied. `key` is the
+ * only one to be seen, and its prefix; absent: all. */
+void watching_init(struct watching *watching, const struct proto_request *request,
+                   struct slice key);
+void watching_deinit(struct watching *watching);
+
+/* Write the request that is to be sent next. */
+void watching_ask(struct watching *watching, struct buf *out);
+
+/* Write a small request that any node answers at once, of whom nothing was heard for long. The
+ * answer is no step. */
+void watching_probe(struct buf *out);
+
+/* The connection is gone. What had come and was not given away comes again. */
+void watching_lost(struct watching *watching);
+
+/* *out_change is written for CHANGE and valid until the next step. */
+enum watching_step watching_next(struct watching *watching, struct change *out_change);
+
+#endif

@@ -1,0 +1,421 @@
+/* The folder is opened once and the file is looked at and removed relative to it, so that nobody
+ * can swap the folder in between. The file never allows more than its mode, and has it before
+ * anybody can connect. */
+#include "node/api/api_socket.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define FOLDER_MODE 0755u /* the socket's own mode says who may connect */
+
+struct place {
+    int folder; /* O_PATH descriptor; -1: it is not open */
+    char folder_path[API_SOCKET_PATH_LEN_MAX + 1];
+    struct stat about; /* of the folder */
+    const char *name;
+};
+
+static enum status prepare_socket(const struct api_config *config, struct api_socket *out_socket,
+                                  char *out_why);
+static enum status split_path(const char *path, struct place *out_place, char *out_why);
+static bool is_missing(const char *path);
+static enum status check_parent(const struct place *place, char *out_why);
+static enum status make_folder(const struct api_socket *socket, const struct place *place,
+                               char *out_why);
+static enum status open_folder(const struct api_socket *socket, struct place *place, char *out_why);
+static bool is_exposed(const struct place *place);
+static bool is_mount_point(const struct place *place);
+static enum status check_place(const char *path, const struct place *place, bool clear,
+                               char *out_why);
+static enum status check_group(const struct api_socket *own, const struct place *place,
+                               char *out_why);
+static enum status probe(const char *path, char *out_why);
+static enum status bind_and_listen(struct api_socket *own, const struct place *place,
+                                   char *out_why);
+static int bind_with_mode(int fd, const struct api_socket *socket);
+static bool set_access(const struct api_socket *socket, const struct place *place);
+static struct api_file_id file_id(int folder, const char *name);
+static bool same_file(struct api_file_id a, struct api_file_id b);
+static bool address_of(const char *path, struct sockaddr_un *out_address);
+static enum status refuse(char *out_why, enum status status, const char *path, const char *why);
+static enum status refuse_folder(const struct place *place, char *out_why);
+
+enum status api_socket_bind(const struct api_config *config, struct api_socket *out_socket,
+                            char *out_why)
+{
+    struct api_socket socket;
+    enum status st = prepare_socket(config, &socket, out_why);
+    if (st == STATUS_OK) {
+        st = api_socket_rebind(&socket, out_why);
+    }
+    if (st == STATUS_OK) {
+        *out_socket = socket;
+    }
+    return st;
+}
+
+enum status api_socket_check(const struct api_config *config, char *out_why)
+{
+    struct api_socket socket;
+    struct place place = {.folder = -1};
+    enum status st = prepare_socket(config, &socket, out_why);
+    if (st == STATUS_OK) {
+        st = split_path(socket.path, &place, out_why);
+    }
+    if (st == STATUS_OK) {
+        st = is_missing(place.folder_path) ? check_parent(&place, out_why)
+                                           : open_folder(&socket, &place, out_why);
+    }
+    if (st == STATUS_OK) {
+        st = check_group(&socket, &place, out_why);
+    }
+    if (place.folder < 0) {
+        return st;
+    }
+    if (st == STATUS_OK) {
+        st = check_place(socket.path, &place, false, out_why);
+    }
+    if (st == STATUS_OK && faccessat(AT_FDCWD, place.folder_path, W_OK | X_OK, AT_EACCESS) != 0) {
+        st = refuse(out_why, STATUS_IO, socket.path, strerror(errno));
+    }
+    (void)close(place.folder);
+    return st;
+}
+
+bool api_socket_lost(struct api_socket *socket)
+{
+    if (socket->path[0] != '/' && !same_file(file_id(AT_FDCWD, "."), socket->cwd)) {
+        return false; /* the program that embeds the node has changed its directory */
+    }
+    struct api_file_id before = socket->seen;
+    socket->seen = file_id(AT_FDCWD, socket->path);
+    return !same_file(socket->seen, socket->file) && same_file(socket->seen, before);
+}
+
+enum status api_socket_rebind(struct api_socket *socket, char *out_why)
+{
+    struct place place;
+    enum status st = split_path(socket->path, &place, out_why);
+    if (st != STATUS_OK) {
+        return st;
+    }
+    bool missing = is_missing(place.folder_path);
+    if (missing) {
+        st = make_folder(socket, &place, out_why);
+    }
+    if (st == STATUS_OK) {
+        st = open_folder(socket, &place, out_why);
+    }
+    if (st == STATUS_OK) {
+        st = check_place(socket->path, &place, true, out_why);
+    }
+    if (st == STATUS_OK) {
+        st = bind_and_listen(socket, &place, out_why);
+    }
+    if (place.folder >= 0) {
+        (void)close(place.folder);
+    }
+    if (st != STATUS_OK && missing) {
+        (void)rmdir(place.folder_path);
+    }
+    return st;
+}
+
+void api_socket_unlink(const struct api_socket *socket)
+{
+    struct place place;
+    char why[API_SOCKET_WHY_LEN];
+    if (split_path(socket->path, &place, why) != STATUS_OK ||
+        open_folder(socket, &place, why) != STATUS_OK) {
+        return;
+    }
+    if (same_file(file_id(place.folder, place.name), socket->file)) {
+        (void)unlinkat(place.folder, place.name, 0);
+    }
+    (void)close(place.folder);
+}
+
+static enum status prepare_socket(const struct api_config *config, struct api_socket *out_socket,
+                                  char *out_why)
+{
+    size_t len = strlen(config->path);
+    if (len == 0 || len > API_SOCKET_PATH_LEN_MAX) {
+        (void)snprintf(out_why, API_SOCKET_WHY_LEN,
+                       "%.60s%s: the path of a unix socket must have 1..%u bytes, this has %zu",
+                       config->path, len > 60 ? "..." : "", API_SOCKET_PATH_LEN_MAX, len);
+        return STATUS_INVALID;
+    }
+    *out_socket = (struct api_socket){
+        .fd = -1,
+        .mode = config->mode,
+        .gid = config->gid,
+        .insecure_folder = config->insecure_folder,
+        .folder_mode = FOLDER_MODE,
+        .folder_gid = -1,
+        .cwd = file_id(AT_FDCWD, "."),
+    };
+    memcpy(out_socket->path, config->path, len + 1);
+    return STATUS_OK;
+}
+
+static enum status split_path(const char *path, struct place *out_place, char *out_why)
+{
+    const char *slash = strrchr(path, '/');
+    const char *name = slash != NULL ? slash + 1 : path;
+    if (name[0] == '\0' || strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
+        return refuse(out_why, STATUS_INVALID, path, "names no file");
+    }
+    *out_place = (struct place){.folder = -1, .folder_path = ".", .name = name};
+    if (slash != NULL) {
+        memcpy(out_place->folder_path, path, slash == path ? 1 : (size_t)(slash - path));
+    }
+    return STATUS_OK;
+}
+
+/* A dangling link is not missing: nothing is made behind it. */
+static bool is_missing(const char *path)
+{
+    struct stat about;
+    return lstat(path, &about) != 0 && errno == ENOENT;
+}
+
+/* Whether the missing folder could be made. */
+static enum status check_parent(const struct place *place, char *out_why)
+{
+    char path[sizeof place->folder_path];
+    memcpy(path, place->folder_path, sizeof path);
+    return faccessat(AT_FDCWD, dirname(path), W_OK | X_OK, AT_EACCESS) == 0
+               ? STATUS_OK
+               : refuse_folder(place, out_why);
+}
+
+static enum status make_folder(const struct api_socket *socket, const struct place *place,
+                               char *out_why)
+{
+    const char *path = place->folder_path;
+    mode_t mode = (mode_t)socket->folder_mode;
+    if (mkdir(path, mode & ~(mode_t)S_IRWXG) != 0) {
+        return errno == EEXIST ? STATUS_OK : refuse_folder(place, out_why);
+    }
+    if (socket->folder_gid >= 0 && lchown(path, (uid_t)-1, (gid_t)socket->folder_gid) != 0) {
+        mode = (mode & ~(mode_t)S_IRWXG) | (mode & S_IRWXO) << 3; /* those were another group's */
+    }
+    /* Whatever the umask is. The descriptor keeps us from following a link put there meanwhile. */
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)fchmod(fd, mode);
+        (void)close(fd);
+    }
+    return STATUS_OK;
+}
+
+/* A mount point that everybody may write to is a volume made for sharing, as an emptyDir of
+ * Kubernetes is: its users are those who were given the mount. */
+static enum status open_folder(const struct api_socket *socket, struct place *place, char *out_why)
+{
+    enum status st = STATUS_OK;
+    place->folder = open(place->folder_path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (place->folder < 0 || fstat(place->folder, &place->about) != 0) {
+        st = refuse(out_why, STATUS_IO, place->folder_path, strerror(errno));
+    } else if (is_exposed(place) && !socket->insecure_folder && !is_mount_point(place)) {
+        st = refuse(out_why, STATUS_INVALID, place->folder_path,
+                    "everybody may replace files in this folder; take another one, chmod +t it, or "
+                    "allow it with --insecure-socket-folder");
+    }
+    if (st != STATUS_OK && place->folder >= 0) {
+        (void)close(place->folder);
+        place->folder = -1;
+    }
+    return st;
+}
+
+static bool is_exposed(const struct place *place)
+{
+    return (place->about.st_mode & S_IWOTH) != 0 && (place->about.st_mode & S_ISVTX) == 0;
+}
+
+/* Before Linux 5.8 only the device tells, which misses a bind mount within one file system. */
+static bool is_mount_point(const struct place *place)
+{
+    struct statx about;
+    if (statx(place->folder, "", AT_EMPTY_PATH, 0, &about) == 0 &&
+        (about.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT) != 0) {
+        return (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+    }
+    struct api_file_id parent = file_id(place->folder, "..");
+    return parent.inode != 0 && parent.device != place->about.st_dev;
+}
+
+/* Refuse whatever is there but a dead socket of ours; with `clear`, remove that. */
+static enum status check_place(const char *path, const struct place *place, bool clear,
+                               char *out_why)
+{
+    struct stat about;
+    if (fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) != 0) {
+        return errno == ENOENT ? STATUS_OK : refuse(out_why, STATUS_IO, path, strerror(errno));
+    }
+    if (S_ISLNK(about.st_mode)) {
+        return refuse(out_why, STATUS_INVALID, path, "is a symbolic link; links are not followed");
+    }
+    if (!S_ISSOCK(about.st_mode)) {
+        return refuse(out_why, STATUS_INVALID, path, "exists and is no socket");
+    }
+    if (about.st_uid != geteuid()) {
+        return refuse(out_why, STATUS_INVALID, path, "is the socket of another user");
+    }
+    enum status st = probe(path, out_why);
+    if (st != STATUS_OK || !clear) {
+        return st;
+    }
+    if (!same_file(file_id(place->folder, place->name),
+                   (struct api_file_id){about.st_dev, about.st_ino})) {
+        return refuse(out_why, STATUS_IN_USE, path, "changed while it was looked at");
+    }
+    if (unlinkat(place->folder, place->name, 0) != 0) {
+        return refuse(out_why, STATUS_IO, path, strerror(errno));
+    }
+    return STATUS_OK;
+}
+
+/* Tries the change of group on a socket without a file, to which the same rules apply. */
+static enum status check_group(const struct api_socket *own, const struct place *place,
+                               char *out_why)
+{
+    gid_t gid = (gid_t)own->gid;
+    bool inherited = (place->about.st_mode & S_ISGID) != 0 && place->about.st_gid == gid;
+    if (own->gid < 0 || inherited || gid == getegid() || group_member(gid) != 0) {
+        return STATUS_OK;
+    }
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return refuse(out_why, STATUS_IO, own->path, strerror(errno));
+    }
+    bool refused = fchown(fd, (uid_t)-1, gid) != 0 && (errno == EPERM || errno == EINVAL);
+    (void)close(fd);
+    return refused ? refuse(out_why, STATUS_IO, own->path,
+                            "cannot be given to socket_group: make the node's user a member of it")
+                   : STATUS_OK;
+}
+
+/* OK when nobody listens. O_NONBLOCK, since a full backlog would make connect wait. */
+static enum status probe(const char *path, char *out_why)
+{
+    struct sockaddr_un address;
+    CHECK(address_of(path, &address));
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0) {
+        return refuse(out_why, STATUS_IO, path, strerror(errno));
+    }
+    int st = connect(fd, (const struct sockaddr *)&address, sizeof address);
+    int error = st == 0 ? 0 : errno;
+    (void)close(fd);
+    if (error == ECONNREFUSED) {
+        return STATUS_OK;
+    }
+    if (error == 0 || error == EAGAIN || error == EPROTOTYPE) {
+        return refuse(out_why, STATUS_IN_USE, path, "another process listens there");
+    }
+    return refuse(out_why, STATUS_IO, path, strerror(error));
+}
+
+static enum status bind_and_listen(struct api_socket *own, const struct place *place, char *out_why)
+{
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0) {
+        return refuse(out_why, STATUS_IO, own->path, strerror(errno));
+    }
+    if (bind_with_mode(fd, own) != 0) {
+        enum status st = errno == EADDRINUSE ? STATUS_IN_USE : STATUS_IO;
+        (void)refuse(out_why, st, own->path, strerror(errno));
+        (void)close(fd);
+        return st;
+    }
+    struct stat about = {0};
+    bool known = fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
+                 S_ISSOCK(about.st_mode);
+    if (!known || !set_access(own, place) || listen(fd, SOMAXCONN) != 0) {
+        (void)refuse(out_why, STATUS_IO, own->path, strerror(errno));
+        if (known) {
+            (void)unlinkat(place->folder, place->name, 0);
+        }
+        (void)close(fd);
+        return STATUS_IO;
+    }
+    own->fd = fd;
+    own->file = (struct api_file_id){about.st_dev, about.st_ino};
+    own->seen = own->file;
+    own->exposed = is_exposed(place);
+    own->folder_mode = place->about.st_mode & 07777;
+    own->folder_gid = place->about.st_gid;
+    return STATUS_OK;
+}
+
+/* The file gets the mode of the socket less the umask, which is left alone: other threads make
+ * files, too. */
+static int bind_with_mode(int fd, const struct api_socket *socket)
+{
+    struct sockaddr_un address;
+    CHECK(address_of(socket->path, &address));
+    return fchmod(fd, (mode_t)socket->mode) != 0
+               ? -1
+               : bind(fd, (const struct sockaddr *)&address, sizeof address);
+}
+
+/* Before listen: nobody can connect yet. */
+static bool set_access(const struct api_socket *socket, const struct place *place)
+{
+    if (socket->gid >= 0 && fchownat(place->folder, place->name, (uid_t)-1, (gid_t)socket->gid,
+                                     AT_SYMLINK_NOFOLLOW) != 0) {
+        return false;
+    }
+    struct stat about;
+    return fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
+           ((about.st_mode & 07777) == socket->mode ||
+            fchmodat(place->folder, place->name, (mode_t)socket->mode, AT_SYMLINK_NOFOLLOW) == 0);
+}
+
+static struct api_file_id file_id(int folder, const char *name)
+{
+    struct stat about;
+    return fstatat(folder, name, &about, AT_SYMLINK_NOFOLLOW) == 0
+               ? (struct api_file_id){about.st_dev, about.st_ino}
+               : (struct api_file_id){0};
+}
+
+static bool same_file(struct api_file_id a, struct api_file_id b)
+{
+    return a.device == b.device && a.inode == b.inode;
+}
+
+static bool address_of(const char *path, struct sockaddr_un *out_address)
+{
+    size_t len = strlen(path);
+    *out_address = (struct sockaddr_un){.sun_family = AF_UNIX};
+    if (len >= sizeof out_address->sun_path) {
+        return false;
+    }
+    memcpy(out_address->sun_path, path, len + 1);
+    return true;
+}
+
+static enum status refuse(char *out_why, enum status status, const char *path, const char *why)
+{
+    (void)snprintf(out_why, API_SOCKET_WHY_LEN, "%s: %s", path, why);
+    return status;
+}
+
+/* With errno. */
+static enum status refuse_folder(const struct place *place, char *out_why)
+{
+    (void)snprintf(out_why, API_SOCKET_WHY_LEN,
+                   "%s: %s; create this folder for the socket, or choose another with --socket",
+                   place->folder_path, strerror(errno));
+    return STATUS_IO;
+}

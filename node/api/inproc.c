@@ -1,0 +1,555 @@
+/* One mutex guards what callers and the loop share; it is held for a copy at most, never for a call
+ * of the API. A connection is freed when both have let go of it, by whoever does so last: the
+ * caller by closing it, the loop when the API has none for it any more.
+ *
+ *   caller                                      loop
+ *   send: `out`, into `rung`, wake ──────────►  take `out`, api_direct_message()
+ *   receive: wait for `in`          ◄────────── on_reply: `in`, signal
+ *   close: `left`, into `rung`, wake ────────►  api_direct_close(), free
+ *
+ * To fall asleep and be woken costs several times what a stale read does. So a caller whose last
+ * answer came promptly, and from another core, spins before he sleeps, for about as long as that
+ * would cost (Karlin et al., "Empirical Studies of Competitive Spinning for a Shared-Memory
+ * Multiprocessor", 1991). What waits for a disk or a peer is never prompt. Likewise the loop goes
+ * on turning for a moment for a caller on another core who has asked again at once the last time.
+ *
+ * Who watches leases is told without having asked again. What he leaves unread is bounded: beyond
+ * that his connection ends, and he resumes with another one. */
+#include "node/api/inproc.h"
+
+#include <pthread.h>
+#include <sched.h>
+#include <semaphore.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <time.h>
+#include <unistd.h>
+#include <uv.h>
+
+#include "client/protocol/protocol.h"
+#include "client/rpc/process.h"
+#include "fsm/base/list.h"
+#include "fsm/base/units.h"
+
+#define CONN_BASE    (1 << 30) /* above every descriptor */
+#define KEEP_LEN_MAX 65536u    /* a buffer that is empty keeps at most this much memory */
+
+/* A sleep and its wake-up take 10 to 15 us of two cores in a virtual machine. */
+#define PROMPT_NS 15000u
+#define EAGER_NS  5000u /* less than the loop's share of that */
+
+/* Beside the last message, which may be as long as any; see watchers.h. */
+#define UNREAD_LEN_MAX (1024u * 1024u)
+
+struct direct {
+    struct io io;
+    struct loop *loop;
+    struct api *api;
+    uint64_t process;
+    atomic_int users; /* the node, and clients */
+    uv_async_t bell;
+    struct buf taken;        /* the loop's: what is being said */
+    uint64_t awake_until_ns; /* the loop's: for an eager caller */
+    pthread_mutex_t mutex;
+    struct list rung;    /* connections that the loop has to look at */
+    struct list waiting; /* that the API had no room for */
+    bool awake;          /* the loop will look before it sleeps */
+    enum status end;     /* why the node answers nobody any more; OK: it does */
+    struct direct_conn *conns[DIRECT_CONNS_MAX];
+};
+
+struct direct_conn {
+    struct direct *direct;
+    struct api_conn *api; /* the loop's; NULL: none yet, or none any more */
+    struct list link;     /* in rung or waiting */
+    sem_t heard;          /* costs the kernel less than a condition variable */
+    int heard_fd;         /* the same for who waits for a file, too; -1: he never did */
+    struct buf out;       /* of the caller, not taken yet */
+    struct buf in;        /* for him, not fetched yet */
+    uint64_t asked_ns;    /* when he sent last */
+    uint64_t answered_ns; /* when he was answered last */
+    int loop_core;        /* from which */
+    bool prompt;          /* that was within PROMPT_NS of his question */
+    bool eager;           /* he asked within EAGER_NS of the answer before, from another core */
+    bool bound;           /* the API has a connection for it */
+    bool ended;           /* by the node */
+    bool deaf;            /* he waits no longer */
+    bool left;            /* he is gone */
+};
+
+static enum status direct_connect(void *ctx, const char *path, int *out_conn);
+static enum status direct_send(void *ctx, int number, struct slice bytes, uint64_t deadline_ns,
+                               int cancel_fd);
+static enum status direct_receive(void *ctx, int number, struct buf *in, uint64_t deadline_ns);
+static void direct_close(void *ctx, int number, bool ours);
+static enum io_event direct_await(void *ctx, int number, int cancel_fd, uint64_t until_ns);
+static void direct_count(void *ctx, int change);
+static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns);
+static bool spin(struct direct_conn *conn, uint64_t until_ns);
+static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns);
+static bool has_news(const struct direct_conn *conn);
+static void ring(struct direct_conn *conn);
+static void wake(struct direct_conn *conn, int heard_fd);
+static void on_bell(uv_async_t *bell);
+static void on_turn_end(void *ctx, uint64_t now_ns);
+static bool look_at(struct direct *direct, struct list *conns);
+static void serve(struct direct_conn *conn);
+static bool on_reply(void *ctx, struct slice reply);
+static void on_end(void *ctx);
+static struct direct_conn *conn_create(struct direct *direct);
+static void conn_destroy(struct direct_conn *conn);
+static void swap(struct buf *a, struct buf *b);
+static void shrink(struct buf *buf);
+
+struct direct *direct_create(struct loop *loop, struct api *api)
+{
+    struct direct *direct = calloc(1, sizeof *direct);
+    CHECK(direct != NULL);
+    direct->io = *io_system(); /* the clock */
+    direct->io.ctx = direct;
+    direct->io.connect = direct_connect;
+    direct->io.send = direct_send;
+    direct->io.receive = direct_receive;
+    direct->io.close = direct_close;
+    direct->io.await = direct_await;
+    direct->io.count = direct_count;
+    direct->users = 1;
+    direct->loop = loop;
+    direct->api = api;
+    direct->process = process_stamp();
+    buf_init(&direct->taken, MESSAGE_LEN_MAX);
+    CHECK(pthread_mutex_init(&direct->mutex, NULL) == 0);
+    list_init(&direct->rung);
+    list_init(&direct->waiting);
+    CHECK(uv_async_init(loop_uv(loop), &direct->bell, on_bell) == 0);
+    direct->bell.data = direct;
+    loop_add_turn_end(loop, on_turn_end, direct);
+    return direct;
+}
+
+void direct_end(struct direct *direct, enum status why)
+{
+    (void)pthread_mutex_lock(&direct->mutex);
+    bool again = direct->end != STATUS_OK;
+    direct->end = why;
+    for (unsigned i = 0; i < DIRECT_CONNS_MAX && !again; i++) {
+        if (direct->conns[i] != NULL) {
+            direct->conns[i]->ended = true;
+            wake(direct->conns[i], direct->conns[i]->heard_fd);
+        }
+    }
+    struct list *link;
+    while ((link = list_pop(&direct->rung)) != NULL ||
+           (link = list_pop(&direct->waiting)) != NULL) {
+        struct direct_conn *conn = CONTAINER_OF(link, struct direct_conn, link);
+        if (conn->left && !conn->bound) {
+            conn_destroy(conn);
+        }
+    }
+    (void)pthread_mutex_unlock(&direct->mutex);
+}
+
+void direct_detach(struct direct *direct)
+{
+    uv_close((uv_handle_t *)&direct->bell, NULL);
+}
+
+void direct_destroy(struct direct *direct)
+{
+    direct_count(direct, -1);
+}
+
+const struct io *direct_io(const struct direct *direct)
+{
+    return &direct->io;
+}
+
+/* --- the caller's side */
+
+static enum status direct_connect(void *ctx, const char *path, int *out_conn)
+{
+    struct direct *direct = ctx;
+    if (process_stamp() != direct->process) {
+        return io_system()->connect(NULL, path, out_conn);
+    }
+    (void)pthread_mutex_lock(&direct->mutex);
+    unsigned number = 0;
+    while (number < DIRECT_CONNS_MAX && direct->conns[number] != NULL) {
+        number++;
+    }
+    enum status end = direct->end;
+    if (end == STATUS_OK && number < DIRECT_CONNS_MAX) {
+        direct->conns[number] = conn_create(direct);
+    }
+    (void)pthread_mutex_unlock(&direct->mutex);
+    if (end != STATUS_OK) {
+        return end;
+    }
+    if (number == DIRECT_CONNS_MAX) {
+        return io_system()->connect(NULL, path, out_conn);
+    }
+    *out_conn = CONN_BASE + (int)number;
+    return STATUS_OK;
+}
+
+static enum status direct_send(void *ctx, int number, struct slice bytes, uint64_t deadline_ns,
+                               int cancel_fd)
+{
+    if (number < CONN_BASE) {
+        return io_system()->send(NULL, number, bytes, deadline_ns, cancel_fd);
+    }
+    struct direct *direct = ctx;
+    struct direct_conn *conn = direct->conns[number - CONN_BASE];
+    (void)pthread_mutex_lock(&direct->mutex);
+    bool ended = conn->ended;
+    if (!ended) {
+        buf_append(&conn->out, bytes.base, bytes.len);
+        conn->eager =
+            loop_clock_ns() - conn->answered_ns <= EAGER_NS && conn->loop_core != sched_getcpu();
+        ring(conn);
+        conn->asked_ns = loop_clock_ns();
+    }
+    (void)pthread_mutex_unlock(&direct->mutex);
+    return ended ? STATUS_NOT_CONNECTED : STATUS_OK;
+}
+
+static enum status direct_receive(void *ctx, int number, struct buf *in, uint64_t deadline_ns)
+{
+    if (number < CONN_BASE) {
+        return io_system()->receive(NULL, number, in, deadline_ns);
+    }
+    struct direct *direct = ctx;
+    struct direct_conn *conn = direct->conns[number - CONN_BASE];
+    (void)pthread_mutex_lock(&direct->mutex);
+    if (deadline_ns != 0) {
+        wait_for_answer(conn, deadline_ns);
+    }
+    enum status st = conn->ended ? STATUS_NOT_CONNECTED : STATUS_DEADLINE;
+    if (conn->in.len > 0) {
+        size_t len = min_u64(conn->in.len, in->len_max - in->len);
+        buf_append(in, conn->in.base, len);
+        buf_consume(&conn->in, len);
+        shrink(&conn->in);
+        st = len == 0 ? STATUS_NOT_CONNECTED : STATUS_OK; /* longer than any message of ours */
+    }
+    conn->deaf = st == STATUS_DEADLINE && deadline_ns != 0;
+    (void)pthread_mutex_unlock(&direct->mutex);
+    return st;
+}
+
+/* In a child the connection is a copy that leads nowhere. */
+static void direct_close(void *ctx, int number, bool ours)
+{
+    if (number < CONN_BASE) {
+        io_system()->close(NULL, number, ours);
+        return;
+    }
+    if (!ours) {
+        return;
+    }
+    struct direct *direct = ctx;
+    struct direct_conn *conn = direct->conns[number - CONN_BASE];
+    (void)pthread_mutex_lock(&direct->mutex);
+    direct->conns[number - CONN_BASE] = NULL;
+    conn->left = true;
+    if (direct->end == STATUS_OK) {
+        ring(conn);
+    } else if (!conn->bound) {
+        conn_destroy(conn);
+    }
+    (void)pthread_mutex_unlock(&direct->mutex);
+}
+
+static enum io_event direct_await(void *ctx, int number, int cancel_fd, uint64_t until_ns)
+{
+    if (number < CONN_BASE) {
+        return io_system()->await(NULL, number, cancel_fd, until_ns);
+    }
+    struct direct *direct = ctx;
+    struct direct_conn *conn = direct->conns[number - CONN_BASE];
+    bool cancelled = false;
+    (void)pthread_mutex_lock(&direct->mutex);
+    if (cancel_fd > 0) {
+        cancelled = wait_for_both(conn, cancel_fd, until_ns);
+    } else {
+        wait_for_answer(conn, until_ns);
+    }
+    bool readable = has_news(conn);
+    (void)pthread_mutex_unlock(&direct->mutex);
+    return readable ? IO_EVENT_READABLE : cancelled ? IO_EVENT_CANCELLED : IO_EVENT_TIME;
+}
+
+static void direct_count(void *ctx, int change)
+{
+    struct direct *direct = ctx;
+    if (atomic_fetch_add(&direct->users, change) + change == 0) {
+        (void)pthread_mutex_destroy(&direct->mutex);
+        buf_deinit(&direct->taken);
+        free(direct);
+    }
+}
+
+/* With the mutex. True: `cancel_fd` can be read. Without a descriptor for it that is not noticed.
+ */
+static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns)
+{
+    struct direct *direct = conn->direct;
+    enum io_event event = IO_EVENT_READABLE;
+    if (conn->heard_fd < 0) {
+        conn->heard_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    }
+    if (conn->heard_fd < 0) {
+        wait_for_answer(conn, until_ns);
+        return false;
+    }
+    while (!has_news(conn) && event == IO_EVENT_READABLE) {
+        uint64_t count = 0;
+        int heard_fd = conn->heard_fd;
+        (void)!read(heard_fd, &count, sizeof count); /* of news that are fetched */
+        (void)pthread_mutex_unlock(&direct->mutex);
+        event = io_system()->await(NULL, heard_fd, cancel_fd, until_ns);
+        (void)pthread_mutex_lock(&direct->mutex);
+    }
+    return event == IO_EVENT_CANCELLED;
+}
+
+/* With the mutex. */
+static bool has_news(const struct direct_conn *conn)
+{
+    return conn->in.len > 0 || conn->ended;
+}
+
+/* With the mutex, until there is an answer or none will come. */
+static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns)
+{
+    struct direct *direct = conn->direct;
+    while (!has_news(conn)) {
+        uint64_t now_ns = loop_clock_ns();
+        if (now_ns >= deadline_ns) {
+            return;
+        }
+        struct timespec until;
+        CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
+        uint64_t until_ns =
+            (uint64_t)until.tv_sec * NS_PER_S + (uint64_t)until.tv_nsec + (deadline_ns - now_ns);
+        until = (struct timespec){.tv_sec = (time_t)(until_ns / NS_PER_S),
+                                  .tv_nsec = (long)(until_ns % NS_PER_S)};
+        bool spins = conn->prompt && conn->loop_core != sched_getcpu();
+        (void)pthread_mutex_unlock(&direct->mutex);
+        if (!spins || !spin(conn, conn->asked_ns + PROMPT_NS)) {
+            (void)sem_clockwait(&conn->heard, CLOCK_MONOTONIC, &until);
+        }
+        (void)pthread_mutex_lock(&direct->mutex);
+    }
+}
+
+/* Without the mutex. True: he was woken before he slept, of which the kernel knows nothing. */
+static bool spin(struct direct_conn *conn, uint64_t until_ns)
+{
+    while (loop_clock_ns() < until_ns) {
+        if (sem_trywait(&conn->heard) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* With the mutex. */
+static void ring(struct direct_conn *conn)
+{
+    struct direct *direct = conn->direct;
+    if (!list_linked(&conn->link)) {
+        list_append(&direct->rung, &conn->link);
+    }
+    if (!direct->awake) {
+        direct->awake = true;
+        (void)uv_async_send(&direct->bell);
+    }
+}
+
+/* --- the loop's side */
+
+/* Better without the mutex, which he needs next; the descriptor is what it was with it. */
+static void wake(struct direct_conn *conn, int heard_fd)
+{
+    (void)sem_post(&conn->heard);
+    if (heard_fd >= 0) {
+        uint64_t one = 1;
+        (void)!write(heard_fd, &one, sizeof one);
+    }
+}
+
+static void on_bell(uv_async_t *bell)
+{
+    struct direct *direct = bell->data;
+    (void)look_at(direct, &direct->rung);
+}
+
+/* Those that had to wait come first; others may have left room behind. */
+static void on_turn_end(void *ctx, uint64_t now_ns)
+{
+    (void)now_ns;
+    struct direct *direct = ctx;
+    if (!list_empty(&direct->waiting)) {
+        (void)look_at(direct, &direct->waiting);
+    }
+    if (look_at(direct, &direct->rung)) {
+        loop_turn_again(direct->loop);
+    }
+}
+
+/* True if there was anybody, or somebody is expected: then the loop looks again before it sleeps,
+ * and nobody needs to ring. */
+static bool look_at(struct direct *direct, struct list *conns)
+{
+    struct list now;
+    struct list *link;
+    list_init(&now);
+    (void)pthread_mutex_lock(&direct->mutex);
+    while ((link = list_pop(conns)) != NULL) {
+        list_append(&now, link);
+    }
+    bool any = !list_empty(&now) || loop_now_ns(direct->loop) < direct->awake_until_ns;
+    while ((link = list_pop(&now)) != NULL) {
+        serve(CONTAINER_OF(link, struct direct_conn, link));
+    }
+    direct->awake = any;
+    (void)pthread_mutex_unlock(&direct->mutex);
+    return any;
+}
+
+/* Gives the API the messages in `taken`, of which a keeper sends many at once. False: it has no
+ * room for the next one, and the rest is still there. */
+static bool hand_over(struct direct_conn *conn, struct buf *taken)
+{
+    size_t used = 0;
+    while (used < taken->len) {
+        struct slice rest = slice_from(taken->base + used, taken->len - used);
+        size_t len = 0;
+        if (proto_scan(rest, &len) != PROTO_VERDICT_WHOLE) {
+            len = rest.len; /* the API refuses it */
+        }
+        if (!api_direct_message(conn->api, slice_from(rest.base, len))) {
+            buf_consume(taken, used);
+            return false;
+        }
+        used += len;
+    }
+    return true;
+}
+
+/* With the mutex, which is released meanwhile. */
+static void serve(struct direct_conn *conn)
+{
+    struct direct *direct = conn->direct;
+    if (conn->left) {
+        (void)pthread_mutex_unlock(&direct->mutex);
+        if (conn->api != NULL) {
+            api_direct_close(conn->api);
+        }
+        conn_destroy(conn);
+        (void)pthread_mutex_lock(&direct->mutex);
+        return;
+    }
+    if (conn->ended) {
+        return; /* he will see it */
+    }
+    swap(&conn->out, &direct->taken);
+    conn->bound = true;
+    (void)pthread_mutex_unlock(&direct->mutex);
+    if (conn->api == NULL) {
+        conn->api = api_direct_open(
+            direct->api, &(struct api_direct){.ctx = conn, .on_reply = on_reply, .on_end = on_end});
+    }
+    bool taken = hand_over(conn, &direct->taken);
+    (void)pthread_mutex_lock(&direct->mutex);
+    if (taken) {
+        buf_clear(&direct->taken);
+        shrink(&direct->taken);
+        return;
+    }
+    buf_append(&direct->taken, conn->out.base, conn->out.len); /* what was sent meanwhile */
+    buf_clear(&conn->out);
+    swap(&conn->out, &direct->taken);
+    if (!list_linked(&conn->link)) { /* else he has just left */
+        list_append(&direct->waiting, &conn->link);
+    }
+}
+
+static bool on_reply(void *ctx, struct slice reply)
+{
+    struct direct_conn *conn = ctx;
+    struct direct *direct = conn->direct;
+    (void)pthread_mutex_lock(&direct->mutex);
+    conn->ended = conn->ended || conn->in.len > UNREAD_LEN_MAX;
+    bool heard = !conn->deaf && !conn->left && !conn->ended;
+    if (heard) {
+        buf_append(&conn->in, reply.base, reply.len);
+    }
+    conn->answered_ns = loop_clock_ns();
+    conn->prompt = conn->answered_ns - conn->asked_ns <= PROMPT_NS;
+    conn->loop_core = sched_getcpu();
+    if (conn->prompt && conn->eager) {
+        direct->awake_until_ns = conn->answered_ns + EAGER_NS;
+    }
+    int heard_fd = conn->heard_fd;
+    (void)pthread_mutex_unlock(&direct->mutex);
+    wake(conn, heard_fd);
+    return heard;
+}
+
+static void on_end(void *ctx)
+{
+    struct direct_conn *conn = ctx;
+    struct direct *direct = conn->direct;
+    conn->api = NULL;
+    (void)pthread_mutex_lock(&direct->mutex);
+    conn->ended = true;
+    conn->bound = false;
+    wake(conn, conn->heard_fd);
+    if (conn->left && !list_linked(&conn->link)) {
+        conn_destroy(conn);
+    }
+    (void)pthread_mutex_unlock(&direct->mutex);
+}
+
+/* --- connections */
+
+static struct direct_conn *conn_create(struct direct *direct)
+{
+    struct direct_conn *conn = calloc(1, sizeof *conn);
+    CHECK(conn != NULL);
+    conn->direct = direct;
+    conn->heard_fd = -1;
+    list_init(&conn->link);
+    buf_init(&conn->out, MESSAGE_LEN_MAX);
+    buf_init(&conn->in, SIZE_MAX / 2);
+    CHECK(sem_init(&conn->heard, 0, 0) == 0);
+    return conn;
+}
+
+static void conn_destroy(struct direct_conn *conn)
+{
+    (void)sem_destroy(&conn->heard);
+    if (conn->heard_fd >= 0) {
+        (void)close(conn->heard_fd);
+    }
+    buf_deinit(&conn->out);
+    buf_deinit(&conn->in);
+    free(conn);
+}
+
+static void swap(struct buf *a, struct buf *b)
+{
+    struct buf buf = *a;
+    *a = *b;
+    *b = buf;
+}
+
+static void shrink(struct buf *buf)
+{
+    if (buf->len == 0 && buf->cap > KEEP_LEN_MAX) {
+        buf_deinit(buf);
+    }
+}

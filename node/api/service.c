@@ -1,0 +1,423 @@
+/* Messages of clients, and what becomes of them: whether the caller may ask that, and who is to
+ * answer, the dispatcher or the node as a whole. */
+#include "node/api/service.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/rpc/time_namespace.h"
+#include "fsm/base/check.h"
+#include "fsm/command.h"
+#include "node/api/service_internal.h"
+#include "node/api/validate.h"
+
+#define REPLY_LEN_MAX (MESSAGE_LEN_MAX + 64u * 1024u)
+
+#define DETAIL_INVITES "there are 64 invitations already; revoke one, or wait until one is over"
+_Static_assert(INVITES_MAX == 64, "the detail above says how many");
+
+#define INVITE_TTL_MS_DEFAULT 3600000u
+#define INVITE_USES_DEFAULT   1u
+#define JOIN_TOKEN_LEN_MAX    1024u
+#define RULE_INVITE_TTL_MS    "must be a whole number of milliseconds in 1000..2592000000"
+
+#define RULE_WAIT_LEN "must be 0 in a message of more than 4096 bytes"
+_Static_assert(API_SMALL_LEN == 4096, "the rule above says so");
+
+static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *peer,
+                       struct slice message);
+static void on_call_lost(void *ctx, struct api_call *api_call);
+static void on_written(void *ctx, struct api_call *api_call, bool wholly);
+static void on_taken(void *ctx, struct api_conn *conn);
+static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
+static void answer_invited(struct service_call *call, struct proto_reply *reply);
+static void answer_too_new(struct service_call *call);
+static bool is_order(enum proto_method method);
+static void handle(struct service_call *call, const struct api_peer *peer);
+static enum status prepare(struct service_call *call, struct violation *out_violation,
+                           const char **out_detail);
+static void submit(struct service_call *call);
+static void ask_node(struct service_call *call);
+static void ask_point(struct service_call *call);
+static void answer_part(struct service_call *call, uint64_t index);
+
+struct service *service_create(const struct service_config *config)
+{
+    struct service *service = calloc(1, sizeof *service);
+    CHECK(service != NULL);
+    service->config = *config;
+    service->decoder = proto_decoder_create();
+    buf_init(&service->reply, REPLY_LEN_MAX);
+    list_init(&service->pool);
+    list_init(&service->watchings);
+    shared_owners_init(&service->owners);
+    return service;
+}
+
+struct api_callbacks service_api_callbacks(struct service *service)
+{
+    return (struct api_callbacks){
+        .ctx = service,
+        .on_message = on_message,
+        .on_call_lost = on_call_lost,
+        .on_written = on_written,
+        .on_taken = on_taken,
+    };
+}
+
+void service_set_api(struct service *service, struct api *api)
+{
+    service->api = api;
+}
+
+void service_destroy(struct service *service)
+{
+    CHECK(service->stats.in_flight == 0 && service->tasks == 0);
+    struct list *link;
+    while ((link = list_pop(&service->pool)) != NULL) {
+        free(CONTAINER_OF(link, struct service_call, free_link));
+    }
+    proto_decoder_destroy(service->decoder);
+    buf_deinit(&service->reply);
+    shared_owners_deinit(&service->owners);
+    free(service);
+}
+
+void service_stats(const struct service *service, struct service_stats *out_stats)
+{
+    *out_stats = service->stats;
+    out_stats->owners_shared = shared_owners_count(
+        &service->owners, loop_now_ns(service->config.loop), &out_stats->owner_shared);
+}
+
+/* Decodes the request, with its deadline on our own clock. The caller's word on its time namespace
+ * goes before what /proc shows of it. */
+static enum status decode_request(struct service_call *call, const struct api_peer *peer,
+                                  struct slice message, struct violation *out_violation)
+{
+    struct proto_request *request = &call->request;
+    uint64_t now_ns = loop_now_ns(call->service->config.loop);
+    enum status st = proto_decode_request(call->service->decoder, message,
+                                          time_namespace_shift(now_ns, peer->clock_lead_ns),
+                                          request, out_violation);
+    if (st == STATUS_OK && request->host_deadline_ns != 0) {
+        request->deadline_ns =
+            min_u64(time_namespace_shift(request->host_deadline_ns, peer->own_offset_ns),
+                    now_ns + ms_to_ns(DEADLINE_MS_MAX));
+        request->host_deadline_ns = 0; /* a read may be forwarded to another host */
+    } else if (st == STATUS_OK && request->deadline_ns != 0) {
+        request->deadline_ns = time_namespace_shift(request->deadline_ns, -peer->clock_lead_ns);
+    }
+    return st;
+}
+
+static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *peer,
+                       struct slice message)
+{
+    struct service *service = ctx;
+    struct service_call *call = call_take(service);
+    service->stats.calls++;
+    struct slice kept = call_keep_message(call, message);
+    struct violation violation = {0};
+    enum status st = decode_request(call, peer, kept, &violation);
+    if (st == STATUS_MALFORMED) {
+        call_put(call);
+        api_conn_refuse(conn);
+        return;
+    }
+    api_call_begin(conn, &call->api);
+    if (st == STATUS_OK && call->request.wait_ms > 0 && message.len > API_SMALL_LEN) {
+        violation_set_u64(&violation, "wait_ms", call->request.wait_ms, RULE_WAIT_LEN);
+        st = STATUS_INVALID;
+    }
+    if (st != STATUS_OK) {
+        call_answer_error(call, st, NULL, &violation);
+        return;
+    }
+    size_t len =
+        sizeof *call + call_keep_keys(call) + (call->message_long != NULL ? message.len : 0);
+    /* Whoever waits takes no room from others for so long: they are small, and WAITERS_MAX. */
+    api_call_keep(service->api, &call->api, call->request.wait_ms > 0 ? 0 : len);
+    handle(call, peer);
+}
+
+/* The connection is gone before the reply: nobody will hear it. */
+static void on_call_lost(void *ctx, struct api_call *api_call)
+{
+    (void)ctx;
+    struct service_call *call = CONTAINER_OF(api_call, struct service_call, api);
+    CHECK(call->state == CALL_STATE_ASKED);
+    if (call->dispatched) {
+        struct service *service = call->service;
+        dispatch_abandon(service->config.dispatch, &call->dispatch,
+                         loop_now_ns(service->config.loop));
+    } else if (call->watching != NULL) {
+        watching_end(call);
+    } else {
+        CHECK(call->task != NULL);
+        call->task->call = NULL;
+    }
+    call_put(call);
+}
+
+static void on_written(void *ctx, struct api_call *api_call, bool wholly)
+{
+    (void)ctx;
+    struct service_call *call = CONTAINER_OF(api_call, struct service_call, api);
+    struct service *service = call->service;
+    CHECK(call->state == CALL_STATE_REPLYING);
+    if (call->told != NULL) {
+        /* Whoever watches outlives what was written to him before. */
+        dispatch_watch_written(service->config.dispatch, &call->told->watch, call->told_len,
+                               loop_now_ns(service->config.loop));
+    } else if (call->watching != NULL) {
+        watching_end(call);
+    } else if (call->dispatched) {
+        dispatch_delivered(service->config.dispatch, &call->dispatch, wholly,
+                           loop_now_ns(service->config.loop));
+    }
+    call_put(call);
+}
+
+/* A long message takes its time: whoever reads is not slow. */
+static void on_taken(void *ctx, struct api_conn *conn)
+{
+    struct service *service = ctx;
+    struct watching *watching = watching_of(service, conn);
+    if (watching != NULL) {
+        dispatch_watch_written(service->config.dispatch, &watching->watch, 0,
+                               loop_now_ns(service->config.loop));
+    }
+}
+
+static void handle(struct service_call *call, const struct api_peer *peer)
+{
+    struct service *service = call->service;
+    bool admin = peer->uid == 0 || peer->uid == service->config.admin_uid;
+    if (proto_method_admin(call->request.method) && !admin) {
+        service->stats.denied++;
+        call_answer_error(call, STATUS_DENIED, "only for root and the node's own user", NULL);
+        return;
+    }
+    struct violation violation = {0};
+    const char *detail = NULL;
+    enum status st = prepare(call, &violation, &detail);
+    if (st == STATUS_OK) {
+        st = request_validate(&call->request, &violation);
+    }
+    if (st != STATUS_OK) {
+        call_answer_error(call, st, detail, &violation);
+        return;
+    }
+    const struct op *op = &call->request.op;
+    if (proto_method_op(call->request.method) != 0 && op->owner.len > 0) {
+        shared_owners_see(&service->owners, op->ns, op->owner, peer->pid,
+                          loop_now_ns(service->config.loop));
+    }
+    if (proto_method_op(call->request.method) != 0 || proto_method_reads(call->request.method)) {
+        submit(call);
+    } else if (call->request.method == PROTO_METHOD_CLUSTER_INIT ||
+               call->request.method == PROTO_METHOD_CLUSTER_ROTATE_KEYS ||
+               call->request.method == PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY ||
+               is_order(call->request.method)) {
+        call_ask_task(call);
+    } else if (call->request.method == PROTO_METHOD_WATCH) {
+        call_watch(call);
+    } else if (call->request.method == PROTO_METHOD_SNAPSHOT && call->request.snapshot == 0) {
+        ask_point(call);
+    } else if (call->request.method == PROTO_METHOD_SNAPSHOT) {
+        answer_part(call, 0);
+    } else {
+        ask_node(call);
+    }
+}
+
+/* What an operation has beside what its caller says. */
+static enum status prepare(struct service_call *call, struct violation *out_violation,
+                           const char **out_detail)
+{
+    const struct service_node *node = &call->service->config.node;
+    struct op *op = &call->request.op;
+    if (op->kind == OP_KIND_REVOKE) {
+        for (unsigned i = 0; i < INVITE_ID_LEN; i++) {
+            call->invite[i] = (uint8_t)(call->request.invite_id >> (56 - 8 * i));
+        }
+        op->invite = slice_from(call->invite, INVITE_ID_LEN);
+        op->now_s = node->wall_s(node->ctx);
+        return STATUS_OK;
+    }
+    if (op->kind != OP_KIND_INVITE) {
+        return STATUS_OK;
+    }
+    uint64_t ttl_ms = op->ttl_ms == 0 ? INVITE_TTL_MS_DEFAULT : op->ttl_ms;
+    if (ttl_ms < MS_PER_S || ttl_ms > INVITE_TTL_S_MAX * MS_PER_S) {
+        violation_set_u64(out_violation, "ttl_ms", ttl_ms, RULE_INVITE_TTL_MS);
+        return STATUS_INVALID;
+    }
+    op->ttl_ms = 0;
+    op->uses = op->uses == 0 ? INVITE_USES_DEFAULT : op->uses;
+    op->now_s = node->wall_s(node->ctx);
+    op->until_s = op->now_s + ttl_ms / MS_PER_S;
+    op->invite = slice_from(call->invite, INVITE_HASH_LEN);
+    buf_init(&call->join_token, JOIN_TOKEN_LEN_MAX);
+    return node->join_token(node->ctx, call->invite, &call->join_token, out_detail);
+}
+
+static void submit(struct service_call *call)
+{
+    struct service *service = call->service;
+    uint64_t now_ns = call->request.wait_ms > 0 ? loop_refresh_ns(service->config.loop)
+                                                : loop_now_ns(service->config.loop);
+    uint64_t deadline_ns = call_deadline_of(call, now_ns);
+    call->dispatch = (struct dispatch_call){
+        .request = &call->request,
+        .deadline_ns = deadline_ns,
+        .on_done = on_done,
+        .ctx = call,
+    };
+    enum status st = deadline_ns <= now_ns
+                         ? STATUS_DEADLINE
+                         : dispatch_submit(service->config.dispatch, &call->dispatch, now_ns);
+    if (st == STATUS_INCOMPATIBLE) {
+        answer_too_new(call);
+        return;
+    }
+    if (st != STATUS_OK) {
+        call_answer_error(call, st, NULL, NULL);
+        return;
+    }
+    call->dispatched = true;
+}
+
+static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply)
+{
+    struct service_call *call = dispatch_call->ctx;
+    if (call->saves) {
+        call->request.method = PROTO_METHOD_SNAPSHOT;
+        if (reply->status == STATUS_OK) {
+            answer_part(call, reply->position.index);
+            return;
+        }
+    }
+    struct proto_reply full = *reply;
+    full.id = call->request.id;
+    full.method = call->request.method;
+    if (full.status == STATUS_INCOMPATIBLE) {
+        answer_too_new(call);
+    } else if (full.method != PROTO_METHOD_CLUSTER_INVITE) {
+        call_answer(call, &full);
+    } else if (full.status == STATUS_OK) {
+        answer_invited(call, &full);
+    } else {
+        bool many = full.status == STATUS_LIMIT;
+        call_answer_error(call, full.status, many ? DETAIL_INVITES : NULL, NULL);
+    }
+}
+
+static void answer_invited(struct service_call *call, struct proto_reply *reply)
+{
+    struct fields fields;
+    fields_init(&fields);
+    uint64_t id = 0;
+    for (unsigned i = 0; i < INVITE_ID_LEN; i++) {
+        id = id << 8 | call->invite[i];
+    }
+    buf_append_u8(&call->join_token, 0);
+    CHECK(!buf_overflown(&call->join_token));
+    fields_add_text(&fields, "join_token", (const char *)call->join_token.base);
+    fields_add_id(&fields, "invite_id", id);
+    fields_add_u64(&fields, "until_s", call->request.op.until_s);
+    fields_add_u64(&fields, "uses", call->request.op.uses);
+    reply->fields = fields.items;
+    reply->field_count = fields.count;
+    call_answer(call, reply);
+    fields_deinit(&fields);
+}
+
+/* Names both versions: the one that is needed and the one that the members have in common. */
+static void answer_too_new(struct service_call *call)
+{
+    struct dispatch_view view;
+    dispatch_view(call->service->config.dispatch, &view);
+    char detail[128];
+    unsigned needed = op_kind_format(call->request.op.kind);
+    if (view.format == 0) {
+        (void)snprintf(detail, sizeof detail,
+                       "needs format version %u; a member has not said yet which it knows", needed);
+    } else {
+        (void)snprintf(detail, sizeof detail,
+                       "needs format version %u; the members have version %u in common", needed,
+                       (unsigned)min_u64(view.format, needed - 1));
+    }
+    call_answer_error(call, STATUS_INCOMPATIBLE, detail, NULL);
+}
+
+static void ask_node(struct service_call *call)
+{
+    const struct service_node *node = &call->service->config.node;
+    struct fields fields;
+    fields_init(&fields);
+    struct proto_reply reply = {.id = call->request.id, .method = call->request.method};
+    if (call->request.method == PROTO_METHOD_STATUS) {
+        node->status(node->ctx, &fields);
+    } else if (call->request.method == PROTO_METHOD_METRICS) {
+        node->metrics(node->ctx, &fields);
+    } else if (call->request.method == PROTO_METHOD_MEMBERS) {
+        node->members(node->ctx, &fields, &reply.row_len);
+    } else {
+        CHECK(call->request.method == PROTO_METHOD_HELLO);
+        node->hello(node->ctx, &fields);
+    }
+    reply.fields = fields.items;
+    reply.field_count = fields.count;
+    call_answer(call, &reply);
+    fields_deinit(&fields);
+}
+
+/* A snapshot shows all that was answered before it was asked for: it is taken behind a read, here
+ * of no key at all, which brings the table up to date and refuses where nobody may read. */
+static void ask_point(struct service_call *call)
+{
+    call->saves = true;
+    call->request.method = PROTO_METHOD_OWNER;
+    submit(call);
+}
+
+static void answer_part(struct service_call *call, uint64_t index)
+{
+    const struct service_node *node = &call->service->config.node;
+    struct service_part part;
+    struct violation violation = {0};
+    enum status st = node->snapshot(node->ctx, &call->request, index, &part);
+    if (st != STATUS_OK) {
+        if (st == STATUS_INVALID && call->request.snapshot != 0) {
+            violation_set_u64(&violation, "snapshot", call->request.snapshot,
+                              "must be one that this node still keeps, and longer: begin anew");
+        } else if (st == STATUS_INVALID) {
+            violation_set(&violation, "node", slice_text("a spare"),
+                          "must keep a table: ask a voter or a standby");
+        }
+        call_answer_error(call, st, NULL, &violation);
+        return;
+    }
+    struct fields fields;
+    fields_init(&fields);
+    fields_add_u64(&fields, "snapshot", part.snapshot);
+    fields_add_u64(&fields, "bytes", part.snapshot_len);
+    struct proto_reply reply = {
+        .id = call->request.id,
+        .method = call->request.method,
+        .position = {.index = part.index, .place = POSITION_PLACE_END},
+        .clock_ms = part.clock_ms,
+        .fields = fields.items,
+        .field_count = fields.count,
+        .data = part.bytes,
+    };
+    call_answer(call, &reply);
+    fields_deinit(&fields);
+}
+
+static bool is_order(enum proto_method method)
+{
+    return method >= PROTO_METHOD_CLUSTER_TRANSFER && method <= PROTO_METHOD_CLUSTER_LEAVE;
+}

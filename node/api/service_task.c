@@ -1,0 +1,153 @@
+/* Tasks: the founding of a cluster, a change of its keys, something that is done to a member. They
+ * may outlive the calls that asked for them: those are answered at their deadlines. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "fsm/base/check.h"
+#include "node/api/service_internal.h"
+
+_Static_assert((int)PROTO_METHOD_CLUSTER_LEAVE - (int)PROTO_METHOD_CLUSTER_TRANSFER ==
+                   (int)ORDER_KIND_LEAVE - (int)ORDER_KIND_TRANSFER,
+               "methods stand in the order of the orders");
+
+#define RULE_AUTHORITY "must be the certificate of an authority, whose key is ca_key"
+
+/* Nobody takes it back: whatever ends the node, its next start goes on with what was asked for. */
+#define DETAIL_FOUNDING "the founding of the cluster has begun, and its end is not known; ask again"
+
+static enum status task_begin(struct task *task, struct service_call *call, uint64_t deadline_ns);
+static void on_task_done(void *ctx, enum status status, const char *text);
+static void on_task_deadline(void *ctx, uint64_t now_ns);
+static void task_answer(struct task *task, enum status status, const char *text);
+static void answer_founded(struct service_call *call, const char *text);
+static void answer_done(struct service_call *call, const char *text);
+static struct order order_of(const struct proto_request *request);
+
+void call_ask_task(struct service_call *call)
+{
+    struct service *service = call->service;
+    uint64_t now_ns = loop_now_ns(service->config.loop);
+    uint64_t deadline_ns = call_deadline_of(call, now_ns);
+    if (deadline_ns <= now_ns) {
+        call_answer_error(call, STATUS_DEADLINE, NULL, NULL);
+        return;
+    }
+    struct task *task = calloc(1, sizeof *task);
+    CHECK(task != NULL);
+    *task = (struct task){
+        .service = service,
+        .call = call,
+        .timer = loop_timer_create(service->config.loop, on_task_deadline, task),
+    };
+    if (task_begin(task, call, deadline_ns) != STATUS_OK) {
+        loop_timer_destroy(task->timer);
+        free(task);
+        return;
+    }
+    loop_timer_set(task->timer, deadline_ns);
+    call->task = task;
+    service->tasks++;
+}
+
+/* Where the node refuses, the call has been answered. */
+static enum status task_begin(struct task *task, struct service_call *call, uint64_t deadline_ns)
+{
+    const struct service_node *node = &call->service->config.node;
+    const char *detail = NULL;
+    enum status st;
+    if (call->request.method == PROTO_METHOD_CLUSTER_INIT) {
+        st = node->cluster_init(node->ctx, &call->request, &detail, on_task_done, task);
+    } else if (call->request.method == PROTO_METHOD_CLUSTER_ROTATE_KEYS) {
+        st = node->rotate_keys(node->ctx, &detail, on_task_done, task);
+    } else if (call->request.method == PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY) {
+        st = node->rotate_authority(node->ctx, &detail, on_task_done, task);
+    } else {
+        struct order order = order_of(&call->request);
+        st = node->order(node->ctx, &order, deadline_ns, on_task_done, task);
+    }
+    if (st == STATUS_INVALID && detail != NULL) {
+        struct violation violation;
+        violation_set_text(&violation, "ca_cert", "another", RULE_AUTHORITY);
+        call_answer_error(call, st, detail, &violation);
+    } else if (st != STATUS_OK) {
+        call_answer_error(call, st, detail, NULL);
+    }
+    return st;
+}
+
+static void on_task_done(void *ctx, enum status status, const char *text)
+{
+    struct task *task = ctx;
+    task_answer(task, status, text);
+    loop_timer_destroy(task->timer);
+    task->service->tasks--;
+    free(task);
+}
+
+static void on_task_deadline(void *ctx, uint64_t now_ns)
+{
+    (void)now_ns;
+    task_answer(ctx, STATUS_UNKNOWN, NULL);
+}
+
+static void task_answer(struct task *task, enum status status, const char *text)
+{
+    struct service_call *call = task->call;
+    if (call == NULL) {
+        return;
+    }
+    task->call = NULL;
+    call->task = NULL;
+    bool init = call->request.method == PROTO_METHOD_CLUSTER_INIT;
+    if (status == STATUS_OK) {
+        if (init) {
+            answer_founded(call, text);
+        } else {
+            answer_done(call, text);
+        }
+    } else if (status == STATUS_INVALID) {
+        struct violation violation;
+        char id[17]; /* as people know it */
+        (void)snprintf(id, sizeof id, "%016" PRIx64, call->request.node_id);
+        violation_set_text(&violation, "node_id", id, text);
+        call_answer_error(call, status, NULL, &violation);
+    } else {
+        bool begun = init && status_class(status) == STATUS_CLASS_MAYBE;
+        call_answer_error(call, status, begun ? DETAIL_FOUNDING : text, NULL);
+    }
+}
+
+/* Which cluster that is, and whether it was there before. */
+static void answer_founded(struct service_call *call, const char *text)
+{
+    const struct service_node *node = &call->service->config.node;
+    struct fields fields;
+    fields_init(&fields);
+    node->hello(node->ctx, &fields);
+    if (text != NULL) {
+        fields_add_text(&fields, "text", text);
+    }
+    call_answer_fields(call, &fields);
+}
+
+static void answer_done(struct service_call *call, const char *text)
+{
+    struct fields fields;
+    fields_init(&fields);
+    if (text != NULL) {
+        fields_add_text(&fields, "text", text);
+    }
+    call_answer_fields(call, &fields);
+}
+
+static struct order order_of(const struct proto_request *request)
+{
+    return (struct order){
+        .kind = (enum order_kind)(request->method - PROTO_METHOD_CLUSTER_TRANSFER +
+                                  ORDER_KIND_TRANSFER),
+        .id = request->node_id,
+        .force = request->force,
+        .dry_run = request->dry_run,
+    };
+}

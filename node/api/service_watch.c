@@ -1,0 +1,99 @@
+/* Calls that watch. Such a call stays ASKED for as long as its stream lasts, and is answered when
+ * that ends. What it is told until then are messages of their own, each with the memory of a
+ * call. */
+#include <stdlib.h>
+
+#include "fsm/base/check.h"
+#include "node/api/service_internal.h"
+
+#define RULE_WATCH "must be the only one of its connection"
+
+static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct watch_part *part);
+static void on_watch_end(struct dispatch_watch *dispatch_watch, bool slow);
+
+void call_watch(struct service_call *call)
+{
+    struct service *service = call->service;
+    if (watching_of(service, call->api.conn) != NULL) {
+        struct violation violation;
+        violation_set_text(&violation, "watch", "another", RULE_WATCH);
+        call_answer_error(call, STATUS_INVALID, NULL, &violation);
+        return;
+    }
+    struct watching *watching = calloc(1, sizeof *watching);
+    CHECK(watching != NULL);
+    *watching = (struct watching){
+        .watch = {.on_changes = on_changes, .on_end = on_watch_end},
+        .call = call,
+    };
+    enum status st = dispatch_watch(service->config.dispatch, &watching->watch, &call->request,
+                                    loop_now_ns(service->config.loop));
+    if (st != STATUS_OK) {
+        free(watching);
+        call_answer_error(call, st, NULL, NULL);
+        return;
+    }
+    call->watching = watching;
+    call_forget_request(call); /* the stream may last for ever, and needs but the id */
+    api_call_keep(service->api, &call->api, sizeof *call);
+    list_init(&watching->link);
+    list_append(&service->watchings, &watching->link);
+}
+
+struct watching *watching_of(struct service *service, const struct api_conn *conn)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &service->watchings)
+    {
+        struct watching *watching = CONTAINER_OF(link, struct watching, link);
+        if (watching->call->api.conn == conn) {
+            return watching;
+        }
+    }
+    return NULL;
+}
+
+void watching_end(struct service_call *call)
+{
+    dispatch_unwatch(call->service->config.dispatch, &call->watching->watch);
+    list_remove(&call->watching->link);
+    free(call->watching);
+    call->watching = NULL;
+}
+
+static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct watch_part *part)
+{
+    struct watching *watching = CONTAINER_OF(dispatch_watch, struct watching, watch);
+    struct service *service = watching->call->service;
+    uint8_t resume[WATCH_POSITION_LEN];
+    watch_position_write(&part->position, resume);
+    const struct proto_changes changes = {
+        .id = watching->call->request.id,
+        .resume = slice_from(resume, sizeof resume),
+        .changes = part->changes,
+        .change_count = part->change_count,
+    };
+    buf_clear(&service->reply);
+    proto_encode_changes(&changes, &service->reply);
+    CHECK(!buf_overflown(&service->reply));
+    struct service_call *message = call_take(service);
+    message->state = CALL_STATE_REPLYING;
+    message->told = watching;
+    message->told_len = service->reply.len + sizeof *message;
+    api_call_begin(watching->call->api.conn, &message->api);
+    api_call_reply(service->api, &message->api, buf_slice(&service->reply));
+    return message->told_len;
+}
+
+static void on_watch_end(struct dispatch_watch *dispatch_watch, bool slow)
+{
+    struct service_call *call = CONTAINER_OF(dispatch_watch, struct watching, watch)->call;
+    if (slow) {
+        api_conn_refuse(call->api.conn); /* which ends the call */
+        return;
+    }
+    call_answer(call, &(struct proto_reply){.id = call->request.id,
+                                            .method = PROTO_METHOD_WATCH,
+                                            .list_again = true});
+}

@@ -1,0 +1,129 @@
+/* Of an operation the state machine's own rules decide (op_validate); reads and the founding of a
+ * cluster have theirs here. */
+#include "node/api/validate.h"
+
+#include "fsm/command.h"
+#include "node/router/watchers.h"
+
+/* What the state machine would take, but no cluster could live with. */
+static const struct {
+    const char *name;
+    const char *rule;
+    uint64_t min;
+} settings_floors[] = {
+    /* Every node numbers what it sends by an origin, and starts anew where that was forgotten. */
+    {"origins_max", "must be 1024..1000000", 1024},
+    /* A number is sent again until its deadline. */
+    {"origin_retention_ms", "must be a whole number of milliseconds in 60000..86400000",
+     DEADLINE_MS_MAX},
+    /* What is due must go faster than it comes. */
+    {"removal_slice", "must be 100..1000", 100},
+};
+
+static enum status validate_settings(const struct op *op, struct violation *out_violation);
+static enum status validate_wait(const struct proto_request *request,
+                                 struct violation *out_violation);
+static enum status validate_read(const struct proto_request *request,
+                                 struct violation *out_violation);
+static enum status validate_init(const struct proto_request *request,
+                                 struct violation *out_violation);
+
+enum status request_validate(const struct proto_request *request, struct violation *out_violation)
+{
+    enum status st = STATUS_OK;
+    if (proto_method_op(request->method) != 0) {
+        st = op_validate(&request->op, out_violation);
+        st = st == STATUS_OK ? validate_settings(&request->op, out_violation) : st;
+        st = st == STATUS_OK ? validate_wait(request, out_violation) : st;
+    } else if (request->method == PROTO_METHOD_WATCH || request->op.ns.base != NULL) {
+        st = validate_read(request, out_violation); /* of leases */
+    } else if (request->method == PROTO_METHOD_CLUSTER_INIT) {
+        st = validate_init(request, out_violation);
+    }
+    if (st == STATUS_OK && proto_reply_len_max(request) > MESSAGE_LEN_MAX) {
+        violation_set_u64(out_violation, "keys", request->op.key_count,
+                          "the largest reply must fit one message of 8 MiB");
+        st = STATUS_INVALID;
+    }
+    return st;
+}
+
+static enum status validate_settings(const struct op *op, struct violation *out_violation)
+{
+    struct settings settings = op->settings;
+    for (size_t i = 0; i < sizeof settings_floors / sizeof settings_floors[0]; i++) {
+        unsigned idx = 0;
+        CHECK(settings_find(slice_text(settings_floors[i].name), &idx));
+        uint64_t value = *settings_at(&settings, idx);
+        if ((op->settings_given >> idx & 1) != 0 && value < settings_floors[i].min) {
+            violation_set_u64(out_violation, settings_floors[i].name, value,
+                              settings_floors[i].rule);
+            return STATUS_INVALID;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* How long a deadline was when it was set is not known here: whatever may be less than that passes,
+ * and ends with it. */
+static enum status validate_wait(const struct proto_request *request,
+                                 struct violation *out_violation)
+{
+    uint64_t deadline_ms = request->deadline_ns == 0 ? DEADLINE_MS_DEFAULT : DEADLINE_MS_MAX;
+    if (request->wait_ms > (request->op.key_count > 1 ? 0 : deadline_ms)) {
+        violation_set_u64(out_violation, "wait_ms", request->wait_ms, PROTO_RULE_WAIT_MS);
+        return STATUS_INVALID;
+    }
+    return STATUS_OK;
+}
+
+static enum status validate_read(const struct proto_request *request,
+                                 struct violation *out_violation)
+{
+    enum status st = STATUS_OK;
+    struct watch_position from;
+    if (request->op.ns.base != NULL) {
+        st = namespace_validate(request->op.ns, out_violation);
+    }
+    if (st == STATUS_OK && request->from.base != NULL &&
+        !watch_position_read(request->from, &from)) {
+        violation_set(out_violation, "from", request->from, PROTO_RULE_FROM);
+        st = STATUS_INVALID;
+    }
+    if (st == STATUS_OK && request->op.owner.base != NULL) {
+        st = owner_validate(request->op.owner, out_violation);
+    }
+    if (request->method == PROTO_METHOD_OWNER && st == STATUS_OK &&
+        (request->op.key_count < 1 || request->op.key_count > KEYS_MAX)) {
+        violation_set_u64(out_violation, "keys", request->op.key_count, "must be 1..10000 keys");
+        st = STATUS_INVALID;
+    }
+    for (uint32_t i = 0; i < request->op.key_count && st == STATUS_OK; i++) {
+        st = key_validate(request->op.keys[i].key, out_violation);
+    }
+    if (st == STATUS_OK && request->prefix.len > 0) {
+        st = key_validate(request->prefix, out_violation);
+        if (st != STATUS_OK) {
+            out_violation->field = "prefix";
+        }
+    }
+    return st;
+}
+
+/* What the birth will say of the cluster. */
+static enum status validate_init(const struct proto_request *request,
+                                 struct violation *out_violation)
+{
+    struct settings settings = settings_default();
+    if (request->voters_wanted != 0) {
+        settings.voters_wanted = request->voters_wanted;
+    }
+    enum status st = settings_validate(&settings, out_violation);
+    if (st != STATUS_OK) {
+        out_violation->field = "voters";
+    } else if (request->has_token_floor && request->token_floor > TOKEN_FLOOR_MAX) {
+        violation_set_u64(out_violation, "token_floor", request->token_floor, RULE_TOKEN_FLOOR);
+        st = STATUS_INVALID;
+    }
+    return st;
+}

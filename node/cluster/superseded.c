@@ -1,0 +1,75 @@
+/* The file says `GENERATION`, or `GENERATION twice`. One that says nothing is a mark as well. */
+#include "node/cluster/superseded.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#define PATH_LEN 4096u
+
+static void path_of(const char *dir, char out_path[PATH_LEN])
+{
+    (void)snprintf(out_path, PATH_LEN, "%s/superseded", dir);
+}
+
+static bool sync_folder(const char *dir)
+{
+    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    bool synced = fd >= 0 && fsync(fd) == 0;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return synced;
+}
+
+void left_behind_mark(const char *dir, enum left_behind how, uint64_t generation)
+{
+    char path[PATH_LEN];
+    path_of(dir, path);
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd >= 0) {
+        (void)dprintf(fd, "%" PRIu64 "%s\n", generation, how == LEFT_BEHIND_TWICE ? " twice" : "");
+        (void)fsync(fd);
+        (void)close(fd);
+        (void)sync_folder(dir);
+    }
+}
+
+enum left_behind left_behind_read(const char *dir, uint64_t *out_generation)
+{
+    char path[PATH_LEN];
+    char word[8] = "";
+    path_of(dir, path);
+    *out_generation = 0;
+    if (access(path, F_OK) != 0) {
+        return LEFT_BEHIND_NOT;
+    }
+    FILE *file = fopen(path, "re");
+    if (file != NULL) {
+        (void)!fscanf(file, "%" SCNu64 " %7s", out_generation, word);
+        (void)fclose(file);
+    }
+    return strcmp(word, "twice") == 0 ? LEFT_BEHIND_TWICE : LEFT_BEHIND_OLDER;
+}
+
+const char *left_behind_why(enum left_behind how)
+{
+    return how == LEFT_BEHIND_TWICE
+               ? "the cluster was recovered twice, here and elsewhere: choose one of the two and "
+                 "recover that once more; empty the directories of all others and let them join"
+               : "the cluster was recovered without this node, whose data must not be used again: "
+                 "empty its directory and let it join";
+}
+
+bool left_behind_forget(const char *dir)
+{
+    char path[PATH_LEN];
+    path_of(dir, path);
+    if (unlink(path) != 0) {
+        return errno == ENOENT;
+    }
+    return sync_folder(dir);
+}

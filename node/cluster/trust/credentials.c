@@ -1,0 +1,600 @@
+/* Lengths stand before the bytes, so that nothing in them has to be looked for or escaped. */
+#include "node/cluster/trust/credentials.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/base/hash.h"
+#include "fsm/base/units.h"
+#include "node/net/tls/session.h"
+
+#define FIRST_LINE   "tenure-credentials "
+#define VERSION      1u
+#define LINE_LEN_MAX 64u
+#define DIGITS_MAX   18u
+#define TERM_BITS    20u /* changes in one term */
+
+/* The one that people gave, and another. */
+#define AUTHORITIES_LEN_MAX (2u * CERTIFICATE_TEXT_LEN_MAX)
+
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+void credentials_wipe(struct buf *text)
+{
+    if (text->base != NULL) {
+        explicit_bzero(text->base, text->cap);
+    }
+    buf_deinit(text);
+}
+
+void credentials_init(struct credentials *credentials)
+{
+    *credentials = (struct credentials){0};
+    buf_init(&credentials->key, CERTIFICATE_TEXT_LEN_MAX);
+    buf_init(&credentials->certificate, CERTIFICATE_TEXT_LEN_MAX);
+    buf_init(&credentials->authorities, AUTHORITIES_LEN_MAX);
+    buf_init(&credentials->authority_key, AUTHORITIES_LEN_MAX);
+}
+
+void credentials_deinit(struct credentials *credentials)
+{
+    credentials_wipe(&credentials->key);
+    credentials_wipe(&credentials->certificate);
+    credentials_wipe(&credentials->authorities);
+    credentials_wipe(&credentials->authority_key);
+    explicit_bzero(credentials->gossip_keys, sizeof credentials->gossip_keys);
+}
+
+static void replace(struct buf *text, struct slice with)
+{
+    credentials_wipe(text);
+    buf_append(text, with.base, with.len);
+}
+
+/* --- certificates ----------------------------------------------------------------------------- */
+
+void credentials_forget_cluster(struct credentials *credentials)
+{
+    struct buf key = credentials->key;
+    buf_init(&credentials->key, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_deinit(credentials);
+    credentials_init(credentials);
+    credentials->key = key;
+}
+
+static enum status sign_own(struct credentials *credentials, const struct certificate_subject *self,
+                            const struct certificate_signer *authority,
+                            struct certificate_why *out_why)
+{
+    struct buf request;
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_request(credentials, &request);
+    enum status st = certificate_sign(authority, buf_slice(&request), self,
+                                      &credentials->certificate, out_why);
+    buf_deinit(&request);
+    if (st == STATUS_OK) {
+        replace(&credentials->authorities, authority->certificate);
+    }
+    return st;
+}
+
+static void begin_trust(struct credentials *credentials, const struct certificate_signer *authority)
+{
+    replace(&credentials->authority_key, authority->key);
+    seal_draw_key(&credentials->gossip_keys[0]);
+    credentials->gossip_key_count = 1;
+    credentials->trust_version = 1;
+}
+
+/* No handshake is tried: a node in plaintext works whatever the machine's policy for TLS is. */
+void credentials_found(struct credentials *credentials, const struct certificate_subject *self,
+                       uint64_t now_s)
+{
+    struct buf key;
+    struct buf authority;
+    struct certificate_why why;
+    buf_init(&key, CERTIFICATE_TEXT_LEN_MAX);
+    buf_init(&authority, CERTIFICATE_TEXT_LEN_MAX);
+    certificate_draw_key(&key);
+    CHECK(certificate_found(buf_slice(&key), self->cluster_id, now_s, &authority) == STATUS_OK);
+    const struct certificate_signer signer = {buf_slice(&key), buf_slice(&authority), now_s};
+    credentials_forget_cluster(credentials);
+    CHECK(sign_own(credentials, self, &signer, &why) == STATUS_OK);
+    begin_trust(credentials, &signer);
+    credentials_wipe(&key);
+    buf_deinit(&authority);
+}
+
+static uint64_t told_s(void *ctx)
+{
+    return *(const uint64_t *)ctx;
+}
+
+/* Have two nodes that show this certificate greet each other. An authority that may sign can still
+ * be one that TLS does not take: by what it is for, whom it may name, or the length of its key. */
+static enum status try_greeting(const struct credentials *credentials,
+                                const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
+                                struct certificate_why *out_why)
+{
+    struct tls_options options = {.key = buf_slice(&credentials->key),
+                                  .certificate = buf_slice(&credentials->certificate),
+                                  .authorities = buf_slice(&credentials->authorities),
+                                  .now_s = told_s,
+                                  .now_ctx = &now_s};
+    memcpy(options.cluster_id, cluster_id, CLUSTER_ID_LEN);
+    return tls_try_handshake(&options, out_why) ? STATUS_OK : STATUS_INVALID;
+}
+
+enum status credentials_found_by(struct credentials *credentials,
+                                 const struct certificate_subject *self,
+                                 const struct certificate_signer *authority,
+                                 struct certificate_why *out_why)
+{
+    credentials_forget_cluster(credentials);
+    if (authority->certificate.len > CERTIFICATE_TEXT_LEN_MAX ||
+        authority->key.len > CERTIFICATE_TEXT_LEN_MAX) {
+        (void)snprintf(out_why->text, sizeof out_why->text,
+                       "the authority's certificate or key is longer than %u bytes",
+                       CERTIFICATE_TEXT_LEN_MAX);
+        return STATUS_INVALID;
+    }
+    if (sign_own(credentials, self, authority, out_why) != STATUS_OK) {
+        return STATUS_INVALID;
+    }
+    if (try_greeting(credentials, self->cluster_id, authority->now_s, out_why) != STATUS_OK) {
+        credentials_forget_cluster(credentials);
+        return STATUS_INVALID;
+    }
+    begin_trust(credentials, authority);
+    return STATUS_OK;
+}
+
+uint64_t credentials_node_id(struct credentials *credentials)
+{
+    struct buf request;
+    uint64_t node_id = 0;
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_request(credentials, &request);
+    CHECK(certificate_node_id(buf_slice(&request), &node_id) == STATUS_OK);
+    buf_deinit(&request);
+    return node_id;
+}
+
+void credentials_request(struct credentials *credentials, struct buf *out_request)
+{
+    if (credentials->key.len == 0) {
+        certificate_draw_key(&credentials->key);
+    }
+    CHECK(certificate_request(buf_slice(&credentials->key), out_request) == STATUS_OK);
+}
+
+enum status credentials_sign(const struct credentials *credentials, struct slice request,
+                             const struct certificate_subject *subject, uint64_t now_s,
+                             struct buf *out_certificate)
+{
+    if (credentials->authority_key.len == 0) {
+        return STATUS_DENIED;
+    }
+    struct certificate_why why;
+    const struct certificate_signer signer = {
+        .key = buf_slice(&credentials->authority_key),
+        .certificate = buf_slice(&credentials->authorities), /* its own is the first */
+        .now_s = now_s,
+    };
+    return certificate_sign(&signer, request, subject, out_certificate, &why);
+}
+
+/* --- the text --------------------------------------------------------------------------------- */
+
+static void write_line(struct buf *out, const char *name, uint64_t number)
+{
+    char line[LINE_LEN_MAX];
+    int len = snprintf(line, sizeof line, "%s%" PRIu64 "\n", name, number);
+    buf_append(out, line, (size_t)len);
+}
+
+static void write_bytes(struct buf *out, const char *name, struct slice bytes)
+{
+    if (bytes.len > 0) {
+        write_line(out, name, bytes.len);
+        buf_append(out, bytes.base, bytes.len);
+        buf_append_u8(out, '\n');
+    }
+}
+
+void credentials_write(const struct credentials *credentials, unsigned parts, struct buf *out)
+{
+    CHECK(out->len == 0 && buf_reserve(out, CREDENTIALS_TEXT_LEN_MAX) != NULL);
+    write_line(out, FIRST_LINE, VERSION);
+    if ((parts & CREDENTIALS_PART_OWN) != 0) {
+        write_bytes(out, "key ", buf_slice(&credentials->key));
+        write_bytes(out, "certificate ", buf_slice(&credentials->certificate));
+    }
+    if ((parts & CREDENTIALS_PART_TRUST) != 0 && credentials->trust_version > 0) {
+        write_line(out, "trust ", credentials->trust_version);
+        write_line(out, "rotation ", credentials->rotation);
+        if (credentials->authority_rotation != CREDENTIALS_ROTATION_NONE) {
+            write_line(out, "authority-rotation ", credentials->authority_rotation);
+        }
+        write_bytes(out, "authorities ", buf_slice(&credentials->authorities));
+        for (unsigned i = 0; i < credentials->gossip_key_count; i++) {
+            write_bytes(out, "gossip-key ",
+                        slice_from(credentials->gossip_keys[i].bytes, SEAL_KEY_LEN));
+        }
+    }
+    if ((parts & CREDENTIALS_PART_SIGNING) != 0) {
+        write_bytes(out, "authority-key ", buf_slice(&credentials->authority_key));
+    }
+    char line[LINE_LEN_MAX];
+    int len = snprintf(line, sizeof line, "crc %08" PRIx32 "\n", crc32c(0, out->base, out->len));
+    buf_append(out, line, (size_t)len);
+}
+
+/* Takes "NAME NUMBER\n" from the front of the text. */
+static bool take_line(struct slice *text, const char *name, uint64_t *out_number)
+{
+    size_t at = strlen(name);
+    uint64_t number = 0;
+    size_t digits = 0;
+    if (!slice_starts_with(*text, slice_text(name))) {
+        return false;
+    }
+    for (; at < text->len && text->base[at] >= '0' && text->base[at] <= '9' && digits < DIGITS_MAX;
+         at++) {
+        number = number * 10 + (uint64_t)(text->base[at] - '0');
+        digits++;
+    }
+    if (digits == 0 || at == text->len || text->base[at] != '\n') {
+        return false;
+    }
+    *text = slice_from(text->base + at + 1, text->len - at - 1);
+    *out_number = number;
+    return true;
+}
+
+/* The same, and the bytes behind it. */
+static bool take_bytes(struct slice *text, const char *name, size_t len_max, struct slice *out)
+{
+    uint64_t len = 0;
+    struct slice rest = *text;
+    if (!take_line(&rest, name, &len) || len > len_max || rest.len <= len ||
+        rest.base[len] != '\n') {
+        return false;
+    }
+    *out = slice_from(rest.base, (size_t)len);
+    *text = slice_from(rest.base + len + 1, rest.len - (size_t)len - 1);
+    return true;
+}
+
+static void take_text(struct slice *text, const char *name, struct buf *out)
+{
+    struct slice bytes;
+    if (take_bytes(text, name, out->len_max, &bytes)) {
+        buf_append(out, bytes.base, bytes.len);
+    }
+}
+
+/* Cuts the last line off if it tells the truth of what is before it. */
+static bool check_crc(struct slice *text)
+{
+    static const size_t line_len = sizeof "crc 01234567\n" - 1;
+    char line[LINE_LEN_MAX];
+    if (text->len < line_len) {
+        return false;
+    }
+    text->len -= line_len;
+    (void)snprintf(line, sizeof line, "crc %08" PRIx32 "\n", crc32c(0, text->base, text->len));
+    return memcmp(text->base + text->len, line, line_len) == 0;
+}
+
+/* Where the last of several PEM texts begins; where there is one, or none: 0. */
+static size_t last_at(struct slice texts)
+{
+    static const char begin[] = "-----BEGIN ";
+    size_t last = 0;
+    for (size_t at = 0; at < texts.len;) {
+        const uint8_t *next = memmem(texts.base + at, texts.len - at, begin, sizeof begin - 1);
+        if (next == NULL) {
+            break;
+        }
+        last = (size_t)(next - texts.base);
+        at = last + 1;
+    }
+    return last;
+}
+
+static struct slice last_of(struct slice texts)
+{
+    size_t at = last_at(texts);
+    return slice_from(texts.base + at, texts.len - at);
+}
+
+/* Whether whoever has this can sign, now and after the next step. */
+static bool can_sign(const struct credentials *credentials, struct slice authority_key)
+{
+    struct slice authorities = buf_slice(&credentials->authorities);
+    return certificate_has_key(authorities, authority_key) &&
+           (credentials->authority_rotation != CREDENTIALS_ROTATION_KNOWN ||
+            certificate_has_key(last_of(authorities), last_of(authority_key)));
+}
+
+static bool is_sound(const struct credentials *credentials)
+{
+    struct slice authorities = buf_slice(&credentials->authorities);
+    struct slice authority_key = buf_slice(&credentials->authority_key);
+    struct slice key = buf_slice(&credentials->key);
+    struct slice certificate = buf_slice(&credentials->certificate);
+    unsigned keys = credentials->rotation == CREDENTIALS_ROTATION_NONE ? 1 : 2;
+    struct certificate_about about;
+    bool trust = credentials->trust_version > 0;
+    if (trust && (certificate_read(authorities, &about) != STATUS_OK || !about.authority ||
+                  credentials->gossip_key_count != keys)) {
+        return false;
+    }
+    struct buf request;
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    bool sound = (trust || (authorities.len == 0 && credentials->gossip_key_count == 0)) &&
+                 (credentials->authority_rotation == CREDENTIALS_ROTATION_NONE ||
+                  (trust && last_at(authorities) > 0)) &&
+                 (authority_key.len == 0 || can_sign(credentials, authority_key)) &&
+                 (key.len == 0 || certificate_request(key, &request) == STATUS_OK) &&
+                 (certificate.len == 0 || certificate_has_key(certificate, key));
+    buf_deinit(&request);
+    return sound;
+}
+
+/* Nothing is accepted that would not have been written like that. */
+static bool is_written_so(const struct credentials *credentials, struct slice text)
+{
+    struct buf again;
+    buf_init(&again, CREDENTIALS_TEXT_LEN_MAX);
+    credentials_write(credentials, CREDENTIALS_PART_ALL, &again);
+    bool same = again.len > text.len && memcmp(again.base, text.base, text.len) == 0;
+    credentials_wipe(&again);
+    return same;
+}
+
+/* In the order in which it was written; what is missing there is empty. */
+enum status credentials_read(struct slice text, struct credentials *out_credentials)
+{
+    uint64_t version = 0;
+    struct slice rest = text;
+    if (text.len == 0 || !take_line(&rest, FIRST_LINE, &version) || version == 0) {
+        return STATUS_MALFORMED;
+    }
+    if (version != VERSION) {
+        return STATUS_INCOMPATIBLE;
+    }
+    if (!check_crc(&text) || rest.base > text.base + text.len) {
+        return STATUS_MALFORMED;
+    }
+    rest.len = (size_t)(text.base + text.len - rest.base);
+    struct credentials *read = out_credentials;
+    take_text(&rest, "key ", &read->key);
+    take_text(&rest, "certificate ", &read->certificate);
+    uint64_t rotation = 0;
+    uint64_t authority_rotation = 0;
+    if (take_line(&rest, "trust ", &read->trust_version) &&
+        (!take_line(&rest, "rotation ", &rotation) || rotation > CREDENTIALS_ROTATION_USED)) {
+        return STATUS_MALFORMED;
+    }
+    if (take_line(&rest, "authority-rotation ", &authority_rotation) &&
+        authority_rotation > CREDENTIALS_ROTATION_USED) {
+        return STATUS_MALFORMED;
+    }
+    read->rotation = (enum credentials_rotation)rotation;
+    read->authority_rotation = (enum credentials_rotation)authority_rotation;
+    take_text(&rest, "authorities ", &read->authorities);
+    struct slice key;
+    while (read->gossip_key_count < SEAL_KEYS_MAX &&
+           take_bytes(&rest, "gossip-key ", SEAL_KEY_LEN, &key)) {
+        if (key.len != SEAL_KEY_LEN) {
+            return STATUS_MALFORMED;
+        }
+        memcpy(read->gossip_keys[read->gossip_key_count++].bytes, key.base, SEAL_KEY_LEN);
+    }
+    take_text(&rest, "authority-key ", &read->authority_key);
+    return rest.len == 0 && is_sound(read) && is_written_so(read, text) ? STATUS_OK
+                                                                        : STATUS_MALFORMED;
+}
+
+/* --- what changes ----------------------------------------------------------------------------- */
+
+/* Whether others who trust these will believe this node. */
+static bool vouches_for_us(const struct credentials *theirs, const struct credentials *ours)
+{
+    struct certificate_about about;
+    if (ours->certificate.len == 0) {
+        return true; /* there is nothing to be believed yet */
+    }
+    struct certificate_why why;
+    struct tls_options options = {.key = buf_slice(&ours->key),
+                                  .certificate = buf_slice(&ours->certificate),
+                                  .authorities = buf_slice(&theirs->authorities)};
+    if (certificate_read(options.certificate, &about) != STATUS_OK) {
+        return false;
+    }
+    memcpy(options.cluster_id, about.cluster_id, CLUSTER_ID_LEN);
+    struct tls *tls = tls_create(&options, &why);
+    tls_destroy(tls);
+    return tls != NULL;
+}
+
+bool credentials_take(struct credentials *credentials, const struct credentials *theirs)
+{
+    bool newer = theirs->trust_version > credentials->trust_version;
+    bool changed = newer && vouches_for_us(theirs, credentials);
+    if (changed) {
+        replace(&credentials->authorities, buf_slice(&theirs->authorities));
+        memcpy(credentials->gossip_keys, theirs->gossip_keys, sizeof theirs->gossip_keys);
+        credentials->gossip_key_count = theirs->gossip_key_count;
+        credentials->rotation = theirs->rotation;
+        credentials->authority_rotation = theirs->authority_rotation;
+        credentials->trust_version = theirs->trust_version;
+    }
+    if (!can_sign(credentials, buf_slice(&credentials->authority_key))) {
+        bool signs = can_sign(credentials, buf_slice(&theirs->authority_key));
+        replace(&credentials->authority_key,
+                signs ? buf_slice(&theirs->authority_key) : (struct slice){0});
+        changed = changed || signs;
+    }
+    return changed;
+}
+
+bool credentials_would_lose_key(const struct credentials *credentials,
+                                const struct credentials *theirs)
+{
+    return theirs->trust_version > credentials->trust_version &&
+           credentials->authority_key.len > 0 && theirs->authority_key.len == 0 &&
+           !can_sign(theirs, buf_slice(&credentials->authority_key));
+}
+
+/* One change more in this term. */
+static void raise_version(struct credentials *credentials, uint64_t term)
+{
+    credentials->trust_version = max_u64(credentials->trust_version + 1, term << TERM_BITS);
+}
+
+bool credentials_claim(struct credentials *credentials, uint64_t term)
+{
+    bool unsaid = credentials->trust_version < term << TERM_BITS;
+    if (unsaid) {
+        raise_version(credentials, term);
+    }
+    return unsaid;
+}
+
+void credentials_rotate(struct credentials *credentials, uint64_t term)
+{
+    struct seal_key *keys = credentials->gossip_keys;
+    struct seal_key old = keys[0];
+    CHECK(credentials->trust_version > 0);
+    switch (credentials->rotation) {
+    case CREDENTIALS_ROTATION_NONE:
+        seal_draw_key(&keys[1]);
+        credentials->gossip_key_count = 2;
+        credentials->rotation = CREDENTIALS_ROTATION_KNOWN;
+        break;
+    case CREDENTIALS_ROTATION_KNOWN:
+        keys[0] = keys[1];
+        keys[1] = old;
+        credentials->rotation = CREDENTIALS_ROTATION_USED;
+        break;
+    case CREDENTIALS_ROTATION_USED:
+        explicit_bzero(&keys[1], sizeof keys[1]);
+        credentials->gossip_key_count = 1;
+        credentials->rotation = CREDENTIALS_ROTATION_NONE;
+        break;
+    }
+    explicit_bzero(&old, sizeof old);
+    raise_version(credentials, term);
+}
+
+/* Draw an authority, behind the one that there is. */
+static void add_authority(struct credentials *credentials, const uint8_t cluster_id[CLUSTER_ID_LEN],
+                          uint64_t now_s)
+{
+    struct buf key;
+    buf_init(&key, CERTIFICATE_TEXT_LEN_MAX);
+    certificate_draw_key(&key);
+    buf_append_u8(&credentials->authorities, '\n'); /* what people gave may end without one */
+    buf_append_u8(&credentials->authority_key, '\n');
+    CHECK(certificate_found(buf_slice(&key), cluster_id, now_s, &credentials->authorities) ==
+          STATUS_OK);
+    buf_append(&credentials->authority_key, key.base, key.len);
+    CHECK(!buf_overflown(&credentials->authorities) && !buf_overflown(&credentials->authority_key));
+    credentials_wipe(&key);
+}
+
+/* Let the last one sign, and forget the key of the one that did. */
+static void use_last_authority(struct credentials *credentials)
+{
+    struct buf texts;
+    buf_init(&texts, AUTHORITIES_LEN_MAX);
+    struct slice authorities = buf_slice(&credentials->authorities);
+    struct slice last = last_of(authorities);
+    buf_append(&texts, last.base, last.len);
+    buf_append(&texts, authorities.base, authorities.len - last.len);
+    replace(&credentials->authorities, buf_slice(&texts));
+    buf_clear(&texts);
+    last = last_of(buf_slice(&credentials->authority_key));
+    buf_append(&texts, last.base, last.len);
+    replace(&credentials->authority_key, buf_slice(&texts));
+    credentials_wipe(&texts);
+}
+
+/* Of the one before there may be several, each signed by the next. */
+static void keep_first_authority(struct credentials *credentials)
+{
+    struct buf *authorities = &credentials->authorities;
+    while (last_at(buf_slice(authorities)) > 0) {
+        authorities->len = last_at(buf_slice(authorities));
+    }
+}
+
+void credentials_rotate_authority(struct credentials *credentials,
+                                  const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
+                                  uint64_t term)
+{
+    CHECK(can_sign(credentials, buf_slice(&credentials->authority_key)));
+    switch (credentials->authority_rotation) {
+    case CREDENTIALS_ROTATION_NONE:
+        add_authority(credentials, cluster_id, now_s);
+        credentials->authority_rotation = CREDENTIALS_ROTATION_KNOWN;
+        break;
+    case CREDENTIALS_ROTATION_KNOWN:
+        use_last_authority(credentials);
+        credentials->authority_rotation = CREDENTIALS_ROTATION_USED;
+        break;
+    case CREDENTIALS_ROTATION_USED:
+        keep_first_authority(credentials);
+        credentials->authority_rotation = CREDENTIALS_ROTATION_NONE;
+        break;
+    }
+    raise_version(credentials, term);
+}
+
+bool credentials_is_superseded(const struct credentials *credentials)
+{
+    return credentials->authority_rotation == CREDENTIALS_ROTATION_USED &&
+           !certificate_is_signed_by(buf_slice(&credentials->certificate),
+                                     buf_slice(&credentials->authorities));
+}
+
+/* Reading the node's own one takes a millisecond, which is much for an idle node that looks every
+ * five seconds. */
+static bool read_own(struct credentials *credentials, struct certificate_about *out_about)
+{
+    struct slice text = buf_slice(&credentials->certificate);
+    uint64_t hash = hash64(1, text.base, text.len);
+    if (credentials->own_hash != hash) {
+        struct certificate_about about;
+        if (certificate_read(text, &about) != STATUS_OK) {
+            return false;
+        }
+        credentials->own = about;
+        credentials->own_hash = hash;
+    }
+    *out_about = credentials->own;
+    return true;
+}
+
+/* One that begins or ends with its authority is followed by none that begins earlier or ends later:
+ * it would be due again at once. A certificate that is not valid yet was made under a clock that
+ * went wrong. */
+bool credentials_is_due(struct credentials *credentials, uint64_t now_s)
+{
+    struct certificate_about own;
+    struct certificate_about authority;
+    if (!read_own(credentials, &own)) {
+        return false;
+    }
+    bool early = now_s < own.from_s;
+    if ((!early && now_s < certificate_renewal_s(&own)) ||
+        certificate_read(buf_slice(&credentials->authorities), &authority) != STATUS_OK) {
+        return false;
+    }
+    return early ? authority.from_s < own.from_s : own.until_s < authority.until_s;
+}

@@ -1,0 +1,488 @@
+/* The table `specs` is everything there is to know of an option; file, command line, --help and the
+ * printed configuration all walk over it. What its value may be is config_value.c's.
+ *
+ * libconfig reads the file, after a scan of ours: it would wrap long numbers,
+ * read further files for @include, and nest as deep as its stack goes. */
+#include "node/config/config.h"
+
+#include <inttypes.h>
+#include <libconfig.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+#include "fsm/base/violation.h"
+#include "node/config/config_scan.h"
+#include "node/config/config_text.h"
+#include "node/config/config_value.h"
+#include "node/os/endpoint.h"
+
+#define FILE_NAME_SHOWN 256u
+#define FIELD_SHOWN 64u
+#define NO              "no-" /* turns a switch off on the command line */
+#define NO_LEN          (sizeof NO - 1)
+
+#define DATA_DEFAULT "/var/lib/tenure"
+#define SOCKET_DEFAULT "/run/tenure/api.sock"
+#define LISTEN_DEFAULT "127.0.0.1:7420"
+
+_Static_assert(CONFIG_ENDPOINT_LEN_MAX == ENDPOINT_TEXT_LEN_MAX, "a name can be configured");
+
+#define AT(member) offsetof(struct config, member)
+
+static const struct spec specs[] = {
+    {"data", KIND_PATH, AT(data), 1, CONFIG_PATH_LEN_MAX,
+     "must be a path of 1..1023 bytes without control characters", "the data directory"},
+    {"socket", KIND_PATH, AT(socket), 1, CONFIG_SOCKET_LEN_MAX,
+     "must be a path of 1..107 bytes without control characters",
+     "the unix socket of the local API"},
+    {"socket_mode", KIND_MODE, AT(socket_mode), 0, 0777,
+     "must be three or four octal digits as text, \"0000\"..\"0777\"",
+     "who may connect to the socket"},
+    {"socket_group", KIND_NAME, AT(socket_group), 0, CONFIG_NAME_LEN_MAX,
+     "must be a group's name or number, at most 64 of [A-Za-z0-9._-]",
+     "group of the socket; empty: the process' own"},
+    {"insecure_socket_folder", KIND_SWITCH, AT(insecure_socket_folder), 0, 1,
+     "must be true or false",
+     "allow a folder for the socket in which every user may replace files; a mount point always "
+     "is"},
+    {"listen", KIND_ADDRESS, AT(listen), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE,
+     "where other nodes connect to this one; port 0: any free one; empty: at the port that is "
+     "advertised, on all addresses, or on loopback where that is; without both at " LISTEN_DEFAULT},
+    {"advertise", KIND_ENDPOINT, AT(advertise), 0, CONFIG_ENDPOINT_LEN_MAX, ENDPOINT_RULE,
+     "where other nodes reach this one; empty: the address listened on"},
+    {"join", KIND_ENDPOINTS, AT(join), 0, CONFIG_JOIN_MAX,
+     "must be a join token, or 1..16 places, each NAME:PORT, IPv4:PORT or [IPv6]:PORT",
+     "what `tenure cluster invite` printed, to become a member; or where to look for members, also "
+     "of one's own cluster"},
+    {"join_file", KIND_PATH, AT(join_file), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters",
+     "a file with a join token, which others could read off the command line; empty: none"},
+    {"name", KIND_NAME, AT(name), 0, CONFIG_NAME_LEN_MAX, "must be at most 64 of [A-Za-z0-9._-]",
+     "the node's name for people, no other node's; empty: the host's and the port"},
+    {"zone", KIND_NAME, AT(zone), 0, CONFIG_ZONE_LEN_MAX, "must be at most 32 of [A-Za-z0-9._-]",
+     "what fails together with this node, like a rack: voters are spread over zones"},
+    {"no_vote", KIND_SWITCH, AT(no_vote), 0, 1, "must be true or false",
+     "never let this node vote"},
+    {"voters", KIND_COUNT, AT(voters), 1, 5, "must be 1, 3 or 5",
+     "designed number of voters of a cluster that is born here"},
+    {"tls", KIND_SWITCH, AT(tls), 0, 1, "must be true or false",
+     "nodes prove to each other who they are, and encrypt; without, on loopback only"},
+    {"insecure_network", KIND_SWITCH, AT(insecure_network), 0, 1, "must be true or false",
+     "no TLS, and any address all the same: for tests and closed networks"},
+    {"log_level", KIND_WORD, AT(log_level), 0, 3, "must be error, warn, info or debug",
+     "this and what is more urgent is logged"},
+    {"tick", KIND_DURATION, AT(tick_ms), 10, 1000, "must be a duration like 50ms or 1s in 10ms..1s",
+     "how often a leader tells its followers"},
+    {"election", KIND_DURATION, AT(election_ms), 100, 10000,
+     "must be a duration like 500ms or 2s in 100ms..10s",
+     "how long a follower waits for a silent leader; at least four ticks"},
+    {"snapshot_entries", KIND_COUNT, AT(snapshot_entries), 0, 100000000,
+     "must be an integer in 0..100000000", "a snapshot each so many entries; 0: the default"},
+    {"snapshot_bytes", KIND_SIZE, AT(snapshot_bytes), 0, 64 * 1024 * MIB,
+     "must be a size like 512KiB, 64MiB or 1GiB in 0B..64GiB",
+     "or each so many bytes of log, whichever is first; 0B: the default"},
+    {"reserve", KIND_SIZE, AT(reserve_bytes), MIB, 16 * 1024 * MIB,
+     "must be a size like 512KiB, 64MiB or 1GiB in 1MiB..16GiB",
+     "disk space kept back, to be able to stop in order on a full disk"},
+    {"connections_max", KIND_COUNT, AT(connections_max), 0, 16384, "must be an integer in 0..16384",
+     "connections of the local API; 0: as many as the limit of open files allows"},
+};
+
+#define SPEC_COUNT (sizeof specs / sizeof specs[0])
+
+static bool is_negated(const char *option);
+static const struct spec *find_spec(const char *name, char separator);
+static enum status parse_text(struct config *config, const char *name, const char *text,
+                              struct config_error *out_error);
+static enum status read_settings(struct config *config, const char *name, const config_t *parsed,
+                                 struct config_error *out_error);
+static struct value value_of(const config_setting_t *setting, struct buf *scratch);
+static enum status refuse_address(const char *field, const char *address, const char *rule,
+                                  struct config_error *out_error);
+static void choose_listen(struct config *config);
+static enum status validate_listen(const struct config *config, struct config_error *out_error);
+static enum status validate_reachable(const struct config *config, const char *field,
+                                      const char *text, struct config_error *out_error);
+
+/* `file` as far as a terminal may see it. */
+static void say(struct config_error *out_error, const char *file, unsigned line, const char *text)
+{
+    char shown[FILE_NAME_SHOWN];
+    size_t len = strnlen(file, sizeof shown - 1);
+    for (size_t i = 0; i < len; i++) {
+        shown[i] = file[i] >= 0x20 && file[i] < 0x7f ? file[i] : '?';
+    }
+    shown[len] = '\0';
+    if (line > 0) {
+        (void)snprintf(out_error->text, sizeof out_error->text, "%s:%u: %s", shown, line, text);
+    } else {
+        (void)snprintf(out_error->text, sizeof out_error->text, "%s: %s", shown, text);
+    }
+}
+
+/* A number that is too long is named with its field and the field's rule, like any other value. */
+static void say_scan(struct config_error *out_error, const char *file,
+                     const struct config_scan *scan)
+{
+    char field[FIELD_SHOWN];
+    char text[CONFIG_ERROR_LEN];
+    size_t len = min_u64(scan->name.len, sizeof field - 1);
+    if (len > 0) {
+        memcpy(field, scan->name.base, len);
+    }
+    field[len] = '\0';
+    const struct spec *spec = scan->number.len > 0 ? find_spec(field, '_') : NULL;
+    if (spec == NULL) {
+        say(out_error, file, scan->line, scan->why);
+        return;
+    }
+    struct violation violation;
+    violation_set(&violation, spec->name, scan->number, spec->rule);
+    (void)snprintf(text, sizeof text, "%s: %s: %s", spec->name, violation.value, violation.rule);
+    say(out_error, file, scan->line, text);
+}
+
+void node_config_init(struct config *config)
+{
+    /* Padding too: two configurations that say the same are the same bytes. */
+    memset(config, 0, sizeof *config);
+    memcpy(config->data, DATA_DEFAULT, sizeof DATA_DEFAULT);
+    memcpy(config->socket, SOCKET_DEFAULT, sizeof SOCKET_DEFAULT);
+    config->socket_mode = 0600;
+    config->voters = 3;
+    config->tls = true;
+    config->log_level = 2;
+    config->tick_ms = 50;
+    config->election_ms = 500;
+    config->reserve_bytes = 64 * MIB;
+}
+
+enum status node_config_text(struct config *config, const char *name, struct slice text,
+                             struct config_error *out_error)
+{
+    if (text.len > CONFIG_TEXT_LEN_MAX) {
+        say(out_error, name, 0, "too long for a configuration file");
+        return STATUS_INVALID;
+    }
+    struct buf plain;
+    buf_init(&plain, 2 * CONFIG_TEXT_LEN_MAX + 2);
+    config_text_decode(text, &plain);
+    struct config_scan scan;
+    config_scan(buf_slice(&plain), plain.len_max, &scan);
+    enum status st = STATUS_INVALID;
+    if (scan.why != NULL) {
+        say_scan(out_error, name, &scan);
+    } else {
+        if (scan.ends_in_comment) {
+            buf_append_u8(&plain, '\n'); /* libconfig knows no comment without a line end */
+        }
+        buf_append_u8(&plain, '\0');
+        CHECK(!buf_overflown(&plain));
+        st = parse_text(config, name, (const char *)plain.base, out_error);
+    }
+    buf_deinit(&plain);
+    return st;
+}
+
+static enum status parse_text(struct config *config, const char *name, const char *text,
+                              struct config_error *out_error)
+{
+    config_t parsed;
+    config_init(&parsed);
+    enum status st;
+    if (config_read_string(&parsed, text) != CONFIG_TRUE) {
+        int line = config_error_line(&parsed);
+        say(out_error, name, line > 0 ? (unsigned)line : 0, config_error_text(&parsed));
+        st = STATUS_INVALID;
+    } else {
+        st = read_settings(config, name, &parsed, out_error);
+    }
+    config_destroy(&parsed);
+    return st;
+}
+
+enum status node_config_option(struct config *config, const char *option, const char *value,
+                               struct config_error *out_error)
+{
+    char where[FILE_NAME_SHOWN];
+    (void)snprintf(where, sizeof where, "--%s", option);
+    bool off = is_negated(option);
+    const struct spec *spec = find_spec(off ? option + NO_LEN : option, '-');
+    if (spec == NULL) {
+        say(out_error, where, 0, "unknown option");
+        return STATUS_INVALID;
+    }
+    if (value == NULL && spec->kind != KIND_SWITCH) {
+        say(out_error, where, 0, "needs a value");
+        return STATUS_INVALID;
+    }
+    struct value given = {.kind = VALUE_KIND_TEXT, .from_line = true,
+                          .text = slice_text(value != NULL ? value : "true")};
+    if (off) {
+        given = (struct value){.kind = VALUE_KIND_BOOL};
+    }
+    struct violation violation;
+    if (config_value_set(config, spec, &given, &violation) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    char text[CONFIG_ERROR_LEN];
+    (void)snprintf(text, sizeof text, "%s: %s", violation.value, violation.rule);
+    say(out_error, where, 0, text);
+    return STATUS_INVALID;
+}
+
+bool node_config_option_is_switch(const char *option)
+{
+    const struct spec *spec = find_spec(option, '-');
+    return (spec != NULL && spec->kind == KIND_SWITCH) || is_negated(option);
+}
+
+static bool is_negated(const char *option)
+{
+    const struct spec *spec =
+        strncmp(option, NO, NO_LEN) == 0 ? find_spec(option + NO_LEN, '-') : NULL;
+    return spec != NULL && spec->kind == KIND_SWITCH;
+}
+
+bool node_config_sealed(const struct config *config)
+{
+    return config->tls && !config->insecure_network;
+}
+
+bool node_config_needs_proxy(const struct config *config)
+{
+    struct address listen;
+    struct address advertised;
+    return address_parse(slice_text(config->listen), &listen) == STATUS_OK &&
+           address_parse(slice_text(config->advertise), &advertised) == STATUS_OK &&
+           address_is_loopback(&listen) && !address_is_loopback(&advertised);
+}
+
+enum status node_config_validate(struct config *config, struct config_error *out_error)
+{
+    if (config->election_ms < 4 * config->tick_ms) {
+        char text[CONFIG_ERROR_LEN];
+        (void)snprintf(text, sizeof text, "%" PRIu64 "ms: must be at least four ticks (4 x %" PRIu64
+                       "ms)", config->election_ms, config->tick_ms);
+        say(out_error, "election", 0, text);
+        return STATUS_INVALID;
+    }
+    choose_listen(config);
+    enum status st = validate_listen(config, out_error);
+    if (st == STATUS_OK && config->advertise[0] != '\0') {
+        st = validate_reachable(config, "advertise", config->advertise, out_error);
+    }
+    for (unsigned i = 0; i < config->join_count && st == STATUS_OK; i++) {
+        st = validate_reachable(config, "join", config->join[i], out_error);
+    }
+    if (st == STATUS_OK && config->join_token[0] != '\0' && !node_config_sealed(config)) {
+        say(out_error, "join", 0, "a join token is for a cluster with TLS: this node is without");
+        st = STATUS_INVALID;
+    }
+    return st;
+}
+
+void node_config_help(struct buf *out)
+{
+    struct config defaults;
+    node_config_init(&defaults);
+    for (size_t i = 0; i < SPEC_COUNT; i++) {
+        const struct spec *spec = &specs[i];
+        bool on =
+            spec->kind == KIND_SWITCH && *((const bool *)(const void *)&defaults + spec->offset);
+        config_append(out, on ? "  --" NO : "  --");
+        for (const char *at = spec->name; *at != '\0'; at++) {
+            buf_append_u8(out, (uint8_t)(*at == '_' ? '-' : *at));
+        }
+        config_append(out, spec->kind == KIND_SWITCH ? "\n      " : " VALUE\n      ");
+        config_append(out, spec->help);
+        config_append(out, "\n      ");
+        config_append(out, spec->rule);
+        config_append(out, "; default ");
+        config_value_print(&defaults, spec, out);
+        config_append(out, "\n");
+    }
+}
+
+void node_config_print(const struct config *config, struct buf *out)
+{
+    for (size_t i = 0; i < SPEC_COUNT; i++) {
+        if (specs[i].kind == KIND_ENDPOINTS && config->join_count == 0 &&
+            config->join_token[0] == '\0') {
+            continue; /* an empty list is no value; absent is */
+        }
+        config_append(out, specs[i].name);
+        config_append(out, " = ");
+        config_value_print(config, &specs[i], out);
+        config_append(out, "\n");
+    }
+}
+
+/* The option of that name, in which `separator` stands for each underscore. */
+static const struct spec *find_spec(const char *name, char separator)
+{
+    for (size_t i = 0; i < SPEC_COUNT; i++) {
+        const char *own = specs[i].name;
+        size_t at = 0;
+        while (own[at] != '\0' && name[at] == (own[at] == '_' ? separator : own[at])) {
+            at++;
+        }
+        if (own[at] == '\0' && name[at] == '\0') {
+            return &specs[i];
+        }
+    }
+    return NULL;
+}
+
+static enum status read_settings(struct config *config, const char *name, const config_t *parsed,
+                                 struct config_error *out_error)
+{
+    struct buf scratch;
+    buf_init(&scratch, CONFIG_TEXT_LEN_MAX * 2);
+    const config_setting_t *root = config_root_setting(parsed);
+    enum status st = STATUS_OK;
+    for (unsigned i = 0; st == STATUS_OK && i < (unsigned)config_setting_length(root); i++) {
+        const config_setting_t *setting = config_setting_get_elem(root, i);
+        const char *field = config_setting_name(setting);
+        const struct spec *spec = find_spec(field, '_');
+        char text[CONFIG_ERROR_LEN];
+        struct violation violation;
+        struct value value = value_of(setting, &scratch);
+        if (spec == NULL) {
+            (void)snprintf(text, sizeof text, "%.64s: unknown option", field);
+            st = STATUS_INVALID;
+        } else if (config_value_set(config, spec, &value, &violation) != STATUS_OK) {
+            (void)snprintf(text, sizeof text, "%s: %s: %s", spec->name, violation.value,
+                           violation.rule);
+            st = STATUS_INVALID;
+        }
+        if (st != STATUS_OK) {
+            say(out_error, name, config_setting_source_line(setting), text);
+        }
+    }
+    buf_deinit(&scratch);
+    return st;
+}
+
+/* An array of texts becomes one text with commas in `scratch`. */
+static struct value value_of(const config_setting_t *setting, struct buf *scratch)
+{
+    struct value value = {.kind = VALUE_KIND_OTHER, .what = "a group"};
+    int type = config_setting_type(setting);
+    if (type == CONFIG_TYPE_STRING) {
+        value.kind = VALUE_KIND_TEXT;
+        value.text = slice_text(config_setting_get_string(setting));
+    } else if (type == CONFIG_TYPE_INT || type == CONFIG_TYPE_INT64) {
+        value.kind = VALUE_KIND_INTEGER;
+        value.number = config_setting_get_int64(setting);
+    } else if (type == CONFIG_TYPE_BOOL) {
+        value.kind = VALUE_KIND_BOOL;
+        value.truth = config_setting_get_bool(setting) != 0;
+    } else if (type == CONFIG_TYPE_FLOAT) {
+        value.what = "a floating-point number";
+    } else if (type == CONFIG_TYPE_ARRAY || type == CONFIG_TYPE_LIST) {
+        value.what = "a list of something else than text";
+        buf_clear(scratch);
+        int count = config_setting_length(setting);
+        for (int i = 0; i < count; i++) {
+            const char *element = config_setting_get_string_elem(setting, i);
+            if (element == NULL || strchr(element, ',') != NULL) {
+                return value;
+            }
+            config_append(scratch, i > 0 ? "," : "");
+            config_append(scratch, element);
+        }
+        value.kind = VALUE_KIND_TEXT;
+        value.text = buf_slice(scratch);
+    }
+    return value;
+}
+
+static enum status refuse_address(const char *field, const char *address, const char *rule,
+                                  struct config_error *out_error)
+{
+    char text[CONFIG_ERROR_LEN];
+    (void)snprintf(text, sizeof text, "%s: %s", address, rule);
+    say(out_error, field, 0, text);
+    return STATUS_INVALID;
+}
+
+#define NEEDS_INSECURE "is not a loopback address: needs TLS, or insecure_network"
+
+/* Others than this machine may be reached. */
+static bool open_to_all(const struct config *config)
+{
+    return config->tls || config->insecure_network;
+}
+
+/* Whoever says where others reach the node wants it to be found there. Not at that address alone:
+ * it may be one that a router turns into another, and a name may stand for another tomorrow. Who is
+ * found on this machine only listens on no other. */
+static void choose_listen(struct config *config)
+{
+    struct endpoint to = {0};
+    if (config->listen[0] != '\0') {
+        return;
+    }
+    if (config->advertise[0] != '\0') {
+        CHECK(endpoint_parse(slice_text(config->advertise), &to) == STATUS_OK);
+    }
+    bool here = to.name[0] == '\0' && address_is_loopback(&to.address);
+    if (to.address.port == 0) {
+        memcpy(config->listen, LISTEN_DEFAULT, sizeof LISTEN_DEFAULT);
+    } else if (here) {
+        address_format(&to.address, config->listen);
+    } else if (!open_to_all(config)) {
+        (void)snprintf(config->listen, sizeof config->listen, "127.0.0.1:%u",
+                       (unsigned)to.address.port);
+    } else {
+        config->listen_both_families = to.name[0] != '\0';
+        (void)snprintf(config->listen, sizeof config->listen, "%s:%u",
+                       to.address.v6 || config->listen_both_families ? "[::]" : "0.0.0.0",
+                       (unsigned)to.address.port);
+    }
+}
+
+static enum status validate_listen(const struct config *config, struct config_error *out_error)
+{
+    struct address address;
+    CHECK(address_parse(slice_text(config->listen), &address) == STATUS_OK);
+    if (!address_is_loopback(&address) && !open_to_all(config)) {
+        return refuse_address("listen", config->listen, NEEDS_INSECURE, out_error);
+    }
+    if (address_is_any(&address) && config->advertise[0] == '\0') {
+        return refuse_address("listen", config->listen,
+                              "needs advertise: others can't reach this node at every address",
+                              out_error);
+    }
+    struct endpoint advertised;
+    if (address.port == 0 && config->advertise[0] != '\0' &&
+        endpoint_parse(slice_text(config->advertise), &advertised) == STATUS_OK &&
+        advertised.name[0] != '\0') {
+        return refuse_address("listen", config->listen,
+                              "needs a port in 1..65535 where a name is advertised", out_error);
+    }
+    return STATUS_OK;
+}
+
+static enum status validate_reachable(const struct config *config, const char *field,
+                                      const char *text, struct config_error *out_error)
+{
+    struct endpoint endpoint;
+    CHECK(endpoint_parse(slice_text(text), &endpoint) == STATUS_OK);
+    bool named = endpoint.name[0] != '\0'; /* what it stands for is judged whenever it is known */
+    if (!named && address_is_any(&endpoint.address)) {
+        return refuse_address(field, text, "is no address that can be reached", out_error);
+    }
+    if (endpoint.address.port == 0) {
+        return refuse_address(field, text, "needs a port in 1..65535", out_error);
+    }
+    if (!named && !address_is_loopback(&endpoint.address) && !open_to_all(config)) {
+        return refuse_address(field, text, NEEDS_INSECURE, out_error);
+    }
+    return STATUS_OK;
+}

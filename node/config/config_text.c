@@ -1,0 +1,154 @@
+/* UTF-16 is decoded here because iconv(3) loads it from a module, which small images lack. It is
+ * what `tenure cluster invite > FILE` leaves in Windows PowerShell. */
+#include "node/config/config_text.h"
+
+#include <string.h>
+
+#include "node/config/config.h"
+
+#define BYTE_ORDER_MARK 0xfeffu
+#define BOM_UTF8        "\xef\xbb\xbf"
+#define TOKEN_START_LEN (sizeof CONFIG_TOKEN_START - 1)
+#define PUBLIC_LEN      64u /* characters of a token's text before its secret */
+#define PIECE_LEN_MIN   20u /* any end of a token with a bit of its secret is longer */
+#define HIDDEN          "[hidden]"
+
+_Static_assert(sizeof HIDDEN <= PIECE_LEN_MIN, "a message never grows");
+
+static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at);
+static void append_utf8(uint32_t code, struct buf *out);
+static size_t word_len(struct slice text);
+static bool looks_random(struct slice word);
+
+void config_text_decode(struct slice file, struct buf *out)
+{
+    /* Without a mark, the first character tells: it is ASCII in every file that we read. */
+    bool even = file.len >= 2 && file.len % 2 == 0;
+    bool big = slice_starts_with(file, slice_text("\xfe\xff")) ||
+               (even && file.base[0] == 0 && file.base[1] != 0);
+    bool wide = big || slice_starts_with(file, slice_text("\xff\xfe")) ||
+                (even && file.base[0] != 0 && file.base[1] == 0);
+    size_t at = slice_starts_with(file, slice_text(BOM_UTF8)) ? sizeof BOM_UTF8 - 1 : 0;
+    uint32_t previous = 0;
+    while (at < file.len) {
+        uint32_t code = wide ? next_utf16(file, big, &at) : file.base[at++];
+        bool skipped = (code == '\n' && previous == '\r') || (code == BYTE_ORDER_MARK && at == 2) ||
+                       (code == 0x1a && at == file.len); /* the end of file of DOS */
+        previous = code;
+        if (skipped) {
+            continue;
+        }
+        if (wide && code >= 0x80) {
+            append_utf8(code, out);
+        } else {
+            buf_append_u8(out, code == '\r' ? '\n' : (uint8_t)code);
+        }
+    }
+}
+
+struct slice config_text_trim(struct slice text)
+{
+    static const char *const spaces[] = {" ",        "\t",           "\r",    "\n",
+                                         "\xc2\xa0", "\xe2\x80\x8b", BOM_UTF8};
+    for (size_t before = SIZE_MAX; text.len < before;) {
+        before = text.len;
+        for (size_t i = 0; i < sizeof spaces / sizeof spaces[0]; i++) {
+            struct slice space = slice_text(spaces[i]);
+            if (slice_starts_with(text, space)) {
+                text = slice_from(text.base + space.len, text.len - space.len);
+            }
+            if (text.len >= space.len &&
+                memcmp(text.base + text.len - space.len, space.base, space.len) == 0) {
+                text.len -= space.len;
+            }
+        }
+    }
+    return text;
+}
+
+bool config_text_has_token(struct slice text)
+{
+    for (size_t at = 0; at < text.len; at++) {
+        struct slice rest = slice_from(text.base + at, text.len - at);
+        if (slice_starts_with(rest, slice_text(CONFIG_TOKEN_START "1-")) &&
+            word_len(rest) > TOKEN_START_LEN + PUBLIC_LEN) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A token whose prefix is damaged, or that a line break split, is still base64 of random bytes.
+ * Parts of a path look like that only by chance, and the reader needs them. */
+void config_text_redact(char *message)
+{
+    for (char *at = message; *at != '\0';) {
+        struct slice word = slice_from(at, word_len(slice_text(at)));
+        bool in_path = (at > message && at[-1] == '/') || at[word.len] == '/';
+        bool prefixed = memmem(at, word.len, CONFIG_TOKEN_START "1-", TOKEN_START_LEN + 2) != NULL;
+        if (!looks_random(word) || (in_path && !prefixed)) {
+            at += word.len > 0 ? word.len : 1;
+            continue;
+        }
+        size_t len = sizeof HIDDEN - 1;
+        memmove(at + len, at + word.len, strlen(at + word.len) + 1);
+        memcpy(at, HIDDEN, len);
+        at += len;
+    }
+}
+
+static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at)
+{
+    uint32_t high = 0; /* a surrogate that waits for its partner */
+    while (*at + 2 <= file.len) {
+        const uint8_t *bytes = file.base + *at;
+        uint32_t unit = (uint32_t)bytes[big_endian ? 0 : 1] << 8 | bytes[big_endian ? 1 : 0];
+        bool low = unit >= 0xdc00 && unit <= 0xdfff;
+        *at += 2;
+        if (high != 0) {
+            return low ? 0x10000 + ((high - 0xd800) << 10) + (unit - 0xdc00) : 0;
+        }
+        if (unit < 0xd800 || unit > 0xdbff) {
+            return low ? 0 : unit;
+        }
+        high = unit;
+    }
+    *at = file.len;
+    return 0;
+}
+
+/* For code points from U+0080 on. */
+static void append_utf8(uint32_t code, struct buf *out)
+{
+    static const uint8_t leads[] = {0, 0xc0, 0xe0, 0xf0};
+    unsigned more = code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
+    buf_append_u8(out, (uint8_t)(leads[more] | code >> (6 * more)));
+    while (more-- > 0) {
+        buf_append_u8(out, (uint8_t)(0x80 | (code >> (6 * more) & 0x3f)));
+    }
+}
+
+/* How many base64url characters the text begins with. */
+static size_t word_len(struct slice text)
+{
+    size_t len = 0;
+    for (; len < text.len; len++) {
+        uint8_t byte = text.base[len];
+        bool letter = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+        if (!letter && (byte < '0' || byte > '9') && byte != '-' && byte != '_') {
+            break;
+        }
+    }
+    return len;
+}
+
+static bool looks_random(struct slice word)
+{
+    bool lower = false;
+    bool upper = false;
+    for (size_t i = 0; i < word.len; i++) {
+        lower = lower || (word.base[i] >= 'a' && word.base[i] <= 'z');
+        upper = upper || (word.base[i] >= 'A' && word.base[i] <= 'Z');
+    }
+    return word.len >= PIECE_LEN_MIN && lower && upper;
+}

@@ -1,0 +1,22 @@
+/* Configuration and token text as editors save it and people paste it. Pure. */
+#ifndef NODE_CONFIG_CONFIG_TEXT_H_
+#define NODE_CONFIG_CONFIG_TEXT_H_
+
+#include "fsm/base/buf.h"
+#include "fsm/base/slice.h"
+
+/* Appends the contents of a text file as UTF-8 with LF line ends, at most twice as many bytes. The
+ * file is UTF-8 or UTF-16, with or without a byte order mark, and its lines end in LF, CR LF or CR.
+ * A broken UTF-16 sequence becomes a NUL, which no reader accepts. */
+void config_text_decode(struct slice file, struct buf *out);
+
+/* Without the white space around it, including no-break and zero-width spaces. */
+struct slice config_text_trim(struct slice text);
+
+/* True if the text contains a join token, or enough of one to reach its secret. */
+bool config_text_has_token(struct slice text);
+
+/* Replaces in a message every word that could be a join token or a piece of one. */
+void config_text_redact(char *message);
+
+#endif

@@ -1,0 +1,370 @@
+/* The values of options: each kind has its own syntax, and a way to print it that reads back as the
+ * same value. */
+#include "node/config/config_value.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/base/units.h"
+#include "node/config/config_text.h"
+#include "node/os/endpoint.h"
+
+#define DIGITS_MAX  18u /* any such number fits 63 bits */
+#define TOKEN_SHOWN 22  /* into the cluster's id, behind which the secret is */
+
+struct unit {
+    const char *name;
+    uint64_t factor;
+};
+
+static const char *const level_words[] = {"error", "warn", "info", "debug", NULL};
+
+/* Smallest first: printing takes the largest that divides. */
+static const struct unit duration_units[] = {
+    {"ms", 1}, {"s", MS_PER_S}, {"m", 60 * MS_PER_S}, {"h", 3600 * MS_PER_S}, {NULL, 0}};
+static const struct unit size_units[] = {
+    {"B", 1}, {"KiB", KIB}, {"MiB", MIB}, {"GiB", 1024 * MIB}, {NULL, 0}};
+
+static bool set_text(void *field, const struct spec *spec, struct slice text);
+static bool set_number(void *field, const struct spec *spec, const struct value *value);
+static bool set_token(struct config *config, struct slice text);
+static bool set_endpoints(struct config *config, struct slice text);
+static bool parse_number(struct slice text, uint64_t *out_number);
+static bool parse_quantity(struct slice text, const struct unit *units, uint64_t *out_number);
+static bool parse_mode(struct slice text, uint32_t *out_mode);
+static bool is_name(struct slice text);
+static bool is_path(struct slice text);
+static bool is_address(struct slice text);
+static bool is_endpoint(struct slice text);
+static void violate(const struct spec *spec, const struct value *value, struct violation *out);
+static void print_quantity(uint64_t number, const struct unit *units, struct buf *out);
+
+enum status config_value_set(struct config *config, const struct spec *spec,
+                             const struct value *value, struct violation *out_violation)
+{
+    void *field = (char *)config + spec->offset;
+    bool text = value->kind == VALUE_KIND_TEXT;
+    bool done = false;
+    if (text && spec->kind != KIND_ENDPOINTS && config_text_has_token(value->text)) {
+        /* Paths and names appear in the log. */
+        violation_set_text(out_violation, spec->name, "a join token",
+                           "belongs to join, or into the file that join_file names");
+        return STATUS_INVALID;
+    }
+    switch (spec->kind) {
+    case KIND_PATH:
+    case KIND_NAME:
+    case KIND_ADDRESS:
+    case KIND_ENDPOINT:
+        done = text && set_text(field, spec, value->text);
+        break;
+    case KIND_ENDPOINTS:
+        done = text && (set_token(config, config_text_trim(value->text)) ||
+                        set_endpoints(config, config_text_trim(value->text)));
+        break;
+    case KIND_MODE:
+        done = text && parse_mode(value->text, field);
+        break;
+    case KIND_SWITCH:
+        done = value->kind == VALUE_KIND_BOOL ||
+               (value->from_line && slice_equal(value->text, slice_text("true")));
+        if (done) {
+            *(bool *)field = value->kind == VALUE_KIND_BOOL ? value->truth : true;
+        }
+        break;
+    case KIND_WORD:
+        for (uint32_t i = 0; text && level_words[i] != NULL; i++) {
+            if (slice_equal(value->text, slice_text(level_words[i]))) {
+                *(uint32_t *)field = i;
+                done = true;
+            }
+        }
+        break;
+    case KIND_DURATION:
+    case KIND_SIZE:
+    case KIND_COUNT:
+        done = set_number(field, spec, value);
+        break;
+    }
+    if (!done) {
+        violate(spec, value, out_violation);
+        return STATUS_INVALID;
+    }
+    return STATUS_OK;
+}
+
+void config_value_print(const struct config *config, const struct spec *spec, struct buf *out)
+{
+    const void *field = (const char *)config + spec->offset;
+    char text[64];
+    switch (spec->kind) {
+    case KIND_PATH:
+    case KIND_NAME:
+    case KIND_ADDRESS:
+    case KIND_ENDPOINT:
+        config_append(out, "\"");
+        for (const char *at = field; *at != '\0'; at++) {
+            config_append(out, *at == '"' || *at == '\\' ? "\\" : "");
+            buf_append_u8(out, (uint8_t)*at);
+        }
+        config_append(out, "\"");
+        return;
+    case KIND_ENDPOINTS:
+        config_append(out, "\"");
+        if (config->join_token[0] != '\0') {
+            (void)snprintf(text, sizeof text, "%.*s...", TOKEN_SHOWN, config->join_token);
+            config_append(out, text);
+        }
+        for (unsigned i = 0; i < config->join_count; i++) {
+            config_append(out, i > 0 ? "," : "");
+            config_append(out, config->join[i]);
+        }
+        config_append(out, "\"");
+        return;
+    case KIND_MODE:
+        (void)snprintf(text, sizeof text, "\"%04o\"", *(const uint32_t *)field);
+        break;
+    case KIND_SWITCH:
+        (void)snprintf(text, sizeof text, "%s", *(const bool *)field ? "true" : "false");
+        break;
+    case KIND_WORD:
+        (void)snprintf(text, sizeof text, "\"%s\"", level_words[*(const uint32_t *)field]);
+        break;
+    case KIND_DURATION:
+        print_quantity(*(const uint64_t *)field, duration_units, out);
+        return;
+    case KIND_SIZE:
+        print_quantity(*(const uint64_t *)field, size_units, out);
+        return;
+    case KIND_COUNT:
+        (void)snprintf(text, sizeof text, "%" PRIu64, *(const uint64_t *)field);
+        break;
+    }
+    config_append(out, text);
+}
+
+void config_append(struct buf *out, const char *text)
+{
+    buf_append(out, text, strlen(text));
+}
+
+static bool set_text(void *field, const struct spec *spec, struct slice text)
+{
+    if (text.len < spec->min || text.len > spec->max) {
+        return false;
+    }
+    bool fine = spec->kind == KIND_PATH      ? is_path(text)
+                : spec->kind == KIND_NAME    ? is_name(text)
+                : text.len == 0              ? true
+                : spec->kind == KIND_ADDRESS ? is_address(text)
+                                             : is_endpoint(text);
+    if (fine) {
+        char *to = field;
+        if (text.len > 0) {
+            memcpy(to, text.base, text.len);
+        }
+        to[text.len] = '\0';
+    }
+    return fine;
+}
+
+static bool set_number(void *field, const struct spec *spec, const struct value *value)
+{
+    uint64_t number = 0;
+    bool known = false;
+    if (spec->kind != KIND_COUNT) {
+        known = value->kind == VALUE_KIND_TEXT &&
+                parse_quantity(value->text,
+                               spec->kind == KIND_SIZE ? size_units : duration_units, &number);
+    } else if (value->kind == VALUE_KIND_INTEGER) {
+        known = value->number >= 0;
+        number = (uint64_t)value->number;
+    } else if (value->kind == VALUE_KIND_TEXT && value->from_line) {
+        known = parse_number(value->text, &number);
+    }
+    if (!known || number < spec->min || number > spec->max) {
+        return false;
+    }
+    if (spec->offset == offsetof(struct config, voters) && number % 2 == 0) {
+        return false;
+    }
+    *(uint64_t *)field = number;
+    return true;
+}
+
+/* Whether it is one is for options.c to say. */
+static bool set_token(struct config *config, struct slice text)
+{
+    bool fine = slice_starts_with(text, slice_text(CONFIG_TOKEN_START)) &&
+                text.len <= CONFIG_TOKEN_LEN_MAX && is_name(text);
+    if (fine) {
+        memset(config->join, 0, sizeof config->join);
+        config->join_count = 0;
+        memset(config->join_token, 0, sizeof config->join_token);
+        memcpy(config->join_token, text.base, text.len);
+    }
+    return fine;
+}
+
+/* A list replaces the one before: the command line goes over the file. */
+static bool set_endpoints(struct config *config, struct slice text)
+{
+    char join[CONFIG_JOIN_MAX][CONFIG_ENDPOINT_LEN_MAX + 1] = {{0}};
+    unsigned count = 0;
+    size_t from = 0;
+    if (text.len == 0) {
+        return false;
+    }
+    while (from <= text.len) {
+        size_t to = from;
+        while (to < text.len && text.base[to] != ',') {
+            to++;
+        }
+        struct slice one = slice_from(text.base + from, to - from);
+        if (count == CONFIG_JOIN_MAX || one.len > CONFIG_ENDPOINT_LEN_MAX || !is_endpoint(one)) {
+            return false;
+        }
+        memcpy(join[count++], one.base, one.len);
+        from = to + 1;
+    }
+    memset(config->join_token, 0, sizeof config->join_token);
+    memcpy(config->join, join, sizeof join);
+    config->join_count = count;
+    return true;
+}
+
+/* Digits only, no leading zero but "0" itself. */
+static bool parse_number(struct slice text, uint64_t *out_number)
+{
+    uint64_t number = 0;
+    if (text.len == 0 || text.len > DIGITS_MAX || (text.len > 1 && text.base[0] == '0')) {
+        return false;
+    }
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.base[i] < '0' || text.base[i] > '9') {
+            return false;
+        }
+        number = number * 10 + (uint64_t)(text.base[i] - '0');
+    }
+    *out_number = number;
+    return true;
+}
+
+static bool parse_quantity(struct slice text, const struct unit *units, uint64_t *out_number)
+{
+    size_t digits = 0;
+    while (digits < text.len && text.base[digits] >= '0' && text.base[digits] <= '9') {
+        digits++;
+    }
+    uint64_t number;
+    if (!parse_number(slice_from(text.base, digits), &number)) {
+        return false;
+    }
+    struct slice name = slice_from(text.base + digits, text.len - digits);
+    for (unsigned i = 0; units[i].name != NULL; i++) {
+        if (slice_equal(name, slice_text(units[i].name))) {
+            return !__builtin_mul_overflow(number, units[i].factor, out_number);
+        }
+    }
+    return false;
+}
+
+static bool parse_mode(struct slice text, uint32_t *out_mode)
+{
+    uint32_t mode = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.base[i] < '0' || text.base[i] > '7') {
+            return false;
+        }
+        mode = mode << 3 | (uint32_t)(text.base[i] - '0');
+        if (mode > 0777) {
+            return false;
+        }
+    }
+    if (text.len < 3 || text.len > 4) {
+        return false;
+    }
+    *out_mode = mode;
+    return true;
+}
+
+static bool is_name(struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t byte = text.base[i];
+        bool letter = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+        bool other = (byte >= '0' && byte <= '9') || byte == '.' || byte == '_' || byte == '-';
+        if (!letter && !other) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_path(struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.base[i] < 0x20 || text.base[i] == 0x7f) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_address(struct slice text)
+{
+    struct address address;
+    return address_parse(text, &address) == STATUS_OK;
+}
+
+static bool is_endpoint(struct slice text)
+{
+    struct endpoint endpoint;
+    return endpoint_parse(text, &endpoint) == STATUS_OK;
+}
+
+static void violate(const struct spec *spec, const struct value *value, struct violation *out)
+{
+    switch (value->kind) {
+    case VALUE_KIND_TEXT:
+        if (value->from_line) {
+            violation_set(out, spec->name, value->text, spec->rule);
+        } else {
+            char quoted[VIOLATION_VALUE_LEN_MAX];
+            int len = snprintf(quoted, sizeof quoted, "\"%.*s\"",
+                               (int)min_u64(value->text.len, sizeof quoted),
+                               value->text.len > 0 ? (const char *)value->text.base : "");
+            size_t shown = min_u64((uint64_t)len, sizeof quoted - 1);
+            violation_set(out, spec->name, slice_from(quoted, shown), spec->rule);
+        }
+        return;
+    case VALUE_KIND_INTEGER: {
+        char number[24];
+        (void)snprintf(number, sizeof number, "%" PRId64, value->number);
+        violation_set_text(out, spec->name, number, spec->rule);
+        return;
+    }
+    case VALUE_KIND_BOOL:
+        violation_set_text(out, spec->name, value->truth ? "true" : "false", spec->rule);
+        return;
+    case VALUE_KIND_OTHER:
+        violation_set_text(out, spec->name, value->what, spec->rule);
+        return;
+    }
+}
+
+/* In the largest unit that loses nothing. */
+static void print_quantity(uint64_t number, const struct unit *units, struct buf *out)
+{
+    unsigned best = 0;
+    for (unsigned i = 1; number > 0 && units[i].name != NULL; i++) {
+        if (number % units[i].factor == 0) {
+            best = i;
+        }
+    }
+    char text[64];
+    (void)snprintf(text, sizeof text, "\"%" PRIu64 "%s\"", number / units[best].factor,
+                   units[best].name);
+    config_append(out, text);
+}

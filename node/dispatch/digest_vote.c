@@ -1,0 +1,355 @@
+/* Every index that this node has a digest of is weighed anew when something was said; there are few
+ * of them, and few voters. The latest finding stands until one of a later index, or one at the same
+ * index that heard more voters, takes its place. */
+#include "node/dispatch/digest_vote.h"
+
+#include <string.h>
+
+#include "fsm/base/check.h"
+
+/* What is known of one index, in the order in which it counts. */
+enum weight {
+    WEIGHT_STRONG,   /* more than half of all voters agree, or all have spoken */
+    WEIGHT_DOUBTFUL, /* somebody differs, and who is silent could tip the scales */
+    WEIGHT_WEAK,     /* nobody differs so far */
+    WEIGHT_NONE,     /* no other voter has spoken */
+};
+
+struct tally {
+    uint64_t index;
+    uint64_t own;    /* this node's digest */
+    uint64_t digest; /* the most frequent one among voters */
+    uint32_t digest_count;
+    uint32_t heard;        /* voters that spoke */
+    bool self_counts;      /* this node is among them */
+    uint64_t differing_id; /* a voter that differs from this node; 0: none */
+};
+
+static void keep(struct agreement_speaker *speaker, const struct agreement_word *word);
+static const struct agreement_word *word_at(const struct agreement_speaker *speaker,
+                                            uint64_t index);
+static struct tally count(const struct agreement *agreement, const struct agreement_word *own);
+static enum weight weigh(const struct agreement *agreement, const struct tally *tally);
+static bool replaces(const struct agreement_finding *finding, const struct tally *tally);
+static void conclude(struct agreement *agreement, const struct tally *tally, uint64_t now_ns);
+static void absolve(struct agreement *agreement);
+static bool speaks(const struct agreement *agreement);
+
+void agreement_init(struct agreement *agreement, uint64_t applied_index)
+{
+    *agreement = (struct agreement){.applied_index = applied_index, .moved = true};
+}
+
+void agreement_set_voters(struct agreement *agreement, uint64_t self_id, const uint64_t *ids,
+                          uint32_t count_now)
+{
+    CHECK(count_now <= AGREEMENT_VOTERS_MAX);
+    struct agreement_speaker voters[AGREEMENT_VOTERS_MAX];
+    uint32_t voter_count = 0;
+    uint32_t known = 0;
+    bool self_votes = false;
+    for (uint32_t i = 0; i < count_now; i++) {
+        if (ids[i] == self_id) {
+            self_votes = true;
+            continue;
+        }
+        struct agreement_speaker *voter = &voters[voter_count++];
+        *voter = (struct agreement_speaker){.id = ids[i]};
+        for (uint32_t j = 0; j < agreement->voter_count; j++) {
+            if (agreement->voters[j].id == ids[i]) {
+                *voter = agreement->voters[j];
+                known++;
+            }
+        }
+    }
+    bool same = agreement->self.id == self_id && agreement->self_votes == self_votes &&
+                known == voter_count && known == agreement->voter_count;
+    if (same) {
+        return;
+    }
+    agreement->self.id = self_id;
+    agreement->self_votes = self_votes;
+    memcpy(agreement->voters, voters, voter_count * sizeof voters[0]);
+    agreement->voter_count = voter_count;
+    agreement->heard_news = true;
+    agreement->finding.heard = 0;
+    if (agreement->finding.verdict == AGREEMENT_VERDICT_SPLIT) {
+        /* It may have been one who votes no more; if not, it is found again. */
+        agreement->finding = (struct agreement_finding){0};
+    }
+}
+
+bool agreement_applied(struct agreement *agreement, uint64_t index)
+{
+    bool wanted = index / AGREEMENT_STEP > agreement->applied_index / AGREEMENT_STEP;
+    agreement->applied_index = index;
+    agreement->moved = true;
+    return wanted;
+}
+
+void agreement_restored(struct agreement *agreement, uint64_t index)
+{
+    memset(agreement->self.words, 0, sizeof agreement->self.words);
+    agreement->applied_index = index;
+    agreement->said_index = 0;
+    agreement->told_index = 0;
+    agreement->moved = true;
+    agreement->doubt_since_ns = 0;
+    agreement->finding = (struct agreement_finding){0};
+}
+
+bool agreement_quiet(struct agreement *agreement, uint64_t now_ns)
+{
+    if (agreement->moved) {
+        agreement->moved = false;
+        agreement->quiet_since_ns = now_ns;
+    }
+    return agreement->said_index != agreement->applied_index && agreement->voter_count > 0 &&
+           (agreement->asked_index == agreement->applied_index ||
+            now_ns >= agreement->quiet_since_ns + AGREEMENT_QUIET_NS);
+}
+
+void agreement_say(struct agreement *agreement, uint64_t digest)
+{
+    CHECK(agreement->applied_index > agreement->said_index);
+    agreement->said_index = agreement->applied_index;
+    agreement->heard_news = true;
+    keep(&agreement->self,
+         &(struct agreement_word){.index = agreement->said_index, .digest = digest});
+}
+
+bool agreement_next_to_tell(struct agreement *agreement, struct agreement_word *out_word)
+{
+    if (agreement->told_index == agreement->said_index || !speaks(agreement)) {
+        return false;
+    }
+    struct agreement_word words[AGREEMENT_WORDS_MAX];
+    uint32_t word_count = agreement_words(agreement, words);
+    for (uint32_t i = 0; i < word_count; i++) {
+        if (words[i].index > agreement->told_index) {
+            agreement->told_index = words[i].index;
+            *out_word = words[i];
+            return true;
+        }
+    }
+    agreement->told_index = agreement->said_index;
+    return false;
+}
+
+uint32_t agreement_words(const struct agreement *agreement, struct agreement_word *out_words)
+{
+    uint32_t word_count = 0;
+    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+        struct agreement_word word = agreement->self.words[i];
+        if (word.index == 0 || !agreement->self_votes || !speaks(agreement)) {
+            continue;
+        }
+        uint32_t at = word_count++;
+        for (; at > 0 && out_words[at - 1].index > word.index; at--) {
+            out_words[at] = out_words[at - 1];
+        }
+        out_words[at] = word;
+    }
+    return word_count;
+}
+
+void agreement_heard(struct agreement *agreement, uint64_t peer_id,
+                     const struct agreement_word *word)
+{
+    for (uint32_t i = 0; i < agreement->voter_count; i++) {
+        if (agreement->voters[i].id == peer_id && word->index != 0) {
+            keep(&agreement->voters[i], word);
+            agreement->asked_index = max_u64(agreement->asked_index, word->index);
+            agreement->heard_news = true;
+        }
+    }
+}
+
+bool agreement_judge(struct agreement *agreement, uint64_t now_ns)
+{
+    bool patience_ended = agreement->doubt_since_ns != 0 &&
+                          now_ns >= agreement->doubt_since_ns + AGREEMENT_PATIENCE_NS;
+    if (!agreement->heard_news && !patience_ended) {
+        return false;
+    }
+    agreement->heard_news = false;
+    struct tally latest[WEIGHT_NONE + 1] = {0};
+    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+        const struct agreement_word *own = &agreement->self.words[i];
+        if (own->index == 0) {
+            continue;
+        }
+        struct tally tally = count(agreement, own);
+        enum weight weight = weigh(agreement, &tally);
+        if (replaces(&agreement->finding, &tally) && own->index > latest[weight].index) {
+            latest[weight] = tally;
+        }
+        if (tally.differing_id != 0 && own->index > agreement->differing_index) {
+            agreement->differing_id = tally.differing_id;
+            agreement->differing_index = own->index;
+        }
+    }
+    enum agreement_verdict before = agreement->finding.verdict;
+    if (latest[WEIGHT_STRONG].index != 0) {
+        conclude(agreement, &latest[WEIGHT_STRONG], now_ns);
+    } else if (before == AGREEMENT_VERDICT_DIFFERS) {
+        /* What a majority has found takes another majority. */
+        agreement->doubt_since_ns = 0;
+    } else if (latest[WEIGHT_DOUBTFUL].index != 0) {
+        if (patience_ended) {
+            conclude(agreement, &latest[WEIGHT_DOUBTFUL], now_ns);
+        } else if (agreement->doubt_since_ns == 0) {
+            agreement->doubt_since_ns = now_ns;
+        }
+    } else {
+        agreement->doubt_since_ns = 0;
+        const struct tally *weak = &latest[WEIGHT_WEAK];
+        /* Few that agree don't outweigh more that did not. */
+        if (weak->index != 0 &&
+            (before == AGREEMENT_VERDICT_EQUAL || weak->heard >= agreement->finding.heard)) {
+            conclude(agreement, weak, now_ns);
+        }
+    }
+    return agreement->finding.verdict != before;
+}
+
+uint64_t agreement_next_timer_ns(const struct agreement *agreement)
+{
+    uint64_t next_ns = UINT64_MAX;
+    if (agreement->said_index != agreement->applied_index && agreement->voter_count > 0 &&
+        !agreement->moved) {
+        next_ns = agreement->quiet_since_ns + AGREEMENT_QUIET_NS;
+    }
+    if (agreement->doubt_since_ns != 0) {
+        next_ns = min_u64(next_ns, agreement->doubt_since_ns + AGREEMENT_PATIENCE_NS);
+    }
+    return next_ns;
+}
+
+uint64_t agreement_sound_voter(const struct agreement *agreement, uint32_t turn)
+{
+    uint64_t ids[AGREEMENT_VOTERS_MAX];
+    uint32_t sound = 0;
+    for (uint32_t i = 0; i < agreement->voter_count; i++) {
+        const struct agreement_word *word =
+            word_at(&agreement->voters[i], agreement->finding.index);
+        if (word != NULL && word->digest == agreement->finding.digest) {
+            ids[sound++] = agreement->voters[i].id;
+        }
+    }
+    return sound > 0 ? ids[turn % sound] : 0;
+}
+
+/* In the place of what was said of the same index, or else of the smallest. */
+static void keep(struct agreement_speaker *speaker, const struct agreement_word *word)
+{
+    struct agreement_word *place = &speaker->words[0];
+    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+        struct agreement_word *other = &speaker->words[i];
+        if (other->index == word->index) {
+            *other = *word;
+            return;
+        }
+        place = other->index < place->index ? other : place;
+    }
+    if (place->index < word->index) {
+        *place = *word;
+    }
+}
+
+static const struct agreement_word *word_at(const struct agreement_speaker *speaker, uint64_t index)
+{
+    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+        if (speaker->words[i].index == index) {
+            return &speaker->words[i];
+        }
+    }
+    return NULL;
+}
+
+/* What the voters say of an index that this node has a digest of. */
+static struct tally count(const struct agreement *agreement, const struct agreement_word *own)
+{
+    struct tally tally = {.index = own->index, .own = own->digest};
+    uint64_t digests[AGREEMENT_VOTERS_MAX + 1];
+    tally.self_counts =
+        agreement->self_votes && (speaks(agreement) || own->index <= agreement->told_index);
+    if (tally.self_counts) {
+        digests[tally.heard++] = own->digest;
+    }
+    for (uint32_t i = 0; i < agreement->voter_count; i++) {
+        const struct agreement_word *word = word_at(&agreement->voters[i], own->index);
+        if (word != NULL) {
+            digests[tally.heard++] = word->digest;
+            if (word->digest != own->digest) {
+                tally.differing_id = agreement->voters[i].id;
+            }
+        }
+    }
+    for (uint32_t i = 0; i < tally.heard; i++) {
+        uint32_t same = 0;
+        for (uint32_t j = 0; j < tally.heard; j++) {
+            same += digests[j] == digests[i] ? 1 : 0;
+        }
+        if (same > tally.digest_count) {
+            tally.digest_count = same;
+            tally.digest = digests[i];
+        }
+    }
+    return tally;
+}
+
+static enum weight weigh(const struct agreement *agreement, const struct tally *tally)
+{
+    uint32_t voters = agreement->voter_count + (agreement->self_votes ? 1 : 0);
+    if (tally->heard == (tally->self_counts ? 1 : 0)) {
+        return WEIGHT_NONE;
+    }
+    if (tally->digest_count > voters / 2 || tally->heard == voters) {
+        return WEIGHT_STRONG;
+    }
+    return tally->differing_id != 0 ? WEIGHT_DOUBTFUL : WEIGHT_WEAK;
+}
+
+static bool replaces(const struct agreement_finding *finding, const struct tally *tally)
+{
+    return tally->index > finding->index ||
+           (tally->index == finding->index && tally->heard > finding->heard);
+}
+
+static void conclude(struct agreement *agreement, const struct tally *tally, uint64_t now_ns)
+{
+    bool majority = 2 * tally->digest_count > tally->heard;
+    enum agreement_verdict verdict = !majority                     ? AGREEMENT_VERDICT_SPLIT
+                                     : tally->digest == tally->own ? AGREEMENT_VERDICT_EQUAL
+                                                                   : AGREEMENT_VERDICT_DIFFERS;
+    bool was_wrong = !speaks(agreement);
+    agreement->finding = (struct agreement_finding){
+        .verdict = verdict,
+        .index = tally->index,
+        .digest = tally->digest,
+        .heard = tally->heard,
+        .at_ns = now_ns,
+    };
+    agreement->findings++;
+    agreement->doubt_since_ns = 0;
+    if (was_wrong && speaks(agreement)) {
+        absolve(agreement);
+    }
+}
+
+/* What this node had while it was wrong is of no interest to anybody. */
+static void absolve(struct agreement *agreement)
+{
+    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+        if (agreement->self.words[i].index < agreement->finding.index) {
+            agreement->self.words[i] = (struct agreement_word){0};
+        }
+    }
+}
+
+/* Who was found wrong has nothing to say that counts. */
+static bool speaks(const struct agreement *agreement)
+{
+    return agreement->finding.verdict != AGREEMENT_VERDICT_DIFFERS;
+}

@@ -1,0 +1,202 @@
+/* A table of the last report of each linked peer, and the leader's timer for a transfer. */
+#include "node/membership/health.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/check.h"
+
+#define TICK_NS   (100u * NS_PER_MS)
+#define REPEAT_NS (2 * NS_PER_S)
+#define PEERS_MAX 128u /* 64 members, and nodes that are joining */
+
+struct peer_report {
+    uint64_t peer_id;
+    bool silent;
+    struct frame_health report;
+};
+
+struct health {
+    struct peer_report peers[PEERS_MAX];
+    unsigned peer_count;
+
+    uint64_t tick_at_ns;
+    uint64_t repeat_at_ns;
+    struct frame_health published;
+
+    uint64_t better_term;
+    uint64_t better_since_ns; /* 0: no voter is better connected than this leader */
+    uint64_t attempt_ns;
+    unsigned attempts;
+};
+
+static unsigned peer_idx(const struct health *health, uint64_t peer_id);
+static bool reports_equal(const struct frame_health *a, const struct frame_health *b);
+static uint64_t best_connected(const struct health *health, const struct roles_view *view,
+                               bool *out_guessed);
+
+struct health *health_create(void)
+{
+    struct health *health = calloc(1, sizeof *health);
+    CHECK(health != NULL);
+    return health;
+}
+
+void health_destroy(struct health *health)
+{
+    free(health);
+}
+
+bool health_tick(struct health *health, uint64_t now_ns)
+{
+    if (now_ns < health->tick_at_ns) {
+        return false;
+    }
+    health->tick_at_ns = now_ns + TICK_NS;
+    return true;
+}
+
+bool health_publish(struct health *health, const struct frame_health *own, uint64_t now_ns)
+{
+    if (now_ns < health->repeat_at_ns && reports_equal(own, &health->published)) {
+        return false;
+    }
+    health->published = *own;
+    health->repeat_at_ns = now_ns + REPEAT_NS;
+    return true;
+}
+
+void health_peer_up(struct health *health)
+{
+    health->tick_at_ns = 0;
+    health->repeat_at_ns = 0;
+}
+
+void health_peer_down(struct health *health, uint64_t peer_id)
+{
+    unsigned idx = peer_idx(health, peer_id);
+    if (idx < health->peer_count) {
+        health->peers[idx] = health->peers[--health->peer_count];
+    }
+    health->tick_at_ns = 0;
+}
+
+void health_peer_silent(struct health *health, uint64_t peer_id, bool silent)
+{
+    unsigned idx = peer_idx(health, peer_id);
+    if (idx < health->peer_count) {
+        health->peers[idx].silent = silent;
+    }
+    health->tick_at_ns = 0;
+}
+
+void health_receive(struct health *health, uint64_t peer_id, const struct frame_health *report)
+{
+    unsigned idx = peer_idx(health, peer_id);
+    if (idx < PEERS_MAX) {
+        health->peers[idx] = (struct peer_report){.peer_id = peer_id, .report = *report};
+        health->peer_count += idx == health->peer_count ? 1 : 0;
+    }
+}
+
+const struct frame_health *health_report_of(const struct health *health, uint64_t peer_id)
+{
+    unsigned idx = peer_idx(health, peer_id);
+    bool known = idx < health->peer_count && !health->peers[idx].silent;
+    return known ? &health->peers[idx].report : NULL;
+}
+
+uint64_t health_leader_of_peers(const struct health *health, uint64_t self_id)
+{
+    struct frame_health newest = {0};
+    for (unsigned i = 0; i < health->peer_count; i++) {
+        const struct frame_health *report = &health->peers[i].report;
+        if (!health->peers[i].silent && report->leader_id != 0 && report->leader_id != self_id &&
+            report->term >= newest.term) {
+            newest = *report;
+        }
+    }
+    return newest.leader_id;
+}
+
+bool health_may_lead(const struct health *health, const struct roles_view *view,
+                     const struct roles_member *member)
+{
+    const struct frame_health *report = health_report_of(health, member->id);
+    return roles_may_inherit(view, member) && (report == NULL || !report->unfit);
+}
+
+uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term)
+{
+    bool guessed = false;
+    uint64_t better_id = best_connected(health, view, &guessed);
+    if (better_id == 0 || health->better_term != term || health->better_since_ns == 0) {
+        health->better_term = term;
+        health->better_since_ns = better_id == 0 ? 0 : view->now_ns;
+        return 0;
+    }
+    if (view->now_ns - health->attempt_ns >= HEALTH_FORGET_NS) {
+        health->attempts = 0;
+    }
+    uint64_t wait_ns = guessed ? HEALTH_GUESS_AFTER_NS : HEALTH_TRANSFER_AFTER_NS;
+    if (view->now_ns - health->better_since_ns < wait_ns << health->attempts) {
+        return 0;
+    }
+    health->attempts += health->attempts < HEALTH_DOUBLINGS_MAX ? 1 : 0;
+    health->attempt_ns = view->now_ns;
+    health->better_since_ns = 0;
+    return better_id;
+}
+
+/* `peer_count` for a peer without a report. */
+static unsigned peer_idx(const struct health *health, uint64_t peer_id)
+{
+    unsigned idx = 0;
+    while (idx < health->peer_count && health->peers[idx].peer_id != peer_id) {
+        idx++;
+    }
+    return idx;
+}
+
+static bool reports_equal(const struct frame_health *a, const struct frame_health *b)
+{
+    return a->term == b->term && a->leader_id == b->leader_id && a->stalled == b->stalled &&
+           a->unfit == b->unfit && a->voters_missing == b->voters_missing &&
+           a->voters_linked == b->voters_linked && a->members_linked == b->members_linked;
+}
+
+static unsigned connectivity(unsigned voters_linked, unsigned members_linked)
+{
+    return voters_linked * (UINT8_MAX + 1u) + members_linked;
+}
+
+/* The best connected voter that may lead, if it is better connected than the leader. Failing that,
+ * while a member lives that the leader does not reach, a voter that sends no reports: it may reach
+ * that member, and its release does not pass leadership on for this reason. */
+static uint64_t best_connected(const struct health *health, const struct roles_view *view,
+                               bool *out_guessed)
+{
+    unsigned best = 0;
+    bool someone_cut_off = false;
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        best += member->there ? connectivity(member->role == ROLE_VOTER ? 1 : 0, 1) : 0;
+        someone_cut_off = someone_cut_off || (!member->there && member->dead_ns == 0);
+    }
+    uint64_t best_id = 0;
+    uint64_t guess_id = 0;
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        const struct frame_health *report = health_report_of(health, member->id);
+        if (!health_may_lead(health, view, member)) {
+            continue;
+        }
+        if (report == NULL) {
+            guess_id = someone_cut_off ? member->id : 0;
+        } else if (connectivity(report->voters_linked, report->members_linked) > best) {
+            best = connectivity(report->voters_linked, report->members_linked);
+            best_id = member->id;
+        }
+    }
+    *out_guessed = best_id == 0;
+    return best_id != 0 ? best_id : guess_id;
+}

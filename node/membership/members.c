@@ -1,0 +1,272 @@
+/* Two lists in the order of ids are merged; everything else looks single members up. */
+#include "node/membership/members.h"
+
+#include <string.h>
+
+#include "fsm/base/units.h"
+
+static uint32_t known_count(const struct members_view *view)
+{
+    return view->swim == NULL ? 0 : swim_count(view->swim);
+}
+
+static const struct swim_member *find_known(const struct members_view *view, uint64_t id)
+{
+    return view->swim == NULL ? NULL : swim_find(view->swim, id);
+}
+
+/* Equal names get equal numbers, others others; 0 for none. */
+static uint32_t zone_of(const struct members_view *view, const char *name)
+{
+    for (uint32_t idx = 0; name[0] != '\0' && idx < known_count(view); idx++) {
+        if (strcmp(swim_at(view->swim, idx)->about.zone, name) == 0) {
+            return idx + 1;
+        }
+    }
+    return 0;
+}
+
+/* Also of one that is ahead: it is the leader's log that counts. */
+static uint64_t lag_of(const struct members_view *view, const struct members_seat *seat)
+{
+    bool behind = seat->id != view->self_id && seat->match_index < view->last_index;
+    return behind ? view->last_index - seat->match_index : 0;
+}
+
+/* Nobody gets a log before it was heard what it wants, nor one that it can't read: that would end
+ * it. Whoever has one keeps it. */
+static bool may_vote(const struct members_view *view, const struct members_seat *seat,
+                     const struct swim_member *known)
+{
+    if (known != NULL && known->about.wish != MEMBER_WISH_ANY) {
+        return false;
+    }
+    bool reads = known != NULL && known->incarnation > 0 && known->about.format_max >= view->format;
+    return reads || seat->role != ROLE_SPARE || view->swim == NULL;
+}
+
+/* Its note, made anew where the seat was nobody's, or another role's. */
+static struct members_note *note_of(struct members *members, const struct members_seat *seat,
+                                    uint64_t now_ns)
+{
+    struct members_note *found = NULL;
+    for (unsigned i = 0; i < members->count && found == NULL; i++) {
+        found = members->notes[i].id == seat->id ? &members->notes[i] : NULL;
+    }
+    if (found == NULL) {
+        CHECK(members->count < MEMBERS_SEATS_MAX);
+        found = &members->notes[members->count++];
+        found->id = 0;
+    }
+    if (found->id != seat->id || found->role != seat->role) {
+        *found = (struct members_note){
+            .id = seat->id, .role = seat->role, .well = true, .since_ns = now_ns};
+    }
+    return found;
+}
+
+/* Whether its log is close to the leader's, in entries and in time, and was written to since it
+ * last lacked something. */
+static bool has_caught_up(const struct members_view *view, const struct members_seat *seat,
+                          struct members_note *note)
+{
+    uint64_t lag = lag_of(view, seat);
+    if (lag == 0) {
+        note->behind_since_ns = 0;
+    } else if (note->behind_since_ns == 0 || note->match_index != seat->match_index) {
+        note->behind_since_ns = view->now_ns;
+    }
+    note->match_index = seat->match_index;
+    bool stuck = lag > 0 && view->now_ns - note->behind_since_ns >= MEMBERS_STUCK_NS;
+    bool measured = seat->link_up && seat->id != view->self_id;
+    lag_update(&note->lag, measured ? view->commit_index : 0, seat->match_index, view->now_ns);
+    return lag <= MEMBERS_LAG_MAX && !stuck && !note->lag.behind;
+}
+
+/* Earlier than it is by what it was ill for before, of a voter. Others are of use whenever they are
+ * there, and would change between standby and spare for ever. */
+static uint64_t ill_since_ns(struct members_note *note, bool well, uint64_t now_ns)
+{
+    uint64_t lasted_ns = now_ns - note->since_ns;
+    if (note->well && lasted_ns >= MEMBERS_HEALED_NS) {
+        note->ill_before_ns = 0;
+    }
+    if (note->well && !well) { /* good time has healed as much as it lasted */
+        note->ill_before_ns = sub_or_zero_u64(note->ill_before_ns, lasted_ns);
+    }
+    if (note->well != well) {
+        note->ill_before_ns += well && note->role == ROLE_VOTER ? lasted_ns : 0;
+        note->well = well;
+        note->since_ns = now_ns;
+    }
+    return (well ? now_ns : note->since_ns) - note->ill_before_ns;
+}
+
+/* `since_ns` may lie before 0, modulo 2^64; and behind now, which is the time of the last turn,
+ * while news are read in the next. */
+static uint64_t passed_ns(uint64_t since_ns, uint64_t now_ns)
+{
+    uint64_t passed = now_ns - since_ns;
+    return passed > INT64_MAX ? 0 : passed;
+}
+
+/* Gossip knows it from before this leader's term, and forgets it after three days. */
+static uint64_t dead_ns(const struct members_view *view, const struct members_seat *seat,
+                        const struct swim_member *known, struct members_note *note)
+{
+    if (seat->link_up || (known != NULL && known->state != MEMBER_STATE_DEAD)) {
+        note->dead_since_ns = 0;
+        return 0;
+    }
+    note->dead_since_ns = note->dead_since_ns == 0 ? view->now_ns : note->dead_since_ns;
+    uint64_t seen_ns = view->now_ns - note->dead_since_ns;
+    return known != NULL ? max_u64(passed_ns(known->since_ns, view->now_ns), seen_ns) : seen_ns;
+}
+
+static void forget_others(struct members *members, const struct members_view *view)
+{
+    unsigned kept = 0;
+    for (unsigned i = 0; i < members->count; i++) {
+        bool seated = false;
+        for (unsigned k = 0; k < view->seat_count && !seated; k++) {
+            seated = view->seats[k].id == members->notes[i].id;
+        }
+        if (seated) {
+            members->notes[kept++] = members->notes[i];
+        }
+    }
+    members->count = kept;
+}
+
+void members_for_roles(struct members *members, const struct members_view *view,
+                       struct roles_member out_members[MEMBERS_SEATS_MAX])
+{
+    CHECK(view->seat_count <= MEMBERS_SEATS_MAX);
+    forget_others(members, view);
+    for (unsigned i = 0; i < view->seat_count; i++) {
+        const struct members_seat *seat = &view->seats[i];
+        const struct swim_member *known = find_known(view, seat->id);
+        struct members_note *note = note_of(members, seat, view->now_ns);
+        bool isolated = seat->id != view->self_id && known != NULL && known->about.isolated;
+        out_members[i] = (struct roles_member){
+            .id = seat->id,
+            .role = seat->role,
+            .zone = known != NULL ? zone_of(view, known->about.zone) : 0,
+            .may_vote = may_vote(view, seat, known),
+            .there = seat->link_up,
+            .isolated = isolated,
+            .one_way = seat->one_way,
+            .caught_up = has_caught_up(view, seat, note),
+            .dead_ns = dead_ns(view, seat, known, note),
+        };
+        bool well = roles_well(&out_members[i]);
+        out_members[i].ill_since_ns = ill_since_ns(note, well, view->now_ns);
+        out_members[i].shaky = well && view->now_ns - note->since_ns < MEMBERS_HEALED_NS;
+    }
+}
+
+bool members_self_isolated(const struct members_view *view)
+{
+    const struct swim_member *self = find_known(view, view->self_id);
+    return self != NULL && self->about.isolated;
+}
+
+uint16_t members_format(const struct members_view *view)
+{
+    uint16_t format = UINT16_MAX;
+    for (unsigned i = 0; i < view->seat_count; i++) {
+        if (view->seats[i].role != ROLE_SPARE) {
+            const struct swim_member *known = find_known(view, view->seats[i].id);
+            uint16_t max = known != NULL ? known->about.format_max : 0;
+            format = max < format ? max : format;
+        }
+    }
+    return view->seat_count > 0 ? format : 0;
+}
+
+static enum members_reach reach_of(const struct members_view *view, const struct members_seat *seat,
+                                   const struct swim_member *known)
+{
+    bool link_up = known != NULL ? known->link == SWIM_LINK_UP : seat->link_up;
+    bool isolated = known != NULL && known->about.isolated;
+    if (link_up) {
+        bool one_way = seat != NULL && seat->one_way;
+        bool half = known != NULL && !known->answers && known->id != view->self_id;
+        return isolated  ? MEMBERS_REACH_ISOLATED
+               : one_way ? MEMBERS_REACH_ONE_WAY
+               : half    ? MEMBERS_REACH_TCP_ONLY
+                         : MEMBERS_REACH_UP;
+    }
+    if (known == NULL || known->state == MEMBER_STATE_DEAD) {
+        return MEMBERS_REACH_DOWN;
+    }
+    bool half = known->state == MEMBER_STATE_ALIVE && known->heard && known->answers;
+    return half       ? MEMBERS_REACH_UDP_ONLY
+           : isolated ? MEMBERS_REACH_ISOLATED
+                      : MEMBERS_REACH_SUSPECT;
+}
+
+static const struct members_seat *seat_after(const struct members_view *view, uint64_t id)
+{
+    const struct members_seat *next = NULL;
+    for (unsigned i = 0; i < view->seat_count; i++) {
+        const struct members_seat *seat = &view->seats[i];
+        next = seat->id > id && (next == NULL || seat->id < next->id) ? seat : next;
+    }
+    return next;
+}
+
+static bool is_seated(const struct members_view *view, uint64_t id)
+{
+    bool seated = false;
+    for (unsigned i = 0; i < view->seat_count && !seated; i++) {
+        seated = view->seats[i].id == id;
+    }
+    return seated;
+}
+
+/* The next one of gossip's that is listed, from `idx` on; NULL at the end. */
+static const struct swim_member *listed_from(const struct members_view *view, uint32_t *idx)
+{
+    for (; *idx < known_count(view); ++*idx) {
+        const struct swim_member *known = swim_at(view->swim, *idx);
+        if (known->state != MEMBER_STATE_DEAD || is_seated(view, known->id)) {
+            return known;
+        }
+    }
+    return NULL;
+}
+
+unsigned members_list(const struct members_view *view, struct members_row *out_rows,
+                      unsigned row_max)
+{
+    unsigned count = 0;
+    uint32_t idx = 0;
+    const struct members_seat *seat = seat_after(view, 0);
+    const struct swim_member *known = listed_from(view, &idx);
+    while (count < row_max && (seat != NULL || known != NULL)) {
+        bool seated = seat != NULL && (known == NULL || seat->id <= known->id);
+        bool listed = known != NULL && (seat == NULL || known->id <= seat->id);
+        struct members_row *row = &out_rows[count++];
+        *row = (struct members_row){
+            .id = listed ? known->id : seat->id,
+            .seated = seated,
+            .reach = reach_of(view, seated ? seat : NULL, listed ? known : NULL),
+        };
+        if (listed) {
+            row->known = true;
+            row->state = known->state;
+            row->since_ns = known->since_ns;
+            row->about = known->about.address[0] != '\0' ? &known->about : NULL;
+            idx++;
+            known = listed_from(view, &idx);
+        }
+        if (seated) {
+            row->role = seat->role;
+            row->has_lag = seat->match_index > 0 || seat->id == view->self_id;
+            row->lag = lag_of(view, seat);
+            seat = seat_after(view, seat->id);
+        }
+    }
+    return count;
+}

@@ -1,0 +1,40 @@
+/* A name that nobody gave is the host's with the port, and has a colon, which none can have that
+ * people give: such names decide nothing, and may be equal. */
+#include "node/membership/name_conflict.h"
+
+#include <string.h>
+
+#include "fsm/base/check.h"
+
+static bool has_given_name(const struct members_row *row);
+
+bool namesakes_yields(const struct namesake *own, const struct namesake *other)
+{
+    CHECK(own->id != other->id);
+    if (own->votes != other->votes) {
+        return other->votes; /* the cluster would miss its vote */
+    }
+    return own->uptime_ms < other->uptime_ms ||
+           (own->uptime_ms == other->uptime_ms && own->id > other->id);
+}
+
+const char *namesakes_find(const struct members_row *rows, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        for (unsigned k = 0; k < i && has_given_name(&rows[i]); k++) {
+            /* Who is where another one was is the same machine without its old disk. */
+            if (has_given_name(&rows[k]) && strcmp(rows[i].about->name, rows[k].about->name) == 0 &&
+                strcmp(rows[i].about->address, rows[k].about->address) != 0) {
+                return rows[i].about->name;
+            }
+        }
+    }
+    return "";
+}
+
+static bool has_given_name(const struct members_row *row)
+{
+    bool lives = row->reach != MEMBERS_REACH_SUSPECT && row->reach != MEMBERS_REACH_DOWN;
+    return row->seated && lives && row->about != NULL && row->about->name[0] != '\0' &&
+           strchr(row->about->name, ':') == NULL;
+}

@@ -1,0 +1,318 @@
+/* One function for each kind of order, each a list of what may stand against it. */
+#include "node/membership/reconfig_plan.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+
+#define RULE_HEIR   "must be a voter of this cluster"
+#define RULE_VOTER  RULE_HEIR ", and not the one that leads"
+#define RULE_MEMBER "must be a member of this cluster"
+#define RULE_LEADER "must not be the one that leads: hand leadership over first"
+#define RULE_THERE                                                                                 \
+    "must be out of reach: a member that runs is asked to leave (`cluster leave`), or removed "    \
+    "with --force"
+#define RULE_WELL "must be out of reach or far behind: this one is neither"
+
+/* What would be if that member did not vote. */
+struct rest {
+    unsigned voters;
+    unsigned well;
+    const struct roles_member *heir; /* standby that would vote in its place; NULL: none */
+    const struct roles_member *next; /* one that has to catch up before; NULL: none */
+    const struct roles_member *lost; /* a voter that is missed */
+};
+
+static void judge_transfer(const struct order *order, const struct roles_view *view, uint64_t term,
+                           struct order_verdict *out);
+static void judge_remove(const struct order *order, const struct roles_view *view,
+                         struct order_verdict *out);
+static void judge_replace(const struct order *order, const struct roles_view *view,
+                          struct order_verdict *out);
+static void judge_leave(const struct order *order, const struct roles_view *view,
+                        struct order_verdict *out);
+static void let_go(const struct order *order, const struct roles_view *view,
+                   struct order_verdict *out);
+static const struct roles_member *find(const struct roles_view *view, uint64_t id);
+static void see_rest(const struct roles_view *view, uint64_t without_id, struct rest *out);
+static void refuse(struct order_verdict *out, const char *rule);
+static void hinder(struct order_verdict *out, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+static void say(struct order_verdict *out, enum order_state state, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+void order_judge(const struct order *order, const struct roles_view *view, uint64_t term,
+                 struct order_verdict *out_verdict)
+{
+    *out_verdict = (struct order_verdict){0};
+    switch (order->kind) {
+    case ORDER_KIND_TRANSFER:
+        judge_transfer(order, view, term, out_verdict);
+        break;
+    case ORDER_KIND_REMOVE:
+        judge_remove(order, view, out_verdict);
+        break;
+    case ORDER_KIND_REPLACE:
+        judge_replace(order, view, out_verdict);
+        break;
+    case ORDER_KIND_LEAVE:
+        judge_leave(order, view, out_verdict);
+        break;
+    }
+    if (order->dry_run && out_verdict->status == STATUS_OK &&
+        out_verdict->state != ORDER_STATE_DONE) {
+        out_verdict->step = ORDER_STEP_NONE;
+        out_verdict->state = ORDER_STATE_PLANNED;
+        char planned[ORDER_TEXT_LEN];
+        (void)snprintf(planned, sizeof planned, "it can be done: %.200s", out_verdict->text);
+        memcpy(out_verdict->text, planned, sizeof planned);
+    }
+}
+
+uint64_t order_room(const struct roles_view *view)
+{
+    const struct roles_member *found = NULL;
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        if (member->role == ROLE_SPARE && member->dead_ns >= ORDER_DEAD_NS &&
+            (found == NULL || member->dead_ns > found->dead_ns)) {
+            found = member;
+        }
+    }
+    return found == NULL ? 0 : found->id;
+}
+
+/* NULL: there is none. */
+static const char *why_not_heir(const struct roles_member *heir)
+{
+    if (heir == NULL) {
+        return "no other voter is within reach and up to date, so that nobody else can lead";
+    }
+    if (!heir->there) {
+        return "that voter is out of reach";
+    }
+    return heir->isolated ? "that voter is out of most others' reach"
+                          : "that voter is behind: it has just come back, or can't write";
+}
+
+/* The first leader that is not the one that was asked is its end. So is the one that was asked,
+ * where it serves again: nobody is served while leadership is handed over in vain. */
+static void judge_transfer(const struct order *order, const struct roles_view *view, uint64_t term,
+                           struct order_verdict *out)
+{
+    if (order->term != 0 && order->term != term && !order->dry_run) {
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " leads now", view->self_id);
+        if (order->id != 0 && order->id != view->self_id) {
+            out->status = STATUS_HINDERED;
+        }
+        return;
+    }
+    if (order->begun && !order->dry_run) {
+        hinder(out, "%016" PRIx64 " still leads: no other voter took over", view->self_id);
+        return;
+    }
+    if (order->id == view->self_id) {
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " leads already", view->self_id);
+        return;
+    }
+    const struct roles_member *heir = find(view, order->id);
+    if (order->id != 0 && (heir == NULL || heir->role != ROLE_VOTER)) {
+        refuse(out, RULE_HEIR);
+        return;
+    }
+    for (unsigned i = 0; i < view->count && order->id == 0; i++) {
+        const struct roles_member *member = &view->members[i];
+        if (member->id != view->self_id && member->role == ROLE_VOTER && roles_well(member)) {
+            heir = member;
+        }
+    }
+    if (heir == NULL || !roles_well(heir)) {
+        hinder(out, "%s", why_not_heir(heir));
+        return;
+    }
+    out->step = ORDER_STEP_TRANSFER;
+    if (order->id == 0) {
+        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to another voter",
+            view->self_id);
+    } else {
+        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to %016" PRIx64,
+            view->self_id, heir->id);
+    }
+}
+
+static void judge_remove(const struct order *order, const struct roles_view *view,
+                         struct order_verdict *out)
+{
+    const struct roles_member *member = find(view, order->id);
+    if (member == NULL && order->begun) {
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no member any more", order->id);
+    } else if (member == NULL && order->term != 0) {
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no member, whether or not it ever was one",
+            order->id);
+    } else if (member == NULL) {
+        refuse(out, RULE_MEMBER);
+    } else if (member->id == view->self_id) {
+        refuse(out, RULE_LEADER);
+    } else if (member->there && !order->force && !order->begun) {
+        refuse(out, RULE_THERE);
+    } else {
+        let_go(order, view, out);
+    }
+}
+
+static void judge_replace(const struct order *order, const struct roles_view *view,
+                          struct order_verdict *out)
+{
+    const struct roles_member *member = find(view, order->id);
+    bool votes = member != NULL && member->role == ROLE_VOTER;
+    struct rest rest;
+    see_rest(view, order->id, &rest);
+    if (!votes && order->begun) {
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " votes no more; there are %u voters", order->id,
+            rest.voters);
+    } else if (!votes && order->term != 0) {
+        say(out, ORDER_STATE_DONE,
+            "%016" PRIx64 " does not vote, whether or not it ever did; there are %u voters",
+            order->id, rest.voters);
+    } else if (!votes || member->id == view->self_id) {
+        refuse(out, RULE_VOTER);
+    } else if (roles_well(member) && !order->begun) {
+        refuse(out, RULE_WELL);
+    } else if (rest.heir == NULL && !order->begun) {
+        hinder(out,
+               "no standby has caught up and can be reached, so that nobody can vote in its place");
+    } else {
+        let_go(order, view, out);
+    }
+}
+
+/* Never done by this word: a leader that was replaced may not know of a member, which would end and
+ * stay one for ever (hazard M11). */
+static void judge_leave(const struct order *order, const struct roles_view *view,
+                        struct order_verdict *out)
+{
+    const struct roles_member *member = find(view, order->id);
+    struct rest rest;
+    see_rest(view, order->id, &rest);
+    if (member == NULL) {
+        out->step = ORDER_STEP_TELL;
+        say(out, ORDER_STATE_UNDER_WAY,
+            "a majority has to confirm that %016" PRIx64 " is no member any more", order->id);
+    } else if (view->count == 1) {
+        hinder(out, "this node is the only member: stop it instead");
+    } else if (member->id == view->self_id && rest.voters == 0 && rest.heir == NULL) {
+        hinder(out, "no other member has the whole log yet, so that nobody could go on");
+    } else {
+        let_go(order, view, out);
+        bool heirs = member->id == view->self_id && rest.well > 0;
+        out->step = heirs && out->status == STATUS_OK ? ORDER_STEP_TRANSFER : out->step;
+    }
+}
+
+/* The next step of one that goes, or why it can't. */
+static void let_go(const struct order *order, const struct roles_view *view,
+                   struct order_verdict *out)
+{
+    const struct roles_member *member = find(view, order->id);
+    if (member->role != ROLE_VOTER) {
+        out->step = ORDER_STEP_TAKE_OUT;
+        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 ", which does not vote, is taken out",
+            member->id);
+        return;
+    }
+    struct rest rest;
+    see_rest(view, order->id, &rest);
+    unsigned voters = rest.voters + (rest.heir != NULL ? 1 : 0);
+    unsigned within_reach = rest.well + (rest.heir != NULL ? 1 : 0);
+    if (within_reach <= voters / 2) {
+        hinder(out,
+               "of the %u voters that would remain %u can be reached and are up to date, and %u "
+               "are needed: start %016" PRIx64 " first",
+               voters, within_reach, voters / 2 + 1, rest.lost == NULL ? 0 : rest.lost->id);
+        return;
+    }
+    /* An even number of voters does not last (roles.h). */
+    unsigned left = rest.voters == 0 ? 0 : (rest.voters - 1) / 2 * 2 + 1;
+    bool alone = rest.heir == NULL && rest.next == NULL;
+    if (alone && order->kind != ORDER_KIND_LEAVE && !order->force &&
+        left < view->voters_wanted / 2 + 1) {
+        hinder(
+            out,
+            "nobody can vote in its place, and of %u voters by design there would be %u: what is "
+            "granted would be on too few disks. Let a node join first, or use --force",
+            view->voters_wanted, left);
+        return;
+    }
+    out->step = ORDER_STEP_RELIEVE;
+    if (alone) {
+        say(out, ORDER_STATE_UNDER_WAY,
+            "%016" PRIx64 " gives up its vote, and nobody takes its place: voters that remain: %u",
+            member->id, left);
+    } else if (rest.heir != NULL) {
+        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " votes in the place of %016" PRIx64,
+            rest.heir->id, member->id);
+    } else {
+        say(out, ORDER_STATE_UNDER_WAY,
+            "%016" PRIx64 " catches up to vote in the place of %016" PRIx64, rest.next->id,
+            member->id);
+    }
+}
+
+static const struct roles_member *find(const struct roles_view *view, uint64_t id)
+{
+    for (unsigned i = 0; i < view->count; i++) {
+        if (view->members[i].id == id) {
+            return &view->members[i];
+        }
+    }
+    return NULL;
+}
+
+static void see_rest(const struct roles_view *view, uint64_t without_id, struct rest *out)
+{
+    *out = (struct rest){0};
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        if (member->id == without_id) {
+            continue;
+        }
+        if (member->role == ROLE_VOTER) {
+            out->voters++;
+            out->well += roles_well(member) ? 1 : 0;
+            out->lost = roles_well(member) ? out->lost : member;
+        } else if (member->role == ROLE_STANDBY && roles_well(member) && member->may_vote) {
+            out->heir = member;
+        } else if (roles_may_come(view, member)) {
+            out->next = member;
+        }
+    }
+}
+
+/* It can never be asked of this member. */
+static void refuse(struct order_verdict *out, const char *rule)
+{
+    out->status = STATUS_INVALID;
+    (void)snprintf(out->text, sizeof out->text, "%s", rule);
+}
+
+/* It can't be done as things are. */
+static void hinder(struct order_verdict *out, const char *format, ...)
+{
+    out->status = STATUS_HINDERED;
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(out->text, sizeof out->text, format, args);
+    va_end(args);
+}
+
+static void say(struct order_verdict *out, enum order_state state, const char *format, ...)
+{
+    out->state = state;
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(out->text, sizeof out->text, format, args);
+    va_end(args);
+}

@@ -1,0 +1,76 @@
+/* What people ask to be done to members, as the leader judges it: one of the states below and a
+ * sentence that says what is done or would be, or names what stands against it.
+ *
+ *     transfer   another voter leads
+ *     remove     a member that is gone is taken out for good
+ *     replace    a standby votes in the place of a voter that is gone, without further waiting
+ *     leave      a member gives up its vote and goes; it asks for itself
+ *
+ * An order is asked again until it is done, so that it survives the leader it was first given to.
+ * The leader keeps no list of them: each time it takes the next step from where things are. What
+ * it remembers for a moment is whom it was last asked to let go (ORDER_STEP_RELIEVE); roles.h finds
+ * them a replacement, or sends them without one where the others have a majority.
+ *
+ * No order costs the cluster its majority, whatever force is used: nothing could be decided after
+ * it, not even the order itself. Pure. */
+#ifndef NODE_MEMBERSHIP_RECONFIG_PLAN_H_
+#define NODE_MEMBERSHIP_RECONFIG_PLAN_H_
+
+#include "fsm/base/status.h"
+#include "node/membership/roles.h"
+
+#define ORDER_TEXT_LEN 256u
+
+/* Whoever is dead for less may only be starting again, and would have to join anew. */
+#define ORDER_DEAD_NS (3600ull * 1000000000ull)
+
+/* The values are part of the peer protocol. */
+enum order_kind {
+    ORDER_KIND_TRANSFER = 1,
+    ORDER_KIND_REMOVE = 2,
+    ORDER_KIND_REPLACE = 3,
+    ORDER_KIND_LEAVE = 4,
+};
+
+struct order {
+    enum order_kind kind;
+    uint64_t id;   /* of the member; transfer: 0 for whoever is best */
+    bool force;    /* remove: also one that is there */
+    bool dry_run;  /* only say what would be done */
+    bool begun;    /* an earlier asking was accepted */
+    /* Of the leader that was asked first. 0: nobody was, or whoever was has done nothing; of a
+     * transfer only the former. */
+    uint64_t term;
+};
+
+enum order_state {
+    ORDER_STATE_DONE = 1,
+    ORDER_STATE_PLANNED = 2,   /* a dry run: it can be done */
+    ORDER_STATE_UNDER_WAY = 3, /* ask again */
+};
+
+enum order_step {
+    ORDER_STEP_NONE,
+    ORDER_STEP_TRANSFER, /* to order->id; of a leader that leaves: to anybody */
+    ORDER_STEP_RELIEVE,  /* the member is to lose its vote */
+    ORDER_STEP_TAKE_OUT, /* of the configuration */
+    ORDER_STEP_TELL,     /* a node that leaves that it is no member, as soon as that is certain */
+};
+
+struct order_verdict {
+    enum status status;     /* INVALID: about this member it can't be asked; HINDERED: not now */
+    enum order_state state; /* where status is OK */
+    enum order_step step;
+    /* A sentence; where status is INVALID the rule that the member breaks. */
+    char text[ORDER_TEXT_LEN];
+};
+
+/* By the leader of `term`, whose view of the members it is. */
+void order_judge(const struct order *order, const struct roles_view *view, uint64_t term,
+                 struct order_verdict *out_verdict);
+
+/* Whom to remove so that a full cluster has room for a newcomer: of the spares that have been dead
+ * for ORDER_DEAD_NS the one that has been so the longest; 0: there is none. */
+uint64_t order_room(const struct roles_view *view);
+
+#endif

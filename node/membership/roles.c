@@ -1,0 +1,376 @@
+/* Count, then take the first rule that applies. */
+#include "node/membership/roles.h"
+
+#include <stddef.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+
+struct census {
+    bool leaves; /* the leader itself */
+    unsigned voters;
+    unsigned voters_well;
+    unsigned voters_up;                   /* that a majority can be made of now */
+    unsigned failing;                     /* voters that should be replaced */
+    unsigned standbys;                    /* that are of use, now or soon */
+    unsigned candidates;                  /* those that can become voters at once */
+    unsigned astray;                      /* standbys that could if the leader found them */
+    const struct roles_member *worst;     /* of the voters but the leader: the first to go */
+    const struct roles_member *leaver;    /* one of them that may not vote */
+    const struct roles_member *candidate; /* the first to be promoted */
+    const struct roles_member *spare;     /* likewise */
+    const struct roles_member *idle;      /* standby that is of no use */
+    const struct roles_member *surplus;   /* standby that is needed least */
+};
+
+static void pass_over(struct roles *roles, const struct roles_view *view);
+static void take_census(const struct roles *roles, const struct roles_view *view,
+                        struct census *out);
+static struct roles_step step_even(struct roles *roles, const struct roles_view *view,
+                                   const struct census *census);
+static struct roles_step step_odd(const struct roles *roles, const struct roles_view *view,
+                                  const struct census *census);
+static struct roles_step step_standbys(const struct roles_view *view, const struct census *census);
+
+static struct roles_step make(const struct roles_member *member, enum role role)
+{
+    return (struct roles_step){.id = member->id, .role = role};
+}
+
+static struct roles_step demote(const struct roles_member *member)
+{
+    return make(member, member->may_vote ? ROLE_STANDBY : ROLE_SPARE);
+}
+
+static bool is_astray(const struct roles_member *member)
+{
+    return member->one_way && member->role != ROLE_VOTER;
+}
+
+bool roles_keeps_up(const struct roles_member *member)
+{
+    return member->there && member->caught_up;
+}
+
+bool roles_well(const struct roles_member *member)
+{
+    return roles_keeps_up(member) && !member->isolated && !is_astray(member);
+}
+
+/* Not only for a moment; it may be well between two crashes. */
+static bool sickly(const struct roles_view *view, const struct roles_member *member)
+{
+    return view->now_ns - member->ill_since_ns >= view->replace_after_ns;
+}
+
+static bool ill(const struct roles_view *view, const struct roles_member *member)
+{
+    return !roles_well(member) && sickly(view, member);
+}
+
+static bool failing(const struct roles_view *view, const struct roles_member *member)
+{
+    return !member->may_vote || ill(view, member);
+}
+
+bool roles_may_come(const struct roles_view *view, const struct roles_member *member)
+{
+    bool standby = member->role == ROLE_STANDBY && !ill(view, member);
+    bool spare = member->role == ROLE_SPARE && member->there && !member->isolated;
+    return (standby || spare) && member->may_vote && !is_astray(member);
+}
+
+/* Those who remain must have a majority without it; and who wants to go takes nobody along. */
+static bool may_demote(const struct census *census, const struct roles_member *member)
+{
+    if (member == NULL || (census->leaves && member->may_vote)) {
+        return false;
+    }
+    unsigned remaining_well = census->voters_well - (roles_well(member) ? 1 : 0);
+    return remaining_well > (census->voters - 1) / 2;
+}
+
+/* Who becomes a voter counts from its entry on, and a majority of all has to confirm it. */
+static bool may_promote(const struct census *census)
+{
+    return census->candidates > 0 && census->voters_up + 1 > (census->voters + 1) / 2;
+}
+
+struct roles_step roles_next(struct roles *roles, const struct roles_view *view)
+{
+    struct census census;
+    pass_over(roles, view);
+    take_census(roles, view, &census);
+    CHECK(census.voters > 0);
+    struct roles_step step;
+    if (census.voters % 2 != 0) {
+        roles->even_since_ns = 0;
+        step = step_odd(roles, view, &census);
+    } else {
+        roles->even_since_ns = roles->even_since_ns == 0 ? view->now_ns : roles->even_since_ns;
+        step = step_even(roles, view, &census);
+    }
+    uint64_t asked_id = step.role == ROLE_VOTER ? step.id : 0;
+    if (asked_id != roles->asked_id) {
+        roles->asked_id = asked_id;
+        roles->asked_since_ns = view->now_ns;
+    }
+    return step;
+}
+
+/* Also of one whose promotion the log refuses, or gives up each time. */
+static void pass_over(struct roles *roles, const struct roles_view *view)
+{
+    bool late = view->now_ns - roles->asked_since_ns >= ROLES_ASKED_NS;
+    for (unsigned i = 0; i < view->count && late && roles->asked_id != 0; i++) {
+        if (view->members[i].id == roles->asked_id && view->members[i].role == ROLE_STANDBY) {
+            roles->passed[roles->passed_next++ % ROLES_PASSED_MAX] = (struct roles_passed){
+                .id = roles->asked_id, .until_ns = view->now_ns + ROLES_PASSED_NS};
+            roles->asked_id = 0;
+        }
+    }
+}
+
+static bool passed(const struct roles *roles, const struct roles_view *view, uint64_t id)
+{
+    bool found = false;
+    for (unsigned i = 0; i < ROLES_PASSED_MAX; i++) {
+        found = found || (roles->passed[i].id == id && roles->passed[i].until_ns > view->now_ns);
+    }
+    return found;
+}
+
+bool roles_may_inherit(const struct roles_view *view, const struct roles_member *member)
+{
+    return member->id != view->self_id && member->role == ROLE_VOTER && member->may_vote &&
+           roles_well(member);
+}
+
+uint64_t roles_heir(const struct roles_view *view, uint32_t attempt)
+{
+    uint32_t heirs = 0;
+    bool leaves = view->isolated;
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        heirs += roles_may_inherit(view, member) ? 1 : 0;
+        leaves = leaves || (member->id == view->self_id && !member->may_vote);
+    }
+    uint32_t before = heirs > 0 ? attempt % heirs : 0;
+    for (unsigned i = 0; i < view->count && leaves; i++) {
+        if (roles_may_inherit(view, &view->members[i]) && before-- == 0) {
+            return view->members[i].id;
+        }
+    }
+    return 0;
+}
+
+/* The earlier of the two, unless it has passed. */
+static uint64_t earlier(const struct roles_view *view, uint64_t at_ns, uint64_t other_ns)
+{
+    return other_ns > view->now_ns ? min_u64(at_ns, other_ns) : at_ns;
+}
+
+uint64_t roles_timer_ns(const struct roles *roles, const struct roles_view *view)
+{
+    uint64_t at_ns = earlier(view, UINT64_MAX, roles->pause_until_ns);
+    if (roles->even_since_ns != 0) {
+        at_ns = earlier(view, at_ns, roles->even_since_ns + ROLES_PAIR_NS);
+    }
+    if (roles->asked_id != 0) {
+        at_ns = earlier(view, at_ns, roles->asked_since_ns + ROLES_ASKED_NS);
+    }
+    for (unsigned i = 0; i < ROLES_PASSED_MAX; i++) {
+        at_ns = earlier(view, at_ns, roles->passed[i].until_ns);
+    }
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        if (!roles_well(member) && member->role != ROLE_SPARE) {
+            at_ns = earlier(view, at_ns, member->ill_since_ns + view->replace_after_ns);
+        }
+    }
+    return at_ns;
+}
+
+/* On the way from one odd number to the next, or from one voter to its replacement. */
+static struct roles_step step_even(struct roles *roles, const struct roles_view *view,
+                                   const struct census *census)
+{
+    bool grows = census->voters < view->voters_wanted;
+    if (grows && may_promote(census)) {
+        return make(census->candidate, ROLE_VOTER);
+    }
+    bool waits = grows && census->failing == 0 && census->standbys > 0 &&
+                 view->now_ns - roles->even_since_ns < ROLES_PAIR_NS;
+    if (waits || !may_demote(census, census->worst)) {
+        return (struct roles_step){0};
+    }
+    roles->pause_until_ns = view->now_ns + ROLES_PAUSE_NS;
+    return demote(census->worst);
+}
+
+/* Voters in the zone of that member beside it. */
+static unsigned neighbours(const struct roles_view *view, const struct roles_member *member)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < view->count && member->zone != 0; i++) {
+        const struct roles_member *other = &view->members[i];
+        count += other != member && other->role == ROLE_VOTER && other->zone == member->zone;
+    }
+    return count;
+}
+
+/* Whether that member would stand more alone than the voter that would go for it. */
+static bool spreads(const struct roles_view *view, const struct census *census,
+                    const struct roles_member *member)
+{
+    return member != NULL && census->worst != NULL && census->voters_well == census->voters &&
+           neighbours(view, census->worst) > neighbours(view, member);
+}
+
+static struct roles_step step_odd(const struct roles *roles, const struct roles_view *view,
+                                  const struct census *census)
+{
+    if (census->voters > view->voters_wanted && may_demote(census, census->worst)) {
+        return demote(census->worst);
+    }
+    bool replaces = census->failing > 0 || census->leaves ||
+                    (spreads(view, census, census->candidate) && !census->candidate->shaky);
+    bool wanted = replaces || census->voters < view->voters_wanted;
+    if (wanted && may_promote(census) && census->candidates >= (replaces ? 1u : 2u) &&
+        view->now_ns >= roles->pause_until_ns) {
+        return make(census->candidate, ROLE_VOTER);
+    }
+    /* Nobody can take its place, now or soon, but it does not want to stay. */
+    if (census->standbys == 0 && census->spare == NULL && may_demote(census, census->leaver)) {
+        return demote(census->leaver);
+    }
+    return step_standbys(view, census);
+}
+
+/* As many standbys as wished, or as voters are missing. */
+static unsigned standbys_needed(const struct roles_view *view, const struct census *census)
+{
+    unsigned voting = census->voters - census->failing;
+    unsigned missing = voting < view->voters_wanted ? view->voters_wanted - voting : 0;
+    return missing > view->standbys_wanted ? missing : view->standbys_wanted;
+}
+
+static struct roles_step step_standbys(const struct roles_view *view, const struct census *census)
+{
+    unsigned needed = standbys_needed(view, census);
+    if (census->idle != NULL) {
+        return make(census->idle, ROLE_SPARE);
+    }
+    bool better = spreads(view, census, census->spare) && census->surplus != NULL &&
+                  neighbours(view, census->surplus) > neighbours(view, census->spare);
+    if (census->spare != NULL &&
+        (census->standbys < needed || (better && census->standbys == needed))) {
+        return make(census->spare, ROLE_STANDBY);
+    }
+    if (census->standbys > needed) {
+        return make(census->surplus, ROLE_SPARE);
+    }
+    return (struct roles_step){0};
+}
+
+/* --- counting --------------------------------------------------------------------------------- */
+
+/* Whether the one should go before the other: astray, gone or unwilling, then ill, or was lately,
+ * then crowded. */
+static bool is_worse(const struct roles_view *view, const struct roles_member *one,
+                     const struct roles_member *other)
+{
+    if (is_astray(one) != is_astray(other)) {
+        return is_astray(one);
+    }
+    if (failing(view, one) != failing(view, other)) {
+        return failing(view, one);
+    }
+    if (roles_well(one) != roles_well(other)) {
+        return !roles_well(one);
+    }
+    if (sickly(view, one) != sickly(view, other)) {
+        return sickly(view, one);
+    }
+    unsigned beside_one = neighbours(view, one);
+    unsigned beside_other = neighbours(view, other);
+    return beside_one != beside_other ? beside_one > beside_other : one->id > other->id;
+}
+
+static void take_worse(const struct roles_view *view, const struct roles_member *member,
+                       const struct roles_member **worst)
+{
+    if (*worst == NULL || is_worse(view, member, *worst)) {
+        *worst = member;
+    }
+}
+
+static void take_better(const struct roles_view *view, const struct roles_member *member,
+                        const struct roles_member **best)
+{
+    if (*best == NULL || is_worse(view, *best, member)) {
+        *best = member;
+    }
+}
+
+static void count_voter(const struct roles_view *view, const struct roles_member *member,
+                        struct census *out)
+{
+    out->voters++;
+    out->voters_well += roles_well(member) ? 1 : 0;
+    out->voters_up += roles_keeps_up(member) ? 1 : 0;
+    if (member->id == view->self_id) {
+        out->leaves = !member->may_vote;
+        return; /* who leads hands over first */
+    }
+    out->failing += failing(view, member) ? 1 : 0;
+    take_worse(view, member, &out->worst);
+    if (!member->may_vote) {
+        take_worse(view, member, &out->leaver);
+    }
+}
+
+static void count_standby(const struct roles *roles, const struct roles_view *view,
+                          const struct roles_member *member, struct census *out)
+{
+    if (!member->may_vote || (!member->there && ill(view, member))) {
+        out->idle = member;
+        return;
+    }
+    if (ill(view, member)) {
+        out->astray += is_astray(member) ? 1 : 0;
+        return; /* it may still catch up, but nobody waits for it */
+    }
+    out->standbys++;
+    unsigned beside = neighbours(view, member);
+    unsigned beside_surplus = out->surplus == NULL ? 0 : neighbours(view, out->surplus);
+    if (out->surplus == NULL || beside > beside_surplus ||
+        (beside == beside_surplus && is_worse(view, member, out->surplus))) {
+        out->surplus = member;
+    }
+    if (roles_well(member) && !passed(roles, view, member->id)) {
+        out->candidates++;
+        take_better(view, member, &out->candidate);
+    }
+}
+
+static void take_census(const struct roles *roles, const struct roles_view *view,
+                        struct census *out)
+{
+    *out = (struct census){0};
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        if (member->role == ROLE_VOTER) {
+            count_voter(view, member, out);
+        } else if (member->role == ROLE_STANDBY) {
+            count_standby(roles, view, member, out);
+        } else if (member->there && !member->isolated && member->may_vote) {
+            take_better(view, member, &out->spare);
+        }
+    }
+    /* Another one that can't vote would only have the log; then the next one, up to the last. */
+    if (out->spare != NULL && is_astray(out->spare) &&
+        out->standbys + out->astray >= standbys_needed(view, out)) {
+        out->spare = NULL;
+    }
+}

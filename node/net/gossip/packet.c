@@ -1,0 +1,140 @@
+/* Fields in the order of the header's description; what may not be is asked at the end of each. */
+#include "node/net/gossip/packet.h"
+
+#include <string.h>
+
+#define RUMOUR_FIELDS 6u
+#define ABOUT_FIELDS  7u /* at least */
+
+static void read_word(struct mp_reader *reader, size_t len_max, char *out_text);
+
+void packet_write(const struct packet *packet, struct buf *out)
+{
+    mp_write_u64(out, (uint64_t)packet->type);
+    mp_write_u64(out, packet->number);
+    mp_write_u64(out, packet->subject_id);
+}
+
+static void write_about(const struct member_about *about, struct buf *out)
+{
+    mp_write_array(out, ABOUT_FIELDS + (about->isolated ? 1 : 0));
+    mp_write_bin(out, slice_text(about->address));
+    mp_write_bin(out, slice_text(about->name));
+    mp_write_bin(out, slice_text(about->version));
+    mp_write_bin(out, slice_text(about->zone));
+    mp_write_u64(out, (uint64_t)about->wish);
+    mp_write_u64(out, about->format_min);
+    mp_write_u64(out, about->format_max);
+    if (about->isolated) {
+        mp_write_u64(out, 1);
+    }
+}
+
+bool packet_write_rumour(const struct rumour *rumour, struct buf *out)
+{
+    size_t len_before = out->len;
+    mp_write_array(out, RUMOUR_FIELDS);
+    mp_write_u64(out, (uint64_t)rumour->state);
+    mp_write_u64(out, rumour->member_id);
+    mp_write_u64(out, rumour->incarnation);
+    mp_write_u64(out, rumour->by_id);
+    mp_write_u64(out, rumour->age_s);
+    if (rumour->has_about) {
+        write_about(&rumour->about, out);
+    } else {
+        mp_write_nil(out);
+    }
+    if (!buf_overflown(out)) {
+        return true;
+    }
+    out->len = len_before;
+    out->overflown = false;
+    return false;
+}
+
+enum status packet_read(struct mp_reader *reader, struct packet *out_packet)
+{
+    struct packet packet = {
+        .type = (enum packet_type)mp_read_u64_within(reader, PACKET_TYPE_PING, PACKET_TYPE_NEWS),
+    };
+    packet.number = (uint32_t)mp_read_u64_within(reader, 0, UINT32_MAX);
+    packet.subject_id = mp_read_u64(reader);
+    if (reader->failed || (packet.type == PACKET_TYPE_NEWS) != (packet.subject_id == 0)) {
+        return STATUS_MALFORMED;
+    }
+    *out_packet = packet;
+    return STATUS_OK;
+}
+
+static void read_about(struct mp_reader *reader, struct member_about *out_about)
+{
+    uint32_t count = mp_read_array(reader);
+    read_word(reader, MEMBER_ADDRESS_LEN_MAX, out_about->address);
+    read_word(reader, MEMBER_NAME_LEN_MAX, out_about->name);
+    read_word(reader, MEMBER_VERSION_LEN_MAX, out_about->version);
+    read_word(reader, MEMBER_ZONE_LEN_MAX, out_about->zone);
+    out_about->wish =
+        (enum member_wish)mp_read_u64_within(reader, MEMBER_WISH_ANY, MEMBER_WISH_LEAVE);
+    out_about->format_min = (uint16_t)mp_read_u64_within(reader, 0, UINT16_MAX);
+    out_about->format_max = (uint16_t)mp_read_u64_within(reader, out_about->format_min, UINT16_MAX);
+    out_about->isolated = count > ABOUT_FIELDS && mp_read_u64_within(reader, 0, 1) == 1;
+    for (uint32_t more = ABOUT_FIELDS + 1; more < count && !reader->failed; more++) {
+        (void)mp_read_u64(reader);
+    }
+    if (count < ABOUT_FIELDS || out_about->address[0] == '\0') {
+        mp_fail(reader);
+    }
+}
+
+bool packet_read_rumour(struct mp_reader *reader, struct rumour *out_rumour)
+{
+    if (mp_left(reader) == 0) {
+        return false;
+    }
+    struct rumour rumour = {0};
+    mp_read_array_of(reader, RUMOUR_FIELDS);
+    rumour.state =
+        (enum member_state)mp_read_u64_within(reader, MEMBER_STATE_ALIVE, MEMBER_STATE_DEAD);
+    rumour.member_id = mp_read_u64(reader);
+    rumour.incarnation = mp_read_u64(reader);
+    rumour.by_id = mp_read_u64(reader);
+    rumour.age_s = (uint32_t)mp_read_u64_within(reader, 0, UINT32_MAX);
+    rumour.has_about = !mp_read_lead(reader, MP_LEAD_NIL);
+    if (rumour.has_about) {
+        read_about(reader, &rumour.about);
+    }
+    /* Nobody suspects itself, and nobody else says that a member is alive. */
+    bool by_itself = rumour.by_id == rumour.member_id;
+    if (rumour.member_id == 0 || rumour.by_id == 0 || rumour.incarnation == UINT64_MAX ||
+        by_itself != (rumour.state == MEMBER_STATE_ALIVE)) {
+        mp_fail(reader);
+    }
+    if (reader->failed) {
+        return false;
+    }
+    *out_rumour = rumour;
+    return true;
+}
+
+bool packet_is_sound(struct mp_reader reader)
+{
+    struct rumour rumour;
+    while (packet_read_rumour(&reader, &rumour)) {
+    }
+    return !reader.failed;
+}
+
+static void read_word(struct mp_reader *reader, size_t len_max, char *out_text)
+{
+    struct slice text = mp_read_bin(reader);
+    bool plain = text.len <= len_max;
+    for (size_t i = 0; i < text.len && plain; i++) {
+        plain = text.base[i] > 0x20 && text.base[i] < 0x7f;
+    }
+    if (!plain) {
+        mp_fail(reader);
+        return;
+    }
+    memcpy(out_text, text.base, text.len);
+    out_text[text.len] = '\0';
+}

@@ -1,0 +1,240 @@
+/* Senders are kept in a small table that is searched in full: there is one packet for each of some
+ * hundred microseconds at most. */
+#include "node/net/gossip/seal.h"
+
+#include <sodium.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SEAL_VERSION 1u
+#define MARK_LEN     4u
+#define NONCE_LEN    crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
+#define TAG_LEN      crypto_aead_xchacha20poly1305_ietf_ABYTES
+#define HEAD_LEN     (1u + MARK_LEN + NONCE_LEN)
+#define INNER_LEN    24u /* sender, life, counter */
+#define BOUND_LEN    (1u + CLUSTER_ID_LEN + 24u)
+#define BOUND_TO_AT  (BOUND_LEN - 8u) /* the receiver */
+#define WINDOW       64u
+
+_Static_assert(HEAD_LEN + INNER_LEN + TAG_LEN == SEAL_OVERHEAD, "as the header says");
+_Static_assert(SEAL_KEY_LEN == crypto_aead_xchacha20poly1305_ietf_KEYBYTES, "likewise");
+
+struct sender {
+    uint64_t id; /* 0: free */
+    uint64_t life;
+    uint64_t newest;
+    uint64_t seen;  /* bit n: the packet n before the newest has come */
+    uint64_t heard; /* order of the last packet of all */
+};
+
+struct seal {
+    uint8_t bound[BOUND_LEN]; /* what the tag covers beside the packet */
+    uint64_t self_id;
+    uint64_t life;
+    uint64_t counter;
+    struct seal_key keys[SEAL_KEYS_MAX];
+    uint32_t marks[SEAL_KEYS_MAX];
+    unsigned key_count;
+    struct sender senders[SEAL_SENDERS_MAX];
+    uint64_t heard;
+    struct buf plain;
+};
+
+static void put_u64(uint8_t *at, uint64_t value);
+static uint64_t get_u64(const uint8_t *at);
+static bool is_new(struct seal *seal, uint64_t id, uint64_t life, uint64_t counter);
+static struct sender *sender_of(struct seal *seal, uint64_t id);
+
+struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_id, uint64_t life)
+{
+    if (sodium_init() < 0) {
+        return NULL;
+    }
+    struct seal *seal = calloc(1, sizeof *seal);
+    CHECK(seal != NULL);
+    seal->self_id = self_id;
+    seal->life = life;
+    seal->bound[0] = SEAL_VERSION;
+    seal_set_identity(seal, identity);
+    buf_init(&seal->plain, 2048);
+    return seal;
+}
+
+void seal_set_identity(struct seal *seal, const struct cluster_identity *identity)
+{
+    memcpy(&seal->bound[1], identity->id, CLUSTER_ID_LEN);
+    put_u64(&seal->bound[1 + CLUSTER_ID_LEN], identity->generation);
+    put_u64(&seal->bound[9 + CLUSTER_ID_LEN], identity->generation_random);
+}
+
+void seal_outlive(struct seal *seal, uint64_t life)
+{
+    if (life > seal->life) {
+        seal->life = life + 1;
+    }
+}
+
+void seal_destroy(struct seal *seal)
+{
+    if (seal == NULL) {
+        return;
+    }
+    buf_deinit(&seal->plain);
+    sodium_memzero(seal->keys, sizeof seal->keys);
+    free(seal);
+}
+
+void seal_set_keys(struct seal *seal, const struct seal_key *keys, unsigned count)
+{
+    CHECK(count <= SEAL_KEYS_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        seal->keys[i] = keys[i];
+        seal->marks[i] = seal_key_mark(&keys[i]);
+    }
+    seal->key_count = count;
+}
+
+void seal_draw_key(struct seal_key *out_key)
+{
+    CHECK(sodium_init() >= 0);
+    randombytes_buf(out_key->bytes, sizeof out_key->bytes);
+}
+
+void seal_open_key(const struct cluster_identity *identity, struct seal_key *out_key)
+{
+    static const char purpose[] = "tenure: gossip without a secret";
+    CHECK(crypto_generichash(out_key->bytes, sizeof out_key->bytes, identity->id,
+                             sizeof identity->id, (const uint8_t *)purpose,
+                             sizeof purpose - 1) == 0);
+}
+
+uint32_t seal_key_mark(const struct seal_key *key)
+{
+    uint8_t hash[crypto_generichash_BYTES];
+    CHECK(crypto_generichash(hash, sizeof hash, key->bytes, sizeof key->bytes, NULL, 0) == 0);
+    return (uint32_t)get_u64(hash);
+}
+
+void seal_write(struct seal *seal, uint64_t to_id, struct slice packet, struct buf *out)
+{
+    CHECK(seal->key_count > 0);
+    buf_clear(&seal->plain);
+    buf_append_u64(&seal->plain, seal->self_id);
+    buf_append_u64(&seal->plain, seal->life);
+    buf_append_u64(&seal->plain, ++seal->counter);
+    buf_append(&seal->plain, packet.base, packet.len);
+    CHECK(!buf_overflown(&seal->plain));
+
+    put_u64(&seal->bound[BOUND_TO_AT], to_id);
+    uint8_t nonce[NONCE_LEN];
+    randombytes_buf(nonce, sizeof nonce);
+    buf_append_u8(out, SEAL_VERSION);
+    buf_append_u32(out, seal->marks[0]);
+    buf_append(out, nonce, sizeof nonce);
+    uint8_t *sealed = buf_reserve(out, seal->plain.len + TAG_LEN);
+    CHECK(sealed != NULL);
+    unsigned long long len = 0;
+    CHECK(crypto_aead_xchacha20poly1305_ietf_encrypt(
+              sealed, &len, seal->plain.base, seal->plain.len, seal->bound, sizeof seal->bound,
+              NULL, nonce, seal->keys[0].bytes) == 0);
+    buf_commit(out, (size_t)len);
+}
+
+enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *out_sender_id,
+                            struct slice *out_packet, uint32_t *out_mark)
+{
+    *out_mark = 0;
+    if (datagram.len < SEAL_OVERHEAD || datagram.base[0] != SEAL_VERSION) {
+        return SEAL_VERDICT_FOREIGN;
+    }
+    const uint8_t *mark = &datagram.base[1];
+    *out_mark = (uint32_t)mark[0] | (uint32_t)mark[1] << 8 | (uint32_t)mark[2] << 16 |
+                (uint32_t)mark[3] << 24;
+    unsigned which = 0;
+    while (which < seal->key_count && seal->marks[which] != *out_mark) {
+        which++;
+    }
+    if (which == seal->key_count) {
+        return SEAL_VERDICT_FOREIGN;
+    }
+    put_u64(&seal->bound[BOUND_TO_AT], seal->self_id);
+    buf_clear(&seal->plain);
+    size_t sealed_len = datagram.len - HEAD_LEN;
+    uint8_t *plain = buf_reserve(&seal->plain, sealed_len);
+    unsigned long long len = 0;
+    if (plain == NULL ||
+        crypto_aead_xchacha20poly1305_ietf_decrypt(
+            plain, &len, NULL, &datagram.base[HEAD_LEN], sealed_len, seal->bound,
+            sizeof seal->bound, &datagram.base[1 + MARK_LEN], seal->keys[which].bytes) != 0) {
+        return SEAL_VERDICT_FORGED;
+    }
+    uint64_t id = get_u64(plain);
+    if (!is_new(seal, id, get_u64(plain + 8), get_u64(plain + 16))) {
+        return SEAL_VERDICT_REPLAYED;
+    }
+    *out_sender_id = id;
+    *out_packet = slice_from(plain + INNER_LEN, (size_t)len - INNER_LEN);
+    return SEAL_VERDICT_OK;
+}
+
+static void put_u64(uint8_t *at, uint64_t value)
+{
+    for (unsigned i = 0; i < 8; i++) {
+        at[i] = (uint8_t)(value >> (8 * i));
+    }
+}
+
+static uint64_t get_u64(const uint8_t *at)
+{
+    uint64_t value = 0;
+    for (unsigned i = 0; i < 8; i++) {
+        value |= (uint64_t)at[i] << (8 * i);
+    }
+    return value;
+}
+
+static bool is_new(struct seal *seal, uint64_t id, uint64_t life, uint64_t counter)
+{
+    if (id == 0 || id == seal->self_id || counter == 0) {
+        return false;
+    }
+    struct sender *sender = sender_of(seal, id);
+    if (life < sender->life) {
+        return false;
+    }
+    if (life > sender->life) {
+        sender->life = life;
+        sender->newest = 0;
+        sender->seen = 0;
+    }
+    if (counter > sender->newest) {
+        uint64_t step = counter - sender->newest;
+        sender->seen = step < WINDOW ? sender->seen << step | 1 : 1;
+        sender->newest = counter;
+    } else {
+        uint64_t age = sender->newest - counter;
+        if (age >= WINDOW || (sender->seen >> age & 1) != 0) {
+            return false;
+        }
+        sender->seen |= 1ull << age;
+    }
+    sender->heard = ++seal->heard;
+    return true;
+}
+
+/* The sender's row, taken from whoever was silent for longest if there is none yet. */
+static struct sender *sender_of(struct seal *seal, uint64_t id)
+{
+    struct sender *oldest = &seal->senders[0];
+    for (size_t i = 0; i < SEAL_SENDERS_MAX; i++) {
+        struct sender *sender = &seal->senders[i];
+        if (sender->id == id) {
+            return sender;
+        }
+        if (sender->heard < oldest->heard) {
+            oldest = sender;
+        }
+    }
+    *oldest = (struct sender){.id = id};
+    return oldest;
+}

@@ -1,0 +1,592 @@
+/* What happens when: members are asked in turn, doubted when they don't answer, and told the news.
+ *
+ *   asked ──answer──► fine
+ *     └─ SWIM_DIRECT_NS ─► three others are asked for it ──answer──► fine
+ *                            └─ SWIM_INDIRECT_NS, and no link ─► suspected
+ */
+#include "node/net/gossip/swim.h"
+
+#include <stdlib.h>
+
+#include "node/net/gossip/swim_internal.h"
+
+#define OTHERS_ASKED      3u
+#define NEWS_RECEIVERS    3u
+#define REST_NS           NS_PER_S /* between two members, while links speak for all of them */
+#define STALL_NS          (500 * NS_PER_MS) /* a tick that comes so late proves nothing of others */
+#define EXCHANGES_EARLY   10u
+#define EXCHANGE_EARLY_NS (500 * NS_PER_MS)
+#define EXCHANGE_NS       (30 * NS_PER_S)
+
+static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *packet);
+static void take_ask(struct swim *swim, uint64_t from_id, const struct packet *packet,
+                     uint64_t now_ns);
+static struct probe *probe_begin(struct swim *swim, uint64_t subject_id, uint64_t now_ns);
+static void probes_turn(struct swim *swim, uint64_t now_ns);
+static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe);
+static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns);
+static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns);
+static bool links_speak(const struct swim *swim);
+static void ask_next(struct swim *swim, uint64_t now_ns);
+static struct entry *successor_due(struct swim *swim);
+static struct entry *next_in_order(struct swim *swim);
+static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns);
+static struct entry *anybody(struct swim *swim, bool dead);
+static void send_news(struct swim *swim);
+static void exchange(struct swim *swim, uint64_t now_ns);
+static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect);
+static void write_news(struct swim *swim, uint64_t now_ns);
+
+struct swim *swim_create(const struct swim_config *config, uint64_t now_ns)
+{
+    CHECK(config->self_id != 0 && config->about.address[0] != '\0');
+    struct swim *swim = calloc(1, sizeof *swim);
+    CHECK(swim != NULL);
+    swim_members_init(swim);
+    rng_init(&swim->rng, config->seed);
+    buf_init(&swim->bytes, PACKET_LEN_MAX);
+    swim->self.member = (struct swim_member){
+        .id = config->self_id,
+        .incarnation = config->incarnation,
+        .state = MEMBER_STATE_ALIVE,
+        .since_ns = now_ns,
+        .link = SWIM_LINK_UP,
+        .answers = true,
+        .about = config->about,
+    };
+    list_init(&swim->self.news);
+    list_init(&swim->self.changed);
+    list_init(&swim->self.suspect);
+    swim_tell(swim, &swim->self);
+    /* Nodes that start together don't ask together. */
+    swim->tick_ns = now_ns;
+    swim->judged_ns = now_ns;
+    swim->period_ns = now_ns + rng_below(&swim->rng, SWIM_PERIOD_NS);
+    swim->news_ns = now_ns + rng_below(&swim->rng, SWIM_NEWS_NS);
+    swim->exchange_ns = now_ns + rng_below(&swim->rng, EXCHANGE_EARLY_NS);
+    swim->revive_ns = now_ns + rng_below(&swim->rng, SWIM_REVIVE_NS);
+    return swim;
+}
+
+void swim_destroy(struct swim *swim)
+{
+    if (swim == NULL) {
+        return;
+    }
+    swim_members_deinit(swim);
+    buf_deinit(&swim->bytes);
+    free(swim);
+}
+
+void swim_set_about(struct swim *swim, const struct member_about *about)
+{
+    bool isolated = swim->self.member.about.isolated;
+    swim->self.member.about = *about;
+    swim->self.member.about.isolated = isolated;
+    swim_announce(swim, swim->self.member.incarnation + 1);
+}
+
+void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint64_t now_ns)
+{
+    struct mp_reader reader = mp_reader_of(bytes);
+    struct packet packet;
+    if (from_id == swim->self.member.id || packet_read(&reader, &packet) != STATUS_OK ||
+        !packet_is_sound(reader)) {
+        swim->stats.refused++;
+        return;
+    }
+    bool doubted = false;
+    struct rumour rumour;
+    while (packet_read_rumour(&reader, &rumour)) {
+        doubted = doubted ||
+                  (rumour.member_id == swim->self.member.id && rumour.state != MEMBER_STATE_ALIVE);
+        swim_believe(swim, &rumour, now_ns);
+    }
+    struct entry *from = swim_entry(swim, from_id);
+    if (doubted && from != NULL) { /* also when that was refuted: the answer was lost then */
+        from->knows_us = false;
+        swim_send(swim, from_id, PACKET_TYPE_NEWS, 0, 0);
+    }
+    if (from == NULL) { /* it will say who it is once it finds that we don't answer */
+        swim->stats.refused++;
+        return;
+    }
+    from->member.heard = true;
+    from->heard_ns = now_ns;
+    from->unanswered = false;
+    if (packet.type == PACKET_TYPE_ACK) {
+        take_ack(swim, from_id, &packet);
+    } else if (packet.subject_id == swim->self.member.id) {
+        swim_send(swim, from_id, PACKET_TYPE_ACK, packet.number, packet.subject_id);
+    } else if (packet.type == PACKET_TYPE_ASK) {
+        take_ask(swim, from_id, &packet, now_ns);
+    }
+}
+
+void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
+{
+    struct entry *entry = swim_entry(swim, id);
+    if (entry == NULL || entry->member.link == link) {
+        return;
+    }
+    entry->member.link = link;
+    entry->member.answers = entry->member.answers && link != SWIM_LINK_DOWN;
+    if (link == SWIM_LINK_DOWN && entry->member.state == MEMBER_STATE_ALIVE) {
+        swim->urgent_id = id;
+        swim->period_ns = 0;
+    }
+    if (link == SWIM_LINK_UP && entry->member.state != MEMBER_STATE_ALIVE) {
+        swim->exchange_id = id; /* what is said of it can be refuted there */
+    }
+}
+
+void swim_write_table(struct swim *swim, uint64_t now_ns, struct buf *out)
+{
+    struct rumour self = swim_rumour_of(&swim->self, true, now_ns);
+    bool room = packet_write_rumour(&self, out);
+    for (uint32_t i = 0; i < swim->count && room; i++) {
+        struct rumour rumour = swim_rumour_of(swim->entries[i], true, now_ns);
+        room = packet_write_rumour(&rumour, out);
+    }
+}
+
+void swim_read_table(struct swim *swim, uint64_t from_id, struct slice table, uint64_t now_ns)
+{
+    struct mp_reader reader = mp_reader_of(table);
+    if (from_id == swim->self.member.id || !packet_is_sound(reader)) {
+        swim->stats.refused++;
+        return;
+    }
+    struct rumour rumour;
+    while (packet_read_rumour(&reader, &rumour)) {
+        swim_believe(swim, &rumour, now_ns);
+    }
+}
+
+void swim_tick(struct swim *swim, uint64_t now_ns)
+{
+    uint64_t late_ns = sub_or_zero_u64(now_ns, swim->tick_ns);
+    swim->tick_ns = now_ns;
+    if (late_ns > STALL_NS) {
+        forgive(swim, late_ns, now_ns);
+    }
+    probes_turn(swim, now_ns);
+    swim_judge(swim, now_ns);
+    if (now_ns >= swim->period_ns) {
+        swim->period_ns = now_ns + (links_speak(swim) ? REST_NS : SWIM_PERIOD_NS);
+        ask_next(swim, now_ns);
+        swim_judge_self(swim, now_ns);
+    }
+    if (now_ns >= swim->news_ns && !list_empty(&swim->news)) {
+        swim->news_ns = now_ns + SWIM_NEWS_NS;
+        send_news(swim);
+    }
+    if (now_ns >= swim->revive_ns) {
+        struct entry *dead = anybody(swim, true);
+        swim->revive_ns = dead == NULL ? UINT64_MAX : now_ns + SWIM_REVIVE_NS;
+        if (dead != NULL && dead->member.link == SWIM_LINK_UP) {
+            swim->exchange_id = dead->member.id;
+        } else if (dead != NULL) {
+            swim_send(swim, dead->member.id, PACKET_TYPE_PING, 0, dead->member.id);
+        }
+    }
+    if (now_ns >= swim->exchange_ns) {
+        exchange(swim, now_ns);
+    }
+}
+
+uint64_t swim_next_timer_ns(const struct swim *swim)
+{
+    uint64_t next_ns = min_u64(swim->period_ns, swim->exchange_ns);
+    next_ns = min_u64(next_ns, min_u64(swim->revive_ns, swim_judge_next_ns(swim)));
+    if (!list_empty(&swim->news)) {
+        next_ns = min_u64(next_ns, swim->news_ns);
+    }
+    for (unsigned i = 0; i < PROBES_MAX; i++) {
+        if (swim->probes[i].number != 0) {
+            next_ns = min_u64(next_ns, probe_next_ns(swim, &swim->probes[i]));
+        }
+    }
+    return next_ns;
+}
+
+bool swim_next_effect(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect)
+{
+    *out_effect = (struct swim_effect){0};
+    if (next_packet(swim, now_ns, out_effect)) {
+        return true;
+    }
+    const struct entry *entry = swim_entry(swim, swim->exchange_id);
+    swim->exchange_id = 0;
+    if (entry != NULL) {
+        out_effect->kind = SWIM_EFFECT_KIND_EXCHANGE;
+        out_effect->member = &entry->member;
+        return true;
+    }
+    struct list *link = list_pop(&swim->changed);
+    if (link == NULL) {
+        return false;
+    }
+    out_effect->kind = SWIM_EFFECT_KIND_CHANGED;
+    out_effect->member = &CONTAINER_OF(link, struct entry, changed)->member;
+    return true;
+}
+
+uint32_t swim_count(const struct swim *swim)
+{
+    return swim->count + 1;
+}
+
+const struct swim_member *swim_at(const struct swim *swim, uint32_t idx)
+{
+    CHECK(idx <= swim->count);
+    const struct swim_member *self = &swim->self.member;
+    if (idx < swim->count && swim->entries[idx]->member.id < self->id) {
+        return &swim->entries[idx]->member;
+    }
+    return idx == 0 || swim->entries[idx - 1]->member.id < self->id
+               ? self
+               : &swim->entries[idx - 1]->member;
+}
+
+const struct swim_member *swim_find(const struct swim *swim, uint64_t id)
+{
+    if (id == swim->self.member.id) {
+        return &swim->self.member;
+    }
+    const struct entry *entry = swim_entry(swim, id);
+    return entry == NULL ? NULL : &entry->member;
+}
+
+void swim_stats(const struct swim *swim, struct swim_stats *out_stats)
+{
+    *out_stats = swim->stats;
+    out_stats->health = swim->health;
+}
+
+void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,
+               uint64_t subject_id)
+{
+    if (swim->parcel_count == PARCELS_MAX) {
+        return;
+    }
+    uint32_t at = (swim->parcel_first + swim->parcel_count++) % PARCELS_MAX;
+    swim->parcels[at] = (struct parcel){
+        .to_id = to_id,
+        .packet = {.type = type, .number = number, .subject_id = subject_id},
+    };
+}
+
+/* --- asking */
+
+static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *packet)
+{
+    struct entry *subject = swim_entry(swim, packet->subject_id);
+    if (from_id == packet->subject_id && subject != NULL) {
+        subject->member.answers = true;
+        subject->misses = 0;
+        subject->knows_us = true;
+    } else if (subject != NULL) {
+        subject->voucher_id = from_id;
+    }
+    for (unsigned i = 0; i < PROBES_MAX; i++) {
+        struct probe *probe = &swim->probes[i];
+        if (probe->number == 0 || probe->number != packet->number ||
+            probe->subject_id != packet->subject_id) {
+            continue;
+        }
+        if (probe->for_id != 0) {
+            swim_send(swim, probe->for_id, PACKET_TYPE_ACK, probe->for_number, probe->subject_id);
+        } else {
+            swim->health -= swim->health > 0 ? 1 : 0;
+        }
+        probe->number = 0;
+        return;
+    }
+}
+
+/* A link is the better witness, and answers at once. */
+static void take_ask(struct swim *swim, uint64_t from_id, const struct packet *packet,
+                     uint64_t now_ns)
+{
+    struct entry *subject = swim_entry(swim, packet->subject_id);
+    if (subject == NULL) {
+        return;
+    }
+    if (subject->member.link == SWIM_LINK_UP) {
+        swim_send(swim, from_id, PACKET_TYPE_ACK, packet->number, packet->subject_id);
+        return;
+    }
+    struct probe *probe = probe_begin(swim, packet->subject_id, now_ns);
+    if (probe != NULL) {
+        probe->for_id = from_id;
+        probe->for_number = packet->number;
+    }
+}
+
+/* NULL when too many are under way. */
+static struct probe *probe_begin(struct swim *swim, uint64_t subject_id, uint64_t now_ns)
+{
+    for (unsigned i = 0; i < PROBES_MAX; i++) {
+        struct probe *probe = &swim->probes[i];
+        if (probe->number != 0) {
+            continue;
+        }
+        swim->number_last = swim->number_last == UINT32_MAX ? 1 : swim->number_last + 1;
+        *probe = (struct probe){
+            .number = swim->number_last,
+            .subject_id = subject_id,
+            .start_ns = now_ns,
+        };
+        swim_send(swim, subject_id, PACKET_TYPE_PING, probe->number, subject_id);
+        return probe;
+    }
+    return NULL;
+}
+
+static void probes_turn(struct swim *swim, uint64_t now_ns)
+{
+    for (unsigned i = 0; i < PROBES_MAX; i++) {
+        struct probe *probe = &swim->probes[i];
+        if (probe->number == 0 || now_ns < probe_next_ns(swim, probe)) {
+            continue;
+        }
+        if (probe->for_id != 0) {
+            probe->number = 0;
+        } else if (!probe->asked_others) {
+            ask_others(swim, probe, now_ns);
+        } else {
+            probe_fail(swim, probe, now_ns);
+        }
+    }
+}
+
+static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe)
+{
+    uint64_t wait_ns = SWIM_DIRECT_NS + (probe->asked_others ? SWIM_INDIRECT_NS : 0);
+    const struct entry *subject = swim_entry(swim, probe->subject_id);
+    return probe->start_ns + wait_ns * swim_patience(swim, subject);
+}
+
+/* They have their time from now on, also when this comes late. Whoever reached it last time is one
+ * of them: where hardly anybody does, chance alone would find it suspect again and again. */
+static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns)
+{
+    struct entry *subject = swim_entry(swim, probe->subject_id);
+    if (subject != NULL && ++subject->misses >= MISSES_MAX) {
+        subject->member.answers = false;
+    }
+    probe->start_ns = now_ns - SWIM_DIRECT_NS * swim_patience(swim, subject);
+    probe->asked_others = true;
+    uint64_t voucher_id = subject == NULL ? 0 : subject->voucher_id;
+    unsigned asked = 0;
+    if (voucher_id != 0) {
+        swim_send(swim, voucher_id, PACKET_TYPE_ASK, probe->number, probe->subject_id);
+        asked++;
+    }
+    uint32_t start = (uint32_t)rng_below(&swim->rng, swim->count + 1);
+    for (uint32_t i = 0; i < swim->count && asked < OTHERS_ASKED; i++) {
+        const struct swim_member *other = &swim->order[(start + i) % swim->count]->member;
+        if (other->state != MEMBER_STATE_DEAD && other->id != probe->subject_id &&
+            other->id != voucher_id) {
+            swim_send(swim, other->id, PACKET_TYPE_ASK, probe->number, probe->subject_id);
+            asked++;
+        }
+    }
+}
+
+static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
+{
+    struct entry *subject = swim_entry(swim, probe->subject_id);
+    bool heard_anybody = false;
+    for (uint32_t i = 0; i < swim->count && !heard_anybody; i++) {
+        heard_anybody =
+            swim->entries[i]->member.heard && swim->entries[i]->heard_ns >= probe->start_ns;
+    }
+    probe->number = 0;
+    swim->health += !heard_anybody && swim->health < HEALTH_MAX ? 1 : 0;
+    if (subject == NULL) {
+        return;
+    }
+    subject->unanswered = true;
+    subject->knows_us = false; /* it may have lost its memory */
+    subject->voucher_id = 0;
+    if (subject->member.link != SWIM_LINK_UP) {
+        swim_accuse(swim, subject, now_ns);
+    }
+}
+
+/* A link that breaks says so at once. Packets are asked for then to see whether they get through,
+ * which has time; who is about to be found out has not. */
+static bool links_speak(const struct swim *swim)
+{
+    bool speak = true;
+    for (uint32_t i = 0; i < swim->count && speak; i++) {
+        const struct entry *entry = swim->entries[i];
+        bool known = entry->misses == 0 || entry->misses >= MISSES_MAX;
+        speak = entry->member.state == MEMBER_STATE_DEAD ||
+                (entry->member.link == SWIM_LINK_UP && known);
+    }
+    return speak;
+}
+
+static void ask_next(struct swim *swim, uint64_t now_ns)
+{
+    struct entry *entry = swim_entry(swim, swim->urgent_id);
+    swim->urgent_id = 0;
+    if (entry == NULL) {
+        entry = successor_due(swim);
+    }
+    if (entry == NULL) {
+        entry = next_in_order(swim);
+    }
+    if (entry != NULL) {
+        (void)probe_begin(swim, entry->member.id, now_ns);
+    }
+}
+
+/* Among many, chance leaves one member in 150 unasked by anybody for five periods. So every other
+ * question goes to the next one by id, unless a link watches it: each has somebody who misses it
+ * within two. Who hears nobody has all to ask, and no turn to spend on the same one twice. */
+static struct entry *successor_due(struct swim *swim)
+{
+    swim->successors_turn = !swim->successors_turn;
+    if (!swim->successors_turn || swim->health > 0 || swim_count(swim) < SWIM_RING_MEMBERS_MIN) {
+        return NULL;
+    }
+    struct entry *successor = swim_successor(swim);
+    return successor != NULL && successor->member.link != SWIM_LINK_UP ? successor : NULL;
+}
+
+/* Each once, in an order that is drawn anew each time around: so nobody waits longer than two
+ * rounds (SWIM, section 4.3). */
+static struct entry *next_in_order(struct swim *swim)
+{
+    for (uint32_t tries = 0; tries <= swim->count; tries++) {
+        if (swim->order_at >= swim->count) {
+            swim->order_at = 0;
+            for (uint32_t i = swim->count; i > 1; i--) {
+                uint32_t k = (uint32_t)rng_below(&swim->rng, i);
+                struct entry *moved = swim->order[i - 1];
+                swim->order[i - 1] = swim->order[k];
+                swim->order[k] = moved;
+            }
+        }
+        if (swim->count > 0 && swim->order[swim->order_at++]->member.state != MEMBER_STATE_DEAD) {
+            return swim->order[swim->order_at - 1];
+        }
+    }
+    return NULL;
+}
+
+/* This node was paused: answers may have come in time and lie unread. */
+static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns)
+{
+    for (unsigned i = 0; i < PROBES_MAX; i++) {
+        swim->probes[i].start_ns = now_ns;
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &swim->suspects)
+    {
+        struct swim_member *member = &CONTAINER_OF(link, struct entry, suspect)->member;
+        member->since_ns = min_u64(member->since_ns + late_ns, now_ns);
+    }
+}
+
+/* A member by chance, from among the dead or the others. */
+static struct entry *anybody(struct swim *swim, bool dead)
+{
+    if (swim->count == 0) {
+        return NULL;
+    }
+    uint32_t start = (uint32_t)rng_below(&swim->rng, swim->count);
+    for (uint32_t i = 0; i < swim->count; i++) {
+        struct entry *entry = swim->order[(start + i) % swim->count];
+        if ((entry->member.state == MEMBER_STATE_DEAD) == dead) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+/* --- telling */
+
+static void send_news(struct swim *swim)
+{
+    for (unsigned i = 0; i < NEWS_RECEIVERS; i++) {
+        const struct entry *entry = anybody(swim, false);
+        if (entry != NULL) {
+            swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
+        }
+    }
+}
+
+/* Often at first, since a node that starts knows least. */
+static void exchange(struct swim *swim, uint64_t now_ns)
+{
+    swim_forget_old(swim, now_ns);
+    const struct entry *entry = anybody(swim, false);
+    swim->exchange_id =
+        entry == NULL || entry->member.link == SWIM_LINK_DOWN ? 0 : entry->member.id;
+    bool early = swim->exchanges++ < EXCHANGES_EARLY;
+    uint64_t pause_ns = early ? EXCHANGE_EARLY_NS : EXCHANGE_NS;
+    swim->exchange_ns = now_ns + pause_ns / 2 + rng_below(&swim->rng, pause_ns);
+}
+
+static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect)
+{
+    while (swim->parcel_count > 0) {
+        const struct parcel *parcel = &swim->parcels[swim->parcel_first];
+        swim->parcel_first = (swim->parcel_first + 1) % PARCELS_MAX;
+        swim->parcel_count--;
+        const struct entry *to = swim_entry(swim, parcel->to_id);
+        if (to == NULL) {
+            continue;
+        }
+        buf_clear(&swim->bytes);
+        packet_write(&parcel->packet, &swim->bytes);
+        /* First what is said of the receiver, so that it can refute it; then who we are. */
+        struct rumour rumour = swim_rumour_of(to, false, now_ns);
+        if (to->accused && rumour.state == MEMBER_STATE_ALIVE) {
+            rumour.state = MEMBER_STATE_SUSPECT;
+            rumour.by_id = to->by_id;
+        }
+        if (rumour.state != MEMBER_STATE_ALIVE) {
+            (void)packet_write_rumour(&rumour, &swim->bytes);
+        }
+        if (!to->knows_us) {
+            rumour = swim_rumour_of(&swim->self, true, now_ns);
+            (void)packet_write_rumour(&rumour, &swim->bytes);
+        }
+        write_news(swim, now_ns);
+        out_effect->kind = SWIM_EFFECT_KIND_SEND;
+        out_effect->member = &to->member;
+        out_effect->bytes = buf_slice(&swim->bytes);
+        return true;
+    }
+    return false;
+}
+
+/* As much as fits; what was told goes behind what was not. */
+static void write_news(struct swim *swim, uint64_t now_ns)
+{
+    struct list told;
+    list_init(&told);
+    struct list *link;
+    while ((link = list_first(&swim->news)) != NULL) {
+        struct entry *entry = CONTAINER_OF(link, struct entry, news);
+        struct rumour rumour =
+            swim_rumour_of(entry, entry->member.state == MEMBER_STATE_ALIVE, now_ns);
+        if (!packet_write_rumour(&rumour, &swim->bytes)) {
+            break;
+        }
+        list_remove(link);
+        if (--entry->tells_left > 0) {
+            list_append(&told, link);
+        }
+    }
+    while ((link = list_pop(&told)) != NULL) {
+        list_append(&swim->news, link);
+    }
+}

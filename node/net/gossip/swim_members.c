@@ -1,0 +1,436 @@
+/* Who is known, and what is believed of them.
+ *
+ *   ALIVE ──accused──► SUSPECT ──time is over──► DEAD ──72 h──► forgotten
+ *     ▲                   │                       │
+ *     └── a higher incarnation, which only the member itself can give ──┘
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/net/gossip/swim_internal.h"
+
+#define HEARD_NS         (500 * NS_PER_MS) /* so long a packet proves that its sender lives */
+#define SWIM_LEARN_S_MAX (SWIM_FORGET_S - 3600u)
+
+/* No member comes so far by starts and refutations. A wrong number beyond is ignored, else nothing
+ * would be left to refute it with. */
+#define DOUBTED_MAX (UINT64_MAX / 4)
+#define LIVED_MAX   (UINT64_MAX / 2)
+
+static uint32_t place_of(const struct swim *swim, uint64_t id);
+static void hear_of_self(struct swim *swim, const struct rumour *rumour);
+static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns);
+static struct entry *oldest_dead(const struct swim *swim, uint64_t now_ns);
+static void forget(struct swim *swim, struct entry *entry);
+static bool has_doubts(const struct entry *entry);
+static void live(struct swim *swim, struct entry *entry, const struct rumour *rumour,
+                 uint64_t now_ns);
+static void suspect(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t now_ns);
+static void die(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t since_ns);
+static void date_death(struct entry *entry, const struct rumour *rumour, uint64_t now_ns);
+static void warn(struct swim *swim, struct entry *entry, const struct rumour *rumour);
+static void enter_state(struct swim *swim, struct entry *entry, enum member_state state,
+                        uint64_t since_ns);
+static uint64_t suspicion_ns(const struct swim *swim, const struct entry *entry);
+
+void swim_members_init(struct swim *swim)
+{
+    swim->entries = calloc(SWIM_MEMBERS_MAX, sizeof *swim->entries);
+    swim->order = calloc(SWIM_MEMBERS_MAX, sizeof *swim->order);
+    CHECK(swim->entries != NULL && swim->order != NULL);
+    list_init(&swim->news);
+    list_init(&swim->changed);
+    list_init(&swim->suspects);
+}
+
+void swim_members_deinit(struct swim *swim)
+{
+    for (uint32_t i = 0; i < swim->count; i++) {
+        free(swim->entries[i]);
+    }
+    free(swim->entries);
+    free(swim->order);
+}
+
+struct entry *swim_entry(const struct swim *swim, uint64_t id)
+{
+    uint32_t at = place_of(swim, id);
+    return at < swim->count && swim->entries[at]->member.id == id ? swim->entries[at] : NULL;
+}
+
+struct entry *swim_successor(const struct swim *swim)
+{
+    uint32_t start = place_of(swim, swim->self.member.id);
+    for (uint32_t i = 0; i < swim->count; i++) {
+        struct entry *entry = swim->entries[(start + i) % swim->count];
+        if (entry->member.state == MEMBER_STATE_ALIVE) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+void swim_know(struct swim *swim, uint64_t id, const struct member_about *about, uint32_t gone_s,
+               uint64_t now_ns)
+{
+    if (id == 0 || id == swim->self.member.id || swim_entry(swim, id) != NULL) {
+        return;
+    }
+    struct entry *entry = meet(swim, id, now_ns);
+    if (entry != NULL) {
+        entry->member.about = *about;
+        entry->gone_ns = gone_s == 0 ? 0 : now_ns - gone_s * NS_PER_S;
+    }
+}
+
+void swim_announce(struct swim *swim, uint64_t incarnation)
+{
+    swim->self.member.incarnation = incarnation;
+    for (uint32_t i = 0; i < swim->count; i++) {
+        swim->entries[i]->knows_us = false;
+    }
+    swim_tell(swim, &swim->self);
+}
+
+void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_ns)
+{
+    bool alive = rumour->state == MEMBER_STATE_ALIVE;
+    if (rumour->incarnation > (alive ? LIVED_MAX : DOUBTED_MAX)) {
+        return;
+    }
+    if (rumour->member_id == swim->self.member.id) {
+        hear_of_self(swim, rumour);
+        return;
+    }
+    struct entry *entry = swim_entry(swim, rumour->member_id);
+    bool met = entry == NULL;
+    if (met) {
+        /* Without its address nobody could ask whether it is true; and who has forgotten an old
+         * death first is not to hear of it from the others again. */
+        bool told = rumour->has_about && rumour->age_s < SWIM_LEARN_S_MAX;
+        entry = told ? meet(swim, rumour->member_id, now_ns) : NULL;
+        if (entry == NULL) {
+            return;
+        }
+        entry->member.about = rumour->about;
+    }
+    if (rumour->incarnation < entry->member.incarnation) {
+        return;
+    }
+    if (alive) {
+        live(swim, entry, rumour, now_ns);
+    } else if (entry->member.state == MEMBER_STATE_DEAD) {
+        date_death(entry, rumour, now_ns);
+    } else if (swim_hears(entry, now_ns)) {
+        warn(swim, entry, rumour);
+    } else {
+        entry->member.incarnation = rumour->incarnation;
+        uint64_t since_ns = now_ns - rumour->age_s * NS_PER_S;
+        if (rumour->state == MEMBER_STATE_DEAD && (met || has_doubts(entry))) {
+            die(swim, entry, rumour->by_id, since_ns);
+        } else {
+            entry->gone_ns = rumour->state == MEMBER_STATE_DEAD ? since_ns : entry->gone_ns;
+            suspect(swim, entry, rumour->by_id, now_ns);
+        }
+    }
+}
+
+void swim_accuse(struct swim *swim, struct entry *entry, uint64_t now_ns)
+{
+    if (entry->member.state != MEMBER_STATE_DEAD) {
+        swim->stats.suspected += entry->member.state == MEMBER_STATE_ALIVE ? 1 : 0;
+        suspect(swim, entry, swim->self.member.id, now_ns);
+    }
+}
+
+void swim_judge(struct swim *swim, uint64_t now_ns)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &swim->suspects)
+    {
+        struct entry *entry = CONTAINER_OF(link, struct entry, suspect);
+        if (now_ns - entry->member.since_ns >= suspicion_ns(swim, entry)) {
+            die(swim, entry, swim->self.member.id, entry->gone_ns != 0 ? entry->gone_ns : now_ns);
+        }
+    }
+}
+
+uint64_t swim_judge_next_ns(const struct swim *swim)
+{
+    uint64_t next_ns = UINT64_MAX;
+    for (const struct list *link = swim->suspects.next; link != &swim->suspects;
+         link = link->next) {
+        const struct entry *entry = CONTAINER_OF_CONST(link, struct entry, suspect);
+        next_ns = min_u64(next_ns, entry->member.since_ns + suspicion_ns(swim, entry));
+    }
+    return next_ns;
+}
+
+void swim_forget_old(struct swim *swim, uint64_t now_ns)
+{
+    for (uint32_t i = swim->count; i > 0; i--) {
+        struct entry *entry = swim->entries[i - 1];
+        if (entry->member.state == MEMBER_STATE_DEAD &&
+            now_ns - entry->member.since_ns >= SWIM_FORGET_S * NS_PER_S) {
+            forget(swim, entry);
+        }
+    }
+}
+
+uint64_t swim_patience(const struct swim *swim, const struct entry *entry)
+{
+    return entry != NULL && entry->member.link == SWIM_LINK_DOWN ? 1 : 1 + swim->health;
+}
+
+bool swim_hears(const struct entry *entry, uint64_t now_ns)
+{
+    return entry->member.link == SWIM_LINK_UP ||
+           (entry->member.heard && now_ns - entry->heard_ns < HEARD_NS);
+}
+
+struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_t now_ns)
+{
+    const struct swim_member *member = &entry->member;
+    struct rumour rumour = {
+        .state = member->state,
+        .member_id = member->id,
+        .incarnation = member->incarnation,
+        .by_id = member->state == MEMBER_STATE_ALIVE ? member->id : entry->by_id,
+        .has_about = with_about,
+    };
+    if (member->state == MEMBER_STATE_DEAD) {
+        rumour.age_s = (uint32_t)min_u64((now_ns - member->since_ns) / NS_PER_S, SWIM_FORGET_S);
+    }
+    if (with_about) {
+        rumour.about = member->about;
+    }
+    return rumour;
+}
+
+void swim_tell(struct swim *swim, struct entry *entry)
+{
+    unsigned digits = 1;
+    for (uint32_t count = swim->count + 1; count >= 10; count /= 10) {
+        digits++;
+    }
+    entry->tells_left = (uint8_t)(4 * digits);
+    list_remove(&entry->news);
+    list_prepend(&swim->news, &entry->news);
+}
+
+/* Where the id is, or would be. */
+static uint32_t place_of(const struct swim *swim, uint64_t id)
+{
+    uint32_t low = 0;
+    uint32_t high = swim->count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (swim->entries[middle]->member.id < id) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* A doubt is refuted; an earlier life of this node is outdone. */
+static void hear_of_self(struct swim *swim, const struct rumour *rumour)
+{
+    const struct swim_member *self = &swim->self.member;
+    bool doubted = rumour->state != MEMBER_STATE_ALIVE;
+    if (rumour->incarnation < self->incarnation ||
+        (!doubted && rumour->incarnation == self->incarnation)) {
+        return;
+    }
+    swim->stats.refuted += doubted ? 1 : 0;
+    swim_announce(swim, rumour->incarnation + 1);
+}
+
+/* A new member, alive until somebody says otherwise; NULL when there is no room. */
+static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
+{
+    if (swim->count + 1 == SWIM_MEMBERS_MAX) {
+        struct entry *oldest = oldest_dead(swim, now_ns);
+        if (oldest == NULL) {
+            return NULL;
+        }
+        forget(swim, oldest);
+    }
+    struct entry *entry = calloc(1, sizeof *entry);
+    CHECK(entry != NULL);
+    entry->member = (struct swim_member){
+        .id = id,
+        .state = MEMBER_STATE_ALIVE,
+        .since_ns = now_ns,
+        .answers = true, /* nobody has asked yet */
+    };
+    list_init(&entry->news);
+    list_init(&entry->changed);
+    list_init(&entry->suspect);
+    uint32_t at = place_of(swim, id);
+    memmove(&swim->entries[at + 1], &swim->entries[at], (swim->count - at) * sizeof entry);
+    swim->entries[at] = entry;
+    /* Anywhere among those whose turn is still to come. */
+    uint32_t turn =
+        swim->order_at + (uint32_t)rng_below(&swim->rng, swim->count - swim->order_at + 1);
+    swim->order[swim->count] = swim->order[turn];
+    swim->order[turn] = entry;
+    swim->count++;
+    list_append(&swim->changed, &entry->changed);
+    swim->period_ns = min_u64(swim->period_ns, now_ns + SWIM_PERIOD_NS);
+    return entry;
+}
+
+static struct entry *oldest_dead(const struct swim *swim, uint64_t now_ns)
+{
+    struct entry *oldest = NULL;
+    for (uint32_t i = 0; i < swim->count; i++) {
+        struct entry *entry = swim->entries[i];
+        if (entry->member.state == MEMBER_STATE_DEAD &&
+            (oldest == NULL ||
+             now_ns - entry->member.since_ns > now_ns - oldest->member.since_ns)) {
+            oldest = entry;
+        }
+    }
+    return oldest;
+}
+
+static void forget(struct swim *swim, struct entry *entry)
+{
+    uint32_t at = place_of(swim, entry->member.id);
+    memmove(&swim->entries[at], &swim->entries[at + 1], (swim->count - at - 1) * sizeof entry);
+    uint32_t turn = 0;
+    while (swim->order[turn] != entry) {
+        turn++;
+    }
+    memmove(&swim->order[turn], &swim->order[turn + 1], (swim->count - turn - 1) * sizeof entry);
+    swim->order_at -= turn < swim->order_at ? 1 : 0;
+    swim->count--;
+    list_remove(&entry->news);
+    list_remove(&entry->changed);
+    list_remove(&entry->suspect);
+    free(entry);
+}
+
+/* Whether there is more than one witness. One node that hears badly finds everybody dead; its word
+ * alone makes suspects, who have the time to refute it. */
+static bool has_doubts(const struct entry *entry)
+{
+    return entry->unanswered || entry->member.link == SWIM_LINK_DOWN ||
+           (entry->member.state == MEMBER_STATE_SUSPECT && entry->accuser_count > 1);
+}
+
+static void live(struct swim *swim, struct entry *entry, const struct rumour *rumour,
+                 uint64_t now_ns)
+{
+    struct swim_member *member = &entry->member;
+    if (rumour->incarnation == member->incarnation) {
+        return;
+    }
+    bool another_life =
+        rumour->incarnation / SWIM_INCARNATIONS != member->incarnation / SWIM_INCARNATIONS;
+    entry->knows_us = entry->knows_us && !another_life;
+    member->incarnation = rumour->incarnation;
+    entry->accused = false;
+    entry->unanswered = false;
+    entry->gone_ns = 0;
+    if (rumour->has_about) {
+        member->about = rumour->about;
+    }
+    enter_state(swim, entry, MEMBER_STATE_ALIVE,
+                member->state == MEMBER_STATE_ALIVE ? member->since_ns : now_ns);
+}
+
+/* Suspected for the first time, or by one more. */
+static void suspect(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t now_ns)
+{
+    bool first = entry->member.state == MEMBER_STATE_ALIVE;
+    entry->accuser_count = first ? 0 : entry->accuser_count;
+    for (unsigned i = 0; i < entry->accuser_count; i++) {
+        if (entry->accusers[i] == by_id) {
+            return;
+        }
+    }
+    if (entry->accuser_count == ACCUSERS_MAX) {
+        return;
+    }
+    entry->accusers[entry->accuser_count++] = by_id;
+    entry->by_id = by_id;
+    if (!first) {
+        swim_tell(swim, entry);
+        return;
+    }
+    enter_state(swim, entry, MEMBER_STATE_SUSPECT, now_ns);
+    list_append(&swim->suspects, &entry->suspect);
+    swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
+}
+
+static void die(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t since_ns)
+{
+    entry->by_id = by_id;
+    entry->knows_us = false;
+    swim->stats.died++;
+    if (swim->revive_ns == UINT64_MAX) {
+        swim->revive_ns = swim->tick_ns + rng_below(&swim->rng, SWIM_REVIVE_NS);
+    }
+    enter_state(swim, entry, MEMBER_STATE_DEAD, since_ns);
+}
+
+/* Of one that is known to be dead: a later life has ended too, or the same one earlier than we
+ * found. A mere suspicion says nothing new. */
+static void date_death(struct entry *entry, const struct rumour *rumour, uint64_t now_ns)
+{
+    uint64_t age_ns = rumour->age_s * NS_PER_S;
+    bool later_life = rumour->incarnation > entry->member.incarnation;
+    if (rumour->state == MEMBER_STATE_DEAD &&
+        (later_life || age_ns > now_ns - entry->member.since_ns)) {
+        entry->member.since_ns = now_ns - age_ns;
+        entry->member.incarnation = rumour->incarnation;
+    }
+}
+
+/* We hear it, others don't: it is told, and will refute that; and so is the other, to ask us the
+ * next time. */
+static void warn(struct swim *swim, struct entry *entry, const struct rumour *rumour)
+{
+    if (entry->accused && entry->member.incarnation == rumour->incarnation) {
+        return;
+    }
+    entry->accused = true;
+    entry->by_id = rumour->by_id;
+    entry->member.incarnation = rumour->incarnation;
+    swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
+    swim_send(swim, rumour->by_id, PACKET_TYPE_ACK, 0, entry->member.id);
+}
+
+static void enter_state(struct swim *swim, struct entry *entry, enum member_state state,
+                        uint64_t since_ns)
+{
+    entry->member.state = state;
+    entry->member.since_ns = since_ns;
+    list_remove(&entry->suspect);
+    if (!list_linked(&entry->changed)) {
+        list_append(&swim->changed, &entry->changed);
+    }
+    swim_tell(swim, entry);
+}
+
+/* Lifeguard, section IV.B: between the longest and the shortest time by the logarithm of how many
+ * have confirmed it, of those who can be expected to. */
+static uint64_t suspicion_ns(const struct swim *swim, const struct entry *entry)
+{
+    static const uint64_t done_per_mille[ACCUSERS_MAX][ACCUSERS_MAX] = {
+        {1000, 1000, 1000, 1000},
+        {0, 1000, 1000, 1000},
+        {0, 631, 1000, 1000},
+        {0, 500, 792, 1000},
+    };
+    uint64_t expected = min_u64(ACCUSERS_MAX - 1, swim->count - 1);
+    uint64_t confirmed = entry->accuser_count - 1;
+    confirmed += entry->member.link == SWIM_LINK_DOWN ? 1 : 0;
+    uint64_t done = done_per_mille[expected][min_u64(confirmed, ACCUSERS_MAX - 1)];
+    uint64_t span_ns = SWIM_SUSPECT_NS_MAX - SWIM_SUSPECT_NS_MIN;
+    return (SWIM_SUSPECT_NS_MAX - span_ns / 1000 * done) * swim_patience(swim, entry);
+}

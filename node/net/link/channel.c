@@ -1,0 +1,257 @@
+/* The connection below keeps nothing: TLS takes all its bytes at once, and what they say is kept
+ * here. */
+#include "node/net/link/channel.h"
+
+#include <stdlib.h>
+
+#define KEEP_CAP     65536u     /* a buffer that is empty keeps at most this much memory */
+#define SEAL_LEN_MAX (1u << 20) /* in one go: half a millisecond */
+
+struct channel {
+    struct conn *conn;
+    struct tls_session *session; /* NULL: in clear */
+    bool dialled;
+    bool allows_clear;
+    struct conn_callbacks callbacks;
+    void *ctx;
+    struct conn_pool *pool;
+    struct buf input;    /* in clear, left over by the owner */
+    struct buf output;   /* in clear */
+    size_t output_from;  /* what is before has been sealed */
+    struct buf sealed;   /* on its way from the session to the connection */
+    enum status verdict; /* of the session */
+    bool ended;
+};
+
+static size_t on_bytes(void *ctx, struct slice bytes);
+static void on_written(void *ctx, uint64_t position);
+static void on_end(void *ctx, enum status status);
+static void on_closed(void *ctx);
+
+static void shrink(struct buf *buf)
+{
+    if (buf->len == 0 && buf->cap > KEEP_CAP) {
+        buf_deinit(buf);
+    }
+}
+
+struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dialled,
+                               const struct conn_callbacks *callbacks, void *ctx)
+{
+    static const struct conn_callbacks below = {
+        .on_bytes = on_bytes,
+        .on_written = on_written,
+        .on_end = on_end,
+        .on_closed = on_closed,
+    };
+    struct channel *channel = calloc(1, sizeof *channel);
+    CHECK(channel != NULL);
+    channel->conn = conn_create(pool, CONN_KIND_TCP, &below, channel);
+    channel->session = tls != NULL ? tls_session_create(tls, dialled) : NULL;
+    channel->dialled = dialled;
+    channel->callbacks = *callbacks;
+    channel->ctx = ctx;
+    channel->pool = pool;
+    buf_init(&channel->input, SIZE_MAX / 2);
+    buf_init(&channel->output, SIZE_MAX / 2);
+    buf_init(&channel->sealed, SIZE_MAX / 2);
+    return channel;
+}
+
+void channel_allow_clear(struct channel *channel)
+{
+    channel->allows_clear = true;
+}
+
+bool channel_is_sealed(const struct channel *channel)
+{
+    return channel->session != NULL;
+}
+
+struct uv_stream_s *channel_stream(struct channel *channel)
+{
+    return conn_stream(channel->conn);
+}
+
+static void send_sealed(struct channel *channel)
+{
+    conn_send(channel->conn, buf_slice(&channel->sealed));
+    buf_clear(&channel->sealed);
+    shrink(&channel->sealed);
+}
+
+void channel_start(struct channel *channel)
+{
+    if (channel->session != NULL && channel->dialled) {
+        tls_session_begin(channel->session, &channel->sealed);
+        send_sealed(channel);
+        conn_flush(channel->conn);
+    }
+    conn_read(channel->conn);
+}
+
+/* --- out -------------------------------------------------------------------------------------- */
+
+void channel_send(struct channel *channel, struct slice bytes)
+{
+    if (channel->session == NULL) {
+        conn_send(channel->conn, bytes);
+    } else if (!channel->ended && !conn_closing(channel->conn)) {
+        buf_append(&channel->output, bytes.base, bytes.len);
+    }
+}
+
+static void seal_output(struct channel *channel)
+{
+    size_t len = channel->output.len - channel->output_from;
+    struct slice next = slice_from(channel->output.base + channel->output_from,
+                                   len < SEAL_LEN_MAX ? len : SEAL_LEN_MAX);
+    tls_session_send(channel->session, next, &channel->sealed);
+    channel->output_from += next.len;
+    if (channel->output_from == channel->output.len) {
+        channel->output_from = 0;
+        buf_clear(&channel->output);
+        shrink(&channel->output);
+    } else if (channel->output_from >= channel->output.len / 2) {
+        /* Behind a slow link the queue may never be empty. Less than was sealed is moved. */
+        buf_consume(&channel->output, channel->output_from);
+        channel->output_from = 0;
+    }
+    send_sealed(channel);
+}
+
+void channel_flush(struct channel *channel)
+{
+    bool sealing = channel->session != NULL && tls_session_ready(channel->session);
+    do {
+        if (conn_closing(channel->conn) || conn_writing(channel->conn)) {
+            return;
+        }
+        if (sealing && channel->output.len > 0) {
+            seal_output(channel);
+        }
+        conn_flush(channel->conn);
+    } while (sealing && channel->output.len > 0 && !channel->ended);
+}
+
+size_t channel_output_len(const struct channel *channel)
+{
+    return channel->output.len - channel->output_from + conn_output_len(channel->conn);
+}
+
+bool channel_writing(const struct channel *channel)
+{
+    return conn_writing(channel->conn);
+}
+
+/* --- in --------------------------------------------------------------------------------------- */
+
+static void end(struct channel *channel, enum status status)
+{
+    if (!channel->ended && !conn_closing(channel->conn)) {
+        channel->ended = true;
+        /* Telling the other end may have failed meanwhile. */
+        channel->callbacks.on_end(channel->ctx,
+                                  channel->verdict != STATUS_OK ? channel->verdict : status);
+    }
+}
+
+static void give_on(struct channel *channel, size_t kept_before)
+{
+    if (channel->input.len > kept_before) {
+        size_t used = channel->callbacks.on_bytes(channel->ctx, buf_slice(&channel->input));
+        CHECK(used <= channel->input.len);
+        buf_consume(&channel->input, used);
+        shrink(&channel->input);
+    }
+    channel->pool->input_len += channel->input.len;
+    channel->pool->input_len -= kept_before;
+}
+
+static size_t on_bytes(void *ctx, struct slice bytes)
+{
+    struct channel *channel = ctx;
+    if (channel->session == NULL) {
+        return channel->callbacks.on_bytes(channel->ctx, bytes);
+    }
+    if (channel->ended) {
+        return bytes.len;
+    }
+    size_t kept = channel->input.len;
+    bool was_ready = tls_session_ready(channel->session);
+    enum status status =
+        tls_session_receive(channel->session, bytes, &channel->input, &channel->sealed);
+    if (status == STATUS_INCOMPATIBLE && channel->allows_clear) { /* then these are the first */
+        tls_session_destroy(channel->session);
+        channel->session = NULL;
+        return channel->callbacks.on_bytes(channel->ctx, bytes);
+    }
+    bool over = status == STATUS_NOT_CONNECTED;
+    channel->verdict = over ? STATUS_OK : status;
+    give_on(channel, kept);
+    if (channel->sealed.len > 0) {
+        send_sealed(channel); /* a greeting, or why not */
+        conn_flush(channel->conn);
+    }
+    if (status != STATUS_OK) {
+        end(channel, STATUS_OK);
+    } else if (!was_ready) {
+        channel_flush(channel); /* what has waited for the greetings */
+    }
+    return bytes.len;
+}
+
+static void on_written(void *ctx, uint64_t position)
+{
+    struct channel *channel = ctx;
+    if (channel->callbacks.on_written != NULL) {
+        channel->callbacks.on_written(channel->ctx, position);
+    }
+}
+
+static void on_end(void *ctx, enum status status)
+{
+    end(ctx, status);
+}
+
+uint64_t channel_peer_id(const struct channel *channel)
+{
+    return channel->session != NULL ? tls_session_peer_id(channel->session) : 0;
+}
+
+const char *channel_why(const struct channel *channel)
+{
+    return channel->session != NULL ? tls_session_why(channel->session) : "";
+}
+
+void channel_unseal(struct channel *channel)
+{
+    CHECK(channel->ended && channel->verdict == STATUS_INCOMPATIBLE && channel->input.len == 0);
+    tls_session_destroy(channel->session);
+    channel->session = NULL;
+    channel->ended = false;
+    channel->verdict = STATUS_OK;
+    buf_deinit(&channel->output);
+    channel->output_from = 0;
+}
+
+/* --- its end ---------------------------------------------------------------------------------- */
+
+void channel_close(struct channel *channel)
+{
+    conn_close(channel->conn);
+}
+
+static void on_closed(void *ctx)
+{
+    struct channel *channel = ctx;
+    void (*closed)(void *ctx) = channel->callbacks.on_closed;
+    void *owner = channel->ctx;
+    channel->pool->input_len -= channel->input.len;
+    tls_session_destroy(channel->session);
+    buf_deinit(&channel->input);
+    buf_deinit(&channel->output);
+    buf_deinit(&channel->sealed);
+    free(channel);
+    closed(owner);
+}

@@ -1,0 +1,325 @@
+/* How connections between nodes come about: where this node listens, whom it lets in, whom it dials
+ * and when. What becomes of a link after that is links.c's. */
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+#include "node/net/link/link_internal.h"
+#include "node/os/close_on_fork.h"
+
+#define WHY_LEN 256u
+#define DIAL_NS (500 * NS_PER_MS)     /* to be connected */
+#define WELCOME_NS (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
+#define HELLO_NS (5000 * NS_PER_MS)   /* from accepted to UP */
+#define STRANGERS_MAX 64u
+#define NOTSENT_LEN (128u * 1024u)
+
+static enum status refuse_open(char *out_why, enum status status, const char *what,
+                               const char *why);
+static void on_connection(uv_stream_t *server, int st);
+static void on_connect(uv_connect_t *connect, int st);
+static struct link *create_link(struct links *links, enum link_state state, struct tls *tls);
+static void set_socket_options(struct link *link);
+static void drop_oldest_stranger(struct links *links);
+static bool find_descriptor(struct links *links, const char *address, bool dialled);
+static bool mute(const struct links *links);
+static bool lives_no_more(const struct links *links, const struct link_target *target);
+static void socket_address(const struct address *address, struct sockaddr_storage *out_name);
+
+enum status links_set_addresses(struct links *links, const struct link_config *config,
+                                struct address *out_listen, char *out_why)
+{
+    if (address_parse(slice_text(config->listen), out_listen) != STATUS_OK) {
+        return refuse_open(out_why, STATUS_INVALID, config->listen, ADDRESS_RULE);
+    }
+    if (!links->anywhere && !address_is_loopback(out_listen)) {
+        return refuse_open(out_why, STATUS_INVALID, config->listen,
+                           "is not a loopback address: needs insecure_network");
+    }
+    if (config->moves) {
+        return STATUS_OK;
+    }
+    struct address advertised = *out_listen;
+    if (config->advertise != NULL && config->advertise[0] != '\0' &&
+        !links_address_fine(links, slice_text(config->advertise), &advertised)) {
+        return refuse_open(out_why, STATUS_INVALID, config->advertise,
+                           "is no address at which others may reach this node");
+    }
+    if (address_is_any(&advertised)) {
+        return refuse_open(out_why, STATUS_INVALID, config->listen,
+                           "needs an address to advertise");
+    }
+    address_format(&advertised, links->address);
+    return STATUS_OK;
+}
+
+enum status links_bind_server(struct links *links, const struct address *address, char *out_why)
+{
+    struct sockaddr_storage name;
+    int name_len = sizeof name;
+    socket_address(address, &name);
+    CHECK(uv_tcp_init(loop_uv(links->loop), &links->server) == 0);
+    links->server.data = links;
+    links->server_open = true;
+    char text[ADDRESS_TEXT_LEN];
+    address_format(address, text);
+    int st = uv_tcp_bind(&links->server, (const struct sockaddr *)&name, 0);
+    if (st == 0) {
+        st = uv_listen((uv_stream_t *)&links->server, 128, on_connection);
+    }
+    if (st == 0) {
+        st = uv_tcp_getsockname(&links->server, (struct sockaddr *)&name, &name_len);
+    }
+    if (st != 0) {
+        return refuse_open(out_why, st == UV_EADDRINUSE ? STATUS_IN_USE : STATUS_IO, text,
+                           uv_strerror(st));
+    }
+    own_files_add_handle((const uv_handle_t *)&links->server);
+    /* The port that the system chose, where any was fine. */
+    struct address known;
+    if (address_parse(slice_text(links->address), &known) == STATUS_OK && known.port == 0) {
+        known.port = ntohs(address->v6 ? ((const struct sockaddr_in6 *)&name)->sin6_port
+                                       : ((const struct sockaddr_in *)&name)->sin_port);
+        address_format(&known, links->address);
+    }
+    return STATUS_OK;
+}
+
+void links_step_targets(struct links *links, uint64_t now_ns)
+{
+    struct link_targets *targets = &links->targets;
+    link_targets_forget_tried(targets, now_ns);
+    for (unsigned i = 0; i < targets->peer_count + targets->seed_count; i++) {
+        struct link_target *target = i < targets->peer_count
+                                         ? targets->peers[i]
+                                         : targets->seeds[i - targets->peer_count];
+        bool known = target->id == 0 || links->self.node_id != 0;
+        bool done = target->up != NULL && target->reached;
+        if (!known || mute(links) || done || target->dial != NULL) {
+            continue;
+        }
+        if (target->dial_at_ns <= now_ns && lives_no_more(links, target)) {
+            link_target_failed(target, true, &links->rng, now_ns);
+        } else if (target->dial_at_ns <= now_ns) {
+            links_dial(links, target, now_ns);
+        }
+        if (target->dial != NULL) {
+            links_wake(links, target->dial->deadline_ns);
+        } else {
+            links_wake(links, target->dial_at_ns);
+        }
+    }
+}
+
+bool links_address_fine(const struct links *links, struct slice text, struct address *out_address)
+{
+    struct address address;
+    if (address_parse(text, &address) != STATUS_OK || address.port == 0 ||
+        address_is_any(&address) || (!links->anywhere && !address_is_loopback(&address))) {
+        return false;
+    }
+    *out_address = address;
+    return true;
+}
+
+void link_text_remote(const struct link *link, char out_text[ADDRESS_TEXT_LEN])
+{
+    struct sockaddr_storage name;
+    int len = sizeof name;
+    struct address address = {0};
+    const uv_tcp_t *tcp = (const uv_tcp_t *)channel_stream(link->channel);
+    if (uv_tcp_getpeername(tcp, (struct sockaddr *)&name, &len) != 0) {
+        out_text[0] = '\0'; /* it is gone already */
+        return;
+    }
+    if (name.ss_family == AF_INET6) {
+        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&name;
+        address.v6 = !IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr);
+        size_t from = address.v6 ? 0 : sizeof v6->sin6_addr - sizeof(struct in_addr);
+        memcpy(address.ip, &v6->sin6_addr.s6_addr[from], sizeof v6->sin6_addr - from);
+        address.port = ntohs(v6->sin6_port);
+    } else {
+        const struct sockaddr_in *v4 = (const struct sockaddr_in *)&name;
+        memcpy(address.ip, &v4->sin_addr, sizeof v4->sin_addr);
+        address.port = ntohs(v4->sin_port);
+    }
+    address_format(&address, out_text);
+}
+
+static enum status refuse_open(char *out_why, enum status status, const char *what,
+                               const char *why)
+{
+    (void)snprintf(out_why, WHY_LEN, "%.80s: %s", what, why);
+    return status;
+}
+
+static void on_connection(uv_stream_t *server, int st)
+{
+    struct links *links = server->data;
+    if (st != 0 || links->closing) {
+        return;
+    }
+    if (links->stranger_count >= STRANGERS_MAX) {
+        drop_oldest_stranger(links);
+    }
+    bool room = find_descriptor(links, "", false);
+    struct link *link = create_link(links, LINK_STATE_EXPECTING, links->tls);
+    list_append(&links->strangers, &link->stranger);
+    links->stranger_count++;
+    if (uv_accept(server, channel_stream(link->channel)) != 0) {
+        link_close(link, false);
+        return;
+    }
+    links->stats.accepted++;
+    if (!room || mute(links)) {
+        link_close(link, false);
+        return;
+    }
+    set_socket_options(link);
+    link->deadline_ns = loop_now_ns(links->loop) + HELLO_NS;
+    links_wake(links, link->deadline_ns);
+    channel_start(link->channel);
+}
+
+/* The oldest had the longest time to say who it is: a peer needs one round trip. */
+static void drop_oldest_stranger(struct links *links)
+{
+    struct list *oldest = list_first(&links->strangers);
+    links->stats.refused++;
+    link_close(CONTAINER_OF(oldest, struct link, stranger), false);
+}
+
+/* Make room for one more connection; where there is none the owner is told. */
+static bool find_descriptor(struct links *links, const char *address, bool dialled)
+{
+    if (links->connection_count >= links->connections_max && links->stranger_count > 0) {
+        drop_oldest_stranger(links);
+    }
+    if (links->connection_count < links->connections_max) {
+        return true;
+    }
+    char why[WHY_LEN];
+    (void)snprintf(why, sizeof why,
+                   "the limit of open files leaves room for %u connections with other nodes, and "
+                   "all are in use: raise it (ulimit -n) and restart this node",
+                   (unsigned)links->connections_max);
+    links->stats.refused++;
+    links->callbacks.on_refused(links->callbacks.ctx, address, why, dialled);
+    return false;
+}
+
+static struct link *create_link(struct links *links, enum link_state state, struct tls *tls)
+{
+    struct link *link = calloc(1, sizeof *link);
+    CHECK(link != NULL);
+    link->links = links;
+    link->state = state;
+    list_init(&link->link);
+    list_init(&link->dirty);
+    list_init(&link->stranger);
+    list_init(&link->bulk);
+    list_append(&links->all, &link->link);
+    links->connection_count++;
+    link->dialled = state == LINK_STATE_DIALLING;
+    link->channel = channel_create(&links->pool, tls, link->dialled, &link_conn_callbacks, link);
+    if (!links->sealed) {
+        channel_allow_clear(link->channel);
+    }
+    return link;
+}
+
+/* Best effort: a socket without one of these still works. */
+static void set_socket_options(struct link *link)
+{
+    uv_tcp_t *tcp = (uv_tcp_t *)channel_stream(link->channel);
+    uv_os_fd_t fd;
+    (void)uv_tcp_nodelay(tcp, 1);
+    (void)uv_tcp_keepalive(tcp, 1, 1);
+    if (uv_fileno((const uv_handle_t *)tcp, &fd) == 0) {
+        unsigned dead_ms = (unsigned)ns_to_ms_floor(LINK_DEAD_NS);
+        unsigned notsent_len = NOTSENT_LEN;
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &dead_ms, sizeof dead_ms);
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &notsent_len, sizeof notsent_len);
+    }
+}
+
+void links_dial(struct links *links, struct link_target *target, uint64_t now_ns)
+{
+    if (!find_descriptor(links, target->text, true)) {
+        link_target_failed(target, true, &links->rng, now_ns);
+        return;
+    }
+    /* A probe speaks as the link does: a node in clear may be linked with one that is sealed. */
+    bool sealed = links->sealed || (target->up != NULL && channel_is_sealed(target->up->channel));
+    struct link *link = create_link(links, LINK_STATE_DIALLING, sealed ? links->tls : NULL);
+    struct sockaddr_storage name;
+    link->target = target;
+    link->probes = target->up != NULL;
+    link->asks = link->probes || link_is_twin_probe(link) || (target->once && !target->wanted);
+    link->address = target->address;
+    link->deadline_ns = now_ns + DIAL_NS;
+    link->connect.data = link;
+    target->dial = link;
+    links->stats.dialled++;
+    socket_address(&target->address, &name);
+    if (uv_tcp_connect(&link->connect, (uv_tcp_t *)channel_stream(link->channel),
+                       (const struct sockaddr *)&name, on_connect) != 0) {
+        link_close(link, false);
+    }
+}
+
+static void on_connect(uv_connect_t *connect, int st)
+{
+    struct link *link = connect->data;
+    struct links *links = link->links;
+    if (link->state == LINK_STATE_CLOSED) {
+        return;
+    }
+    bool needless = link->target == NULL || (link->target->up != NULL) != link->probes;
+    if (st == UV_ECONNREFUSED && !needless) {
+        link->target->port_closed_ns = loop_now_ns(links->loop);
+    }
+    if (st != 0 || needless) {
+        link_close(link, false);
+        return;
+    }
+    set_socket_options(link);
+    link->deadline_ns = loop_now_ns(links->loop) + (links_joining(links) ? HELLO_NS : WELCOME_NS);
+    link_move(link, LINK_STATE_GREETING);
+    link_send_hello(link);
+    channel_start(link->channel);
+}
+
+/* Where that peer was there is another one now, or this node. A probe costs the other one nothing:
+ * of two that tell one address it finds the one that is right. */
+static bool lives_no_more(const struct links *links, const struct link_target *target)
+{
+    return (target->up == NULL && link_targets_taken(&links->targets, target)) ||
+           (target->id != 0 && strcmp(target->text, links_address(links)) == 0);
+}
+
+/* It is held, is to speak with TLS and could not prove yet who it is, or can't say where it is
+ * reached. */
+static bool mute(const struct links *links)
+{
+    return links->held || (links->sealed && links->tls == NULL) || links->address[0] == '\0';
+}
+
+static void socket_address(const struct address *address, struct sockaddr_storage *out_name)
+{
+    memset(out_name, 0, sizeof *out_name);
+    if (address->v6) {
+        struct sockaddr_in6 name = {.sin6_family = AF_INET6, .sin6_port = htons(address->port)};
+        memcpy(&name.sin6_addr, address->ip, sizeof name.sin6_addr);
+        memcpy(out_name, &name, sizeof name);
+    } else {
+        struct sockaddr_in name = {.sin_family = AF_INET, .sin_port = htons(address->port)};
+        memcpy(&name.sin_addr, address->ip, sizeof name.sin_addr);
+        memcpy(out_name, &name, sizeof name);
+    }
+}

@@ -1,0 +1,604 @@
+/* Who is at the other end: HELLO, WELCOME, REFUSED, and which of two connections of a pair stays.
+ *
+ * Both ends apply the same rule to the same facts, so they agree without asking: of two that the
+ * same end dialled the newer stays; of two that both ends dialled the one of the lower id stays.
+ * While the lower id's own HELLO is on its way it refuses the other's at once; that is the usual
+ * case of two that dial each other, and no link that was up is lost by it. Whether another process
+ * (instance) of the peer may take a link is link_twin.c's.
+ *
+ * A probe greets as a node that looks for a cluster: it is told who is there, and no more comes of
+ * it. So does whoever tries an address that a name led to: it may be another one of a peer that is
+ * linked, and the newer connection would take the place of a good one. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/base/units.h"
+#include "node/net/link/link_internal.h"
+
+#define WHY_LEN     (LINK_FRAME_WHY_LEN_MAX + 1)
+#define LEAVING_NS  (1000 * NS_PER_MS)
+#define ONLY_SEALED "the node there speaks with TLS only, this one without (--no-tls)"
+#define NOT_SEALED  "the node there speaks without TLS (--no-tls), this one only with it"
+
+/* A node with TLS looks at the first byte: it must see that this refusal is none. */
+_Static_assert((4 + 1 + 2 + sizeof NOT_SEALED - 1) % 256 != LINK_TLS_FIRST, "a frame begins so");
+
+static void take_hello(struct link *link, const struct link_greeting *greeting);
+static void take_welcome(struct link *link, const struct link_greeting *greeting);
+static void take_proof(struct link *link, const struct link_greeting *greeting);
+static void take_name(struct link *link, const struct link_greeting *greeting);
+static void take_refused(struct link *link, struct slice payload);
+static void take_join(struct link *link, const struct link_frame *frame);
+static void leave(struct link *link);
+static void meet_cluster(struct link *link, const struct link_greeting *greeting);
+static bool judge(struct link *link, const struct link_greeting *greeting);
+static bool judge_cluster(struct link *link, const struct link_greeting *greeting);
+static void meet_generation(struct link *link, const struct link_greeting *greeting);
+static void show_ourselves(struct link *link);
+static void say_clusters(const struct link *link, const struct link_greeting *greeting,
+                         char out_why[WHY_LEN]);
+static bool make_room(struct link *link, const struct link_greeting *greeting,
+                      struct link_target *target);
+static bool stays(const struct link *link, const struct link *other, uint64_t peer_id,
+                  uint64_t peer_instance);
+static void go_up(struct link *link, const struct link_greeting *greeting);
+static void send_greeting(struct link *link, enum frame_type type);
+static void tell_refused(struct link *link, const char *address, const char *why);
+
+void link_send_hello(struct link *link)
+{
+    struct links *links = link->links;
+    if (!links_joining(links)) {
+        send_greeting(link, FRAME_TYPE_HELLO);
+        return;
+    }
+    buf_clear(&links->scratch);
+    link_frame_head(FRAME_TYPE_JOIN, links->join.len, &links->scratch);
+    channel_send(link->channel, buf_slice(&links->scratch));
+    channel_send(link->channel, buf_slice(&links->join));
+    link_mark_dirty(link);
+}
+
+void links_forget_question(struct links *links)
+{
+    if (links->join.base != NULL) {
+        explicit_bzero(links->join.base, links->join.cap);
+    }
+    buf_clear(&links->join);
+}
+
+void links_ask_to_join(struct links *links, struct slice payload)
+{
+    links_forget_question(links);
+    buf_append(&links->join, payload.base, payload.len);
+    CHECK(!buf_overflown(&links->join));
+}
+
+bool links_joining(const struct links *links)
+{
+    return links->join.len > 0 && link_identity_none(&links->self.identity);
+}
+
+void links_answer(struct links *links, uint64_t guest, struct slice payload)
+{
+    struct list *at;
+    struct list *after;
+    LIST_FOR_EACH(at, after, &links->strangers)
+    {
+        struct link *link = CONTAINER_OF(at, struct link, stranger);
+        if (link->guest == guest && link->state == LINK_STATE_EXPECTING) {
+            buf_clear(&links->scratch);
+            link_frame_head(FRAME_TYPE_JOIN_REPLY, payload.len, &links->scratch);
+            channel_send(link->channel, buf_slice(&links->scratch));
+            channel_send(link->channel, payload);
+            leave(link);
+            return;
+        }
+    }
+}
+
+void link_greet(struct link *link, const struct link_frame *frame)
+{
+    bool hello = link->state == LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_HELLO;
+    bool welcome = link->state == LINK_STATE_GREETING && frame->type == FRAME_TYPE_WELCOME;
+    struct link_greeting greeting;
+    if (link->state != LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_REFUSED) {
+        take_refused(link, frame->payload);
+    } else if (frame->type == FRAME_TYPE_JOIN || frame->type == FRAME_TYPE_JOIN_REPLY) {
+        take_join(link, frame);
+    } else if ((!hello && !welcome) || link->guest != 0 ||
+               link_frame_read_greeting(frame->payload, &greeting) != STATUS_OK) {
+        link->links->stats.malformed++;
+        link_close(link, true);
+    } else if (hello) {
+        take_hello(link, &greeting);
+    } else {
+        take_welcome(link, &greeting);
+    }
+}
+
+void link_refuse(struct link *link, enum link_refusal code, const char *why)
+{
+    struct links *links = link->links;
+    if (link->state == LINK_STATE_CLOSED) {
+        return;
+    }
+    link_detach(link, code != LINK_REFUSAL_DUPLICATE);
+    buf_clear(&links->scratch);
+    link_frame_refuse(code, why, &links->scratch);
+    channel_send(link->channel, buf_slice(&links->scratch));
+    leave(link);
+}
+
+/* It has its answer: close it once that is written. */
+static void leave(struct link *link)
+{
+    struct links *links = link->links;
+    link->deadline_ns = loop_now_ns(links->loop) + LEAVING_NS;
+    links_wake(links, link->deadline_ns);
+    link_move(link, LINK_STATE_LEAVING);
+    link_mark_dirty(link);
+}
+
+/* One question of a stranger without a certificate, or one answer to ours. */
+static void take_join(struct link *link, const struct link_frame *frame)
+{
+    struct links *links = link->links;
+    bool stranger = channel_is_sealed(link->channel) && channel_peer_id(link->channel) == 0;
+    if (link->state == LINK_STATE_EXPECTING && stranger && link->guest == 0) {
+        link->guest = ++links->last_guest;
+        links->callbacks.on_join(links->callbacks.ctx, link->guest, frame->payload);
+    } else if (link->state == LINK_STATE_GREETING && links_joining(links) &&
+               frame->type == FRAME_TYPE_JOIN_REPLY) {
+        char text[ADDRESS_TEXT_LEN] = "";
+        if (link->target != NULL) {
+            memcpy(text, link->target->text, sizeof text);
+        }
+        link_close(link, true);
+        links->callbacks.on_joined(links->callbacks.ctx, text, frame->payload);
+    } else {
+        links->stats.malformed++;
+        link_close(link, true);
+    }
+}
+
+void link_end(struct link *link, enum status status)
+{
+    struct links *links = link->links;
+    bool greeted = link->state != LINK_STATE_GREETING && link->state != LINK_STATE_EXPECTING;
+    if (greeted || status == STATUS_OK || status == STATUS_IO) {
+        link_close(link, false);
+        return;
+    }
+    if (link_is_twin_probe(link)) {
+        links->twin_probe.wanted = false; /* no copy of this node fails our handshake */
+        link_close(link, false);
+        return;
+    }
+    char text[ADDRESS_TEXT_LEN];
+    char why[WHY_LEN];
+    (void)snprintf(why, sizeof why, "%s",
+                   status == STATUS_INCOMPATIBLE ? NOT_SEALED : channel_why(link->channel));
+    if (link->target != NULL) {
+        memcpy(text, link->target->text, sizeof text);
+    } else {
+        link_text_remote(link, text);
+        links->stats.malformed++;
+    }
+    if (link->dialled || status == STATUS_DENIED) {
+        link_close(link, true);
+        tell_refused(link, text, why);
+    } else if (status == STATUS_INCOMPATIBLE) {
+        /* Most likely no node at all; a node tells its people what it hears. */
+        channel_unseal(link->channel);
+        link_refuse(link, LINK_REFUSAL_TLS, ONLY_SEALED);
+    } else {
+        link_close(link, true);
+    }
+}
+
+void link_refuse_sealed(struct link *link)
+{
+    char text[ADDRESS_TEXT_LEN];
+    link_text_remote(link, text);
+    link_refuse(link, LINK_REFUSAL_TLS, NOT_SEALED);
+    tell_refused(link, text, ONLY_SEALED);
+}
+
+static void take_hello(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    if (!judge(link, greeting)) {
+        return;
+    }
+    if (link_identity_none(&greeting->identity)) {
+        show_ourselves(link); /* to a node that looks for a cluster */
+        return;
+    }
+    struct address address;
+    if (!links_address_fine(links, slice_text(greeting->address), &address)) {
+        char why[WHY_LEN];
+        (void)snprintf(why, sizeof why, "node %016" PRIx64 " says it is reached at \"%s\": %s, %s",
+                       greeting->node_id, greeting->address, ADDRESS_RULE,
+                       "and loopback unless the network may be insecure");
+        link_refuse(link, LINK_REFUSAL_MALFORMED, why);
+        tell_refused(link, greeting->address, why);
+        return;
+    }
+    if (!link_admits(link, greeting)) {
+        return;
+    }
+    struct link_target *target =
+        link_targets_put(&links->targets, greeting->node_id, &address, loop_now_ns(links->loop));
+    if (target == NULL) {
+        link_refuse(link, LINK_REFUSAL_BUSY, "no room for another peer");
+        return;
+    }
+    if (!make_room(link, greeting, target)) {
+        return;
+    }
+    send_greeting(link, FRAME_TYPE_WELCOME);
+    go_up(link, greeting);
+}
+
+static void take_welcome(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    if (link_identity_none(&links->self.identity)) {
+        meet_cluster(link, greeting);
+        return;
+    }
+    if (link_is_twin_probe(link)) {
+        link_take_twin_welcome(link, greeting);
+        return;
+    }
+    if (link->probes) {
+        take_proof(link, greeting);
+        return;
+    }
+    if (link->asks) {
+        take_name(link, greeting);
+        return;
+    }
+    if (!judge(link, greeting)) {
+        return;
+    }
+    struct link_target *dialled = link->target;
+    if (dialled != NULL && dialled->id != 0 && dialled->id != greeting->node_id) {
+        char why[WHY_LEN];
+        (void)snprintf(why, sizeof why,
+                       "node %016" PRIx64 " was expected there, found node %016" PRIx64,
+                       dialled->id, greeting->node_id);
+        char text[ADDRESS_TEXT_LEN];
+        memcpy(text, dialled->text, sizeof text);
+        link_close(link, true);
+        tell_refused(link, text, why);
+        return;
+    }
+    if (!link_admits(link, greeting)) {
+        return;
+    }
+    struct link_target *target = link_targets_find(&links->targets, greeting->node_id);
+    struct address address;
+    bool told = links_address_fine(links, slice_text(greeting->address), &address);
+    if (!told && dialled != NULL) {
+        address = dialled->address;
+    }
+    /* One that we know may have moved, and was found by a seed. */
+    if (target != NULL ? told : dialled != NULL) {
+        target = link_targets_put(&links->targets, greeting->node_id, &address,
+                                  loop_now_ns(links->loop));
+    }
+    if (dialled != NULL && dialled->id == 0) {
+        /* Its id is known now: it is a peer like any other. */
+        link->target = NULL;
+        link_targets_drop(&links->targets, dialled);
+    }
+    if (target == NULL) {
+        link_close(link, true);
+    } else if (make_room(link, greeting, target)) {
+        link_target_found(target, &link->address);
+        go_up(link, greeting);
+    }
+}
+
+/* The link that there is stays as it is. */
+static void take_proof(struct link *link, const struct link_greeting *greeting)
+{
+    struct link_target *target = link->target;
+    bool found = target != NULL && greeting->node_id == target->id &&
+                 link_proves_id(link, greeting->node_id) &&
+                 link_identity_equal(&greeting->identity, &link->links->self.identity);
+    link_close(link, !found);
+    if (found) {
+        link_target_found(target, &link->address);
+    }
+}
+
+/* Greet it as a member, unless there is a link to it. Also an old copy of a peer is greeted, which
+ * has to hear of another generation. */
+static void take_name(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    struct link_target *seed = link->target;
+    bool linked = links_peer_up(links, greeting->node_id) &&
+                  link_identity_equal(&greeting->identity, &links->self.identity);
+    link_close(link, linked);
+    if (!linked && seed != NULL) {
+        seed->wanted = true;
+        seed->failures = 0;
+        seed->dial_at_ns = loop_now_ns(links->loop);
+        links_wake(links, seed->dial_at_ns);
+    }
+}
+
+static void take_refused(struct link *link, struct slice payload)
+{
+    struct link_refused refused;
+    if (link_frame_read_refused(payload, &refused) != STATUS_OK) {
+        link->links->stats.malformed++;
+        link_close(link, true);
+        return;
+    }
+    if (link_take_twin_refusal(link, &refused)) {
+        return;
+    }
+    bool duplicate = refused.code == LINK_REFUSAL_DUPLICATE;
+    char text[ADDRESS_TEXT_LEN] = "";
+    if (link->target != NULL) {
+        memcpy(text, link->target->text, sizeof text);
+    }
+    link_close(link, !duplicate);
+    if (!duplicate) {
+        tell_refused(link, text, refused.why);
+    }
+}
+
+/* This node is in no cluster and has found one. Its owner takes the identity over; the link is
+ * dialled anew as a member. */
+static void meet_cluster(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    bool none = link_identity_none(&greeting->identity) || greeting->node_id == 0;
+    bool versions = greeting->version_min <= LINK_FRAME_VERSION_MAX &&
+                    greeting->version_max >= LINK_FRAME_VERSION_MIN;
+    if (none || !versions) {
+        links->stats.malformed++;
+        link_close(link, true);
+        return;
+    }
+    struct address address;
+    char text[ADDRESS_TEXT_LEN] = "";
+    if (links_address_fine(links, slice_text(greeting->address), &address)) {
+        address_format(&address, text);
+    } else if (link->target != NULL) {
+        memcpy(text, link->target->text, sizeof text);
+    }
+    link_close(link, false);
+    links->callbacks.on_cluster_met(links->callbacks.ctx, &greeting->identity, greeting->node_id,
+                                    text);
+}
+
+/* May we talk to each other at all? If not, the other end has been told, or will be. */
+static bool judge(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    char why[WHY_LEN];
+    /* First: a stranger hears nothing of us. */
+    if (!link_proves_id(link, greeting->node_id)) {
+        (void)snprintf(why, sizeof why,
+                       "node %016" PRIx64 " has shown the certificate of node %016" PRIx64,
+                       greeting->node_id, channel_peer_id(link->channel));
+        link_refuse(link, LINK_REFUSAL_MALFORMED, why);
+        tell_refused(link, greeting->address, why);
+        return false;
+    }
+    if (greeting->version_min > LINK_FRAME_VERSION_MAX ||
+        greeting->version_max < LINK_FRAME_VERSION_MIN) {
+        (void)snprintf(
+            why, sizeof why,
+            "node %016" PRIx64 " speaks link protocol %u..%u, node %016" PRIx64 " %u..%u",
+            greeting->node_id, (unsigned)greeting->version_min, (unsigned)greeting->version_max,
+            links->self.node_id, LINK_FRAME_VERSION_MIN, LINK_FRAME_VERSION_MAX);
+        link_refuse(link, LINK_REFUSAL_VERSION, why);
+        tell_refused(link, greeting->address, why);
+        return false;
+    }
+    if (greeting->instance != links->instance && !link_identity_none(&links->self.identity) &&
+        memcmp(greeting->identity.id, links->self.identity.id, CLUSTER_ID_LEN) == 0 &&
+        !link_identity_equal(&greeting->identity, &links->self.identity)) {
+        meet_generation(link, greeting); /* also by an old copy of this very node */
+        return false;
+    }
+    bool same_id = greeting->node_id != 0 && greeting->node_id == links->self.node_id;
+    if (same_id && link_identity_none(&greeting->identity) && link->state == LINK_STATE_EXPECTING) {
+        show_ourselves(link); /* to a probe, which concludes for itself */
+        link_take_twin_hello(link, greeting);
+        return false;
+    }
+    if (greeting->instance == links->instance || same_id) {
+        (void)snprintf(why, sizeof why,
+                       greeting->instance == links->instance
+                           ? "node %016" PRIx64 " has reached itself"
+                           : "node id %016" PRIx64 " is taken by another node",
+                       greeting->node_id);
+        link_refuse(link, LINK_REFUSAL_SELF, why);
+        tell_refused(link, greeting->address, why);
+        if (link_identity_equal(&greeting->identity, &links->self.identity)) {
+            link_take_twin_hello(link, greeting);
+        }
+        return false;
+    }
+    return judge_cluster(link, greeting);
+}
+
+/* In clear everybody is believed. */
+bool link_proves_id(const struct link *link, uint64_t id)
+{
+    bool proves = link->links->sealed || channel_is_sealed(link->channel);
+    return !proves || (id != 0 && channel_peer_id(link->channel) == id);
+}
+
+static bool judge_cluster(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    if (link_identity_none(&links->self.identity)) {
+        link_refuse(link, LINK_REFUSAL_UNINITIALISED, "the node there belongs to no cluster yet");
+        return false;
+    }
+    bool joiner = link_identity_none(&greeting->identity);
+    if (!joiner && !link_identity_equal(&greeting->identity, &links->self.identity)) {
+        char why[WHY_LEN];
+        say_clusters(link, greeting, why);
+        link_refuse(link, LINK_REFUSAL_CLUSTER, why);
+        tell_refused(link, greeting->address, why);
+        return false;
+    }
+    if (greeting->node_id == 0 && !(joiner && link->state == LINK_STATE_EXPECTING)) {
+        links->stats.malformed++;
+        link_close(link, true);
+        return false;
+    }
+    return true;
+}
+
+/* One cluster, two generations. No link comes of it, but each end has to learn of the other's: that
+ * of the older one, or both if they are equally old, must not go on. So the end that was dialled
+ * does not refuse, which would name nothing; it answers. */
+static void meet_generation(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    char why[WHY_LEN];
+    say_clusters(link, greeting, why);
+    if (link->state == LINK_STATE_EXPECTING) {
+        show_ourselves(link);
+    } else {
+        link_close(link, true);
+    }
+    tell_refused(link, greeting->address, why);
+    links->callbacks.on_generation(links->callbacks.ctx, &greeting->identity);
+}
+
+/* Our WELCOME names the cluster and its generation, and that is all there will be. */
+static void show_ourselves(struct link *link)
+{
+    send_greeting(link, FRAME_TYPE_WELCOME);
+    leave(link);
+}
+
+static void say_clusters(const struct link *link, const struct link_greeting *greeting,
+                         char out_why[WHY_LEN])
+{
+    const struct link_self *self = &link->links->self;
+    char theirs[LINK_IDENTITY_TEXT_LEN];
+    char ours[LINK_IDENTITY_TEXT_LEN];
+    link_identity_text(&greeting->identity, theirs);
+    link_identity_text(&self->identity, ours);
+    (void)snprintf(out_why, WHY_LEN,
+                   "node %016" PRIx64 " belongs to cluster %s, node %016" PRIx64 " to cluster %s",
+                   greeting->node_id, theirs, self->node_id, ours);
+}
+
+/* See to every other connection of the pair; false when this one has to go, and is going. */
+static bool make_room(struct link *link, const struct link_greeting *greeting,
+                      struct link_target *target)
+{
+    struct links *links = link->links;
+    struct link *others[2] = {target->up, target->dial != link ? target->dial : NULL};
+    for (unsigned i = 0; i < 2; i++) {
+        struct link *other = others[i];
+        if (other != NULL && other->state != LINK_STATE_CLOSED &&
+            stays(link, other, greeting->node_id, greeting->instance)) {
+            link_refuse(link, LINK_REFUSAL_DUPLICATE, "another connection of the pair stays");
+            return false;
+        }
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        if (others[i] != NULL && others[i]->state != LINK_STATE_CLOSED) {
+            link_close(others[i], false);
+        }
+    }
+    /* on_down may have had any consequence. */
+    if (link->state == LINK_STATE_CLOSED || links->closing ||
+        link_targets_find(&links->targets, greeting->node_id) != target) {
+        link_close(link, false);
+        return false;
+    }
+    return true;
+}
+
+/* Does the other connection stay, so that `link` has to go? */
+static bool stays(const struct link *link, const struct link *other, uint64_t peer_id,
+                  uint64_t peer_instance)
+{
+    bool ours_stays = link->links->self.node_id < peer_id;
+    if (other->state == LINK_STATE_DIALLING || other->probes) {
+        return false;
+    }
+    if (other->state == LINK_STATE_UP) {
+        if (other->peer_instance != peer_instance || other->dialled == link->dialled) {
+            return false;
+        }
+        return other->dialled == ours_stays;
+    }
+    /* Our HELLO is on its way. Of two that we dialled (a seed that is a known peer) the other end
+     * keeps the one that greeted later, which is the one that still waits for its WELCOME. */
+    return link->dialled || ours_stays;
+}
+
+static void go_up(struct link *link, const struct link_greeting *greeting)
+{
+    struct links *links = link->links;
+    struct link_target *target = link_targets_find(&links->targets, greeting->node_id);
+    CHECK(target != NULL && target->up == NULL);
+    if (target->dial == link) {
+        target->dial = NULL;
+    }
+    link->target = target;
+    target->up = link;
+    target->failures = 0;
+    link->peer_id = greeting->node_id;
+    link->peer_instance = greeting->instance;
+    link_set_incumbent(link, greeting);
+    link->received_ns = loop_now_ns(links->loop);
+    link->sent_ns = link->received_ns;
+    link_move(link, LINK_STATE_UP);
+    links->stats.up++;
+    links_wake(links, link->received_ns);
+    links->callbacks.on_up(links->callbacks.ctx, link->peer_id);
+}
+
+static void send_greeting(struct link *link, enum frame_type type)
+{
+    struct links *links = link->links;
+    struct link_greeting greeting = {
+        .version_min = LINK_FRAME_VERSION_MIN,
+        .version_max = LINK_FRAME_VERSION_MAX,
+        .node_id = links->self.node_id,
+        .instance = links->instance,
+        .has_uptime = true,
+        .uptime_ns = links_uptime_ns(links),
+    };
+    if (!link->asks) {
+        greeting.identity = links->self.identity;
+    }
+    const char *address = links->self.address[0] != '\0' ? links->self.address : links->address;
+    size_t len = strnlen(address, LINK_FRAME_ADDRESS_LEN_MAX);
+    memcpy(greeting.address, address, len);
+    buf_clear(&links->scratch);
+    link_frame_greet(type, &greeting, &links->scratch);
+    channel_send(link->channel, buf_slice(&links->scratch));
+    link_mark_dirty(link);
+}
+
+/* Whom a probe found in the place of a peer is no news: the peer shows as one-way. */
+static void tell_refused(struct link *link, const char *address, const char *why)
+{
+    struct links *links = link->links;
+    if (link->probes) {
+        return;
+    }
+    links->stats.refused++;
+    links->callbacks.on_refused(links->callbacks.ctx, address, why, link->dialled);
+}

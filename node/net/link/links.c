@@ -1,0 +1,514 @@
+/* Life of the links of a node: whom they are to reach, time, closing. How connections come about is
+ * dial.c's, who is at the other end handshake.c's, bytes are link_io.c's, and the books of
+ * whom to reach targets.c's.
+ *
+ * One timer runs `step`: silence, deadlines of greetings, dials that are due. Timers run after the
+ * input of a turn, so what waited in the sockets during a stall of ours counts before anybody is
+ * judged silent; and after a stall each link gets its time anew. */
+#include "node/net/link/links.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+#include "node/net/link/link_internal.h"
+#include "node/os/close_on_fork.h"
+
+#define SILENT_NS (300 * NS_PER_MS)
+#define REST_SILENT_NS (600 * NS_PER_MS) /* of a peer that rests */
+#define STALL_NS (200 * NS_PER_MS) /* a turn that comes later than this was kept from running */
+#define REST_STALL_NS (450 * NS_PER_MS) /* while this node rests */
+
+/* The higher id lets the lower one dial first: both at once is legal, but costs a connection. */
+#define YIELD_NS (100 * NS_PER_MS)
+
+/* One message per link may be incomplete; this is far beyond what a cluster's links keep. */
+#define INPUT_LEN_MAX (256u * 1024u * 1024u)
+
+static bool is_one_way(void *ctx, uint64_t peer_id);
+static void tell_rest(struct link *link);
+static void on_server_closed(uv_handle_t *handle);
+static void on_timer(void *ctx, uint64_t now_ns);
+static void step_link(struct link *link, uint64_t now_ns);
+static void see_turn(struct links *links, uint64_t now_ns);
+static void finish_close(struct links *links);
+static bool put_seed(struct links *links, const char *text, bool once);
+
+enum status links_open(struct loop *loop, const struct link_config *config,
+                       const struct link_callbacks *callbacks, char *out_why,
+                       struct links **out_links)
+{
+    struct links *links = calloc(1, sizeof *links);
+    CHECK(links != NULL);
+    links->loop = loop;
+    links->callbacks = *callbacks;
+    links->sealed = config->sealed;
+    links->connections_max = config->connections_max > 0 ? config->connections_max : UINT32_MAX;
+    links->anywhere = config->sealed || config->insecure_network;
+    struct address address;
+    enum status st = links_set_addresses(links, config, &address, out_why);
+    if (st != STATUS_OK) {
+        free(links);
+        return st;
+    }
+    uint64_t random[2];
+    CHECK(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random);
+    links->instance = random[0];
+    links->started_ns = loop_now_ns(loop);
+    rng_init(&links->rng, random[1]);
+    link_targets_init(&links->targets);
+    list_init(&links->all);
+    list_init(&links->dirty);
+    list_init(&links->strangers);
+    buf_init(&links->scratch, LINK_FRAME_HELLO_LEN_MAX + LINK_FRAME_HEADER_LEN);
+    buf_init(&links->join, LINK_FRAME_HELLO_LEN_MAX);
+    conn_pool_init(&links->pool, loop, INPUT_LEN_MAX);
+    links->timer = loop_timer_create(loop, on_timer, links);
+    links->step_at_ns = UINT64_MAX;
+    st = links_bind_server(links, &address, out_why);
+    if (st != STATUS_OK) {
+        links_close(links, NULL, NULL);
+        return st;
+    }
+    *out_links = links;
+    return STATUS_OK;
+}
+
+void links_set_self(struct links *links, const struct link_self *self)
+{
+    bool other = self->node_id != links->self.node_id ||
+                 !link_identity_equal(&self->identity, &links->self.identity) ||
+                 strcmp(self->address, links->self.address) != 0;
+    links->self = *self;
+    if (!link_identity_none(&self->identity)) {
+        links_forget_question(links);
+    }
+    if (!other) {
+        return;
+    }
+    uint64_t now_ns = loop_now_ns(links->loop);
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &links->all)
+    {
+        struct link *one = CONTAINER_OF(link, struct link, link);
+        if (one->state != LINK_STATE_LEAVING) {
+            link_close(one, false);
+        }
+    }
+    links_remove_peer(links, self->node_id);
+    for (unsigned i = 0; i < links->targets.peer_count; i++) {
+        links->targets.peers[i]->dial_at_ns = now_ns;
+    }
+    for (unsigned i = 0; i < links->targets.seed_count; i++) {
+        links->targets.seeds[i]->dial_at_ns = now_ns;
+    }
+    links_wake(links, now_ns);
+}
+
+void links_set_tls(struct links *links, struct tls *tls)
+{
+    tls_destroy(links->tls);
+    links->tls = tls;
+    if (!links->closing) {
+        links_wake(links, loop_now_ns(links->loop));
+    }
+}
+
+const char *links_address(const struct links *links)
+{
+    return links->address;
+}
+
+bool links_move(struct links *links, const char *address)
+{
+    struct address parsed;
+    bool fine = links_address_fine(links, slice_text(address), &parsed);
+    if (fine) {
+        address_format(&parsed, links->address);
+    }
+    return fine;
+}
+
+void links_add_peer(struct links *links, uint64_t peer_id, const char *address)
+{
+    struct address parsed;
+    if (peer_id == 0 || peer_id == links->self.node_id || links->closing) {
+        return;
+    }
+    if (!links_address_fine(links, slice_text(address), &parsed)) {
+        links->callbacks.on_refused(links->callbacks.ctx, address,
+                                    "no address that may be used: " ADDRESS_RULE
+                                    ", and loopback unless the network may be insecure",
+                                    true);
+        return;
+    }
+    uint64_t now_ns = loop_now_ns(links->loop);
+    bool known = link_targets_find(&links->targets, peer_id) != NULL;
+    struct link_target *target = link_targets_put(&links->targets, peer_id, &parsed, now_ns);
+    if (target != NULL) {
+        if (!known && links->self.node_id > peer_id) {
+            target->dial_at_ns = now_ns + YIELD_NS;
+        }
+        links_wake(links, target->dial_at_ns);
+    }
+}
+
+void links_remove_peer(struct links *links, uint64_t peer_id)
+{
+    struct link_target *target = link_targets_find(&links->targets, peer_id);
+    if (target == NULL) {
+        return;
+    }
+    struct link *up = target->up;
+    if (target->dial != NULL) {
+        link_close(target->dial, false);
+    }
+    if (up != NULL) {
+        link_detach(up, false);
+    }
+    link_targets_drop(&links->targets, target);
+    if (up != NULL) {
+        link_close(up, false);
+    }
+}
+
+void links_add_seed(struct links *links, const char *address)
+{
+    if (!put_seed(links, address, false)) {
+        links->callbacks.on_refused(links->callbacks.ctx, address,
+                                    "no address that may be used: " ADDRESS_RULE
+                                    ", and loopback unless the network may be insecure",
+                                    true);
+    }
+}
+
+bool links_try_seed(struct links *links, const char *address)
+{
+    return put_seed(links, address, true);
+}
+
+static bool put_seed(struct links *links, const char *text, bool once)
+{
+    struct address address;
+    if (links->closing) {
+        return true;
+    }
+    if (!links_address_fine(links, slice_text(text), &address)) {
+        return false;
+    }
+    uint64_t now_ns = loop_now_ns(links->loop);
+    link_targets_put_seed(&links->targets, &address, once, now_ns);
+    links_wake(links, now_ns);
+    return true;
+}
+
+void links_clear_seeds(struct links *links)
+{
+    while (links->targets.seed_count > 0) {
+        struct link_target *seed = links->targets.seeds[0];
+        if (seed->dial != NULL) {
+            link_close(seed->dial, false);
+        }
+        link_targets_drop(&links->targets, seed);
+    }
+}
+
+const char *links_peer_address(const struct links *links, uint64_t peer_id)
+{
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    return target != NULL ? target->text : NULL;
+}
+
+bool links_peer_up(const struct links *links, uint64_t peer_id)
+{
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    return target != NULL && target->up != NULL;
+}
+
+bool links_peer_stopped(const struct links *links, uint64_t peer_id)
+{
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    return target != NULL && target->up == NULL && !target->fell_silent &&
+           target->port_closed_ns != 0 &&
+           loop_now_ns(links->loop) - target->port_closed_ns < LINK_DEAD_NS;
+}
+
+bool links_peer_one_way(const struct links *links, uint64_t peer_id)
+{
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    return target != NULL && target->up != NULL && !target->reached && target->failures > 0;
+}
+
+/* Also before the first try has ended. */
+static bool is_one_way(void *ctx, uint64_t peer_id)
+{
+    const struct links *links = ctx;
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    return target != NULL && target->up != NULL && !target->reached;
+}
+
+bool links_peer_sealed(const struct links *links, uint64_t peer_id)
+{
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    return target != NULL && target->up != NULL && channel_is_sealed(target->up->channel);
+}
+
+unsigned links_peers(const struct links *links, uint64_t *out_ids, unsigned count_max)
+{
+    unsigned count = links->targets.peer_count < count_max ? links->targets.peer_count : count_max;
+    for (unsigned i = 0; i < count; i++) {
+        out_ids[i] = links->targets.peers[i]->id;
+    }
+    return count;
+}
+
+struct transport links_transport(struct links *links)
+{
+    return (struct transport){
+        .ctx = links, .send = links_send, .waits = links_wait, .one_way = is_one_way};
+}
+
+void links_flush(struct links *links)
+{
+    uint64_t now_ns = loop_now_ns(links->loop);
+    see_turn(links, now_ns);
+    links_ping(links, now_ns);
+    /* A link that has written its part of this turn marks itself again: for the next one. */
+    struct list now;
+    struct list *link;
+    list_init(&now);
+    while ((link = list_pop(&links->dirty)) != NULL) {
+        list_append(&now, link);
+    }
+    while ((link = list_pop(&now)) != NULL) {
+        link_write(CONTAINER_OF(link, struct link, dirty));
+    }
+    conn_pool_turn(&links->pool);
+}
+
+void links_rest(struct links *links, bool rests)
+{
+    if (rests == links->rests) {
+        return;
+    }
+    links->rests = rests;
+    links->ping_at_ns = 0;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &links->all)
+    {
+        tell_rest(CONTAINER_OF(link, struct link, link));
+    }
+}
+
+/* At once, or its peer would take the first long pause for silence. */
+static void tell_rest(struct link *link)
+{
+    if (link->links->rests && link->state == LINK_STATE_UP) {
+        link_mark_dirty(link);
+    }
+}
+
+void link_stats(const struct links *links, struct link_stats *out_stats)
+{
+    *out_stats = links->stats;
+}
+
+void links_close(struct links *links, void (*cb)(void *ctx), void *ctx)
+{
+    CHECK(!links->closing);
+    links->closing = true;
+    links->on_closed = cb;
+    links->closed_ctx = ctx;
+    loop_timer_destroy(links->timer);
+    links->timer = NULL;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &links->all)
+    {
+        link_close(CONTAINER_OF(link, struct link, link), false);
+    }
+    CHECK(links->server_open);
+    own_files_close_handle((uv_handle_t *)&links->server, on_server_closed);
+}
+
+void link_move(struct link *link, enum link_state state)
+{
+    static const bool allowed[LINK_STATE_CLOSED + 1][LINK_STATE_CLOSED + 1] = {
+        [LINK_STATE_DIALLING] = {[LINK_STATE_GREETING] = true, [LINK_STATE_CLOSED] = true},
+        [LINK_STATE_GREETING] = {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true,
+                                 [LINK_STATE_CLOSED] = true},
+        [LINK_STATE_EXPECTING] = {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true,
+                                  [LINK_STATE_CLOSED] = true},
+        [LINK_STATE_UP] = {[LINK_STATE_CLOSED] = true},
+        [LINK_STATE_LEAVING] = {[LINK_STATE_CLOSED] = true},
+    };
+    struct links *links = link->links;
+    CHECK(allowed[link->state][state]);
+    link->state = state;
+    links->connection_count -= state == LINK_STATE_CLOSED ? 1 : 0;
+    tell_rest(link);
+    if (list_linked(&link->stranger) &&
+        (state == LINK_STATE_UP || state == LINK_STATE_CLOSED)) {
+        list_remove(&link->stranger);
+        links->stranger_count--;
+    }
+}
+
+void link_close(struct link *link, bool refused)
+{
+    if (link->state == LINK_STATE_CLOSED) {
+        return;
+    }
+    struct links *links = link->links;
+    bool up = link->state == LINK_STATE_UP;
+    link_detach(link, refused);
+    link_move(link, LINK_STATE_CLOSED);
+    list_remove(&link->dirty);
+    link_drop_bulk(link);
+    channel_close(link->channel);
+    if (up) {
+        links->stats.up--;
+        if (!links->closing) {
+            links->callbacks.on_down(links->callbacks.ctx, link->peer_id);
+        }
+    }
+}
+
+void link_detach(struct link *link, bool refused)
+{
+    struct links *links = link->links;
+    struct link_target *target = link->target;
+    link->target = NULL;
+    if (target == NULL) {
+        return;
+    }
+    uint64_t now_ns = loop_now_ns(links->loop);
+    if (target->dial == link) {
+        target->dial = NULL;
+        if (address_equal(&link->address, &target->address)) { /* it says nothing about a new one */
+            link_target_failed(target, refused, &links->rng, now_ns);
+        }
+    } else if (target->up == link) {
+        target->up = NULL;
+        target->reached = false;
+        target->fell_silent = link->silence_told;
+        target->port_closed_ns = 0;
+        link_target_failed(target, refused, &links->rng, now_ns);
+        target->dial_at_ns += links->self.node_id > target->id ? YIELD_NS : 0;
+    }
+    if (!links->closing) {
+        links_wake(links, target->dial_at_ns);
+    }
+}
+
+void link_free(struct link *link)
+{
+    struct links *links = link->links;
+    list_remove(&link->link);
+    list_remove(&link->dirty);
+    free(link);
+    if (links->closing) {
+        finish_close(links);
+    }
+}
+
+void links_wake(struct links *links, uint64_t at_ns)
+{
+    if (at_ns < links->step_at_ns) {
+        links->step_at_ns = at_ns;
+        loop_timer_set(links->timer, at_ns);
+    }
+}
+
+static void on_server_closed(uv_handle_t *handle)
+{
+    struct links *links = handle->data;
+    links->server_open = false;
+    finish_close(links);
+}
+
+static void on_timer(void *ctx, uint64_t now_ns)
+{
+    struct links *links = ctx;
+    see_turn(links, now_ns);
+    links->step_at_ns = UINT64_MAX;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &links->all)
+    {
+        step_link(CONTAINER_OF(link, struct link, link), now_ns);
+        if (links->closing) {
+            return;
+        }
+    }
+    links_step_targets(links, now_ns);
+    links_step_twin_probe(links, now_ns);
+}
+
+static void step_link(struct link *link, uint64_t now_ns)
+{
+    struct links *links = link->links;
+    if (link->state == LINK_STATE_CLOSED) {
+        return;
+    }
+    if (link->state != LINK_STATE_UP) {
+        if (link->deadline_ns <= now_ns) {
+            link_close(link, false);
+        } else {
+            links_wake(links, link->deadline_ns);
+        }
+        return;
+    }
+    uint64_t silence_ns = now_ns - link->received_ns;
+    if (silence_ns >= LINK_DEAD_NS) {
+        link_close(link, false);
+        return;
+    }
+    uint64_t silent_ns = link->rests ? REST_SILENT_NS : SILENT_NS;
+    bool silent = silence_ns >= silent_ns;
+    links_wake(links, link->received_ns + (silent ? LINK_DEAD_NS : silent_ns));
+    if (silent && !link->silence_told) {
+        link->silence_told = true;
+        links->callbacks.on_silent(links->callbacks.ctx, link->peer_id);
+    }
+}
+
+/* After a stall of ours nobody was silent. */
+static void see_turn(struct links *links, uint64_t now_ns)
+{
+    uint64_t stall_ns = links->rests ? REST_STALL_NS : STALL_NS;
+    bool stalled = links->turned_ns != 0 && now_ns - links->turned_ns > stall_ns;
+    links->turned_ns = now_ns;
+    if (!stalled) {
+        return;
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &links->all)
+    {
+        CONTAINER_OF(link, struct link, link)->received_ns = now_ns;
+    }
+}
+
+static void finish_close(struct links *links)
+{
+    if (links->server_open || !list_empty(&links->all)) {
+        return;
+    }
+    void (*cb)(void *ctx) = links->on_closed;
+    void *ctx = links->closed_ctx;
+    link_targets_deinit(&links->targets);
+    tls_destroy(links->tls);
+    conn_pool_deinit(&links->pool);
+    buf_deinit(&links->scratch);
+    links_forget_question(links);
+    buf_deinit(&links->join);
+    free(links);
+    if (cb != NULL) {
+        cb(ctx);
+    }
+}

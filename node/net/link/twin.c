@@ -1,0 +1,57 @@
+/* An uptime is stale by the time that its greeting took, so each start is placed too late rather
+ * than too early: the side on which a proof of overlap stays one. */
+#include "node/net/link/twin.h"
+
+/* The newcomer's clock may run faster than ours; an eighth is more than any working clock does. */
+#define DRIFT_PART 8u
+
+static bool started_first(const struct twin_incumbent *incumbent,
+                          const struct twin_process *newcomer, uint64_t now_ns);
+
+void twin_incumbent_init(struct twin_incumbent *incumbent, const struct twin_process *process,
+                         uint64_t now_ns)
+{
+    *incumbent = (struct twin_incumbent){.process = *process, .greeted_ns = now_ns};
+}
+
+enum twin_verdict twin_decide(struct twin_incumbent *incumbent, const struct twin_process *newcomer,
+                              uint64_t now_ns)
+{
+    if (newcomer->instance == incumbent->process.instance ||
+        started_first(incumbent, newcomer, now_ns)) {
+        return TWIN_VERDICT_ADMIT;
+    }
+    if (incumbent->rival_since_ns == 0 || incumbent->rival_instance != newcomer->instance) {
+        incumbent->rival_instance = newcomer->instance;
+        incumbent->rival_since_ns = now_ns;
+    }
+    uint64_t known_ns = now_ns - incumbent->rival_since_ns;
+    uint64_t ran_ns = max_u64(known_ns, newcomer->uptime_ns - newcomer->uptime_ns / DRIFT_PART);
+    if (incumbent->alive_ns != 0 && now_ns - incumbent->alive_ns <= ran_ns) {
+        return TWIN_VERDICT_STOP;
+    }
+    bool unprovable = !incumbent->process.has_uptime && known_ns >= TWIN_SUSPECT_NS;
+    return unprovable ? TWIN_VERDICT_SUSPECT : TWIN_VERDICT_WAIT;
+}
+
+bool twin_challenge(struct twin_incumbent *incumbent, uint64_t now_ns)
+{
+    if (!incumbent->process.has_uptime || incumbent->challenged_ns != 0) {
+        return false;
+    }
+    incumbent->challenged_ns = now_ns;
+    return true;
+}
+
+void twin_answered(struct twin_incumbent *incumbent)
+{
+    incumbent->alive_ns = max_u64(incumbent->alive_ns, incumbent->challenged_ns);
+    incumbent->challenged_ns = 0;
+}
+
+static bool started_first(const struct twin_incumbent *incumbent,
+                          const struct twin_process *newcomer, uint64_t now_ns)
+{
+    uint64_t then_ns = sub_or_zero_u64(newcomer->uptime_ns, now_ns - incumbent->greeted_ns);
+    return incumbent->process.has_uptime && then_ns > incumbent->process.uptime_ns;
+}

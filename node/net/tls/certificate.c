@@ -1,0 +1,470 @@
+/* OpenSSL fails here for want of memory or of random bytes only, but for what it is given to read:
+ * the first ends the process, the second is an answer. */
+#include "node/net/tls/certificate.h"
+
+#include <inttypes.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/rand.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "fsm/base/units.h"
+#include "node/net/tls/certificate_internal.h"
+#include "node/net/tls/key_screen.h"
+
+#define NAME_LEN          58u /* tenure://, 32 digits, a slash, 16 digits */
+#define SERIAL_LEN        16u
+#define SECURITY_BITS_MIN 112 /* of a key that is signed: RSA 2048 and above */
+
+void certificate_say(struct certificate_why *out_why, const char *text)
+{
+    (void)snprintf(out_why->text, sizeof out_why->text, "%s", text);
+}
+
+/* --- texts ------------------------------------------------------------------------------------ */
+
+/* The text of an object that was written to `bio`, which is freed. */
+static void append_text(BIO *bio, struct buf *out)
+{
+    char *text = NULL;
+    long len = BIO_get_mem_data(bio, &text);
+    CHECK(len > 0);
+    buf_append(out, text, (size_t)len);
+    BIO_free(bio);
+}
+
+static BIO *new_text(void)
+{
+    BIO *bio = BIO_new(BIO_s_mem());
+    CHECK(bio != NULL);
+    return bio;
+}
+
+/* A reader over the text, and how far it got. */
+static BIO *open_text(struct slice text)
+{
+    CHECK(text.len <= INT32_MAX);
+    BIO *bio = BIO_new_mem_buf(text.len > 0 ? (const void *)text.base : "", (int)text.len);
+    CHECK(bio != NULL);
+    return bio;
+}
+
+static void close_text(BIO *bio, struct slice *text)
+{
+    size_t left = BIO_ctrl_pending(bio);
+    if (text->len > 0) {
+        *text = slice_from(text->base + (text->len - left), left);
+    }
+    BIO_free(bio);
+    ERR_clear_error();
+}
+
+/* A key under a password can't be asked for here. */
+static int no_password(char *out, int len, int writing, void *ctx)
+{
+    (void)out;
+    (void)len;
+    (void)writing;
+    (void)ctx;
+    return -1;
+}
+
+EVP_PKEY *certificate_take_key(struct slice *text)
+{
+    BIO *bio = open_text(*text);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL);
+    close_text(bio, text);
+    return key;
+}
+
+X509 *certificate_take(struct slice *text)
+{
+    BIO *bio = open_text(*text);
+    X509 *certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL);
+    close_text(bio, text);
+    return certificate;
+}
+
+static X509_REQ *take_request(struct slice text)
+{
+    BIO *bio = open_text(text);
+    uint8_t *der = NULL;
+    long len = 0;
+    X509_REQ *request = NULL;
+    if (PEM_bytes_read_bio(&der, &len, NULL, PEM_STRING_X509_REQ, bio, no_password, NULL) == 1 &&
+        key_screen_request(slice_from(der, (size_t)len))) {
+        const uint8_t *at = der;
+        request = d2i_X509_REQ(NULL, &at, len);
+    }
+    OPENSSL_free(der);
+    close_text(bio, &text);
+    return request;
+}
+
+/* --- names ------------------------------------------------------------------------------------ */
+
+static void write_name(const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t node_id,
+                       char out_name[NAME_LEN + 1])
+{
+    size_t len = (size_t)snprintf(out_name, NAME_LEN + 1, "tenure://");
+    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
+        len += (size_t)snprintf(out_name + len, NAME_LEN + 1 - len, "%02x", cluster_id[idx]);
+    }
+    len += (size_t)snprintf(out_name + len, NAME_LEN + 1 - len, "/%016" PRIx64, node_id);
+    CHECK(len == NAME_LEN);
+}
+
+/* Only what write_name() would have written: nothing is said twice in two ways. */
+static bool read_name(struct slice text, struct certificate_about *out_about)
+{
+    char name[NAME_LEN + 1];
+    if (text.len != NAME_LEN) {
+        return false;
+    }
+    memcpy(name, text.base, NAME_LEN);
+    name[NAME_LEN] = '\0';
+    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
+        unsigned byte = 0;
+        if (sscanf(name + 9 + 2 * idx, "%2x", &byte) != 1) {
+            return false;
+        }
+        out_about->cluster_id[idx] = (uint8_t)byte;
+    }
+    char again[NAME_LEN + 1];
+    if (sscanf(name + NAME_LEN - 16, "%16" SCNx64, &out_about->node_id) != 1) {
+        return false;
+    }
+    write_name(out_about->cluster_id, out_about->node_id, again);
+    return memcmp(name, again, NAME_LEN) == 0 && out_about->node_id != 0;
+}
+
+/* Exactly one name of the kind that we know. */
+static bool read_names(X509 *certificate, struct certificate_about *out_about)
+{
+    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    unsigned found = 0;
+    bool good = true;
+    for (int idx = 0; names != NULL && idx < sk_GENERAL_NAME_num(names); idx++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, idx);
+        if (name->type == GEN_URI) {
+            const ASN1_STRING *uri = name->d.uniformResourceIdentifier;
+            found++;
+            good = read_name(
+                slice_from(ASN1_STRING_get0_data(uri), (size_t)ASN1_STRING_length(uri)), out_about);
+        }
+    }
+    GENERAL_NAMES_free(names);
+    return good && found == 1;
+}
+
+static bool read_time(const ASN1_TIME *time, uint64_t *out_s)
+{
+    struct tm parts;
+    if (ASN1_TIME_to_tm(time, &parts) != 1) {
+        return false;
+    }
+    time_t seconds = timegm(&parts);
+    *out_s = seconds > 0 ? (uint64_t)seconds : 0;
+    return true;
+}
+
+bool certificate_describe(X509 *certificate, struct certificate_about *out_about)
+{
+    *out_about = (struct certificate_about){.authority = X509_check_ca(certificate) == 1};
+    bool good = read_time(X509_get0_notBefore(certificate), &out_about->from_s) &&
+                read_time(X509_get0_notAfter(certificate), &out_about->until_s) &&
+                (out_about->authority || read_names(certificate, out_about));
+    ERR_clear_error();
+    return good;
+}
+
+void certificate_hash(X509 *certificate, uint8_t out_hash[CERTIFICATE_FINGERPRINT_LEN])
+{
+    unsigned len = 0;
+    CHECK(X509_digest(certificate, EVP_sha256(), out_hash, &len) == 1 &&
+          len == CERTIFICATE_FINGERPRINT_LEN);
+}
+
+/* --- making ----------------------------------------------------------------------------------- */
+
+/* Keys of some kinds bring their own, or allow one only. False: a key that can't sign. */
+static bool choose_digest(EVP_PKEY *key, const EVP_MD **out_digest)
+{
+    char name[64] = "";
+    int code = EVP_PKEY_get_default_digest_name(key, name, sizeof name);
+    *out_digest = EVP_get_digestbyname(name); /* "UNDEF" of a key that takes none: NULL */
+    return code > 0;
+}
+
+static void set_serial(X509 *certificate)
+{
+    uint8_t bytes[SERIAL_LEN];
+    CHECK(RAND_bytes(bytes, sizeof bytes) == 1);
+    bytes[0] = (uint8_t)((bytes[0] & 0x7f) | 1); /* neither negative nor shorter */
+    BIGNUM *number = BN_bin2bn(bytes, sizeof bytes, NULL);
+    CHECK(number != NULL && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(certificate)) != NULL);
+    BN_free(number);
+}
+
+static void add_extension(X509 *certificate, X509 *signer, int kind, const char *value)
+{
+    X509V3_CTX context;
+    X509V3_set_ctx_nodb(&context);
+    X509V3_set_ctx(&context, signer, certificate, NULL, NULL, 0);
+    X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, &context, kind, value);
+    CHECK(extension != NULL && X509_add_ext(certificate, extension, -1) == 1);
+    X509_EXTENSION_free(extension);
+}
+
+/* Everything but extensions and signature. */
+static X509 *new_certificate(EVP_PKEY *public_key, const char *title, const X509_NAME *signer,
+                             uint64_t from_s, uint64_t until_s)
+{
+    X509 *certificate = X509_new();
+    CHECK(certificate != NULL && X509_set_version(certificate, X509_VERSION_3) == 1 &&
+          X509_set_pubkey(certificate, public_key) == 1);
+    set_serial(certificate);
+    CHECK(ASN1_TIME_set(X509_getm_notBefore(certificate), (time_t)from_s) != NULL &&
+          ASN1_TIME_set(X509_getm_notAfter(certificate), (time_t)until_s) != NULL);
+    X509_NAME *subject = X509_get_subject_name(certificate);
+    CHECK(X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_ASC, (const uint8_t *)title, -1, -1,
+                                     0) == 1);
+    CHECK(X509_set_issuer_name(certificate, signer != NULL ? signer : subject) == 1);
+    return certificate;
+}
+
+static void add_name(X509 *certificate, const char *text)
+{
+    GENERAL_NAMES *names = GENERAL_NAMES_new();
+    GENERAL_NAME *name = GENERAL_NAME_new();
+    ASN1_IA5STRING *uri = ASN1_IA5STRING_new();
+    CHECK(names != NULL && name != NULL && uri != NULL && ASN1_STRING_set(uri, text, -1) == 1);
+    GENERAL_NAME_set0_value(name, GEN_URI, uri);
+    CHECK(sk_GENERAL_NAME_push(names, name) == 1 &&
+          X509_add1_ext_i2d(certificate, NID_subject_alt_name, names, 0, 0) == 1);
+    GENERAL_NAMES_free(names);
+}
+
+/* Sign it, append its text and free it. STATUS_MALFORMED: the key can't sign. */
+static enum status finish_certificate(X509 *certificate, EVP_PKEY *key, struct buf *out)
+{
+    const EVP_MD *digest = NULL;
+    bool good = choose_digest(key, &digest) && X509_sign(certificate, key, digest) > 0;
+    if (good) {
+        BIO *bio = new_text();
+        CHECK(PEM_write_bio_X509(bio, certificate) == 1);
+        append_text(bio, out);
+    }
+    X509_free(certificate);
+    ERR_clear_error();
+    return good ? STATUS_OK : STATUS_MALFORMED;
+}
+
+void certificate_draw_key(struct buf *out_key)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    CHECK(key != NULL);
+    BIO *bio = new_text();
+    CHECK(PEM_write_bio_PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL) == 1);
+    append_text(bio, out_key);
+    EVP_PKEY_free(key);
+}
+
+enum status certificate_found(struct slice key, const uint8_t cluster_id[CLUSTER_ID_LEN],
+                              uint64_t now_s, struct buf *out_certificate)
+{
+    EVP_PKEY *pair = certificate_take_key(&key);
+    if (pair == NULL) {
+        return STATUS_MALFORMED;
+    }
+    char title[64];
+    char name[NAME_LEN + 1];
+    write_name(cluster_id, 0, name);
+    (void)snprintf(title, sizeof title, "Tenure cluster %.32s", name + 9);
+    X509 *certificate = new_certificate(pair, title, NULL, now_s - CERTIFICATE_SKEW_S,
+                                        now_s + CERTIFICATE_AUTHORITY_LIFE_S);
+    add_extension(certificate, certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
+    add_extension(certificate, certificate, NID_key_usage, "critical,keyCertSign,cRLSign");
+    add_extension(certificate, certificate, NID_subject_key_identifier, "hash");
+    enum status status = finish_certificate(certificate, pair, out_certificate);
+    EVP_PKEY_free(pair);
+    return status;
+}
+
+enum status certificate_request(struct slice key, struct buf *out_request)
+{
+    EVP_PKEY *pair = certificate_take_key(&key);
+    if (pair == NULL) {
+        return STATUS_MALFORMED;
+    }
+    X509_REQ *request = X509_REQ_new();
+    CHECK(request != NULL && X509_REQ_set_version(request, X509_REQ_VERSION_1) == 1 &&
+          X509_REQ_set_pubkey(request, pair) == 1);
+    const EVP_MD *digest = NULL;
+    bool good = choose_digest(pair, &digest) && X509_REQ_sign(request, pair, digest) > 0;
+    if (good) {
+        BIO *bio = new_text();
+        CHECK(PEM_write_bio_X509_REQ(bio, request) == 1);
+        append_text(bio, out_request);
+    }
+    X509_REQ_free(request);
+    EVP_PKEY_free(pair);
+    ERR_clear_error();
+    return good ? STATUS_OK : STATUS_MALFORMED;
+}
+
+/* A signer as read: the pair fits, and may sign. */
+static enum status read_signer(const struct certificate_signer *signer, EVP_PKEY **out_key,
+                               X509 **out_certificate, struct certificate_about *out_about,
+                               struct certificate_why *out_why)
+{
+    struct slice key = signer->key;
+    struct slice certificate = signer->certificate;
+    *out_key = certificate_take_key(&key);
+    *out_certificate = certificate_take(&certificate);
+    const char *why = NULL;
+    if (*out_key == NULL || *out_certificate == NULL) {
+        why = "the authority's key or certificate can't be read";
+    } else if (X509_check_private_key(*out_certificate, *out_key) != 1) {
+        why = "the authority's key is not the one of its certificate";
+    } else if (!certificate_describe(*out_certificate, out_about) || !out_about->authority) {
+        why = "the authority's certificate does not allow it to sign others";
+    } else if (signer->now_s >= out_about->until_s) {
+        why = "the authority's certificate has expired";
+    }
+    ERR_clear_error();
+    if (why != NULL) {
+        certificate_say(out_why, why);
+    }
+    return why == NULL ? STATUS_OK : STATUS_CORRUPT;
+}
+
+/* The public key of a request whose sender has the private one; NULL with a reason. */
+static EVP_PKEY *key_of_request(X509_REQ *request, struct certificate_why *out_why)
+{
+    EVP_PKEY *key = request != NULL ? X509_REQ_get0_pubkey(request) : NULL;
+    const char *why = NULL;
+    if (key == NULL) {
+        why = "that is no request for a certificate";
+    } else if (X509_REQ_verify(request, key) != 1) {
+        why = "the request is not signed with its own key";
+    } else if (EVP_PKEY_get_security_bits(key) < SECURITY_BITS_MIN) {
+        why = "the key of the request is too short";
+    }
+    ERR_clear_error();
+    if (why != NULL) {
+        certificate_say(out_why, why);
+    }
+    return why == NULL ? key : NULL;
+}
+
+enum status certificate_node_id(struct slice request, uint64_t *out_node_id)
+{
+    struct certificate_why why;
+    uint8_t hash[EVP_MAX_MD_SIZE];
+    X509_REQ *asked = take_request(request);
+    EVP_PKEY *key = key_of_request(asked, &why);
+    uint8_t *bytes = NULL;
+    int len = key != NULL ? i2d_PUBKEY(key, &bytes) : 0;
+    if (len > 0) {
+        CHECK(EVP_Digest(bytes, (size_t)len, hash, NULL, EVP_sha256(), NULL) == 1);
+        memcpy(out_node_id, hash, sizeof *out_node_id);
+        *out_node_id = max_u64(*out_node_id, 1);
+    }
+    OPENSSL_free(bytes);
+    X509_REQ_free(asked);
+    ERR_clear_error();
+    return len > 0 ? STATUS_OK : STATUS_MALFORMED;
+}
+
+enum status certificate_sign(const struct certificate_signer *signer, struct slice request,
+                             const struct certificate_subject *subject, struct buf *out_certificate,
+                             struct certificate_why *out_why)
+{
+    CHECK(subject->node_id != 0);
+    EVP_PKEY *key = NULL;
+    X509 *authority = NULL;
+    struct certificate_about about;
+    X509_REQ *asked = take_request(request);
+    enum status status = read_signer(signer, &key, &authority, &about, out_why);
+    EVP_PKEY *public_key = status == STATUS_OK ? key_of_request(asked, out_why) : NULL;
+    if (public_key != NULL) {
+        char name[NAME_LEN + 1];
+        write_name(subject->cluster_id, subject->node_id, name);
+        X509 *certificate =
+            new_certificate(public_key, "Tenure node", X509_get_subject_name(authority),
+                            max_u64(signer->now_s - CERTIFICATE_SKEW_S, about.from_s),
+                            min_u64(signer->now_s + CERTIFICATE_LIFE_S, about.until_s));
+        add_name(certificate, name);
+        add_extension(certificate, authority, NID_basic_constraints, "critical,CA:FALSE");
+        add_extension(certificate, authority, NID_key_usage, "critical,digitalSignature");
+        add_extension(certificate, authority, NID_ext_key_usage, "serverAuth,clientAuth");
+        if (X509_get0_subject_key_id(authority) != NULL) { /* else there is nothing to name it by */
+            add_extension(certificate, authority, NID_authority_key_identifier, "keyid");
+        }
+        if (finish_certificate(certificate, key, out_certificate) != STATUS_OK) {
+            status = STATUS_CORRUPT;
+            certificate_say(out_why, "the authority's key can't sign");
+        }
+    } else if (status == STATUS_OK) {
+        status = STATUS_MALFORMED;
+    }
+    X509_REQ_free(asked);
+    X509_free(authority);
+    EVP_PKEY_free(key);
+    return status;
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+bool certificate_is_signed_by(struct slice text, struct slice authority)
+{
+    X509 *certificate = certificate_take(&text);
+    X509 *signer = certificate_take(&authority);
+    EVP_PKEY *key = signer != NULL ? X509_get0_pubkey(signer) : NULL;
+    bool good = certificate != NULL && key != NULL && X509_verify(certificate, key) == 1;
+    X509_free(certificate);
+    X509_free(signer);
+    ERR_clear_error();
+    return good;
+}
+
+enum status certificate_read(struct slice text, struct certificate_about *out_about)
+{
+    X509 *certificate = certificate_take(&text);
+    bool good = certificate != NULL && certificate_describe(certificate, out_about);
+    X509_free(certificate);
+    return good ? STATUS_OK : STATUS_MALFORMED;
+}
+
+enum status certificate_fingerprint(struct slice text,
+                                    uint8_t out_hash[CERTIFICATE_FINGERPRINT_LEN])
+{
+    X509 *certificate = certificate_take(&text);
+    if (certificate == NULL) {
+        return STATUS_MALFORMED;
+    }
+    certificate_hash(certificate, out_hash);
+    X509_free(certificate);
+    return STATUS_OK;
+}
+
+bool certificate_has_key(struct slice text, struct slice key_text)
+{
+    X509 *certificate = certificate_take(&text);
+    EVP_PKEY *key = certificate_take_key(&key_text);
+    bool fits =
+        certificate != NULL && key != NULL && X509_check_private_key(certificate, key) == 1;
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+    ERR_clear_error();
+    return fits;
+}
+
+uint64_t certificate_renewal_s(const struct certificate_about *about)
+{
+    return about->from_s + (about->until_s - about->from_s) / 3 * 2;
+}

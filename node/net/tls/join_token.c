@@ -1,0 +1,156 @@
+/* OpenSSL's base64 is the common one, and forgiving: a text counts only when it is what would have
+ * been written. */
+#include "node/net/tls/join_token.h"
+
+#include <openssl/evp.h>
+#include <openssl/rand.h>
+#include <string.h>
+
+#include "fsm/base/hash.h"
+#include "node/net/tls/certificate_internal.h"
+
+#define PREFIX    "tenure-join-"
+#define VERSION   "1-"
+#define FIXED_LEN (CLUSTER_ID_LEN + CERTIFICATE_FINGERPRINT_LEN + JOIN_TOKEN_SECRET_LEN)
+#define CRC_LEN   4u
+#define BYTES_MAX (JOIN_TOKEN_TEXT_LEN_MAX / 4u * 3u)
+
+_Static_assert(FIXED_LEN + JOIN_TOKEN_ADDRESSES_LEN_MAX + CRC_LEN <
+                   (JOIN_TOKEN_TEXT_LEN_MAX - sizeof PREFIX VERSION) / 4u * 3u,
+               "the longest token fits");
+
+/* base64url without padding of at most BYTES_MAX bytes. */
+static void encode(struct slice bytes, struct buf *out)
+{
+    uint8_t text[JOIN_TOKEN_TEXT_LEN_MAX + 4];
+    CHECK(bytes.len <= BYTES_MAX);
+    int len = EVP_EncodeBlock(text, bytes.base, (int)bytes.len);
+    for (int at = 0; at < len && text[at] != '='; at++) {
+        uint8_t letter = text[at] == '+' ? '-' : text[at] == '/' ? '_' : text[at];
+        buf_append_u8(out, letter);
+    }
+}
+
+/* The bytes of a text that encode() made; 0: it did not. */
+static size_t decode(struct slice text, uint8_t out_bytes[BYTES_MAX + 4])
+{
+    uint8_t common[JOIN_TOKEN_TEXT_LEN_MAX + 4];
+    size_t len = 0;
+    if (text.len == 0 || text.len > JOIN_TOKEN_TEXT_LEN_MAX || text.len % 4 == 1) {
+        return 0;
+    }
+    for (; len < text.len; len++) {
+        uint8_t letter = text.base[len];
+        common[len] = letter == '-' ? '+' : letter == '_' ? '/' : letter;
+    }
+    while (len % 4 != 0) {
+        common[len++] = '=';
+    }
+    int decoded = EVP_DecodeBlock(out_bytes, common, (int)len);
+    if (decoded < 0) {
+        return 0;
+    }
+    size_t bytes_len = (size_t)decoded - (len - text.len);
+    struct buf again;
+    buf_init(&again, JOIN_TOKEN_TEXT_LEN_MAX);
+    encode(slice_from(out_bytes, bytes_len), &again);
+    bool same = slice_equal(buf_slice(&again), text);
+    buf_deinit(&again);
+    return same ? bytes_len : 0;
+}
+
+void join_token_write(const struct join_token *token, struct buf *out)
+{
+    struct buf bytes;
+    buf_init(&bytes, BYTES_MAX);
+    buf_append(&bytes, token->cluster_id, sizeof token->cluster_id);
+    buf_append(&bytes, token->fingerprint, sizeof token->fingerprint);
+    buf_append(&bytes, token->secret, sizeof token->secret);
+    buf_append(&bytes, token->addresses, strlen(token->addresses));
+    buf_append_u32(&bytes, crc32c(0, bytes.base, bytes.len));
+    CHECK(!buf_overflown(&bytes));
+    buf_append(out, PREFIX VERSION, strlen(PREFIX VERSION));
+    encode(buf_slice(&bytes), out);
+    buf_deinit(&bytes);
+}
+
+static bool read_addresses(struct slice text, struct join_token *out_token)
+{
+    if (text.len == 0 || text.len > JOIN_TOKEN_ADDRESSES_LEN_MAX) {
+        return false;
+    }
+    for (size_t at = 0; at < text.len; at++) {
+        if (text.base[at] <= ' ' || text.base[at] > '~') {
+            return false;
+        }
+    }
+    memcpy(out_token->addresses, text.base, text.len);
+    out_token->addresses[text.len] = '\0';
+    return true;
+}
+
+static struct slice without_blanks(struct slice text)
+{
+    while (text.len > 0 && strchr(" \t\r\n", text.base[0]) != NULL && text.base[0] != '\0') {
+        text = slice_from(text.base + 1, text.len - 1);
+    }
+    while (text.len > 0 && strchr(" \t\r\n", text.base[text.len - 1]) != NULL &&
+           text.base[text.len - 1] != '\0') {
+        text.len--;
+    }
+    return text;
+}
+
+static enum status refuse(struct certificate_why *out_why, enum status status, const char *why)
+{
+    certificate_say(out_why, why);
+    return status;
+}
+
+enum status join_token_read(struct slice text, struct join_token *out_token,
+                            struct certificate_why *out_why)
+{
+    text = without_blanks(text);
+    if (!slice_starts_with(text, slice_text(PREFIX))) {
+        return refuse(out_why, STATUS_MALFORMED, "a join token begins with " PREFIX);
+    }
+    text = slice_from(text.base + strlen(PREFIX), text.len - strlen(PREFIX));
+    if (!slice_starts_with(text, slice_text(VERSION))) {
+        return refuse(out_why, STATUS_INCOMPATIBLE,
+                      "the join token is of another version than this node knows");
+    }
+    text = slice_from(text.base + strlen(VERSION), text.len - strlen(VERSION));
+    uint8_t bytes[BYTES_MAX + 4];
+    size_t len = decode(text, bytes);
+    struct buf crc;
+    buf_init(&crc, CRC_LEN);
+    if (len > FIXED_LEN + CRC_LEN) {
+        buf_append_u32(&crc, crc32c(0, bytes, len - CRC_LEN));
+    }
+    bool whole = crc.len == CRC_LEN && memcmp(crc.base, bytes + len - CRC_LEN, CRC_LEN) == 0;
+    buf_deinit(&crc);
+    if (!whole) {
+        return refuse(out_why, STATUS_MALFORMED,
+                      "the join token is not whole: a part is missing, or was changed");
+    }
+    memcpy(out_token->cluster_id, bytes, CLUSTER_ID_LEN);
+    memcpy(out_token->fingerprint, bytes + CLUSTER_ID_LEN, CERTIFICATE_FINGERPRINT_LEN);
+    memcpy(out_token->secret, bytes + FIXED_LEN - JOIN_TOKEN_SECRET_LEN, JOIN_TOKEN_SECRET_LEN);
+    if (!read_addresses(slice_from(bytes + FIXED_LEN, len - FIXED_LEN - CRC_LEN), out_token)) {
+        return refuse(out_why, STATUS_MALFORMED, "the join token's addresses can't be read");
+    }
+    return STATUS_OK;
+}
+
+void join_token_draw_secret(uint8_t out_secret[JOIN_TOKEN_SECRET_LEN])
+{
+    CHECK(RAND_bytes(out_secret, JOIN_TOKEN_SECRET_LEN) == 1);
+}
+
+void join_token_hash(const uint8_t secret[JOIN_TOKEN_SECRET_LEN],
+                     uint8_t out_hash[JOIN_TOKEN_HASH_LEN])
+{
+    unsigned len = 0;
+    CHECK(EVP_Digest(secret, JOIN_TOKEN_SECRET_LEN, out_hash, &len, EVP_sha256(), NULL) == 1 &&
+          len == JOIN_TOKEN_HASH_LEN);
+}

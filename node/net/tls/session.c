@@ -1,0 +1,660 @@
+/* OpenSSL reads from and writes to the caller's buffers through a BIO of ours: nothing is copied
+ * twice, and no buffer keeps the size of the largest message.
+ *
+ * Errors of OpenSSL are queued per thread; one that was left there breaks the next healthy session.
+ * So the queue is emptied before each call that may fail. */
+#include "node/net/tls/session.h"
+
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/units.h"
+#include "node/net/tls/certificate_internal.h"
+#include "node/net/tls/key_screen.h"
+
+#define RECORD_LEN_MAX 16384u
+#define HEAD_LEN       9u /* of a record and of the message in it, up to the message's length */
+#define RANDOM_AT      6u /* in a ServerHello */
+#define ALERT_FROM     SSL_AD_REASON_OFFSET /* reasons from here on were said by the other end */
+
+#define SECURITY_LEVEL_MAX 3 /* 128 bits, which P-256, X25519 and AES-128 have */
+#define HANDSHAKE_LEN_MAX  (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
+
+#define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
+
+struct tls {
+    SSL_CTX *context;
+    BIO_METHOD *stream;
+    uint8_t cluster_id[CLUSTER_ID_LEN];
+    bool has_fingerprint;
+    uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
+    uint64_t (*now_s)(void *ctx);
+    void *now_ctx;
+    unsigned users; /* its owner, and each session */
+};
+
+struct tls_session {
+    struct tls *tls;
+    SSL *ssl;
+    enum status status;
+    struct slice input; /* borrowed during a call */
+    struct buf *output; /* likewise */
+    uint8_t head[HEAD_LEN];
+    size_t received_len; /* before it is ready */
+    bool ready;
+    bool unwanted; /* a message came, or was asked for, that no node sends */
+    uint64_t peer_id;
+    struct certificate_why why;
+};
+
+/* What a ServerHello that asks for another greeting has in the place of random bytes, the first of
+ * them (RFC 8446, section 4.1.3). */
+static const uint8_t retry_random[] = {0xcf, 0x21, 0xad, 0x74, 0xe5, 0x9a, 0x61, 0x11};
+
+/* --- the stream under OpenSSL ----------------------------------------------------------------- */
+
+static int stream_read(BIO *bio, char *out, size_t len, size_t *out_len)
+{
+    struct tls_session *session = BIO_get_data(bio);
+    BIO_clear_retry_flags(bio);
+    if (session->input.len == 0 || session->unwanted) {
+        BIO_set_retry_read(bio);
+        return 0;
+    }
+    *out_len = len < session->input.len ? len : session->input.len;
+    memcpy(out, session->input.base, *out_len);
+    session->input = slice_from(session->input.base + *out_len, session->input.len - *out_len);
+    return 1;
+}
+
+static int stream_write(BIO *bio, const char *bytes, size_t len, size_t *out_len)
+{
+    struct tls_session *session = BIO_get_data(bio);
+    CHECK(session->output != NULL);
+    buf_append(session->output, bytes, len);
+    *out_len = len;
+    return 1;
+}
+
+static long stream_control(BIO *bio, int command, long number, void *ctx)
+{
+    (void)bio;
+    (void)number;
+    (void)ctx;
+    return command == BIO_CTRL_FLUSH ? 1 : 0;
+}
+
+static BIO_METHOD *new_stream_method(void)
+{
+    BIO_METHOD *method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "tenure stream");
+    CHECK(method != NULL && BIO_meth_set_read_ex(method, stream_read) == 1 &&
+          BIO_meth_set_write_ex(method, stream_write) == 1 &&
+          BIO_meth_set_ctrl(method, stream_control) == 1);
+    return method;
+}
+
+/* --- judging ---------------------------------------------------------------------------------- */
+
+/* Of the certificates that were sent, the one whose fingerprint we were told, as the only one to be
+ * trusted. */
+static int verify_by_fingerprint(const struct tls *tls, X509_STORE_CTX *store)
+{
+    STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(store);
+    STACK_OF(X509) *trusted = sk_X509_new_null();
+    CHECK(trusted != NULL);
+    for (int idx = 0; idx < sk_X509_num(sent); idx++) {
+        uint8_t hash[CERTIFICATE_FINGERPRINT_LEN];
+        certificate_hash(sk_X509_value(sent, idx), hash);
+        if (memcmp(hash, tls->fingerprint, sizeof hash) == 0) {
+            CHECK(sk_X509_push(trusted, sk_X509_value(sent, idx)) > 0);
+        }
+    }
+    X509_STORE_CTX_set0_trusted_stack(store, trusted);
+    int good = X509_verify_cert(store);
+    sk_X509_free(trusted);
+    return good;
+}
+
+static void set_time(const struct tls *tls, X509_STORE_CTX *store)
+{
+    if (tls->now_s == NULL) {
+        return;
+    }
+    uint64_t now_s = tls->now_s(tls->now_ctx);
+    if (now_s == 0) {
+        X509_STORE_CTX_set_flags(store, X509_V_FLAG_NO_CHECK_TIME);
+    } else {
+        X509_STORE_CTX_set_time(store, 0, (time_t)now_s);
+    }
+}
+
+/* Names both clusters. What it says of itself is not proved. */
+static void say_foreign(struct tls_session *session, const struct certificate_about *about)
+{
+    char ids[2][2 * CLUSTER_ID_LEN + 1];
+    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
+        (void)snprintf(ids[0] + 2 * idx, 3, "%02x", about->cluster_id[idx]);
+        (void)snprintf(ids[1] + 2 * idx, 3, "%02x", session->tls->cluster_id[idx]);
+    }
+    (void)snprintf(session->why.text, sizeof session->why.text,
+                   "its certificate is for another cluster: %s, and this node's is %s", ids[0],
+                   ids[1]);
+}
+
+/* OpenSSL has a word for each way in which a chain ends at nobody whom we trust. */
+static bool ends_at_nobody(int error)
+{
+    return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
+           error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+           error == X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE ||
+           error == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN;
+}
+
+/* People need a word that says what to do. */
+static const char *refusal_of(const struct tls *tls, int error)
+{
+    if (!ends_at_nobody(error)) {
+        return X509_verify_cert_error_string(error);
+    }
+    return tls->has_fingerprint
+               ? "its authority is not the one of the join token: if the cluster's has changed "
+                 "since, ask for a new token"
+               : "its authority does not count here: who missed a change of the authority joins "
+                 "anew, with a new token and an empty directory";
+}
+
+/* At the first question about a certificate OpenSSL copies its issuer's name for each CRL
+ * distribution point that is named relative to it: hundreds of times hundreds of parts. Authorities
+ * should not use that form (RFC 5280, section 4.2.1.13). */
+static bool has_relative_points(STACK_OF(X509) * sent)
+{
+    bool found = false;
+    for (int idx = 0; idx < sk_X509_num(sent); idx++) {
+        CRL_DIST_POINTS *points =
+            X509_get_ext_d2i(sk_X509_value(sent, idx), NID_crl_distribution_points, NULL, NULL);
+        for (int at = 0; at < sk_DIST_POINT_num(points); at++) {
+            const DIST_POINT_NAME *name = sk_DIST_POINT_value(points, at)->distpoint;
+            found = found || (name != NULL && name->type != POINT_FULL_NAME);
+        }
+        CRL_DIST_POINTS_free(points);
+    }
+    ERR_clear_error();
+    return found;
+}
+
+/* The chain, as OpenSSL does it, and then what it knows nothing of: which cluster, which node. */
+static int verify(X509_STORE_CTX *store, void *ctx)
+{
+    const struct tls *tls = ctx;
+    SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    struct tls_session *session = SSL_get_app_data(ssl);
+    if (has_relative_points(X509_STORE_CTX_get0_untrusted(store))) {
+        certificate_say(&session->why, "a CRL distribution point must have a full name");
+        X509_STORE_CTX_set_error(store, X509_V_ERR_APPLICATION_VERIFICATION);
+        return 0;
+    }
+    set_time(tls, store);
+    int good = tls->has_fingerprint ? verify_by_fingerprint(tls, store) : X509_verify_cert(store);
+    struct certificate_about about;
+    bool node =
+        certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
+    bool foreign = node && memcmp(about.cluster_id, tls->cluster_id, CLUSTER_ID_LEN) != 0;
+    if (foreign) { /* says more than that its authority is unknown */
+        say_foreign(session, &about);
+    } else if (good != 1) {
+        certificate_say(&session->why, refusal_of(tls, X509_STORE_CTX_get_error(store)));
+    } else if (!node) {
+        certificate_say(&session->why, "its certificate names no node");
+    } else {
+        session->peer_id = about.node_id;
+        return 1;
+    }
+    if (good == 1) {
+        X509_STORE_CTX_set_error(store, X509_V_ERR_APPLICATION_VERIFICATION);
+    }
+    return 0;
+}
+
+/* Between decrypting certificates and parsing them OpenSSL calls nobody who may say no. It only
+ * shows the message, in the buffer that it goes on to read: so one that must not be parsed is
+ * spoiled there, and fails at its first length. Should a release show a copy instead,
+ * test_tls_session__costly_keys_are_never_read_X7 fails. */
+static void screen_certificates(struct tls_session *session, struct slice body)
+{
+    if (!key_screen_chain(body)) {
+        certificate_say(&session->why, "its certificates must be " KEY_SCREEN_RULE);
+        union {
+            const uint8_t *shown;
+            uint8_t *writable;
+        } buffer = {.shown = body.base};
+        memset(buffer.writable, 0xff, body.len);
+    }
+}
+
+/* Our nodes agree on a key with the first two greetings and keep it: whoever wants more than that
+ * only wants to keep us busy. */
+static void on_tls_message(int sent, int version, int type, const void *bytes, size_t len, SSL *ssl,
+                           void *ctx)
+{
+    (void)version;
+    (void)ctx;
+    struct tls_session *session = SSL_get_app_data(ssl);
+    const uint8_t *message = bytes;
+    if (type != SSL3_RT_HANDSHAKE || len == 0) {
+        return;
+    }
+    if (!sent && message[0] == SSL3_MT_CERTIFICATE && len >= SSL3_HM_HEADER_LENGTH) {
+        screen_certificates(
+            session, slice_from(message + SSL3_HM_HEADER_LENGTH, len - SSL3_HM_HEADER_LENGTH));
+    }
+    bool late =
+        !sent && (message[0] == SSL3_MT_KEY_UPDATE || message[0] == SSL3_MT_NEWSESSION_TICKET);
+    bool retry = sent && message[0] == SSL3_MT_SERVER_HELLO &&
+                 len >= RANDOM_AT + sizeof retry_random &&
+                 memcmp(message + RANDOM_AT, retry_random, sizeof retry_random) == 0;
+    session->unwanted = session->unwanted || late || retry;
+}
+
+/* --- what sessions share ---------------------------------------------------------------------- */
+
+/* NULL, or what OpenSSL's configuration does not allow. */
+static const char *set_up_context(SSL_CTX *context)
+{
+    if (context == NULL) {
+        return "TLS can't be set up: a cipher is missing, or a line about TLS is refused";
+    }
+    if (SSL_CTX_get_security_level(context) > SECURITY_LEVEL_MAX) {
+        return "its SECLEVEL is above 3 and forbids the 128-bit keys of nodes (P-256, X25519)";
+    }
+    if (SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) != 1 ||
+        SSL_CTX_set_max_proto_version(context, TLS1_3_VERSION) != 1 ||
+        SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256") !=
+            1 ||
+        SSL_CTX_set1_groups_list(context, "X25519") != 1) {
+        return "TLS 1.3 with X25519, and AES-128-GCM or ChaCha20-Poly1305, is not available";
+    }
+    /* Padding would break TLS_SEALED_LEN_MAX. */
+    CHECK(SSL_CTX_set_num_tickets(context, 0) == 1 && SSL_CTX_set_block_padding(context, 0) == 1);
+    (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+    (void)SSL_CTX_set_options(context, SSL_OP_NO_TICKET);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+    (void)SSL_CTX_set_options(context, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
+#endif
+    (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    (void)SSL_CTX_set_max_cert_list(context, TLS_STRANGER_LEN_MAX);
+    SSL_CTX_set_msg_callback(context, on_tls_message);
+    /* An authority that was itself signed by somebody may be the one that counts. */
+    CHECK(X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN) == 1);
+    return NULL;
+}
+
+static struct tls *new_tls(const struct tls_options *options)
+{
+    struct tls *tls = calloc(1, sizeof *tls);
+    CHECK(tls != NULL);
+    tls->users = 1;
+    tls->stream = new_stream_method();
+    memcpy(tls->cluster_id, options->cluster_id, CLUSTER_ID_LEN);
+    tls->now_s = options->now_s;
+    tls->now_ctx = options->now_ctx;
+    tls->has_fingerprint = options->fingerprint != NULL;
+    if (tls->has_fingerprint) {
+        memcpy(tls->fingerprint, options->fingerprint, sizeof tls->fingerprint);
+    }
+    tls->context = SSL_CTX_new(TLS_method());
+    return tls;
+}
+
+/* All certificates of a text; NULL: there is none, or one of them can't be read. */
+static STACK_OF(X509) * take_all(struct slice text)
+{
+    static const char begin[] = "-----BEGIN CERTIFICATE-----";
+    int begun = 0;
+    if (text.len == 0) {
+        return NULL;
+    }
+    const uint8_t *end = text.base + text.len;
+    const uint8_t *at = text.base;
+    while ((at = memmem(at, (size_t)(end - at), begin, sizeof begin - 1)) != NULL) {
+        at += sizeof begin - 1;
+        begun++;
+    }
+    STACK_OF(X509) *all = sk_X509_new_null();
+    CHECK(all != NULL);
+    X509 *certificate;
+    while ((certificate = certificate_take(&text)) != NULL) {
+        CHECK(sk_X509_push(all, certificate) > 0);
+    }
+    if (sk_X509_num(all) == 0 || sk_X509_num(all) != begun) {
+        sk_X509_pop_free(all, X509_free);
+        return NULL;
+    }
+    return all;
+}
+
+/* Why others who trust the same authorities will not believe us, whatever the time is; or NULL. */
+static const char *verify_own(SSL_CTX *context, STACK_OF(X509) * own)
+{
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    CHECK(store != NULL && X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(context),
+                                               sk_X509_value(own, 0), own) == 1);
+    X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
+    bool good = X509_verify_cert(store) == 1;
+    int error = X509_STORE_CTX_get_error(store);
+    X509_STORE_CTX_free(store);
+    if (good) {
+        return NULL;
+    }
+    switch (error) {
+    case X509_V_ERR_EC_KEY_EXPLICIT_PARAMS:
+        return "a certificate has explicit curve parameters; only named curves are accepted";
+    case X509_V_ERR_PERMITTED_VIOLATION:
+    case X509_V_ERR_EXCLUDED_VIOLATION:
+    case X509_V_ERR_UNSUPPORTED_NAME_SYNTAX:
+        return "the authority's name constraints do not allow the names of nodes";
+    default:
+        return ends_at_nobody(error) ? "none of the authorities has signed the node's certificate"
+                                     : X509_verify_cert_error_string(error);
+    }
+}
+
+/* Show these behind our own: a newcomer knows one of them by its fingerprint only. */
+static bool show(SSL_CTX *context, STACK_OF(X509) * certificates, int from)
+{
+    for (int idx = from; idx < sk_X509_num(certificates); idx++) {
+        if (SSL_CTX_add1_chain_cert(context, sk_X509_value(certificates, idx)) != 1) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static const char *add_authorities(SSL_CTX *context, STACK_OF(X509) * authorities,
+                                   STACK_OF(X509) * own)
+{
+    for (int idx = 0; idx < sk_X509_num(authorities); idx++) {
+        CHECK(X509_STORE_add_cert(SSL_CTX_get_cert_store(context),
+                                  sk_X509_value(authorities, idx)) == 1);
+    }
+    if (authorities == NULL) {
+        return "the authorities' certificates can't be read";
+    }
+    const char *why = own != NULL ? verify_own(context, own) : NULL;
+    if (why != NULL) {
+        return why;
+    }
+    return own == NULL || show(context, authorities, 0) ? NULL : "an authority's key is too short";
+}
+
+static const char *add_own(SSL_CTX *context, const struct tls_options *options,
+                           STACK_OF(X509) * own)
+{
+    struct slice text = options->key;
+    EVP_PKEY *key = certificate_take_key(&text);
+    X509 *leaf = own != NULL ? sk_X509_value(own, 0) : NULL;
+    struct certificate_about about;
+    const char *why = NULL;
+    if (key == NULL || leaf == NULL) {
+        why = "the node's key or certificate can't be read";
+    } else if (X509_check_private_key(leaf, key) != 1) {
+        why = "the node's key and certificate do not belong together";
+    } else if (!certificate_describe(leaf, &about) || about.authority ||
+               memcmp(about.cluster_id, options->cluster_id, CLUSTER_ID_LEN) != 0) {
+        why = "the node's certificate is not one for a node of this cluster";
+    } else if (SSL_CTX_use_certificate(context, leaf) != 1 ||
+               SSL_CTX_use_PrivateKey(context, key) != 1 || !show(context, own, 1)) {
+        why = "the node's key, or one that it was signed with, is too short";
+    }
+    EVP_PKEY_free(key);
+    return why;
+}
+
+struct tls *tls_create(const struct tls_options *options, struct certificate_why *out_why)
+{
+    struct tls *tls = new_tls(options);
+    bool anonymous = options->key.len == 0 && options->certificate.len == 0;
+    STACK_OF(X509) *own = anonymous ? NULL : take_all(options->certificate);
+    STACK_OF(X509) *authorities = take_all(options->authorities);
+    const char *why = set_up_context(tls->context);
+    if (why == NULL) {
+        SSL_CTX_set_verify(tls->context, SSL_VERIFY_PEER, NULL);
+        SSL_CTX_set_cert_verify_callback(tls->context, verify, tls);
+        why = anonymous ? NULL : add_own(tls->context, options, own);
+    }
+    if (why == NULL && !tls->has_fingerprint) {
+        why = add_authorities(tls->context, authorities, own);
+    }
+    sk_X509_pop_free(own, X509_free);
+    sk_X509_pop_free(authorities, X509_free);
+    ERR_clear_error();
+    if (why != NULL) {
+        certificate_say(out_why, why);
+        tls_destroy(tls);
+        return NULL;
+    }
+    return tls;
+}
+
+void tls_destroy(struct tls *tls)
+{
+    if (tls != NULL && --tls->users == 0) {
+        SSL_CTX_free(tls->context);
+        BIO_meth_free(tls->stream);
+        free(tls);
+    }
+}
+
+bool tls_try_handshake(const struct tls_options *options, struct certificate_why *out_why)
+{
+    struct tls *tls = tls_create(options, out_why);
+    if (tls == NULL) {
+        return false;
+    }
+    struct tls_session *ends[] = {tls_session_create(tls, true), tls_session_create(tls, false)};
+    struct buf said[2];
+    struct buf plain;
+    buf_init(&said[0], HANDSHAKE_LEN_MAX);
+    buf_init(&said[1], HANDSHAKE_LEN_MAX);
+    buf_init(&plain, TLS_PLAIN_LEN_MAX(HANDSHAKE_LEN_MAX));
+    tls_session_begin(ends[0], &said[0]);
+    const struct tls_session *last = ends[0];
+    for (unsigned i = 0; said[i].len > 0 && last->status == STATUS_OK; i = 1 - i) {
+        enum status st =
+            tls_session_receive(ends[1 - i], buf_slice(&said[i]), &plain, &said[1 - i]);
+        (void)st; /* the session keeps it */
+        buf_clear(&said[i]);
+        last = ends[1 - i];
+    }
+    bool good = tls_session_ready(ends[0]) && tls_session_ready(ends[1]);
+    if (!good) {
+        (void)snprintf(out_why->text, sizeof out_why->text, "no node would believe another: %.128s",
+                       last->why.text);
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        tls_session_destroy(ends[i]);
+        buf_deinit(&said[i]);
+    }
+    buf_deinit(&plain);
+    tls_destroy(tls);
+    return good;
+}
+
+/* --- one session ------------------------------------------------------------------------------ */
+
+struct tls_session *tls_session_create(struct tls *tls, bool dialled)
+{
+    struct tls_session *session = calloc(1, sizeof *session);
+    CHECK(session != NULL);
+    session->tls = tls;
+    tls->users++;
+    BIO *stream = BIO_new(tls->stream);
+    session->ssl = SSL_new(tls->context);
+    CHECK(stream != NULL && session->ssl != NULL);
+    BIO_set_data(stream, session);
+    BIO_set_init(stream, 1);
+    SSL_set_bio(session->ssl, stream, stream);
+    SSL_set_app_data(session->ssl, session);
+    if (dialled) {
+        SSL_set_connect_state(session->ssl);
+    } else {
+        SSL_set_accept_state(session->ssl);
+    }
+    return session;
+}
+
+void tls_session_destroy(struct tls_session *session)
+{
+    if (session != NULL) {
+        SSL_free(session->ssl);
+        tls_destroy(session->tls);
+        free(session);
+    }
+}
+
+static void refuse(struct tls_session *session, enum status status, const char *why)
+{
+    session->status = status;
+    certificate_say(&session->why, why);
+}
+
+/* Why OpenSSL gave up; what the verifier said of a certificate counts more. */
+static void conclude(struct tls_session *session, int code)
+{
+    int kind = SSL_get_error(session->ssl, code);
+    unsigned long error = ERR_peek_last_error();
+    ERR_clear_error();
+    if (kind == SSL_ERROR_WANT_READ) {
+        return;
+    }
+    if (kind == SSL_ERROR_ZERO_RETURN) {
+        refuse(session, STATUS_NOT_CONNECTED, "the other end has ended the session");
+        return;
+    }
+    if (session->why.text[0] != '\0') {
+        session->status = STATUS_DENIED;
+        return;
+    }
+    const char *reason = ERR_reason_error_string(error);
+    bool told = ERR_GET_LIB(error) == ERR_LIB_SSL && ERR_GET_REASON(error) >= ALERT_FROM;
+    session->status = told ? STATUS_DENIED : STATUS_MALFORMED;
+    (void)snprintf(session->why.text, sizeof session->why.text, "%s%s",
+                   told ? "refused by the other end: " : "",
+                   reason != NULL ? reason : "malformed bytes");
+}
+
+void tls_session_begin(struct tls_session *session, struct buf *out)
+{
+    session->output = out;
+    ERR_clear_error();
+    conclude(session, SSL_do_handshake(session->ssl));
+    session->output = NULL;
+}
+
+/* Look at what a stranger sends before OpenSSL makes room for it. */
+static const char *mistrust(struct tls_session *session, struct slice bytes)
+{
+    size_t before = session->received_len;
+    for (size_t at = before; at < HEAD_LEN && at - before < bytes.len; at++) {
+        session->head[at] = bytes.base[at - before];
+    }
+    session->received_len += bytes.len;
+    const uint8_t *head = session->head;
+    size_t greeting_len = (size_t)head[6] << 16 | (size_t)head[7] << 8 | head[8];
+    if (bytes.len == 0) {
+        return "too many bytes before it is known who sends them";
+    }
+    return session->received_len >= HEAD_LEN && head[0] == SSL3_RT_HANDSHAKE &&
+                   greeting_len > TLS_GREETING_LEN_MAX
+               ? "the first message is too long"
+               : NULL;
+}
+
+/* All that can be read of the input. */
+static void read_input(struct tls_session *session, struct buf *out_plain)
+{
+    int code = 1;
+    while (code == 1) {
+        uint8_t *room = buf_reserve(out_plain, RECORD_LEN_MAX);
+        CHECK(room != NULL);
+        size_t len = 0;
+        ERR_clear_error();
+        code = SSL_read_ex(session->ssl, room, RECORD_LEN_MAX, &len);
+        if (session->unwanted) {
+            break;
+        }
+        session->ready = session->ready || SSL_is_init_finished(session->ssl) == 1;
+        if (code == 1) {
+            buf_commit(out_plain, len);
+        }
+    }
+    if (!session->unwanted) {
+        conclude(session, code);
+    }
+    /* The second is the beginning of a message that is unwanted. */
+    if (session->unwanted || (session->status == STATUS_OK && session->ready &&
+                              SSL_is_init_finished(session->ssl) != 1)) {
+        refuse(session, STATUS_MALFORMED, "keys are agreed on once");
+    }
+}
+
+enum status tls_session_receive(struct tls_session *session, struct slice bytes,
+                                struct buf *out_plain, struct buf *out)
+{
+    size_t out_len = out->len;
+    session->output = out;
+    while (session->status == STATUS_OK && bytes.len > 0) {
+        session->input = bytes;
+        if (!session->ready) {
+            session->input.len = min_u64(bytes.len, TLS_STRANGER_LEN_MAX - session->received_len);
+            const char *why = mistrust(session, session->input);
+            uint8_t first = session->head[0];
+            if (first != SSL3_RT_HANDSHAKE && first != SSL3_RT_ALERT) {
+                refuse(session, STATUS_INCOMPATIBLE, "that is no TLS");
+                break;
+            }
+            if (why != NULL) {
+                refuse(session, STATUS_MALFORMED, why);
+                break;
+            }
+        }
+        bytes = slice_from(bytes.base + session->input.len, bytes.len - session->input.len);
+        read_input(session, out_plain);
+    }
+    if (session->unwanted) {
+        out->len = out_len;
+    }
+    session->output = NULL;
+    return session->status;
+}
+
+void tls_session_send(struct tls_session *session, struct slice plain, struct buf *out)
+{
+    CHECK(tls_session_ready(session));
+    if (plain.len == 0) {
+        return;
+    }
+    session->output = out;
+    size_t len = 0;
+    ERR_clear_error();
+    CHECK(SSL_write_ex(session->ssl, plain.base, plain.len, &len) == 1 && len == plain.len);
+    session->output = NULL;
+}
+
+bool tls_session_ready(const struct tls_session *session)
+{
+    return session->ready && session->status == STATUS_OK;
+}
+
+uint64_t tls_session_peer_id(const struct tls_session *session)
+{
+    return session->ready ? session->peer_id : 0;
+}
+
+const char *tls_session_why(const struct tls_session *session)
+{
+    return session->why.text;
+}

@@ -1,0 +1,492 @@
+/* libuv asks for memory and fills it in one breath (uv__read), so one scratch buffer serves all
+ * connections of a loop. It does not watch a stream that is not read from, not even for hang-up:
+ * the pool looks at those by itself, some of them at a time. */
+#include "node/os/conn.h"
+
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uv.h>
+
+#include "fsm/base/units.h"
+#include "node/os/close_on_fork.h"
+
+#define CONN_KEEP_CAP 8192u /* a buffer that is empty keeps at most this much memory */
+#define LOOK_COUNT 64u       /* quiet connections looked at in one go */
+#define LOOK_NS (40 * NS_PER_MS)
+#define STALLED_NS    (50 * NS_PER_MS) /* a sender that is silent for so long loses the overdraft */
+#define BLOCK_LEN     8160u            /* with its header 8 KiB */
+#define WRITE_BLOCKS  64u              /* in one system call: more than a socket takes */
+
+/* Output that waits. All blocks have one size, so a freed one always serves the next reply; buffers
+ * that grow by doubling left as much again in the heap. */
+struct block {
+    struct block *next;
+    uint32_t from; /* the bytes before it are written */
+    uint32_t len;
+    uint8_t bytes[BLOCK_LEN];
+};
+
+struct conn {
+    struct conn_pool *pool;
+    struct conn_callbacks callbacks;
+    void *ctx;
+    union {
+        uv_handle_t handle;
+        uv_stream_t stream;
+        uv_tcp_t tcp;
+        uv_pipe_t pipe;
+    } uv;
+    uv_write_t write;
+    struct list quiet;   /* in the pool's list while nobody reads it */
+    struct buf input;    /* kept */
+    uint64_t input_ns;   /* when the first message of `input` began */
+    struct block *first; /* of the output; NULL: there is none */
+    struct block *last;
+    size_t flying_len;   /* bytes of `first` that libuv is writing */
+    uint64_t sent;       /* position of the last byte sent */
+    uint64_t written;    /* position up to which the kernel has it */
+    bool reading;        /* wanted by the owner */
+    bool starved;        /* but there is no room */
+    bool writing;
+    bool closing;
+    bool ended;
+};
+
+static void on_alloc(uv_handle_t *handle, size_t suggested_len, uv_buf_t *out_buf);
+static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
+static void on_write(uv_write_t *write, int st);
+static void on_close(uv_handle_t *handle);
+static size_t room_of(const struct conn *conn);
+static void offer(struct conn *conn, struct slice bytes);
+static void starve(struct conn *conn);
+static void grant_overdraft(struct conn_pool *pool, uint64_t now_ns);
+static void end_overdraft(struct conn *conn);
+static void start_reading(struct conn *conn);
+static void stop_reading(struct conn *conn);
+static void look_for_hangup(struct conn_pool *pool);
+static void end(struct conn *conn, enum status status);
+static void write_output(struct conn *conn, uint64_t reported);
+static int try_write(struct conn *conn);
+static void consume_output(struct conn *conn, size_t len);
+static void shrink(struct buf *buf);
+
+void conn_pool_init(struct conn_pool *pool, struct loop *loop, size_t input_len_max)
+{
+    *pool = (struct conn_pool){.loop = loop, .input_len_max = input_len_max};
+    pool->scratch = malloc(CONN_READ_LEN);
+    CHECK(pool->scratch != NULL);
+    list_init(&pool->quiet);
+}
+
+void conn_pool_deinit(struct conn_pool *pool)
+{
+    CHECK(list_empty(&pool->quiet));
+    CHECK(pool->input_len == 0 && pool->output_len == 0);
+    free(pool->scratch);
+}
+
+void conn_pool_turn(struct conn_pool *pool)
+{
+    if (list_empty(&pool->quiet)) {
+        return;
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &pool->quiet)
+    {
+        struct conn *conn = CONTAINER_OF(link, struct conn, quiet);
+        if (pool->input_len >= pool->input_len_max) {
+            break;
+        }
+        if (conn->starved) {
+            start_reading(conn);
+        }
+    }
+    uint64_t now_ns = loop_now_ns(pool->loop);
+    if (pool->input_len >= pool->input_len_max) {
+        grant_overdraft(pool, now_ns);
+    }
+    if (now_ns - pool->looked_ns >= LOOK_NS) {
+        pool->looked_ns = now_ns;
+        look_for_hangup(pool);
+    }
+}
+
+struct conn *conn_create(struct conn_pool *pool, enum conn_kind kind,
+                         const struct conn_callbacks *callbacks, void *ctx)
+{
+    struct conn *conn = calloc(1, sizeof *conn);
+    CHECK(conn != NULL);
+    conn->pool = pool;
+    conn->callbacks = *callbacks;
+    conn->ctx = ctx;
+    list_init(&conn->quiet);
+    buf_init(&conn->input, SIZE_MAX / 2);
+    int st = kind == CONN_KIND_TCP ? uv_tcp_init(loop_uv(pool->loop), &conn->uv.tcp)
+                                   : uv_pipe_init(loop_uv(pool->loop), &conn->uv.pipe, 0);
+    CHECK(st == 0);
+    conn->uv.handle.data = conn;
+    return conn;
+}
+
+struct uv_stream_s *conn_stream(struct conn *conn)
+{
+    return &conn->uv.stream;
+}
+
+void conn_read(struct conn *conn)
+{
+    if (conn->reading || conn->closing || conn->ended) {
+        return;
+    }
+    conn->reading = true;
+    if (!conn->starved) {
+        start_reading(conn);
+    }
+}
+
+void conn_pause(struct conn *conn)
+{
+    if (!conn->reading || conn->closing || conn->ended) {
+        return;
+    }
+    conn->reading = false;
+    conn->starved = false;
+    stop_reading(conn);
+}
+
+void conn_retry(struct conn *conn)
+{
+    if (conn->closing || conn->input.len == 0) {
+        return;
+    }
+    size_t before = conn->input.len;
+    size_t used = conn->callbacks.on_bytes(conn->ctx, buf_slice(&conn->input));
+    CHECK(used <= before);
+    if (conn->closing) {
+        return;
+    }
+    buf_consume(&conn->input, used);
+    shrink(&conn->input);
+    conn->pool->input_len -= used;
+    if (used > 0) {
+        conn->input_ns = loop_now_ns(conn->pool->loop);
+        end_overdraft(conn);
+    }
+}
+
+void conn_send(struct conn *conn, struct slice bytes)
+{
+    if (conn->closing || conn->ended) {
+        return;
+    }
+    conn->sent += bytes.len;
+    for (size_t at = 0; at < bytes.len;) {
+        if (conn->first == NULL || conn->last->len == BLOCK_LEN) {
+            struct block *block = malloc(sizeof *block);
+            CHECK(block != NULL);
+            block->next = NULL;
+            block->from = 0;
+            block->len = 0;
+            *(conn->first == NULL ? &conn->first : &conn->last->next) = block;
+            conn->last = block;
+            conn->pool->output_len += sizeof *block;
+        }
+        size_t len = min_u64(bytes.len - at, BLOCK_LEN - conn->last->len);
+        memcpy(conn->last->bytes + conn->last->len, bytes.base + at, len);
+        conn->last->len += (uint32_t)len;
+        at += len;
+    }
+}
+
+uint64_t conn_position(const struct conn *conn)
+{
+    return conn->sent;
+}
+
+size_t conn_output_len(const struct conn *conn)
+{
+    return (size_t)(conn->sent - conn->written);
+}
+
+uint64_t conn_taken(const struct conn *conn)
+{
+    return conn->written;
+}
+
+bool conn_writing(const struct conn *conn)
+{
+    return conn->writing;
+}
+
+void conn_flush(struct conn *conn)
+{
+    if (!conn->writing && !conn->closing && !conn->ended) {
+        write_output(conn, conn->written);
+    }
+}
+
+void conn_close(struct conn *conn)
+{
+    if (conn->closing) {
+        return;
+    }
+    conn->closing = true;
+    struct block *flying = conn->writing ? conn->first : NULL; /* until libuv has let go of it */
+    while (conn->first != NULL) {
+        struct block *block = conn->first;
+        conn->first = block->next;
+        conn->pool->output_len -= sizeof *block;
+        if (block != flying) {
+            free(block);
+        }
+    }
+    conn->first = flying;
+    end_overdraft(conn);
+    list_remove(&conn->quiet);
+    own_files_close_handle(&conn->uv.handle, on_close);
+}
+
+bool conn_closing(const struct conn *conn)
+{
+    return conn->closing;
+}
+
+static void on_alloc(uv_handle_t *handle, size_t suggested_len, uv_buf_t *out_buf)
+{
+    (void)suggested_len;
+    struct conn *conn = handle->data;
+    *out_buf = uv_buf_init((char *)conn->pool->scratch, (unsigned)room_of(conn));
+}
+
+/* How much may be read now; 0: nothing (libuv then reports ENOBUFS). */
+static size_t room_of(const struct conn *conn)
+{
+    if (conn->pool->input_len < conn->pool->input_len_max) {
+        return CONN_READ_LEN;
+    }
+    return conn->input.len < CONN_SMALL_LEN || conn == conn->pool->overdrawn ? CONN_SMALL_LEN : 0;
+}
+
+static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
+{
+    struct conn *conn = stream->data;
+    if (conn->closing || len == 0) {
+        return; /* 0 is libuv's EAGAIN */
+    }
+    if (len == UV_ENOBUFS) {
+        starve(conn);
+    } else if (len < 0) {
+        end(conn, len == UV_EOF ? STATUS_OK : STATUS_IO);
+    } else {
+        offer(conn, slice_from(buf->base, (size_t)len));
+    }
+}
+
+/* Bytes go to the owner straight from the scratch buffer unless something is kept already. */
+static void offer(struct conn *conn, struct slice bytes)
+{
+    if (conn == conn->pool->overdrawn) {
+        conn->pool->overdrawn_ns = loop_now_ns(conn->pool->loop);
+    }
+    if (conn->input.len > 0) {
+        buf_append(&conn->input, bytes.base, bytes.len);
+        conn->pool->input_len += bytes.len;
+        conn_retry(conn);
+        return;
+    }
+    size_t used = conn->callbacks.on_bytes(conn->ctx, bytes);
+    CHECK(used <= bytes.len);
+    if (!conn->closing && used < bytes.len) {
+        buf_append(&conn->input, bytes.base + used, bytes.len - used);
+        conn->pool->input_len += bytes.len - used;
+        conn->input_ns = loop_now_ns(conn->pool->loop);
+    }
+}
+
+static void starve(struct conn *conn)
+{
+    conn->starved = true;
+    stop_reading(conn);
+}
+
+/* The pool is full: let the oldest connection that waits for room finish its message. */
+static void grant_overdraft(struct conn_pool *pool, uint64_t now_ns)
+{
+    bool exhausted = pool->input_len >= pool->input_len_max + pool->input_len_max / 4;
+    if (pool->overdrawn != NULL && (exhausted || now_ns - pool->overdrawn_ns < STALLED_NS)) {
+        return;
+    }
+    struct conn *oldest = NULL;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &pool->quiet)
+    {
+        struct conn *conn = CONTAINER_OF(link, struct conn, quiet);
+        if (conn->starved && (oldest == NULL || conn->input_ns < oldest->input_ns)) {
+            oldest = conn;
+        }
+    }
+    if (oldest != NULL) {
+        pool->overdrawn = oldest;
+        pool->overdrawn_ns = now_ns;
+        start_reading(oldest);
+    }
+}
+
+static void end_overdraft(struct conn *conn)
+{
+    if (conn == conn->pool->overdrawn) {
+        conn->pool->overdrawn = NULL;
+    }
+}
+
+static void start_reading(struct conn *conn)
+{
+    conn->starved = false;
+    list_remove(&conn->quiet);
+    own_files_add_handle(&conn->uv.handle);
+    /* It fails only for streams that are closing, not connected, or at their end. */
+    CHECK(uv_read_start(&conn->uv.stream, on_alloc, on_read) == 0);
+}
+
+static void stop_reading(struct conn *conn)
+{
+    (void)uv_read_stop(&conn->uv.stream);
+    if (!list_linked(&conn->quiet)) {
+        list_append(&conn->pool->quiet, &conn->quiet);
+    }
+}
+
+/* The first ones of the list, which then go to its end. */
+static void look_for_hangup(struct conn_pool *pool)
+{
+    struct pollfd polled[LOOK_COUNT];
+    struct conn *conns[LOOK_COUNT];
+    unsigned count = 0;
+    while (count < LOOK_COUNT && !list_empty(&pool->quiet) &&
+           (count == 0 || list_first(&pool->quiet) != &conns[0]->quiet)) {
+        struct conn *conn = CONTAINER_OF(list_pop(&pool->quiet), struct conn, quiet);
+        uv_os_fd_t fd = -1;
+        CHECK(uv_fileno(&conn->uv.handle, &fd) == 0);
+        list_append(&pool->quiet, &conn->quiet);
+        polled[count] = (struct pollfd){.fd = fd, .events = POLLRDHUP};
+        conns[count++] = conn;
+    }
+    if (poll(polled, count, 0) <= 0) {
+        return;
+    }
+    for (unsigned i = 0; i < count; i++) {
+        if ((polled[i].revents & (POLLRDHUP | POLLHUP | POLLERR)) != 0) {
+            end(conns[i], STATUS_OK);
+        }
+    }
+}
+
+static void on_write(uv_write_t *write, int st)
+{
+    struct conn *conn = write->data;
+    conn->writing = false;
+    if (conn->closing) {
+        return;
+    }
+    if (st != 0) {
+        end(conn, STATUS_IO);
+        return;
+    }
+    uint64_t reported = conn->written;
+    consume_output(conn, conn->flying_len);
+    write_output(conn, reported);
+}
+
+/* Writes until the kernel takes no more, then leaves the rest of one block to libuv, which waits
+ * for room. The owner knows of the stream up to `reported`. */
+static void write_output(struct conn *conn, uint64_t reported)
+{
+    int error = 0;
+    while (error == 0 && conn->first != NULL) {
+        error = try_write(conn);
+    }
+    if (error == UV_EAGAIN) {
+        struct block *block = conn->first;
+        uv_buf_t rest = uv_buf_init((char *)block->bytes + block->from, block->len - block->from);
+        conn->flying_len = rest.len;
+        conn->write.data = conn;
+        error = uv_write(&conn->write, &conn->uv.stream, &rest, 1, on_write);
+        conn->writing = error == 0;
+    }
+    if (conn->written > reported && conn->callbacks.on_written != NULL) {
+        conn->callbacks.on_written(conn->ctx, conn->written);
+    }
+    if (error != 0) {
+        end(conn, STATUS_IO);
+    }
+}
+
+/* One system call. UV_EAGAIN unless the kernel took all that it was offered. */
+static int try_write(struct conn *conn)
+{
+    uv_buf_t parts[WRITE_BLOCKS];
+    unsigned count = 0;
+    size_t len = 0;
+    for (struct block *block = conn->first; block != NULL && count < WRITE_BLOCKS;
+         block = block->next) {
+        parts[count] = uv_buf_init((char *)block->bytes + block->from, block->len - block->from);
+        len += parts[count++].len;
+    }
+    int done = uv_try_write(&conn->uv.stream, parts, count);
+    if (done < 0) {
+        return done;
+    }
+    consume_output(conn, (size_t)done);
+    return (size_t)done < len ? UV_EAGAIN : 0;
+}
+
+static void consume_output(struct conn *conn, size_t len)
+{
+    conn->written += len;
+    while (len > 0) {
+        struct block *block = conn->first;
+        CHECK(block != NULL);
+        size_t part = min_u64(len, block->len - block->from);
+        block->from += (uint32_t)part;
+        len -= part;
+        if (block->from == block->len) {
+            conn->first = block->next;
+            conn->pool->output_len -= sizeof *block;
+            free(block);
+        }
+    }
+}
+
+static void end(struct conn *conn, enum status status)
+{
+    if (conn->ended || conn->closing) {
+        return;
+    }
+    conn->ended = true;
+    (void)uv_read_stop(&conn->uv.stream);
+    list_remove(&conn->quiet);
+    conn->callbacks.on_end(conn->ctx, status);
+}
+
+static void on_close(uv_handle_t *handle)
+{
+    struct conn *conn = handle->data;
+    CHECK(!conn->writing);
+    conn->pool->input_len -= conn->input.len;
+    void (*on_closed)(void *ctx) = conn->callbacks.on_closed;
+    void *ctx = conn->ctx;
+    buf_deinit(&conn->input);
+    free(conn->first);
+    free(conn);
+    on_closed(ctx);
+}
+
+static void shrink(struct buf *buf)
+{
+    if (buf->len == 0 && buf->cap > CONN_KEEP_CAP) {
+        buf_deinit(buf);
+    }
+}

@@ -1,0 +1,68 @@
+/* Links get a third of what the reserve leaves, since callers are many more. */
+#include "node/os/descriptors.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/resource.h>
+
+#include "fsm/base/units.h"
+
+#define LINKS_PART 3u
+
+/* More than a node has use for, and as many as close_on_fork.c keeps track of. */
+#define LIMIT_MAX 65536u
+
+static uint64_t count_open(uint64_t limit);
+
+bool descriptors_share(uint64_t limit, uint64_t open, struct descriptors *out_shares,
+                       char out_why[DESCRIPTORS_WHY_LEN])
+{
+    uint64_t free_count = min_u64(sub_or_zero_u64(limit, open), LIMIT_MAX);
+    if (free_count < DESCRIPTORS_MIN) {
+        (void)snprintf(out_why, DESCRIPTORS_WHY_LEN,
+                       "the limit of open files is %" PRIu64 " and %" PRIu64
+                       " are open, but a node needs %u more: raise it to 1024 or above "
+                       "(ulimit -n, or LimitNOFILE of systemd)",
+                       limit, open, DESCRIPTORS_MIN);
+        return false;
+    }
+    uint64_t rest = free_count - DESCRIPTORS_RESERVED;
+    uint64_t links =
+        min_u64(max_u64(rest / LINKS_PART, DESCRIPTORS_LINKS_MIN), DESCRIPTORS_LINKS_MAX);
+    *out_shares =
+        (struct descriptors){.links = (uint32_t)links, .callers = (uint32_t)(rest - links)};
+    return true;
+}
+
+bool descriptors_share_process(struct descriptors *out_shares, char out_why[DESCRIPTORS_WHY_LEN])
+{
+    struct rlimit files;
+    uint64_t limit = getrlimit(RLIMIT_NOFILE, &files) == 0 ? files.rlim_cur : LIMIT_MAX;
+    return descriptors_share(limit, count_open(limit), out_shares, out_why);
+}
+
+void descriptors_raise_limit(void)
+{
+    struct rlimit files;
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < LIMIT_MAX) {
+        files.rlim_cur = min_u64(files.rlim_max, LIMIT_MAX);
+        (void)setrlimit(RLIMIT_NOFILE, &files);
+    }
+}
+
+/* Needs neither /proc nor a descriptor. The kernel gives out the lowest free number, so the search
+ * ends after a long stretch of free ones. */
+static uint64_t count_open(uint64_t limit)
+{
+    const uint64_t stretch = 1024;
+    uint64_t count = 0;
+    uint64_t end = stretch;
+    for (uint64_t fd = 0; fd < min_u64(end, min_u64(limit, INT32_MAX)); fd++) {
+        if (fcntl((int)fd, F_GETFD) != -1) {
+            count++;
+            end = fd + 1 + stretch;
+        }
+    }
+    return count;
+}

@@ -1,0 +1,119 @@
+/* Names are those of RFC 1123, with the underscore that container engines allow. One whose last
+ * part is a number is refused: the C library would take 127.1 or 0x7f000001 for an address, and a
+ * typing error in an address for a name helps nobody. */
+#include "node/os/endpoint.h"
+
+#include <string.h>
+
+#define LABEL_LEN_MAX 63u
+
+static bool is_name(struct slice text);
+static bool is_label(struct slice label);
+static bool is_number(struct slice label);
+static bool is_reachable(const struct address *address, const struct address *listen);
+static bool is_link_local(const struct address *address);
+
+enum status endpoint_parse(struct slice text, struct endpoint *out_endpoint)
+{
+    struct endpoint endpoint = {0};
+    if (address_parse(text, &endpoint.address) == STATUS_OK) {
+        *out_endpoint = endpoint;
+        return STATUS_OK;
+    }
+    const uint8_t *colon = text.len == 0 ? NULL : memrchr(text.base, ':', text.len);
+    if (colon == NULL) {
+        return STATUS_INVALID;
+    }
+    struct slice name = slice_from(text.base, (size_t)(colon - text.base));
+    struct slice port = slice_from(colon + 1, text.len - name.len - 1);
+    if (!is_name(name) || !address_parse_port(port, &endpoint.address.port)) {
+        return STATUS_INVALID;
+    }
+    memcpy(endpoint.name, name.base, name.len);
+    *out_endpoint = endpoint;
+    return STATUS_OK;
+}
+
+bool endpoint_choose(const struct address *found, unsigned count, const struct address *listen,
+                     const struct address *present, struct address *out_address)
+{
+    const struct address *chosen = NULL;
+    for (unsigned i = 0; i < count; i++) {
+        bool stays = present != NULL && address_equal(&found[i], present);
+        if (is_reachable(&found[i], listen) && (chosen == NULL || stays)) {
+            chosen = &found[i];
+        }
+    }
+    if (chosen != NULL) {
+        *out_address = *chosen;
+    }
+    return chosen != NULL;
+}
+
+/* A machine's own name often stands for 127.0.1.1, where only the machine itself finds it. */
+static bool is_reachable(const struct address *address, const struct address *listen)
+{
+    bool both = listen->v6 && address_is_any(listen); /* such a socket hears IPv4 as well */
+    return !address_is_any(address) && (both || address->v6 == listen->v6) &&
+           (!address_is_loopback(address) || address_is_loopback(listen)) &&
+           (!is_link_local(address) || is_link_local(listen));
+}
+
+/* fe80::/10 and 169.254.0.0/16: good on one wire, and the former only with the name of an interface
+ * of whoever dials. */
+static bool is_link_local(const struct address *address)
+{
+    const uint8_t *ip = address->ip;
+    return address->v6 ? ip[0] == 0xfe && (ip[1] & 0xc0) == 0x80 : ip[0] == 169 && ip[1] == 254;
+}
+
+/* Labels with dots between them; one more dot at the end says that the name is complete. */
+static bool is_name(struct slice text)
+{
+    if (text.len == 0 || text.len > ENDPOINT_NAME_LEN_MAX) {
+        return false;
+    }
+    size_t len = text.base[text.len - 1] == '.' ? text.len - 1 : text.len;
+    struct slice label = {0};
+    for (size_t from = 0; from <= len; from += label.len + 1) {
+        size_t to = from;
+        while (to < len && text.base[to] != '.') {
+            to++;
+        }
+        label = slice_from(text.base + from, to - from);
+        if (!is_label(label)) {
+            return false;
+        }
+    }
+    return !is_number(label);
+}
+
+static bool is_label(struct slice label)
+{
+    if (label.len == 0 || label.len > LABEL_LEN_MAX || label.base[0] == '-' ||
+        label.base[label.len - 1] == '-') {
+        return false;
+    }
+    for (size_t i = 0; i < label.len; i++) {
+        uint8_t byte = label.base[i];
+        bool letter = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+        if (!letter && !(byte >= '0' && byte <= '9') && byte != '-' && byte != '_') {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* As the C library reads one: decimal, octal, or hexadecimal behind 0x. */
+static bool is_number(struct slice label)
+{
+    bool hexadecimal = label.len > 1 && label.base[0] == '0' && (label.base[1] | 0x20) == 'x';
+    for (size_t i = hexadecimal ? 2 : 0; i < label.len; i++) {
+        uint8_t byte = label.base[i];
+        bool digit = byte >= '0' && byte <= '9';
+        if (!digit && !(hexadecimal && (byte | 0x20) >= 'a' && (byte | 0x20) <= 'f')) {
+            return false;
+        }
+    }
+    return true;
+}

@@ -1,0 +1,65 @@
+/* exec(2) keeps the signal mask, ignored signals, pending alarms, the umask and closed descriptors,
+ * and supervisors differ in all of them. */
+#include "node/os/process.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static void ignore_signal(int number);
+static void on_early_stop(int number);
+
+void process_open_standard_files(void)
+{
+    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+        /* open() takes the lowest free number. A bare chroot has no /dev/null. */
+        if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR) < 0) {
+            (void)open("/", O_PATH);
+        }
+    }
+}
+
+void process_correct_umask(void)
+{
+    mode_t inherited = umask(0);
+    (void)umask((inherited & (S_IRWXG | S_IRWXO)) | S_IWGRP | S_IWOTH);
+}
+
+void process_reset_signals(void)
+{
+    /* Without SIGXFSZ a write beyond the file size limit fails like any other, and is logged. */
+    static const int ignored[] = {SIGHUP,  SIGUSR1, SIGUSR2, SIGPIPE, SIGALRM, SIGVTALRM,
+                                  SIGPROF, SIGIO,   SIGPWR,  SIGXFSZ, SIGTTOU};
+    for (size_t i = 0; i < sizeof ignored / sizeof ignored[0]; i++) {
+        ignore_signal(ignored[i]);
+    }
+    for (int number = SIGRTMIN; number <= SIGRTMAX; number++) {
+        ignore_signal(number);
+    }
+    if (getpid() == 1) {
+        ignore_signal(SIGCHLD); /* the kernel then reaps the orphans of a container */
+    }
+    (void)signal(SIGTERM, on_early_stop);
+    (void)signal(SIGINT, on_early_stop);
+    sigset_t none;
+    (void)sigemptyset(&none);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
+/* Unless a preloaded profiler has a handler for it. */
+static void ignore_signal(int number)
+{
+    struct sigaction action;
+    if (sigaction(number, NULL, &action) == 0 && action.sa_handler == SIG_DFL) {
+        (void)signal(number, SIG_IGN);
+    }
+}
+
+/* PID 1 would lose a signal that it has no handler for. The node has served nobody yet, and its
+ * files survive a crash at any point. */
+static void on_early_stop(int number)
+{
+    (void)number;
+    _exit(0);
+}

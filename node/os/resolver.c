@@ -1,0 +1,176 @@
+/* What thread and loop share of a look-up is its own piece of memory. It belongs to the resolver,
+ * which joins the thread and frees it; or, once the resolver has let go of it, to the thread.
+ * Addresses come back with the port that was asked for. */
+#include "node/os/resolver.h"
+
+#include <netdb.h>
+#include <netinet/in.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uv.h>
+
+#include "fsm/base/check.h"
+
+struct look_up {
+    struct endpoint endpoint;
+    pthread_t thread;
+    bool has_thread;
+    pthread_mutex_t mutex;     /* for all below */
+    struct resolver *resolver; /* NULL: nobody waits any more */
+    bool done;
+    int code;                   /* of getaddrinfo() */
+    struct addrinfo *addresses; /* NULL: there are none */
+};
+
+struct resolver {
+    uv_async_t bell;
+    struct look_up *look_up; /* NULL: it is not busy */
+    resolver_cb on_found;
+    void *ctx;
+};
+
+static void *run(void *ctx);
+static void on_bell(uv_async_t *bell);
+static unsigned take_addresses(const struct addrinfo *results, uint16_t port,
+                               struct address out_found[RESOLVER_FOUND_MAX]);
+static void finish(struct look_up *look_up);
+static void look_up_destroy(struct look_up *look_up);
+static void on_closed(uv_handle_t *handle);
+
+struct resolver *resolver_create(struct loop *loop, resolver_cb on_found, void *ctx)
+{
+    struct resolver *resolver = calloc(1, sizeof *resolver);
+    CHECK(resolver != NULL);
+    resolver->on_found = on_found;
+    resolver->ctx = ctx;
+    CHECK(uv_async_init(loop_uv(loop), &resolver->bell, on_bell) == 0);
+    resolver->bell.data = resolver;
+    return resolver;
+}
+
+/* The thread blocks the signals that the loop's does. */
+void resolver_look_up(struct resolver *resolver, const struct endpoint *endpoint)
+{
+    CHECK(resolver->look_up == NULL && endpoint->name[0] != '\0');
+    struct look_up *look_up = calloc(1, sizeof *look_up);
+    CHECK(look_up != NULL && pthread_mutex_init(&look_up->mutex, NULL) == 0);
+    look_up->endpoint = *endpoint;
+    look_up->resolver = resolver;
+    resolver->look_up = look_up;
+    look_up->has_thread = pthread_create(&look_up->thread, NULL, run, look_up) == 0;
+    if (!look_up->has_thread) {
+        look_up->code = EAI_AGAIN;
+        look_up->done = true;
+        (void)uv_async_send(&resolver->bell);
+    }
+}
+
+bool resolver_is_busy(const struct resolver *resolver)
+{
+    return resolver->look_up != NULL;
+}
+
+void resolver_close(struct resolver *resolver)
+{
+    struct look_up *look_up = resolver->look_up;
+    if (look_up != NULL) {
+        (void)pthread_mutex_lock(&look_up->mutex);
+        bool done = look_up->done;
+        look_up->resolver = NULL;
+        if (!done) {
+            (void)pthread_detach(look_up->thread);
+        }
+        (void)pthread_mutex_unlock(&look_up->mutex); /* from here on it may be gone */
+        if (done) {
+            finish(look_up);
+        }
+    }
+    uv_close((uv_handle_t *)&resolver->bell, on_closed);
+}
+
+/* --- the thread of one look-up */
+
+static void *run(void *ctx)
+{
+    struct look_up *look_up = ctx;
+    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+    struct addrinfo *addresses = NULL;
+    int code = getaddrinfo(look_up->endpoint.name, NULL, &hints, &addresses);
+    (void)pthread_mutex_lock(&look_up->mutex);
+    look_up->code = code;
+    look_up->addresses = code == 0 ? addresses : NULL;
+    look_up->done = true;
+    bool awaited = look_up->resolver != NULL;
+    if (awaited) {
+        (void)uv_async_send(&look_up->resolver->bell); /* which is not closed meanwhile */
+    }
+    (void)pthread_mutex_unlock(&look_up->mutex);
+    if (!awaited) {
+        look_up_destroy(look_up);
+    }
+    return NULL;
+}
+
+/* --- the loop's side */
+
+static void on_bell(uv_async_t *bell)
+{
+    struct resolver *resolver = bell->data;
+    struct look_up *look_up = resolver->look_up;
+    CHECK(look_up != NULL); /* it rings once for each */
+    struct address found[RESOLVER_FOUND_MAX];
+    (void)pthread_mutex_lock(&look_up->mutex);
+    CHECK(look_up->done);
+    int code = look_up->code;
+    unsigned count = take_addresses(look_up->addresses, look_up->endpoint.address.port, found);
+    (void)pthread_mutex_unlock(&look_up->mutex);
+    finish(look_up);
+    resolver->look_up = NULL;
+    resolver->on_found(resolver->ctx, found, count,
+                       code == 0 ? "it has no address" : gai_strerror(code));
+}
+
+static unsigned take_addresses(const struct addrinfo *results, uint16_t port,
+                               struct address out_found[RESOLVER_FOUND_MAX])
+{
+    unsigned count = 0;
+    for (const struct addrinfo *at = results; at != NULL && count < RESOLVER_FOUND_MAX;
+         at = at->ai_next) {
+        struct address address = {.v6 = at->ai_family == AF_INET6, .port = port};
+        if (address.v6) {
+            const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)(const void *)at->ai_addr;
+            memcpy(address.ip, &v6->sin6_addr, sizeof v6->sin6_addr);
+        } else if (at->ai_family == AF_INET) {
+            const struct sockaddr_in *v4 = (const struct sockaddr_in *)(const void *)at->ai_addr;
+            memcpy(address.ip, &v4->sin_addr, sizeof v4->sin_addr);
+        } else {
+            continue;
+        }
+        out_found[count++] = address;
+    }
+    return count;
+}
+
+/* Its thread has said all and is about to end. */
+static void finish(struct look_up *look_up)
+{
+    if (look_up->has_thread) {
+        (void)pthread_join(look_up->thread, NULL);
+    }
+    look_up_destroy(look_up);
+}
+
+static void look_up_destroy(struct look_up *look_up)
+{
+    if (look_up->addresses != NULL) {
+        freeaddrinfo(look_up->addresses);
+    }
+    (void)pthread_mutex_destroy(&look_up->mutex);
+    free(look_up);
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    free(handle->data);
+}

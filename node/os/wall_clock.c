@@ -1,0 +1,31 @@
+/* A clock that was never set shows 1970 or the day of its firmware: the date of the build is what
+ * is known to have passed. */
+#include "node/os/wall_clock.h"
+
+#include <time.h>
+
+#include "fsm/base/units.h"
+
+uint64_t node_wall_s(void)
+{
+    struct timespec t;
+    (void)clock_gettime(CLOCK_REALTIME, &t);
+    return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec;
+}
+
+uint64_t node_wall_known_s(void)
+{
+    uint64_t now_s = node_wall_s();
+    return now_s < TENURE_BUILD_UNIX_S ? 0 : now_s;
+}
+
+uint64_t token_floor_now(void)
+{
+    struct timespec t;
+    (void)clock_gettime(CLOCK_REALTIME, &t);
+    uint64_t seconds = t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec;
+    if (seconds < TENURE_BUILD_UNIX_S) {
+        return 0;
+    }
+    return (seconds * MS_PER_S + (uint64_t)t.tv_nsec / NS_PER_MS) * 1024;
+}

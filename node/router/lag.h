@@ -1,0 +1,34 @@
+/* Replication lag, measured in time: how long a log position takes to reach a moving target.
+ *
+ * A count of entries says little: a healthy follower under full load is thousands of entries behind
+ * for a few milliseconds, and a stuck one in a calm cluster is three behind for ever. So the target
+ * is noted with the time, and noted again when the position has reached it. The position is behind
+ * once that takes LAG_BEHIND_NS, and stays so until it reaches the present target, or a noted one
+ * within LAG_RECOVERED_NS. The gap between the two keeps the answer from flapping.
+ *
+ * Pure. A zeroed struct is a position that is caught up. */
+#ifndef NODE_ROUTER_LAG_H_
+#define NODE_ROUTER_LAG_H_
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "fsm/base/units.h"
+
+#define LAG_BEHIND_NS    (1000u * NS_PER_MS) /* two election timeouts */
+#define LAG_RECOVERED_NS (500u * NS_PER_MS)
+
+struct lag {
+    uint64_t mark_index; /* the target as noted; 0: the position is at the target */
+    uint64_t mark_ns;
+    uint64_t took_ns; /* to reach the mark before this one */
+    bool behind;
+};
+
+/* Call it several times within LAG_RECOVERED_NS. The target may go back: a log is truncated. */
+void lag_update(struct lag *lag, uint64_t target_index, uint64_t index, uint64_t now_ns);
+
+/* How long the position trails its target; 0 at the target. */
+uint64_t lag_ns(const struct lag *lag, uint64_t now_ns);
+
+#endif

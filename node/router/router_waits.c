@@ -1,0 +1,75 @@
+/* Requests that have wait_ms: waiters.h knows whose turn it is, the router submits and answers.
+ *
+ * A refused request leaves the lists of the router, and its number is confirmed: nobody will ever
+ * ask for that outcome again. When its turn has come it is queued like a new one. */
+#include "node/router/router_internal.h"
+
+void router_await(struct router *router, struct request *request, uint64_t now_ns)
+{
+    const struct proto_request *asked = request->asked;
+    CHECK(request->state == REQUEST_STATE_QUEUED && asked->wait_ms <= DEADLINE_MS_MAX);
+    uint64_t until_ns = min_u64(now_ns + ms_to_ns(asked->wait_ms), request->deadline_ns);
+    request->waiter = waiters_add(router->waiters, &asked->op, now_ns, until_ns, request);
+    CHECK(request->waiter != NULL); /* router_submit has seen that there is room */
+}
+
+bool waits_have_room(const struct router *router)
+{
+    struct waiters_stats stats;
+    waiters_stats(router->waiters, &stats);
+    return stats.waiting < WAITERS_MAX;
+}
+
+bool waits_on(struct router *router, struct request *request, uint64_t now_ns)
+{
+    struct waiter *waiter = request->waiter;
+    if (waiter == NULL) {
+        return false;
+    }
+    request->waited_ms = waiter_waited_ms(waiter);
+    if (request->part_one.status != STATUS_OK ||
+        !waiters_answered(router->waiters, waiter, &request->outcome_one, now_ns)) {
+        return false;
+    }
+    request->part_one.job = NULL;
+    request_keep_refusal(request);
+    list_remove(&request->link);
+    request->state = REQUEST_STATE_WAITING;
+    return true;
+}
+
+void waits_part_fail(struct router *router, struct request *request, uint32_t part,
+                     enum status status)
+{
+    bool refused = request->waiter != NULL && waiter_refused(request->waiter);
+    if (refused && !router->closing && status_class(status) != STATUS_CLASS_MAYBE) {
+        request_part_refuse(request);
+    } else {
+        request_part_fail(request, part, status);
+    }
+}
+
+void waits_end(struct router *router, struct request *request)
+{
+    if (request->waiter != NULL) {
+        waiters_remove(router->waiters, request->waiter);
+        request->waiter = NULL;
+    }
+}
+
+void waits_next(struct router *router, uint64_t now_ns)
+{
+    void *found = NULL;
+    enum waiters_step step;
+    while ((step = waiters_next(router->waiters, now_ns, &found)) != WAITERS_STEP_NONE) {
+        struct request *request = found;
+        if (step == WAITERS_STEP_ANSWER) {
+            router_expire(router, request, router->closing);
+            continue;
+        }
+        CHECK(request->state == REQUEST_STATE_WAITING);
+        request->state = REQUEST_STATE_QUEUED;
+        router->stats.waiting++;
+        list_append(&router->queue, &request->link); /* one key is never a large one */
+    }
+}

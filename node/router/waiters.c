@@ -1,0 +1,601 @@
+/* Each key that somebody waits for has a queue, found by name. A waiter that was refused is parked
+ * there, in the order of the refusals' places in the log; a change takes out those that were
+ * refused before it and makes them ready, in order of arrival. So each refusal is paid for once,
+ * and looking for whose turn it is costs the same however many have no chance.
+ *
+ *   ASKING ──refused──► PARKED ──change, end of the grace──► READY ──its turn──► ASKING
+ *      │                   └───────────── wait_ms ends ────────┴────► DONE
+ *      └── any other answer, or refused after wait_ms ──────────────► DONE
+ *
+ * Who can have a key depends on who holds it, which is known from the last change or refusal. While
+ * it is free everybody is asked in turn. While an owner has it, takes may still transfer it, and
+ * other claims of that very owner would be granted; while it tears it down, only its own `claim`
+ * destroy. The ready claims are therefore ordered by owner as well.
+ *
+ * All orders are trees over bytes, whose links live in the waiter: a queue allocates nothing. */
+#include "node/router/waiters.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/heap.h"
+#include "fsm/base/list.h"
+#include "fsm/base/tree.h"
+
+#define ORDER_LEN    8u  /* the number of an arrival */
+#define SEEN_LEN     12u /* a place in the log */
+#define NAME_LEN_MAX (KEY_LEN_MAX + 1u + NAMESPACE_LEN_MAX)
+#define KIN_LEN_REST (1u + 1u + ORDER_LEN) /* beside the owner */
+
+enum waiter_state {
+    WAITER_STATE_ASKING,
+    WAITER_STATE_PARKED,
+    WAITER_STATE_READY,
+    WAITER_STATE_DONE,
+};
+
+struct queue {
+    struct tree_node node; /* among all queues, by name */
+    struct list changed;   /* in the list of those where it may be somebody's turn */
+    struct tree parked;    /* by place of the refusal, then arrival */
+    struct tree takes;     /* ready ones, by arrival */
+    struct tree claims;    /* likewise */
+    struct tree kin;       /* the same claims by destroy, owner, arrival */
+    struct waiter *asking; /* borrowed; who was submitted again and has no answer yet */
+    struct list waiters;   /* all of them */
+
+    struct position changed_at; /* the last change */
+    struct position known_at;   /* what is known of the holder is true of this place */
+    enum lease_state state;     /* 0: it is free, or nothing is known */
+    uint32_t holder_len;
+    uint8_t holder[OWNER_LEN_MAX];
+
+    uint8_t name[]; /* key, 0, namespace: neither has a 0 */
+};
+
+struct waiter {
+    struct queue *queue;    /* borrowed */
+    struct list link;       /* in its queue's waiters */
+    void *request;          /* borrowed */
+    struct tree_node place; /* in parked, takes or claims */
+    struct tree_node kin;
+    struct heap_node timer;
+    uint64_t timer_ns;
+    uint64_t arrived_ns;
+    uint64_t until_ns;
+    uint64_t sent_ns; /* of the present submission, where it was sent */
+    bool sent;
+    bool refused;
+    bool take;
+    enum waiter_state state;
+    uint8_t order[SEEN_LEN + ORDER_LEN]; /* parked by all of it, ready by the end */
+    uint32_t owner_len;
+    uint8_t kin_name[]; /* destroy, owner, 0, arrival */
+};
+
+struct waiters {
+    struct tree queues;
+    struct list changed; /* queues */
+    struct heap timers;
+    uint64_t order_last;
+    uint32_t asking; /* queues with somebody who is */
+    bool closing;
+    struct waiters_stats stats;
+};
+
+static struct queue *queue_get(struct waiters *waiters, struct slice ns, struct slice key);
+static struct queue *queue_find(const struct waiters *waiters, struct slice ns, struct slice key);
+static struct slice queue_name(struct slice ns, struct slice key, uint8_t *out_bytes);
+static void queue_look(struct waiters *waiters, struct queue *queue);
+static void queue_learn(struct queue *queue, struct position position, enum lease_state state,
+                        struct slice holder);
+static void learn_answer(const struct waiter *waiter, const struct keyed_outcome *answer);
+static bool is_refusal(enum outcome_kind kind);
+static enum lease_state state_after(const struct change *change);
+static struct waiter *queue_next(const struct queue *queue);
+static struct waiter *first_of(const struct tree *tree);
+static struct waiter *first_kin(const struct queue *queue, bool destroy);
+static struct waiter *earlier(struct waiter *a, struct waiter *b);
+static void wake(struct queue *queue, struct position position);
+static void park(struct waiter *waiter, struct position refused_at);
+static void make_ready(struct waiter *waiter);
+static void take_out(struct waiter *waiter);
+static void stop_asking(struct waiters *waiters, const struct waiter *waiter);
+static void retire(struct waiters *waiters, struct waiter *waiter);
+static bool is_over(const struct waiters *waiters, const struct waiter *waiter, uint64_t now_ns);
+static void set_timer(struct waiters *waiters, struct waiter *waiter, uint64_t at_ns);
+static struct waiter *next_due(const struct waiters *waiters, uint64_t now_ns);
+static bool timer_before(const struct heap_node *a, const struct heap_node *b);
+static bool is_before(struct position a, struct position b);
+static void put_position(uint8_t *out, struct position position);
+static void put_big_endian(uint8_t *out, uint64_t value, unsigned len);
+
+struct waiters *waiters_create(void)
+{
+    struct waiters *waiters = calloc(1, sizeof *waiters);
+    CHECK(waiters != NULL);
+    tree_init(&waiters->queues);
+    list_init(&waiters->changed);
+    heap_init(&waiters->timers, timer_before);
+    return waiters;
+}
+
+void waiters_destroy(struct waiters *waiters)
+{
+    if (waiters == NULL) {
+        return;
+    }
+    struct tree_node *node;
+    while ((node = tree_first(&waiters->queues)) != NULL) {
+        const struct queue *queue = CONTAINER_OF(node, struct queue, node);
+        struct list *link = list_first(&queue->waiters);
+        waiters_remove(waiters, CONTAINER_OF(link, struct waiter, link));
+    }
+    heap_deinit(&waiters->timers);
+    free(waiters);
+}
+
+struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_t now_ns,
+                           uint64_t until_ns, void *request)
+{
+    CHECK((op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM) && op->key_count == 1);
+    CHECK(op->owner.len <= OWNER_LEN_MAX);
+    if (waiters->stats.waiting >= WAITERS_MAX) {
+        return NULL;
+    }
+    struct waiter *waiter = calloc(1, sizeof *waiter + op->owner.len + KIN_LEN_REST);
+    CHECK(waiter != NULL);
+    waiter->queue = queue_get(waiters, op->ns, op->keys[0].key);
+    waiter->request = request;
+    waiter->arrived_ns = now_ns;
+    waiter->until_ns = until_ns;
+    waiter->take = op->kind == OP_KIND_TAKE;
+    put_big_endian(waiter->order + SEEN_LEN, ++waiters->order_last, ORDER_LEN);
+    uint8_t *kin = waiter->kin_name;
+    *kin++ = op->destroy ? 1 : 0;
+    memcpy(kin, op->owner.base, op->owner.len);
+    memcpy(kin + op->owner.len + 1, waiter->order + SEEN_LEN, ORDER_LEN);
+    waiter->owner_len = (uint32_t)op->owner.len;
+    heap_node_init(&waiter->timer);
+    set_timer(waiters, waiter, until_ns);
+    list_init(&waiter->link);
+    list_append(&waiter->queue->waiters, &waiter->link);
+    waiters->stats.waiting++;
+    return waiter;
+}
+
+void waiter_sent(struct waiter *waiter, uint64_t now_ns)
+{
+    CHECK(waiter->state == WAITER_STATE_ASKING);
+    if (!waiter->sent) {
+        waiter->sent = true;
+        waiter->sent_ns = now_ns;
+    }
+}
+
+void waiters_not_sent(struct waiters *waiters, struct waiter *waiter)
+{
+    if (waiter->sent) {
+        waiter->sent = false;
+        set_timer(waiters, waiter, waiter->until_ns);
+    }
+}
+
+bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
+                      const struct keyed_outcome *answer, uint64_t now_ns)
+{
+    CHECK(waiter->state == WAITER_STATE_ASKING);
+    struct queue *queue = waiter->queue;
+    learn_answer(waiter, answer);
+    queue_look(waiters, queue);
+    bool refused = is_refusal(answer->outcome.kind);
+    if (!refused || now_ns >= waiter->until_ns) {
+        waiters->stats.in_vain += refused ? 1 : 0;
+        retire(waiters, waiter);
+        return false;
+    }
+    stop_asking(waiters, waiter);
+    waiter->refused = true;
+    park(waiter, answer->position);
+    if (is_before(answer->position, queue->changed_at)) {
+        make_ready(waiter);
+    }
+    uint64_t again_ns = UINT64_MAX;
+    if (answer->outcome.kind == OUTCOME_KIND_GRACE) {
+        /* No grace is longer, whatever a peer says. */
+        uint64_t left_ms = min_u64(answer->outcome.grace_ms_left, TOMBSTONE_RETENTION_MS_MAX);
+        again_ns = now_ns + ms_to_ns(left_ms);
+    }
+    set_timer(waiters, waiter, min_u64(again_ns, waiter->until_ns));
+    return true;
+}
+
+uint64_t waiter_waited_ms(const struct waiter *waiter)
+{
+    return waiter->sent ? ns_to_ms_floor(sub_or_zero_u64(waiter->sent_ns, waiter->arrived_ns)) : 0;
+}
+
+bool waiter_refused(const struct waiter *waiter)
+{
+    return waiter->refused;
+}
+
+void waiters_remove(struct waiters *waiters, struct waiter *waiter)
+{
+    struct queue *queue = waiter->queue;
+    retire(waiters, waiter);
+    list_remove(&waiter->link);
+    free(waiter);
+    waiters->stats.waiting--;
+    if (list_empty(&queue->waiters)) {
+        tree_remove(&waiters->queues, &queue->node);
+        list_remove(&queue->changed);
+        free(queue);
+    }
+}
+
+void waiters_changed(struct waiters *waiters, const struct changes *changes)
+{
+    uint32_t count = waiters->queues.count == 0 ? 0 : changes_count(changes);
+    for (uint32_t i = 0; i < count; i++) {
+        struct change change = changes_get(changes, i);
+        struct queue *queue = queue_find(waiters, change.ns, change.key);
+        if (queue == NULL) {
+            continue;
+        }
+        queue->changed_at = change.position;
+        queue_learn(queue, change.position, state_after(&change), change.owner);
+        wake(queue, change.position);
+        queue_look(waiters, queue);
+    }
+}
+
+void waiters_changed_all(struct waiters *waiters, uint64_t index)
+{
+    static const struct slice nobody = {0};
+    static const struct position end = {.index = UINT64_MAX, .place = POSITION_PLACE_END};
+    struct position position = {.index = index, .place = POSITION_PLACE_END};
+    for (struct tree_node *node = tree_first(&waiters->queues); node != NULL;
+         node = tree_next(node)) {
+        struct queue *queue = CONTAINER_OF(node, struct queue, node);
+        /* Of another generation of the cluster an index may be lower than what was known. */
+        queue->known_at = position;
+        queue->changed_at = position;
+        queue_learn(queue, position, 0, nobody);
+        wake(queue, end);
+        queue_look(waiters, queue);
+    }
+}
+
+enum waiters_step waiters_next(struct waiters *waiters, uint64_t now_ns, void **out_request)
+{
+    struct waiter *waiter;
+    while ((waiter = next_due(waiters, now_ns)) != NULL) {
+        bool asking = waiter->state == WAITER_STATE_ASKING;
+        if (!is_over(waiters, waiter, now_ns)) {
+            /* The grace has ended. A change may have made it ready before. */
+            if (waiter->state == WAITER_STATE_PARKED) {
+                make_ready(waiter);
+                queue_look(waiters, waiter->queue);
+            }
+            set_timer(waiters, waiter, waiter->until_ns);
+        } else if (asking && (waiter->sent || !waiter->refused)) {
+            set_timer(waiters, waiter, UINT64_MAX); /* its outcome is the answer */
+        } else {
+            retire(waiters, waiter);
+            waiters->stats.in_vain++;
+            *out_request = waiter->request;
+            return WAITERS_STEP_ANSWER;
+        }
+    }
+    struct list *link;
+    while (waiters->asking < WAITERS_ASKING_MAX && (link = list_pop(&waiters->changed)) != NULL) {
+        struct queue *queue = CONTAINER_OF(link, struct queue, changed);
+        waiter = queue->asking == NULL ? queue_next(queue) : NULL;
+        if (waiter != NULL) {
+            take_out(waiter);
+            waiter->state = WAITER_STATE_ASKING;
+            waiter->sent = false;
+            queue->asking = waiter;
+            waiters->asking++;
+            set_timer(waiters, waiter, waiter->until_ns);
+            waiters->stats.submissions++;
+            *out_request = waiter->request;
+            return WAITERS_STEP_SUBMIT;
+        }
+    }
+    return WAITERS_STEP_NONE;
+}
+
+uint64_t waiters_next_timer_ns(const struct waiters *waiters)
+{
+    const struct heap_node *node = heap_min(&waiters->timers);
+    return node == NULL ? UINT64_MAX : CONTAINER_OF_CONST(node, struct waiter, timer)->timer_ns;
+}
+
+void waiters_close(struct waiters *waiters)
+{
+    waiters->closing = true;
+}
+
+void waiters_stats(const struct waiters *waiters, struct waiters_stats *out_stats)
+{
+    *out_stats = waiters->stats;
+}
+
+static struct queue *queue_get(struct waiters *waiters, struct slice ns, struct slice key)
+{
+    struct queue *queue = queue_find(waiters, ns, key);
+    if (queue != NULL) {
+        return queue;
+    }
+    uint8_t bytes[NAME_LEN_MAX];
+    struct slice name = queue_name(ns, key, bytes);
+    queue = calloc(1, sizeof *queue + name.len);
+    CHECK(queue != NULL);
+    list_init(&queue->changed);
+    list_init(&queue->waiters);
+    memcpy(queue->name, name.base, name.len);
+    tree_insert(&waiters->queues, &queue->node, slice_from(queue->name, name.len));
+    return queue;
+}
+
+static struct queue *queue_find(const struct waiters *waiters, struct slice ns, struct slice key)
+{
+    uint8_t bytes[NAME_LEN_MAX];
+    struct tree_node *node = tree_find(&waiters->queues, queue_name(ns, key, bytes));
+    return node == NULL ? NULL : CONTAINER_OF(node, struct queue, node);
+}
+
+static struct slice queue_name(struct slice ns, struct slice key, uint8_t *out_bytes)
+{
+    CHECK(key.len > 0 && key.len <= KEY_LEN_MAX && ns.len > 0 && ns.len <= NAMESPACE_LEN_MAX);
+    memcpy(out_bytes, key.base, key.len);
+    out_bytes[key.len] = 0;
+    memcpy(out_bytes + key.len + 1, ns.base, ns.len);
+    return slice_from(out_bytes, key.len + 1 + ns.len);
+}
+
+/* Somebody's turn may have come. */
+static void queue_look(struct waiters *waiters, struct queue *queue)
+{
+    if (!list_linked(&queue->changed)) {
+        list_append(&waiters->changed, &queue->changed);
+    }
+}
+
+/* Changes and answers come in any order between each other: the last place counts. Several changes
+ * at one place come in their own order. */
+static void queue_learn(struct queue *queue, struct position position, enum lease_state state,
+                        struct slice holder)
+{
+    if (is_before(position, queue->known_at) || holder.len > OWNER_LEN_MAX) {
+        return;
+    }
+    queue->known_at = position;
+    queue->state = state;
+    queue->holder_len = state == 0 ? 0 : (uint32_t)holder.len;
+    if (queue->holder_len > 0) {
+        memcpy(queue->holder, holder.base, holder.len);
+    }
+}
+
+static void learn_answer(const struct waiter *waiter, const struct keyed_outcome *answer)
+{
+    const struct outcome *outcome = &answer->outcome;
+    switch (outcome->kind) {
+    case OUTCOME_KIND_GRANTED:
+        queue_learn(waiter->queue, answer->position,
+                    waiter->kin_name[0] != 0 ? LEASE_STATE_DEL : LEASE_STATE_OWN,
+                    slice_from(waiter->kin_name + 1, waiter->owner_len));
+        return;
+    case OUTCOME_KIND_HELD:
+    case OUTCOME_KIND_TEARDOWN:
+    case OUTCOME_KIND_MISMATCH:
+    case OUTCOME_KIND_STALE:
+        queue_learn(waiter->queue, answer->position, outcome->holder.state, outcome->holder.owner);
+        return;
+    case OUTCOME_KIND_GRACE:
+    case OUTCOME_KIND_LAPSED:
+        queue_learn(waiter->queue, answer->position, 0, outcome->holder.owner);
+        return;
+    case OUTCOME_KIND_RENEWED:
+    case OUTCOME_KIND_LOST:
+    case OUTCOME_KIND_REESTABLISHED:
+    case OUTCOME_KIND_RELEASED:
+    case OUTCOME_KIND_NOT_OWNER:
+    case OUTCOME_KIND_UNAVAILABLE:
+    case OUTCOME_KIND_UNKNOWN:
+        return;
+    }
+}
+
+/* What a later state of the key may turn into a grant. A guard that has failed never holds again:
+ * STALE and LAPSED are for ever. */
+static bool is_refusal(enum outcome_kind kind)
+{
+    return kind == OUTCOME_KIND_HELD || kind == OUTCOME_KIND_TEARDOWN ||
+           kind == OUTCOME_KIND_GRACE || kind == OUTCOME_KIND_MISMATCH;
+}
+
+/* 0: the key is free. */
+static enum lease_state state_after(const struct change *change)
+{
+    switch (change->kind) {
+    case CHANGE_KIND_GRANTED:
+    case CHANGE_KIND_TRANSFERRED:
+    case CHANGE_KIND_REGRANTED:
+    case CHANGE_KIND_REESTABLISHED:
+    case CHANGE_KIND_TEARDOWN:
+        return change->state;
+    case CHANGE_KIND_RELEASED:
+    case CHANGE_KIND_EXPIRED:
+    case CHANGE_KIND_SETTLED:
+    case CHANGE_KIND_PURGED:
+    case CHANGE_KIND_RESTORED:
+        return 0;
+    }
+    CHECK(false);
+    return 0;
+}
+
+/* The first in order of arrival who may be granted the key as it is, as far as is known. */
+static struct waiter *queue_next(const struct queue *queue)
+{
+    if (queue->state == 0) {
+        return earlier(first_of(&queue->takes), first_of(&queue->claims));
+    }
+    struct waiter *destroys = first_kin(queue, true);
+    return queue->state == LEASE_STATE_DEL
+               ? destroys
+               : earlier(first_of(&queue->takes), earlier(first_kin(queue, false), destroys));
+}
+
+static struct waiter *first_of(const struct tree *tree)
+{
+    struct tree_node *node = tree_first(tree);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct waiter, place);
+}
+
+/* The first claim of the owner who has the key. */
+static struct waiter *first_kin(const struct queue *queue, bool destroy)
+{
+    uint8_t bytes[1 + OWNER_LEN_MAX + 1];
+    bytes[0] = destroy ? 1 : 0;
+    memcpy(bytes + 1, queue->holder, queue->holder_len);
+    bytes[1 + queue->holder_len] = 0;
+    struct slice name = slice_from(bytes, queue->holder_len + 2u);
+    struct tree_node *node = tree_find_from(&queue->kin, name);
+    return node == NULL || !slice_starts_with(tree_key(node), name)
+               ? NULL
+               : CONTAINER_OF(node, struct waiter, kin);
+}
+
+static struct waiter *earlier(struct waiter *a, struct waiter *b)
+{
+    if (a == NULL || b == NULL) {
+        return a == NULL ? b : a;
+    }
+    return tree_node_before(&a->place, &b->place) ? a : b;
+}
+
+/* Whoever was refused before this place has a new chance. */
+static void wake(struct queue *queue, struct position position)
+{
+    uint8_t limit[SEEN_LEN];
+    put_position(limit, position);
+    struct tree_node *node;
+    while ((node = tree_first(&queue->parked)) != NULL && memcmp(node->key, limit, SEEN_LEN) < 0) {
+        make_ready(CONTAINER_OF(node, struct waiter, place));
+    }
+}
+
+static void park(struct waiter *waiter, struct position refused_at)
+{
+    CHECK(waiter->state == WAITER_STATE_ASKING);
+    waiter->state = WAITER_STATE_PARKED;
+    put_position(waiter->order, refused_at);
+    tree_insert(&waiter->queue->parked, &waiter->place,
+                slice_from(waiter->order, sizeof waiter->order));
+}
+
+static void make_ready(struct waiter *waiter)
+{
+    CHECK(waiter->state == WAITER_STATE_PARKED);
+    struct queue *queue = waiter->queue;
+    take_out(waiter);
+    waiter->state = WAITER_STATE_READY;
+    tree_insert(waiter->take ? &queue->takes : &queue->claims, &waiter->place,
+                slice_from(waiter->order + SEEN_LEN, ORDER_LEN));
+    if (!waiter->take) {
+        tree_insert(&queue->kin, &waiter->kin,
+                    slice_from(waiter->kin_name, waiter->owner_len + KIN_LEN_REST));
+    }
+}
+
+/* Out of the order that it stands in. */
+static void take_out(struct waiter *waiter)
+{
+    struct queue *queue = waiter->queue;
+    if (waiter->state == WAITER_STATE_PARKED) {
+        tree_remove(&queue->parked, &waiter->place);
+    } else if (waiter->state == WAITER_STATE_READY) {
+        tree_remove(waiter->take ? &queue->takes : &queue->claims, &waiter->place);
+        if (!waiter->take) {
+            tree_remove(&queue->kin, &waiter->kin);
+        }
+    }
+}
+
+/* A first submission was not one of those who take turns. */
+static void stop_asking(struct waiters *waiters, const struct waiter *waiter)
+{
+    if (waiter->queue->asking == waiter) {
+        waiter->queue->asking = NULL;
+        waiters->asking--;
+    }
+}
+
+/* It waits no more; if it was asking, the next one may. */
+static void retire(struct waiters *waiters, struct waiter *waiter)
+{
+    take_out(waiter);
+    waiter->state = WAITER_STATE_DONE;
+    set_timer(waiters, waiter, UINT64_MAX);
+    if (waiter->queue->asking == waiter) {
+        stop_asking(waiters, waiter);
+        queue_look(waiters, waiter->queue);
+    }
+}
+
+static bool is_over(const struct waiters *waiters, const struct waiter *waiter, uint64_t now_ns)
+{
+    return waiters->closing || now_ns >= waiter->until_ns;
+}
+
+/* UINT64_MAX: none. */
+static void set_timer(struct waiters *waiters, struct waiter *waiter, uint64_t at_ns)
+{
+    if (heap_contains(&waiter->timer)) {
+        heap_remove(&waiters->timers, &waiter->timer);
+    }
+    waiter->timer_ns = at_ns;
+    if (at_ns != UINT64_MAX) {
+        heap_insert(&waiters->timers, &waiter->timer);
+    }
+}
+
+static struct waiter *next_due(const struct waiters *waiters, uint64_t now_ns)
+{
+    struct heap_node *node = heap_min(&waiters->timers);
+    struct waiter *waiter = node == NULL ? NULL : CONTAINER_OF(node, struct waiter, timer);
+    return waiter != NULL && (waiters->closing || waiter->timer_ns <= now_ns) ? waiter : NULL;
+}
+
+/* Of one time, whoever arrived first. */
+static bool timer_before(const struct heap_node *a, const struct heap_node *b)
+{
+    const struct waiter *left = CONTAINER_OF_CONST(a, struct waiter, timer);
+    const struct waiter *right = CONTAINER_OF_CONST(b, struct waiter, timer);
+    return left->timer_ns != right->timer_ns
+               ? left->timer_ns < right->timer_ns
+               : memcmp(left->order + SEEN_LEN, right->order + SEEN_LEN, ORDER_LEN) < 0;
+}
+
+static bool is_before(struct position a, struct position b)
+{
+    return a.index != b.index ? a.index < b.index : a.place < b.place;
+}
+
+static void put_position(uint8_t *out, struct position position)
+{
+    put_big_endian(out, position.index, 8);
+    put_big_endian(out + 8, position.place, 4);
+}
+
+/* So that the order of the bytes is that of the numbers. */
+static void put_big_endian(uint8_t *out, uint64_t value, unsigned len)
+{
+    for (unsigned i = 0; i < len; i++) {
+        out[i] = (uint8_t)(value >> (8 * (len - 1 - i)));
+    }
+}

@@ -1,0 +1,650 @@
+/* The work itself is raft/recovery's; here stands who may ask for it, and what people are told.
+ *
+ * Whatever root does here it does as the owner of the directory: a single file that belongs to root
+ * would keep the node from starting (hazard K15). */
+#include "node/server/offline.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fsm/base/check.h"
+#include "fsm/snapshot.h"
+#include "node/cluster/superseded.h"
+#include "node/cluster/trust/credentials.h"
+#include "node/config/config.h"
+#include "node/config/config_text.h"
+#include "node/membership/peer_table.h"
+#include "node/net/tls/self_test.h"
+#include "node/os/atomic_file.h"
+#include "node/os/wall_clock.h"
+#include "node/server/offline_report.h"
+#include "node/server/port_probe.h"
+#include "raft/recovery/recovery.h"
+
+#define SNAPSHOT_FILE_LEN_MAX (1024ull * 1024 * 1024) /* no node takes or sends a larger one */
+#define READ_LEN              (1024u * 1024u)
+#define PATH_LEN              4096u
+#define STANDARD_INPUT        "-" /* in place of a snapshot file */
+
+#define ADVICE_COMPARE                                                                             \
+    "Nothing was changed. Look at every survivor: the one to recover is that with the highest "    \
+    "generation, among those the highest term, among those the highest index. Recover that one "   \
+    "only.\n"
+#define ADVICE_LEFT                                                                                \
+    "The nodes that are left behind must never start again with their data: empty their "          \
+    "directories and let them join as new nodes.\n"
+#define WHY_CONFIRM                                                                                \
+    "what only the lost nodes knew is lost by this, and the other survivors may not go on with "   \
+    "their data; look with --dry-run, then say --yes-i-know"
+
+#define KNOCK_MS 1000
+#define WHY_NOT_LOST                                                                               \
+    "%u of %u voters are running, so the quorum is not lost: start this node, and it goes on "     \
+    "with them. If they are down, and something else answers at their addresses: --force"
+#define MARK_STAYS "the mark `superseded` can't be removed from the directory"
+#define WHY_GOES_ON                                                                                \
+    "the cluster goes on as generation %" PRIu64 " without this node: empty the directory and "    \
+    "let it join. Only if all of that cluster is lost: remove the file `superseded` from the "     \
+    "directory, and repeat this"
+
+/* The words of these command lines; the first three say what is to be done. */
+enum word {
+    WORD_INSPECT,
+    WORD_RECOVER,
+    WORD_RESTORE,
+    WORD_DATA,
+    WORD_TOKEN_FLOOR,
+    WORD_DRY_RUN,
+    WORD_CONFIRM,
+    WORD_FORCE,
+    WORD_JSON,
+    WORD_COUNT,
+};
+#define MODE_COUNT WORD_DATA
+
+#define WITH(word) (1u << (word))
+static const struct {
+    const char *name;
+    bool alone;     /* takes no value */
+    unsigned modes; /* with which it may stand */
+} words[WORD_COUNT] = {
+    [WORD_INSPECT] = {"--inspect", false, WITH(WORD_INSPECT)},
+    [WORD_RECOVER] = {"--recover", false, WITH(WORD_RECOVER)},
+    [WORD_RESTORE] = {"--restore", false, WITH(WORD_RESTORE)},
+    [WORD_DATA] = {"--data", false, WITH(WORD_RESTORE)},
+    [WORD_TOKEN_FLOOR] = {"--token-floor", false, WITH(WORD_RECOVER) | WITH(WORD_RESTORE)},
+    [WORD_DRY_RUN] = {"--dry-run", true, WITH(WORD_RECOVER)},
+    [WORD_CONFIRM] = {"--yes-i-know", true, WITH(WORD_RECOVER)},
+    [WORD_FORCE] = {"--force", true, WITH(WORD_RECOVER)},
+    [WORD_JSON] = {"--json", true, WITH(WORD_INSPECT) | WITH(WORD_RECOVER) | WITH(WORD_RESTORE)},
+};
+
+struct asked {
+    enum word mode;
+    const char *values[WORD_COUNT]; /* NULL: not given */
+    uint64_t token_floor;
+};
+
+static enum word word_of(const char *text, const char **out_value);
+static enum status read_words(int argc, char **argv, struct asked *asked,
+                              struct disk_detail *detail);
+static enum status judge(struct asked *asked, struct disk_detail *detail);
+static bool read_number(const char *text, uint64_t *out_number);
+static enum status run(const struct asked *asked, struct findings *findings,
+                       struct disk_detail *detail);
+static enum status inspect(const char *path, struct findings *findings, struct disk_detail *detail);
+static enum status recover(const struct asked *asked, struct findings *findings,
+                           struct disk_detail *detail);
+static enum status expect_quorum_lost(const char *dir, struct disk_detail *detail);
+static unsigned count_running(const char *dir, const struct recovery_found *found);
+static enum status restore(const struct asked *asked, struct findings *findings,
+                           struct disk_detail *detail);
+static enum status have_trust(const char *dir, const struct cluster_identity *cluster,
+                              struct disk_detail *detail);
+static enum status save_trust(const char *dir, struct credentials *credentials,
+                              const uint8_t cluster_id[CLUSTER_ID_LEN], struct disk_detail *detail);
+static enum status options_draw(const struct asked *asked, struct recovery_options *out_options,
+                                struct disk_detail *detail);
+static enum status become_owner(const char *dir, struct disk_detail *detail);
+static enum status read_snapshot(const char *path, struct buf *out, struct disk_detail *detail);
+static bool await_input(int fd);
+static enum status inspect_snapshot(const char *path, struct findings *findings,
+                                    struct disk_detail *detail);
+static void tell_directory(const struct recovery_found *found, struct findings *findings);
+static void tell_cluster(const struct cluster_identity *cluster, struct findings *findings);
+static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
+                        struct findings *findings);
+static void read_peers(const char *dir, struct peers *peers);
+static enum status failed(struct disk_detail *detail, const char *what);
+static enum node_exit exit_of(enum status status);
+
+bool offline_asked(int argc, char **argv)
+{
+    const char *value = NULL;
+    for (int i = 1; i < argc; i++) {
+        if (word_of(argv[i], &value) < MODE_COUNT) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum node_exit offline_run(int argc, char **argv)
+{
+    struct asked asked = {0};
+    struct disk_detail detail = {""};
+    enum status status = read_words(argc, argv, &asked, &detail);
+    bool json = false; /* also where another word is refused before this one is read */
+    for (int i = 1; i < argc; i++) {
+        json = json || strcmp(argv[i], words[WORD_JSON].name) == 0;
+    }
+    struct findings findings;
+    findings_init(&findings, json);
+    if (status == STATUS_OK) {
+        status = run(&asked, &findings, &detail);
+    }
+    config_text_redact(detail.text); /* it may quote the command line */
+    bool told = status == STATUS_OK ? findings_print(&findings)
+                                    : findings_refuse(json, status, detail.text);
+    findings_deinit(&findings);
+    if (status == STATUS_OK && !json && asked.mode == WORD_RECOVER) {
+        (void)fputs(asked.values[WORD_DRY_RUN] != NULL ? ADVICE_COMPARE : ADVICE_LEFT, stderr);
+    }
+    return told || status != STATUS_OK ? exit_of(status) : NODE_EXIT_FAILED;
+}
+
+/* --- what is asked */
+
+/* WORD_COUNT: none of ours. */
+static enum word word_of(const char *text, const char **out_value)
+{
+    size_t len = strcspn(text, "=");
+    *out_value = text[len] == '=' ? text + len + 1 : NULL;
+    unsigned word = 0;
+    while (word < WORD_COUNT &&
+           (strlen(words[word].name) != len || strncmp(words[word].name, text, len) != 0)) {
+        word++;
+    }
+    return (enum word)word;
+}
+
+static enum status read_words(int argc, char **argv, struct asked *asked,
+                              struct disk_detail *detail)
+{
+    const char *why = NULL;
+    int at = 1;
+    for (; at < argc && why == NULL; at++) {
+        const char *value = NULL;
+        enum word word = word_of(argv[at], &value);
+        if (word == WORD_COUNT) {
+            why = "not an option here";
+        } else if (asked->values[word] != NULL) {
+            why = "given twice";
+        } else if (words[word].alone) {
+            why = value != NULL ? "takes no value" : NULL;
+            asked->values[word] = argv[at];
+        } else {
+            asked->values[word] = value != NULL ? value : at + 1 < argc ? argv[++at] : "";
+            why = asked->values[word][0] == '\0' ? "needs a value" : NULL;
+        }
+    }
+    if (why != NULL) {
+        (void)snprintf(detail->text, sizeof detail->text, "%.200s: %s", argv[at - 1], why);
+        return STATUS_INVALID;
+    }
+    return judge(asked, detail);
+}
+
+/* One mode, and nothing that means nothing with it. */
+static enum status judge(struct asked *asked, struct disk_detail *detail)
+{
+    while (asked->values[asked->mode] == NULL) {
+        asked->mode++;
+    }
+    for (unsigned word = 0; word < WORD_COUNT; word++) {
+        if (asked->values[word] != NULL && (words[word].modes & WITH(asked->mode)) == 0) {
+            (void)snprintf(detail->text, sizeof detail->text, "%s does not go with %s",
+                           words[word].name, words[asked->mode].name);
+            return STATUS_INVALID;
+        }
+    }
+    const char *floor = asked->values[WORD_TOKEN_FLOOR];
+    if (floor != NULL && !read_number(floor, &asked->token_floor)) {
+        (void)snprintf(detail->text, sizeof detail->text, "--token-floor: %s", RULE_TOKEN_FLOOR);
+        return STATUS_INVALID;
+    }
+    return STATUS_OK;
+}
+
+static bool read_number(const char *text, uint64_t *out_number)
+{
+    uint64_t number = 0;
+    for (const char *at = text; *at != '\0'; at++) {
+        if (*at < '0' || *at > '9' || __builtin_mul_overflow(number, 10u, &number) ||
+            __builtin_add_overflow(number, (uint64_t)(*at - '0'), &number)) {
+            return false;
+        }
+    }
+    *out_number = number;
+    return number <= TOKEN_FLOOR_MAX;
+}
+
+/* --- what is done */
+
+static enum status run(const struct asked *asked, struct findings *findings,
+                       struct disk_detail *detail)
+{
+    _Static_assert(sizeof detail->text >= SELF_TEST_WHY_LEN, "the reason fits");
+    bool makes_keys = asked->mode == WORD_RECOVER || asked->mode == WORD_RESTORE;
+    if (makes_keys && !self_test_openssl(false, detail->text)) {
+        return STATUS_INVALID;
+    }
+    if (asked->mode == WORD_RECOVER) {
+        return recover(asked, findings, detail);
+    }
+    if (asked->mode == WORD_RESTORE) {
+        return restore(asked, findings, detail);
+    }
+    return inspect(asked->values[WORD_INSPECT], findings, detail);
+}
+
+static enum status inspect(const char *path, struct findings *findings, struct disk_detail *detail)
+{
+    struct stat about = {0};
+    if (strcmp(path, STANDARD_INPUT) != 0 && stat(path, &about) != 0) {
+        return failed(detail, path);
+    }
+    if (!S_ISDIR(about.st_mode)) {
+        return inspect_snapshot(path, findings, detail);
+    }
+    struct recovery_found found;
+    enum status status = become_owner(path, detail);
+    if (status == STATUS_OK) {
+        status = recovery_look(path, &found, detail);
+    }
+    if (status == STATUS_OK) {
+        tell_directory(&found, findings);
+        tell_others("other_nodes", path, &found, findings);
+    }
+    return status;
+}
+
+static enum status recover(const struct asked *asked, struct findings *findings,
+                           struct disk_detail *detail)
+{
+    const char *dir = asked->values[WORD_RECOVER];
+    struct recovery_options options;
+    struct recovery_found found;
+    bool dry = asked->values[WORD_DRY_RUN] != NULL;
+    if (!dry && asked->values[WORD_CONFIRM] == NULL) {
+        (void)snprintf(detail->text, sizeof detail->text, "%s", WHY_CONFIRM);
+        return STATUS_INVALID;
+    }
+    uint64_t generation = 0;
+    enum status status = dry ? STATUS_OK : options_draw(asked, &options, detail);
+    if (status == STATUS_OK) {
+        status = become_owner(dir, detail);
+    }
+    if (status == STATUS_OK && !dry &&
+        left_behind_read(dir, &generation) == LEFT_BEHIND_OLDER) {
+        (void)snprintf(detail->text, sizeof detail->text, WHY_GOES_ON, generation);
+        return STATUS_BUSY;
+    }
+    if (status == STATUS_OK && !dry && asked->values[WORD_FORCE] == NULL) {
+        status = expect_quorum_lost(dir, detail);
+    }
+    if (status == STATUS_OK) {
+        status = dry ? recovery_look(dir, &found, detail)
+                     : recovery_recover(dir, &options, &found, detail);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    tell_others("left_behind", dir, &found, findings);
+    if (!dry && !left_behind_forget(dir)) {
+        return failed(detail, MARK_STAYS);
+    }
+    if (!dry) { /* what is there now, as a start will find it */
+        status = recovery_look(dir, &found, detail);
+    }
+    if (!dry && status == STATUS_OK) {
+        status = have_trust(dir, &found.cluster, detail);
+    }
+    if (status == STATUS_OK) {
+        tell_directory(&found, findings);
+        fields_add_bool(&findings->fields, "recovered", !dry);
+    }
+    if (status == STATUS_OK && dry) {
+        fields_add_u64(&findings->fields, "others_running", count_running(dir, &found));
+    }
+    return status;
+}
+
+/* Whoever recovers a node that was merely down makes all the others stop, and their table ends. The
+ * quorum is not lost either where this one has only to be started. */
+static enum status expect_quorum_lost(const char *dir, struct disk_detail *detail)
+{
+    struct recovery_found found;
+    struct disk_detail ignored;
+    if (recovery_look(dir, &found, &ignored) != STATUS_OK) {
+        return STATUS_OK; /* what is wrong the recovery says itself, or ends */
+    }
+    unsigned running = count_running(dir, &found);
+    unsigned with_this = running;
+    for (unsigned i = 0; i < found.voter_count; i++) {
+        with_this += found.voters[i] == found.node_id ? 1 : 0;
+    }
+    if (running == 0 || with_this < found.voter_count / 2 + 1) {
+        return STATUS_OK;
+    }
+    (void)snprintf(detail->text, sizeof detail->text, WHY_NOT_LOST, running, found.voter_count);
+    return STATUS_BUSY;
+}
+
+/* Of the other voters; takes a second for each that does not answer at all. */
+static unsigned count_running(const char *dir, const struct recovery_found *found)
+{
+    struct peers peers;
+    unsigned running = 0;
+    peers_init(&peers);
+    read_peers(dir, &peers);
+    for (unsigned i = 0; i < found->voter_count; i++) {
+        const struct peer *peer = peers_find(&peers, found->voters[i]);
+        bool other = found->voters[i] != found->node_id && peer != NULL;
+        running += other && knock(peer->address, KNOCK_MS) ? 1 : 0;
+    }
+    peers_deinit(&peers);
+    return running;
+}
+
+static enum status restore(const struct asked *asked, struct findings *findings,
+                           struct disk_detail *detail)
+{
+    const char *dir = asked->values[WORD_DATA];
+    struct config defaults;
+    node_config_init(&defaults);
+    dir = dir != NULL ? dir : defaults.data;
+    struct recovery_options options;
+    struct recovery_found found;
+    struct buf bytes;
+    buf_init(&bytes, SNAPSHOT_FILE_LEN_MAX);
+    enum status status = options_draw(asked, &options, detail);
+    if (status == STATUS_OK) { /* the file may be one that the owner of the directory can't read */
+        status = read_snapshot(asked->values[WORD_RESTORE], &bytes, detail);
+    }
+    if (status == STATUS_OK) {
+        status = become_owner(dir, detail);
+    }
+    struct credentials credentials;
+    credentials_init(&credentials);
+    if (status == STATUS_OK) {
+        uint64_t node_id = credentials_node_id(&credentials);
+        memcpy(options.random + RECOVERY_NODE_ID_AT, &node_id, sizeof node_id);
+        status = recovery_restore(dir, buf_slice(&bytes), &options, &found, detail);
+    }
+    if (status == STATUS_OK) {
+        status = save_trust(dir, &credentials, options.random, detail);
+    }
+    if (status == STATUS_OK && !left_behind_forget(dir)) { /* all else was emptied by hand */
+        status = failed(detail, MARK_STAYS);
+    }
+    credentials_deinit(&credentials);
+    buf_deinit(&bytes);
+    if (status == STATUS_OK) {
+        status = recovery_look(dir, &found, detail);
+    }
+    if (status == STATUS_OK) {
+        tell_directory(&found, findings);
+    }
+    return status;
+}
+
+/* A survivor that had become a voter a moment ago may not have been given the authority's key yet,
+ * and would let nobody in. Others join it anew in any case, so it may have an authority of its own.
+ * Without credentials the cluster speaks in clear. */
+static enum status have_trust(const char *dir, const struct cluster_identity *cluster,
+                              struct disk_detail *detail)
+{
+    char path[PATH_LEN];
+    bool absent = false;
+    struct buf text;
+    struct credentials credentials;
+    credentials_init(&credentials);
+    buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
+    CHECK(buf_reserve(&text, CREDENTIALS_TEXT_LEN_MAX) != NULL); /* one copy, to be wiped */
+    (void)snprintf(path, sizeof path, "%s/credentials", dir);
+    enum status status = small_file_read(path, &text, &absent);
+    if (status == STATUS_OK) {
+        status = credentials_read(buf_slice(&text), &credentials);
+    }
+    if (status == STATUS_OK && credentials.authority_key.len == 0) {
+        status = save_trust(dir, &credentials, cluster->id, detail);
+    } else if (status != STATUS_OK && !absent) {
+        (void)snprintf(detail->text, sizeof detail->text,
+                       "recovered, but %.200s can't be read: the node won't start with TLS", path);
+    }
+    credentials_wipe(&text);
+    credentials_deinit(&credentials);
+    return absent ? STATUS_OK : status;
+}
+
+/* The new cluster's own authority, also where its nodes are to speak without TLS. */
+static enum status save_trust(const char *dir, struct credentials *credentials,
+                              const uint8_t cluster_id[CLUSTER_ID_LEN], struct disk_detail *detail)
+{
+    char path[PATH_LEN];
+    struct certificate_subject self = {.node_id = credentials_node_id(credentials)};
+    memcpy(self.cluster_id, cluster_id, CLUSTER_ID_LEN);
+    credentials_found(credentials, &self, node_wall_s());
+    struct buf text;
+    buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
+    credentials_write(credentials, CREDENTIALS_PART_ALL, &text);
+    (void)snprintf(path, sizeof path, "%s/credentials", dir);
+    errno = small_file_replace(path, buf_slice(&text));
+    credentials_wipe(&text);
+    return errno == 0 ? STATUS_OK : failed(detail, path);
+}
+
+static enum status options_draw(const struct asked *asked, struct recovery_options *out_options,
+                                struct disk_detail *detail)
+{
+    bool by_hand = asked->values[WORD_TOKEN_FLOOR] != NULL;
+    *out_options = (struct recovery_options){
+        .token_floor = by_hand ? asked->token_floor : token_floor_now(),
+    };
+    if (!by_hand && out_options->token_floor == 0) {
+        (void)snprintf(detail->text, sizeof detail->text, "%s", TOKEN_FLOOR_REFUSED);
+        return STATUS_INVALID;
+    }
+    size_t len = sizeof out_options->random;
+    if (getrandom(out_options->random, len, 0) != (ssize_t)len) {
+        return failed(detail, "the kernel gave no random bytes");
+    }
+    return STATUS_OK;
+}
+
+/* Of the directory or, where that is still to be made, of the one that it will stand in. */
+static enum status become_owner(const char *dir, struct disk_detail *detail)
+{
+    struct stat about;
+    char parent[PATH_LEN];
+    if (geteuid() != 0) {
+        return STATUS_OK;
+    }
+    (void)snprintf(parent, sizeof parent, "%s", dir);
+    if (stat(dir, &about) != 0 && (errno != ENOENT || stat(dirname(parent), &about) != 0)) {
+        return failed(detail, dir);
+    }
+    if (about.st_uid != 0 &&
+        (setgroups(0, NULL) != 0 || setresgid(about.st_gid, about.st_gid, about.st_gid) != 0 ||
+         setresuid(about.st_uid, about.st_uid, about.st_uid) != 0)) {
+        return failed(detail, "can't become the owner of the directory");
+    }
+    return STATUS_OK;
+}
+
+/* --- snapshot files */
+
+static enum status read_snapshot(const char *path, struct buf *out, struct disk_detail *detail)
+{
+    int fd = strcmp(path, STANDARD_INPUT) == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
+                                               : open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t len = fd < 0 ? -1 : 1;
+    while (len > 0) {
+        uint8_t *room = buf_reserve(out, READ_LEN);
+        if (room == NULL) {
+            (void)close(fd);
+            (void)snprintf(detail->text, sizeof detail->text, "%.200s: too long for a snapshot",
+                           path);
+            return STATUS_CORRUPT;
+        }
+        do {
+            len = read(fd, room, READ_LEN);
+        } while (len < 0 && (errno == EINTR || (errno == EAGAIN && await_input(fd))));
+        buf_commit(out, len > 0 ? (size_t)len : 0);
+    }
+    enum status status = len < 0 ? failed(detail, path) : STATUS_OK;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return status;
+}
+
+/* Standard input may be inherited non-blocking. */
+static bool await_input(int fd)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, -1) >= 0 || errno == EINTR;
+}
+
+static enum status inspect_snapshot(const char *path, struct findings *findings,
+                                    struct disk_detail *detail)
+{
+    struct buf bytes;
+    struct fsm *fsm = NULL;
+    const struct hash_key none = {0}; /* nobody is kept waiting by keys that fall together */
+    uint32_t version = 0;
+    const char *why = "";
+    buf_init(&bytes, SNAPSHOT_FILE_LEN_MAX);
+    enum status status = read_snapshot(path, &bytes, detail);
+    if (status == STATUS_OK) {
+        status = snapshot_decode(buf_slice(&bytes), &none, &fsm, &version, &why);
+        if (status == STATUS_INCOMPATIBLE) {
+            (void)snprintf(detail->text, sizeof detail->text,
+                           "%.200s: format version %u, this program knows version %u", path,
+                           (unsigned)version, FORMAT_VERSION);
+        } else if (status != STATUS_OK) {
+            (void)snprintf(detail->text, sizeof detail->text, "%.200s: %s", path, why);
+        }
+    }
+    if (status == STATUS_OK) {
+        struct fields *out = &findings->fields;
+        struct fsm_stats stats;
+        fsm_stats(fsm, &stats);
+        fields_add_u64(out, "format_version", version);
+        fields_add_u64(out, "bytes", bytes.len);
+        tell_cluster(fsm_identity(fsm), findings);
+        fields_add_u64(out, "index", fsm_index(fsm));
+        fields_add_u64(out, "clock_ms", fsm_clock_ms(fsm));
+        fields_add_u64(out, "token", fsm_token(fsm));
+        fields_add_u64(out, "leases_own", stats.leases_own);
+        fields_add_u64(out, "leases_del", stats.leases_del);
+        fields_add_u64(out, "tombstones", stats.tombstones);
+        fields_add_u64(out, "namespaces", stats.namespaces);
+    }
+    fsm_destroy(fsm);
+    buf_deinit(&bytes);
+    return status;
+}
+
+/* --- what people are told */
+
+static void tell_directory(const struct recovery_found *found, struct findings *findings)
+{
+    struct fields *out = &findings->fields;
+    tell_cluster(&found->cluster, findings);
+    fields_add_id(out, "node_id", found->node_id);
+    fields_add_u64(out, "term", found->term);
+    fields_add_u64(out, "index", found->index);
+    fields_add_u64(out, "token", found->token);
+    fields_add_u64(out, "leases", found->leases);
+    fields_add_u64(out, "files_mended", found->repairs);
+    if (found->incomplete) {
+        fields_add_bool(out, "log_incomplete", true);
+    }
+}
+
+/* Named as in the status of a node. */
+static void tell_cluster(const struct cluster_identity *cluster, struct findings *findings)
+{
+    char id[2 * CLUSTER_ID_LEN + 1];
+    for (size_t i = 0; i < CLUSTER_ID_LEN; i++) {
+        (void)snprintf(id + 2 * i, 3, "%02x", cluster->id[i]);
+    }
+    fields_add_text(&findings->fields, "cluster_id", id);
+    fields_add_u64(&findings->fields, "generation", cluster->generation);
+}
+
+/* The other voters. Where there are none, as after a recovery, whoever was known here: what was
+ * left behind is among them. */
+static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
+                        struct findings *findings)
+{
+    struct peers peers;
+    peers_init(&peers);
+    read_peers(dir, &peers);
+    findings->nodes_name = name;
+    for (unsigned i = 0; i < found->voter_count; i++) {
+        const struct peer *peer = peers_find(&peers, found->voters[i]);
+        if (found->voters[i] != found->node_id) {
+            fields_add_id(&findings->nodes, "node_id", found->voters[i]);
+            fields_add_text(&findings->nodes, "address", peer == NULL ? "" : peer->address);
+        }
+    }
+    for (uint32_t i = 0; i < peers.count && found->voter_count <= 1; i++) {
+        fields_add_id(&findings->nodes, "node_id", peers.items[i].id);
+        fields_add_text(&findings->nodes, "address", peers.items[i].address);
+    }
+    peers_deinit(&peers);
+}
+
+/* A hint and no more: without it addresses are missing. */
+static void read_peers(const char *dir, struct peers *peers)
+{
+    char path[PATH_LEN];
+    struct buf text;
+    bool absent = false;
+    buf_init(&text, PEERS_FILE_LEN_MAX);
+    (void)snprintf(path, sizeof path, "%s/peers", dir);
+    if (small_file_read(path, &text, &absent) == STATUS_OK) {
+        (void)!peers_decode(peers, buf_slice(&text));
+    }
+    buf_deinit(&text);
+}
+
+static enum status failed(struct disk_detail *detail, const char *what)
+{
+    (void)snprintf(detail->text, sizeof detail->text, "%.200s: %s", what, strerror(errno));
+    return STATUS_IO;
+}
+
+static enum node_exit exit_of(enum status status)
+{
+    if (status == STATUS_OK) {
+        return NODE_EXIT_STOPPED;
+    }
+    if (status == STATUS_INVALID) {
+        return NODE_EXIT_CONFIG;
+    }
+    /* A full disk wants room; what may be there and may not wants a look: nothing is damaged. */
+    return status == STATUS_DISK_FULL || status == STATUS_UNKNOWN ? NODE_EXIT_FAILED
+                                                                  : NODE_EXIT_REFUSED;
+}

@@ -1,0 +1,21 @@
+/* What tenured does to files while no node runs on them:
+ *
+ *   --inspect PATH   what a data directory or a snapshot file holds
+ *   --recover DIR    go on as a cluster of one after the loss of a quorum
+ *   --restore FILE   begin a new cluster with a snapshot, in the directory of --data
+ *
+ * `tenure` has commands for them, and executes tenured. */
+#ifndef NODE_SERVER_OFFLINE_H_
+#define NODE_SERVER_OFFLINE_H_
+
+#include <stdbool.h>
+
+#include "node/server/node.h"
+
+/* Does this command line name one of them? */
+bool offline_asked(int argc, char **argv);
+
+/* Do it and say what was found, or why not: with exit codes as a node that starts there. */
+enum node_exit offline_run(int argc, char **argv);
+
+#endif

@@ -1,0 +1,129 @@
+/* Values are numbers, flags, ids and addresses; only reasons name paths, which may hold anything.
+ */
+#include "node/server/offline_report.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+#include "node/config/config.h"
+
+#define NODE_ROW_LEN   2u
+#define JSON_EXACT_MAX (1ull << 53) /* the integers that a double holds exactly */
+
+static void print_value(const struct proto_field *field, bool json);
+static void print_nodes(const struct findings *findings);
+static void print_text(FILE *out, struct slice text, bool json);
+
+void findings_init(struct findings *findings, bool json)
+{
+    *findings = (struct findings){.json = json};
+    fields_init(&findings->fields);
+    fields_init(&findings->nodes);
+}
+
+void findings_deinit(struct findings *findings)
+{
+    fields_deinit(&findings->fields);
+    fields_deinit(&findings->nodes);
+}
+
+bool findings_print(const struct findings *findings)
+{
+    const struct fields *fields = &findings->fields;
+    for (uint32_t i = 0; i < fields->count; i++) {
+        const struct proto_field *field = &fields->items[i];
+        int len = (int)field->name.len;
+        printf(findings->json ? "%s\"%.*s\": " : "%s%.*s: ",
+               !findings->json ? ""
+               : i == 0        ? "{"
+                               : ", ",
+               len, (const char *)field->name.base);
+        print_value(field, findings->json);
+        printf("%s", findings->json ? "" : "\n");
+    }
+    if (findings->nodes_name != NULL) {
+        print_nodes(findings);
+    }
+    printf("%s", findings->json ? "}\n" : "");
+    return fflush(stdout) == 0;
+}
+
+bool findings_refuse(bool json, enum status status, const char *why)
+{
+    /* A reason repeats the wrong argument, which may be a join token. */
+    const char *token = strstr(why, CONFIG_TOKEN_START);
+    struct slice shown = slice_text(why);
+    char cut[256];
+    if (token != NULL) {
+        (void)snprintf(cut, sizeof cut, "%.*sa join token does not belong here", (int)(token - why),
+                       why);
+        shown = slice_text(cut);
+    }
+    (void)fprintf(stderr, "tenured: ");
+    print_text(stderr, shown, false);
+    (void)fprintf(stderr, "\n");
+    if (json) {
+        printf("{\"error\": {\"code\": \"%s\", \"status\": \"%s\", \"message\": ",
+               api_error_name(status_api_error(status)), status_name(status));
+        print_text(stdout, shown, true);
+        printf("}}\n");
+    }
+    return fflush(stdout) == 0;
+}
+
+static void print_value(const struct proto_field *field, bool json)
+{
+    switch (field->kind) {
+    case PROTO_VALUE_KIND_U64:
+        /* As the command line has it: beyond what JSON's readers hold exactly, a text. */
+        printf(json && field->number > JSON_EXACT_MAX ? "\"%" PRIu64 "\"" : "%" PRIu64,
+               field->number);
+        return;
+    case PROTO_VALUE_KIND_BOOL:
+        printf("%s", json ? (field->number != 0 ? "true" : "false")
+                          : (field->number != 0 ? "yes" : "no"));
+        return;
+    case PROTO_VALUE_KIND_TEXT:
+        print_text(stdout, field->text, json);
+        return;
+    }
+    CHECK(false);
+}
+
+static void print_nodes(const struct findings *findings)
+{
+    const struct fields *nodes = &findings->nodes;
+    CHECK(nodes->count % NODE_ROW_LEN == 0);
+    if (findings->json) {
+        printf(", \"%s\": [", findings->nodes_name);
+    }
+    for (uint32_t i = 0; i < nodes->count; i += NODE_ROW_LEN) {
+        const struct proto_field *row = &nodes->items[i];
+        if (findings->json) {
+            printf("%s{\"node_id\": ", i == 0 ? "" : ", ");
+            print_text(stdout, row[0].text, true);
+            printf(", \"address\": ");
+            print_text(stdout, row[1].text, true);
+            printf("}");
+        } else {
+            printf("%s: ", findings->nodes_name);
+            print_text(stdout, row[0].text, false);
+            printf(" ");
+            print_text(stdout, row[1].text, false);
+            printf("\n");
+        }
+    }
+    printf("%s", findings->json ? "]" : "");
+}
+
+static void print_text(FILE *out, struct slice text, bool json)
+{
+    (void)fprintf(out, "%s", json ? "\"" : "");
+    for (size_t i = 0; i < text.len; i++) {
+        char shown = (char)(text.base[i] >= 0x20 && text.base[i] < 0x7f ? text.base[i] : '?');
+        (void)fprintf(out, json && (shown == '"' || shown == '\\') ? "\\%c" : "%c", shown);
+    }
+    (void)fprintf(out, "%s", json ? "\"" : "");
+}

@@ -1,0 +1,565 @@
+/* What a node says of itself: greeting, status, metrics. Names are part of the API and
+ * listed in docs/operations.md; units stand in the names. */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fsm/base/units.h"
+#include "node/server/node_internal.h"
+
+struct census {
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count;
+    unsigned voters;
+    unsigned voters_up; /* that a majority can be made of */
+    unsigned standbys;
+    uint64_t voter_lag_max; /* on the leader: entries that the last of the voters lacks */
+};
+
+/* Whether writes through this node can be expected to work, and whose fault it is if not. */
+struct diagnosis {
+    const char *name;   /* for programs, such as doctor; docs/operations.md lists them */
+    const char *reason; /* NULL: they can */
+};
+
+struct metric_row {
+    const char *name;
+    uint64_t value;
+};
+
+static void add_metrics(const struct metric_row *rows, size_t count, struct fields *out);
+static void add_traffic_metrics(const struct node *node, struct fields *out);
+static void add_request_metrics(const struct node *node, struct fields *out);
+static void add_raft_metrics(const struct node *node, struct fields *out);
+static void take_census(const struct node *node, const struct replica_view *view,
+                        struct census *out_census);
+static void add_identity(const struct node *node, const struct replica_view *view,
+                         struct fields *out);
+static uint64_t voters_designed(const struct node *node);
+static void add_health(const struct node *node, const struct replica_view *view,
+                       struct fields *out);
+static void add_health_metrics(const struct node *node, struct fields *out);
+static bool is_ready(const struct node *node);
+static unsigned redundancy_left(const struct census *census);
+static bool is_degraded(const struct node *node, const struct census *census);
+static void add_table(const struct node *node, struct fields *out);
+static void add_agreement(const struct node *node, struct fields *out);
+static enum agreement_verdict verdict_of(const struct node *node);
+static const char *state_name(const struct node *node, const struct replica_view *view);
+static const char *why_not_sound(const struct node *node);
+static const char *why_outside(const struct node *node);
+static struct diagnosis diagnose(const struct node *node, const struct replica_view *view,
+                                 const struct dispatch_health *health, const struct census *census);
+static struct diagnosis diagnose_no_leader(const struct node *node,
+                                           const struct dispatch_health *health);
+
+void node_report_hello(void *ctx, struct fields *out_fields)
+{
+    const struct node *node = ctx;
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    fields_add_text(out_fields, "version", TENURE_VERSION);
+    fields_add_u64(out_fields, "protocol", PROTOCOL_VERSION);
+    add_identity(node, &view, out_fields);
+}
+
+void node_report_status(void *ctx, struct fields *out_fields)
+{
+    struct node *node = ctx;
+    node_tell_stall(node); /* the question may have waited in it */
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    fields_add_text(out_fields, "version", TENURE_VERSION);
+    fields_add_u64(out_fields, "protocol", PROTOCOL_VERSION);
+    add_identity(node, &view, out_fields);
+    fields_add_text(out_fields, "name", node->config.name);
+    fields_add_text(out_fields, "address", links_address(node->links));
+    fields_add_u64(out_fields, "pid", (uint64_t)getpid());
+    fields_add_u64(out_fields, "uptime_ms",
+                   ns_to_ms_floor(loop_now_ns(node->loop) - node->start_ns));
+    add_health(node, &view, out_fields);
+    fields_add_u64(out_fields, "term", view.term);
+    fields_add_u64(out_fields, "commit_index", view.commit_index);
+    fields_add_u64(out_fields, "applied_index", view.applied_index);
+    fields_add_u64(out_fields, "last_index", view.last_index);
+    fields_add_u64(out_fields, "clock_lost_ms", view.clock_lost_ms);
+    fields_add_bool(out_fields, "tls", node_config_sealed(&node->config));
+    if (node_config_sealed(&node->config)) {
+        if (node->credentials.certificate.len > 0) {
+            fields_add_u64(out_fields, "certificate_left_s", node_certificate_left_s(node));
+        }
+        fields_add_u64(out_fields, "trust_version", node->credentials.trust_version);
+    }
+    char key[NODE_KEY_MARK_LEN];
+    node_gossip_key(node, key);
+    fields_add_text(out_fields, "gossip_key", key);
+    fields_add_bool(out_fields, "insecure_network", node->config.insecure_network);
+    node_report_members_status(node, out_fields);
+    struct service_stats service;
+    service_stats(node->service, &service);
+    fields_add_u64(out_fields, "owners_shared", service.owners_shared);
+    fields_add_text(out_fields, "owner_shared", service.owner_shared);
+    add_table(node, out_fields);
+    node_warnings_status(node, out_fields);
+}
+
+void node_report_metrics(void *ctx, struct fields *out_fields)
+{
+    struct node *node = ctx;
+    node_tell_stall(node);
+    add_health_metrics(node, out_fields);
+    add_traffic_metrics(node, out_fields);
+    add_request_metrics(node, out_fields);
+    add_raft_metrics(node, out_fields);
+    node_report_members_metrics(node, out_fields);
+    node_warnings_metrics(node, out_fields);
+}
+
+void node_log_agreement(struct node *node)
+{
+    const struct agreement *agreement = dispatch_agreement(node->dispatch);
+    const struct agreement_finding *finding = &agreement->finding;
+    if (finding->verdict != node->verdict) {
+        node->verdict = finding->verdict;
+        bool sound = finding->verdict == AGREEMENT_VERDICT_EQUAL;
+        LOG_EVENT(node->log, sound ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
+                  sound ? "state_agrees" : "quarantined", log_u64("index", finding->index),
+                  log_id("digest_of_most", finding->digest), log_u64("heard", finding->heard),
+                  log_text("why", sound ? "" : why_not_sound(node)));
+    }
+    if (agreement->differing_index != node->differing_index) {
+        node->differing_index = agreement->differing_index;
+        LOG_EVENT(node->log, LOG_LEVEL_WARN, "digest_differs",
+                  log_id("peer", agreement->differing_id),
+                  log_u64("index", agreement->differing_index));
+    }
+}
+
+const char *node_role_name(enum replica_member_role role)
+{
+    switch (role) {
+    case REPLICA_MEMBER_ROLE_NONE:
+        return "none";
+    case REPLICA_MEMBER_ROLE_SPARE:
+        return "spare";
+    case REPLICA_MEMBER_ROLE_STANDBY:
+        return "standby";
+    case REPLICA_MEMBER_ROLE_VOTER:
+        return "voter";
+    }
+    return "none";
+}
+
+static void add_metrics(const struct metric_row *rows, size_t count, struct fields *out)
+{
+    for (size_t i = 0; i < count; i++) {
+        fields_add_u64(out, rows[i].name, rows[i].value);
+    }
+}
+
+static void add_traffic_metrics(const struct node *node, struct fields *out)
+{
+    struct api_stats api;
+    api_stats(node->api, &api);
+    struct link_stats links;
+    link_stats(node->links, &links);
+    struct log_stats log;
+    log_stats(node->log, &log);
+    const struct metric_row rows[] = {
+        {"tenure_api_connections", api.connections},
+        {"tenure_api_connections_accepted_total", api.connections_accepted},
+        {"tenure_api_connections_refused_total", api.connections_refused},
+        {"tenure_api_connections_unread_total", api.unread},
+        {"tenure_api_messages_total", api.messages},
+        {"tenure_api_messages_refused_total", api.refused},
+        {"tenure_api_input_bytes", api.input_len},
+        {"tenure_api_kept_bytes", api.kept_len},
+        {"tenure_link_up", links.up},
+        {"tenure_link_accepted_total", links.accepted},
+        {"tenure_link_dialled_total", links.dialled},
+        {"tenure_link_refused_total", links.refused},
+        {"tenure_link_malformed_total", links.malformed},
+        {"tenure_link_frames_dropped_total", links.dropped},
+        {"tenure_link_sent_bytes_total", links.bytes_sent},
+        {"tenure_link_received_bytes_total", links.bytes_received},
+        {"tenure_certificate_left_seconds", node_certificate_left_s(node)},
+        {"tenure_log_lines_total", log.lines},
+        {"tenure_log_lines_suppressed_total", log.suppressed},
+        {"tenure_log_lines_dropped_total", log.dropped},
+    };
+    add_metrics(rows, sizeof rows / sizeof rows[0], out);
+}
+
+static void add_request_metrics(const struct node *node, struct fields *out)
+{
+    struct service_stats service;
+    service_stats(node->service, &service);
+    struct dispatch_stats dispatch;
+    dispatch_stats(node->dispatch, &dispatch);
+    const struct metric_row rows[] = {
+        {"tenure_calls_total", service.calls},
+        {"tenure_calls_invalid_total", service.invalid},
+        {"tenure_calls_denied_total", service.denied},
+        {"tenure_calls_in_flight", service.in_flight},
+        {"tenure_calls_unknown_total", dispatch.calls_unknown},
+        {"tenure_calls_unavailable_total", dispatch.calls_unavailable},
+        {"tenure_forwards_sent_total", dispatch.forwards_sent},
+        {"tenure_forwards_received_total", dispatch.forwards_received},
+        {"tenure_forwards_refused_total", dispatch.forwards_refused},
+        {"tenure_resubmissions_total", dispatch.resubmissions},
+        {"tenure_settles_total", dispatch.settles},
+        {"tenure_settling", dispatch.settling},
+        {"tenure_origins_opened_total", dispatch.origins},
+        {"tenure_waiting", dispatch.waiters.waiting},
+        {"tenure_waiting_submissions_total", dispatch.waiters.submissions},
+        {"tenure_waiting_in_vain_total", dispatch.waiters.in_vain},
+        {"tenure_watching", dispatch.watchers.watchers},
+        {"tenure_watch_history_changes", dispatch.watchers.history},
+        {"tenure_watch_history_bytes", dispatch.watchers.history_len},
+        {"tenure_watch_changes_total", dispatch.watchers.changes},
+        {"tenure_watch_lists_again_total", dispatch.watchers.lists_again},
+        {"tenure_watch_slow_total", dispatch.watchers.slow},
+        {"tenure_reads_total", dispatch.reads},
+        {"tenure_reads_waited_for_due_total", dispatch.reads_waited_due},
+    };
+    add_metrics(rows, sizeof rows / sizeof rows[0], out);
+}
+
+static void add_raft_metrics(const struct node *node, struct fields *out)
+{
+    struct replica_stats raft;
+    replica_stats(node->replica, &raft);
+    const struct metric_row rows[] = {
+        {"tenure_raft_entries_appended_total", raft.entries_appended},
+        {"tenure_raft_entries_applied_total", raft.entries_applied},
+        {"tenure_raft_commands_applied_total", raft.commands_applied},
+        {"tenure_raft_stamps_total", raft.stamps},
+        {"tenure_raft_read_rounds_total", raft.read_rounds},
+        {"tenure_raft_snapshots_taken_total", raft.snapshots_taken},
+        {"tenure_raft_snapshots_sent_total", raft.snapshots_sent},
+        {"tenure_raft_snapshots_installed_total", raft.snapshots_installed},
+        {"tenure_raft_snapshots_damaged_total", raft.snapshots_damaged},
+        {"tenure_raft_snapshots_rejected_total", raft.snapshots_rejected},
+        {"tenure_raft_elections_won_total", raft.elections},
+        {"tenure_raft_messages_sent_total", raft.messages_sent},
+        {"tenure_raft_messages_received_total", raft.messages_received},
+        {"tenure_raft_messages_refused_total", raft.messages_refused},
+        {"tenure_raft_guard_cures_total", raft.guard_cures},
+        {"tenure_digest_comparisons_total", dispatch_agreement(node->dispatch)->findings},
+        {"tenure_digest_differs", verdict_of(node) == AGREEMENT_VERDICT_EQUAL ? 0 : 1},
+        {"tenure_raft_batch_commands_max", raft.batch_len_max},
+        {"tenure_disk_write_last_us", raft.disk_write_last_us},
+        {"tenure_disk_write_max_us", raft.disk_write_max_us},
+    };
+    add_metrics(rows, sizeof rows / sizeof rows[0], out);
+}
+
+/* The leader knows which voters keep up, and reports that. A follower adds what it sees itself. */
+static void take_census(const struct node *node, const struct replica_view *view,
+                        struct census *out_census)
+{
+    *out_census = (struct census){0};
+    out_census->count = node_configuration(node, out_census->members);
+    struct dispatch_health health;
+    dispatch_health(node->dispatch, &health);
+    for (unsigned i = 0; i < out_census->count; i++) {
+        const struct replica_member *member = &out_census->members[i];
+        bool self = member->id == view->node_id;
+        bool up = self ? !health.behind : links_peer_up(node->links, member->id);
+        if (member->role == REPLICA_MEMBER_ROLE_VOTER) {
+            uint64_t lag = sub_or_zero_u64(view->last_index, member->match_index);
+            if (view->leader && !self) {
+                out_census->voter_lag_max = max_u64(out_census->voter_lag_max, lag);
+            }
+            out_census->voters++;
+            out_census->voters_up += up ? 1 : 0;
+        } else if (member->role == REPLICA_MEMBER_ROLE_STANDBY) {
+            out_census->standbys++;
+        }
+    }
+    uint64_t reported_up = sub_or_zero_u64(out_census->voters, health.voters_missing);
+    out_census->voters_up = (unsigned)min_u64(out_census->voters_up, reported_up);
+    unsigned voters_up = dispatch_voters_up(node->dispatch);
+    out_census->voters_up = voters_up > 0 ? voters_up : out_census->voters_up;
+}
+
+static void add_identity(const struct node *node, const struct replica_view *view,
+                         struct fields *out)
+{
+    (void)node;
+    char cluster[2 * CLUSTER_ID_LEN + 1];
+    for (unsigned i = 0; i < CLUSTER_ID_LEN; i++) {
+        (void)snprintf(cluster + (size_t)2 * i, 3, "%02x", view->identity.id[i]);
+    }
+    bool born = view->state != REPLICA_STATE_EMPTY;
+    fields_add_text(out, "cluster_id", born ? cluster : "");
+    fields_add_u64(out, "generation", view->identity.generation);
+    if (born) {
+        fields_add_id(out, "node_id", view->node_id);
+    } else {
+        fields_add_text(out, "node_id", "");
+    }
+}
+
+/* As the cluster was born, not as this node is configured; a node whose table is not born yet has
+ * nothing else to show. */
+static uint64_t voters_designed(const struct node *node)
+{
+    const struct fsm *fsm = replica_fsm(node->replica);
+    return fsm != NULL && fsm_born(fsm) ? fsm_settings(fsm)->voters_wanted : node->config.voters;
+}
+
+static void add_health(const struct node *node, const struct replica_view *view,
+                       struct fields *out)
+{
+    struct dispatch_view known;
+    dispatch_view(node->dispatch, &known);
+    struct dispatch_health health;
+    dispatch_health(node->dispatch, &health);
+    struct census census;
+    take_census(node, view, &census);
+    const char *unsound = why_not_sound(node);
+    const char *outside = why_outside(node);
+    bool waits = view->state == REPLICA_STATE_EMPTY && outside != NULL;
+    struct diagnosis diagnosis = unsound != NULL ? (struct diagnosis){"local", unsound}
+                                 : waits         ? (struct diagnosis){"local", outside}
+                                                 : diagnose(node, view, &health, &census);
+    const char *reason = diagnosis.reason;
+    bool reads = view->disk_full || (known.ready && health.commit_stalled);
+    const char *role = node_role_name(view->role);
+    if (known.spare || (view->role == REPLICA_MEMBER_ROLE_NONE && node->admitted)) {
+        role = "spare"; /* no log says so; the leader does */
+    }
+    fields_add_text(out, "role", role);
+    fields_add_text(out, "state", state_name(node, view));
+    if (known.leader_id == 0) {
+        fields_add_text(out, "leader_id", "");
+    } else {
+        fields_add_id(out, "leader_id", known.leader_id);
+    }
+    fields_add_bool(out, "live", true);
+    fields_add_bool(out, "ready", is_ready(node));
+    fields_add_bool(out, "read", reason == NULL || (reads && unsound == NULL));
+    fields_add_bool(out, "write", reason == NULL);
+    /* Who is not let in may be served all the same, by the leader. */
+    const char *told = reason != NULL ? reason : outside;
+    fields_add_text(out, "reason", told == NULL ? "" : told);
+    fields_add_bool(out, "members_full", node_cluster_is_full(node));
+    fields_add_u64(out, "voters_designed", voters_designed(node));
+    fields_add_u64(out, "voters", census.voters);
+    fields_add_u64(out, "voters_up", census.voters_up);
+    fields_add_u64(out, "standbys", census.standbys);
+    fields_add_u64(out, "redundancy_left", redundancy_left(&census));
+    fields_add_bool(out, "degraded", is_degraded(node, &census));
+    fields_add_text(out, "diagnosis", diagnosis.name);
+    fields_add_u64(out, "lag_entries", health.lag_entries);
+    fields_add_u64(out, "lag_ms", health.lag_ms);
+}
+
+static void add_health_metrics(const struct node *node, struct fields *out)
+{
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    struct dispatch_health health;
+    dispatch_health(node->dispatch, &health);
+    struct dispatch_stats dispatch;
+    dispatch_stats(node->dispatch, &dispatch);
+    struct census census;
+    take_census(node, &view, &census);
+    const struct metric_row rows[] = {
+        {"tenure_ready", is_ready(node) ? 1 : 0},
+        {"tenure_has_leader", health.leader_id != 0 ? 1 : 0},
+        {"tenure_lag_entries", health.lag_entries},
+        {"tenure_lag_ms", health.lag_ms},
+        {"tenure_voter_lag_entries_max", census.voter_lag_max},
+        {"tenure_voters", census.voters},
+        {"tenure_voters_up", census.voters_up},
+        {"tenure_redundancy_left", redundancy_left(&census)},
+        {"tenure_degraded", is_degraded(node, &census) ? 1 : 0},
+        {"tenure_connectivity_transfers_total", dispatch.connectivity_transfers},
+    };
+    add_metrics(rows, sizeof rows / sizeof rows[0], out);
+}
+
+/* A node that is shutting down is about to refuse calls. */
+static bool is_ready(const struct node *node)
+{
+    struct dispatch_view known;
+    dispatch_view(node->dispatch, &known);
+    return known.ready && node->phase == NODE_PHASE_RUNNING;
+}
+
+/* How many more voters may fail before no majority is left. */
+static unsigned redundancy_left(const struct census *census)
+{
+    unsigned majority = census->voters / 2 + 1;
+    return census->voters_up > majority ? census->voters_up - majority : 0;
+}
+
+/* A node without the configuration can't judge. */
+static bool is_degraded(const struct node *node, const struct census *census)
+{
+    return census->count > 0 &&
+           (census->voters < voters_designed(node) || census->voters_up < census->voters);
+}
+
+static void add_table(const struct node *node, struct fields *out)
+{
+    const struct fsm *fsm = replica_fsm(node->replica);
+    if (fsm == NULL) {
+        return;
+    }
+    struct fsm_stats stats;
+    fsm_stats(fsm, &stats);
+    char digest[17];
+    (void)snprintf(digest, sizeof digest, "%016llx", (unsigned long long)fsm_digest(fsm));
+    struct dispatch_view known;
+    dispatch_view(node->dispatch, &known);
+    fields_add_u64(out, "format", fsm_format(fsm));
+    fields_add_u64(out, "format_common", known.format);
+    fields_add_text(out, "digest", digest);
+    fields_add_u64(out, "digest_index", fsm_index(fsm));
+    add_agreement(node, out);
+    fields_add_u64(out, "clock_ms", fsm_clock_ms(fsm));
+    if (fsm_born(fsm)) {
+        fields_add_u64(out, "state_lost_ago_ms", fsm_clock_ms(fsm) - fsm_lost_ms(fsm));
+    }
+    fields_add_u64(out, "token", fsm_token(fsm));
+    fields_add_u64(out, "leases_own", stats.leases_own);
+    fields_add_u64(out, "leases_del", stats.leases_del);
+    fields_add_u64(out, "tombstones", stats.tombstones);
+    fields_add_u64(out, "owners", stats.owners);
+    fields_add_u64(out, "origins", stats.origins);
+    fields_add_u64(out, "outcomes_unconfirmed", stats.outcomes);
+    fields_add_u64(out, "table_bytes", stats.memory_len);
+}
+
+/* Index 0: nothing was compared yet. */
+static void add_agreement(const struct node *node, struct fields *out)
+{
+    const struct agreement_finding *finding = &dispatch_agreement(node->dispatch)->finding;
+    uint64_t ago_ns = sub_or_zero_u64(loop_now_ns(node->loop), finding->at_ns);
+    fields_add_bool(out, "digest_equal", finding->verdict == AGREEMENT_VERDICT_EQUAL);
+    fields_add_u64(out, "digest_compared_index", finding->index);
+    fields_add_u64(out, "digest_compared_ago_ms", finding->index == 0 ? 0 : ns_to_ms_floor(ago_ns));
+}
+
+static enum agreement_verdict verdict_of(const struct node *node)
+{
+    return dispatch_agreement(node->dispatch)->finding.verdict;
+}
+
+static const char *state_name(const struct node *node, const struct replica_view *view)
+{
+    switch (view->state) {
+    case REPLICA_STATE_EMPTY:
+        return "empty";
+    case REPLICA_STATE_RUNNING:
+        if (verdict_of(node) == AGREEMENT_VERDICT_DIFFERS) {
+            return "quarantined";
+        }
+        return view->leader ? "leader" : "follower";
+    case REPLICA_STATE_FAILED:
+        return "failed";
+    case REPLICA_STATE_CLOSED:
+        return "closed";
+    }
+    return "closed";
+}
+
+/* NULL while the state here may be believed. */
+static const char *why_not_sound(const struct node *node)
+{
+    switch (verdict_of(node)) {
+    case AGREEMENT_VERDICT_EQUAL:
+        return NULL;
+    case AGREEMENT_VERDICT_DIFFERS:
+        return "this node's state differs from the majority's";
+    case AGREEMENT_VERDICT_SPLIT:
+        return "the voters' states differ and no majority agrees";
+    }
+    return NULL;
+}
+
+/* What this node waits for to be let into its cluster, or NULL. */
+static const char *why_outside(const struct node *node)
+{
+    const char *refusal = node_why_refused(node);
+    return node->kept_out      ? NODE_WHY_FULL
+           : !node->unanswered ? NULL
+           : refusal != NULL   ? refusal
+                               : "no member of a cluster answers where this node was told to join";
+}
+
+static struct diagnosis diagnose(const struct node *node, const struct replica_view *view,
+                                 const struct dispatch_health *health, const struct census *census)
+{
+    if (view->state == REPLICA_STATE_EMPTY) {
+        return (struct diagnosis){"local", "this node belongs to no cluster yet"};
+    }
+    if (view->state != REPLICA_STATE_RUNNING) {
+        return (struct diagnosis){"local", "this node has stopped"};
+    }
+    if (node->phase != NODE_PHASE_RUNNING) {
+        return (struct diagnosis){"local", "this node is shutting down"};
+    }
+    if (view->transferring) {
+        return (struct diagnosis){"electing", "leadership is being handed over"};
+    }
+    if (health->leader_id == 0) {
+        return diagnose_no_leader(node, health);
+    }
+    if (view->leader && !view->serving) {
+        return (struct diagnosis){"commit_stalled",
+                                  "the leader has not committed an entry of its term yet"};
+    }
+    if (view->leader && census->voters_up < census->voters / 2 + 1) {
+        return (struct diagnosis){"commit_stalled",
+                                  "no majority of the voters is reachable and can write"};
+    }
+    if (view->disk_full) {
+        return (struct diagnosis){view->append_refused ? "commit_stalled" : "local", "disk full"};
+    }
+    if (health->commit_stalled) {
+        return (struct diagnosis){"commit_stalled", "the leader cannot commit"};
+    }
+    return is_ready(node) ? (struct diagnosis){"ok", NULL}
+                          : (struct diagnosis){"behind", "not caught up with the leader yet"};
+}
+
+/* Silence proves nothing: the voters that this node does not hear may have a leader. So a quorum
+ * counts as lost only if too many voters are evidently not running. */
+static struct diagnosis diagnose_no_leader(const struct node *node,
+                                           const struct dispatch_health *health)
+{
+    const char *no_leader = "no leader is known";
+    if (health->leader_of_peers != 0) {
+        return (struct diagnosis){"cut_off", "this node is cut off from the leader"};
+    }
+    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct members_view view = {0};
+    if (node->gossips) {
+        node_see_members(node, seats, &view);
+    }
+    unsigned voters = 0;
+    unsigned leaderless = 0;
+    unsigned stopped = 0;
+    for (unsigned i = 0; i < view.seat_count; i++) {
+        uint64_t id = seats[i].id;
+        if (seats[i].role != ROLE_VOTER) {
+            continue;
+        }
+        const struct swim_member *known = swim_find(view.swim, id);
+        bool gossips = known != NULL && known->heard && known->answers;
+        voters++;
+        if (id == view.self_id || dispatch_peer_is_leaderless(node->dispatch, id)) {
+            leaderless++;
+        } else if (links_peer_stopped(node->links, id) && !gossips) {
+            stopped++;
+        }
+    }
+    unsigned majority = voters / 2 + 1;
+    bool lost = stopped > 0 && voters - stopped < majority;
+    const char *name = leaderless >= majority ? "electing" : lost ? "no_quorum" : "unknown";
+    return (struct diagnosis){name, no_leader};
+}

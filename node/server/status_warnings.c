@@ -1,0 +1,190 @@
+/* Warnings: standing problems of this node that an operator has to see to.
+ *
+ * Each row of the table names a problem, the function that detects it, and the remedy. The
+ * functions are called whenever status or metrics are requested, so a warning ends with its cause.
+ * `tenure doctor` prints whatever warnings it finds in the status; it needs no rule for each. The
+ * part of the node that has the problem writes the log line. */
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+#include "node/server/node_internal.h"
+
+#define WHAT_LEN  512u
+#define NAMES_LEN 512u
+
+struct warning {
+    const char *name;
+    const char *what_field;
+    const char *advice_field;
+    const char *metric;
+    /* True while the problem stands; then it writes a sentence with the values. */
+    bool (*detect)(const struct node *node, char out_what[WHAT_LEN]);
+    const char *advice;
+};
+
+#define WARNING(name, detect, advice)                                                              \
+    {                                                                                              \
+        name, "warning_" name, "advice_" name, "tenure_warning_" name, detect, advice              \
+    }
+
+static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_log_incomplete(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_twin(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_snapshot_damaged(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_snapshot_rejected(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_follower_stranded(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LEN]);
+static bool detect_replica_problem(const struct node *node, enum replica_problem problem,
+                                   char out_what[WHAT_LEN]);
+
+static const struct warning warnings[] = {
+    WARNING("twin", detect_twin,
+            "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
+            "supervisor from starting it. To add a node, start it on an empty directory with "
+            "--join."),
+    WARNING("socket_lost", detect_socket_lost,
+            "Free that path, or restart the node with another --socket. The node tries again "
+            "every second; open connections keep working."),
+    WARNING("disk_full", detect_disk_full,
+            "Make room on that file system, but delete nothing in the data directory. The node "
+            "continues by itself."),
+    WARNING("log_incomplete", detect_log_incomplete,
+            "Start every voter that is down: the most complete log wins, and refills this one. "
+            "Recover the cluster only if the disk of such a voter is lost."),
+    WARNING("snapshot_damaged", detect_snapshot_damaged,
+            "This disk changed or lost a file. Check it and the kernel log, and replace the node "
+            "if it happens again. The warning ends after an hour, or with a restart."),
+    WARNING("snapshot_rejected", detect_snapshot_rejected,
+            "The disk or memory of the sending node is faulty. Restart that node, or replace it "
+            "if it does not start. This node keeps its log and catches up from the next leader."),
+    WARNING("follower_stranded", detect_follower_stranded,
+            "Give that follower a faster link, lower the rate of writes or the size of the table, "
+            "or replace the follower. Until it catches up the cluster has one copy less."),
+    WARNING("snapshot_failing", detect_snapshot_failing,
+            "Remove the cause that is named. Until then the log grows in memory and on disk; the "
+            "node retries each second."),
+    WARNING("disk_retrying", detect_disk_retrying,
+            "Remove the cause that is named; the node retries by itself."),
+    WARNING("file_unwritten", detect_file_unwritten,
+            "Remove the cause before this node is restarted, which would find that file out of "
+            "date. The warning ends with the next write that succeeds."),
+};
+
+#define WARNING_COUNT (sizeof warnings / sizeof warnings[0])
+
+void node_warnings_status(const struct node *node, struct fields *out)
+{
+    char names[NAMES_LEN] = "";
+    size_t len = 0;
+    for (size_t i = 0; i < WARNING_COUNT; i++) {
+        const struct warning *warning = &warnings[i];
+        char what[WHAT_LEN] = "";
+        if (warning->detect(node, what)) {
+            fields_add_text(out, warning->what_field, what);
+            fields_add_text(out, warning->advice_field, warning->advice);
+            len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", len > 0 ? ", " : "",
+                                    warning->name);
+            CHECK(len < sizeof names);
+        }
+    }
+    fields_add_text(out, "warnings", names);
+}
+
+void node_warnings_metrics(const struct node *node, struct fields *out)
+{
+    for (size_t i = 0; i < WARNING_COUNT; i++) {
+        char what[WHAT_LEN];
+        fields_add_u64(out, warnings[i].metric, warnings[i].detect(node, what) ? 1 : 0);
+    }
+}
+
+static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN])
+{
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    (void)snprintf(out_what, WHAT_LEN, "There is no room for the log in %.400s.",
+                   node->config.data);
+    return view.disk_low;
+}
+
+/* A spare is sent no entries, and is refilled before it is given a vote. */
+static bool detect_log_incomplete(const struct node *node, char out_what[WHAT_LEN])
+{
+    struct replica_view view;
+    replica_view(node->replica, &view);
+    struct dispatch_view told;
+    dispatch_view(node->dispatch, &told);
+    (void)snprintf(out_what, WHAT_LEN,
+                   "The log ends at entry %llu and may lack entries that this node acknowledged. "
+                   "It does not vote until a leader has refilled it or all voters are running.",
+                   (unsigned long long)view.last_index);
+    return view.log_incomplete && !told.spare && view.role != REPLICA_MEMBER_ROLE_SPARE;
+}
+
+static bool detect_twin(const struct node *node, char out_what[WHAT_LEN])
+{
+    return node_twin_describe(node, out_what, WHAT_LEN);
+}
+
+static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN])
+{
+    const char *why = node->api != NULL ? api_why_unreachable(node->api) : NULL;
+    if (why != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "New clients cannot connect: %s.", why);
+    }
+    return why != NULL;
+}
+
+static bool detect_snapshot_damaged(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_DAMAGED, out_what);
+}
+
+static bool detect_snapshot_rejected(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_REJECTED, out_what);
+}
+
+static bool detect_follower_stranded(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_FOLLOWER_STRANDED, out_what);
+}
+
+static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_FAILING, out_what);
+}
+
+static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN])
+{
+    return detect_replica_problem(node, REPLICA_PROBLEM_DISK_RETRYING, out_what);
+}
+
+static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LEN])
+{
+    const struct small_file *files[] = {node->credentials_file, node->member_file,
+                                        node->peers_file};
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
+        if (files[i] != NULL && small_file_error(files[i]) != 0) {
+            (void)snprintf(out_what, WHAT_LEN, "%.400s can't be written: %s.",
+                           small_file_path(files[i]), strerror(small_file_error(files[i])));
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool detect_replica_problem(const struct node *node, enum replica_problem problem,
+                                   char out_what[WHAT_LEN])
+{
+    const char *text = replica_problem(node->replica, problem);
+    if (text != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "%c%.500s.", toupper((unsigned char)text[0]), text + 1);
+    }
+    return text != NULL;
+}

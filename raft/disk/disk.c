@@ -1,0 +1,631 @@
+/* The data directory: how.
+ *
+ * Two halves. disk_files.c works on the directory with plain file calls and needs no loop: lock,
+ * identity, watermark. This one runs raft_uv and, one at a time in libuv's pool, the jobs that
+ * keep watermark and reserve as they should be; disk_tick() decides which job is next.
+ *
+ * Libraft's tracer is called on the loop and in the pool. What it says of failures is put aside
+ * under a mutex and told to the owner from the loop, outside of libraft. Libraft itself takes no
+ * notice of them: behind a segment that it could not close it stores the snapshot that was to come
+ * next, and a directory with both does not start again. So a thread of the pool on which a step
+ * failed is held there, and what would follow never does.
+ *
+ * While libraft closes nobody calls disk_tick(); a timer listens to the tracer for signs of life.
+ */
+#include "raft/disk/disk_internal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "fsm/base/units.h"
+#include "raft/disk/disk_trace.h"
+#include "raft/wire/message_codec.h"
+
+#define SPACE_LOW_LEN       (3ull * SEGMENT_LEN) /* two prepared segments and some */
+#define RESERVE_ROOM_LEN    (64ull * MIB)        /* must stay free when the reserve is made again */
+#define CAPACITY_LOW_KIB    (8u * 1024u)  /* of prepared segments; libraft refuses below 4 MiB */
+#define SPACE_PERIOD_NS     1000000000ull /* between two looks at the free space */
+#define WATERMARK_PERIOD_NS 500000000ull  /* half of what it may be behind */
+#define WATERMARK_ENTRIES   256u
+
+#define FAILED_RETRY_MS 86400000u
+
+/* Of a libraft that closes: between two looks; how long a write to the log may take, as the
+ * watchdog has it; and how long anything else. */
+#define CLOSE_LOOK_MS       500u
+#define CLOSE_WRITE_MS_MAX  2000u
+#define CLOSE_SILENT_MS_MAX 4000u
+
+_Static_assert(DISK_WRITE_LEN_MAX >= MESSAGE_ENTRIES_MAX * (ENTRY_LEN_MAX + 32u) + 2u * 4096u,
+               "what may be under way to a follower fits the write that a tail may be");
+
+/* --- what libraft's tracer tells -------------------------------------------------------------- */
+
+/* For ever, if this is not the loop and the owner is about to stop. */
+static void hold_thread(struct disk *disk)
+{
+    uv_thread_t self = uv_thread_self();
+    while (atomic_load(&disk->runs) && !uv_thread_equal(&self, &disk->loop_thread)) {
+        (void)pause();
+    }
+}
+
+void disk_meet_failure(struct disk *disk, const char *what, const char *why)
+{
+    uv_mutex_lock(&disk->failure_mutex);
+    bool first = !disk->failure_met;
+    if (first) {
+        disk->failure_met = true;
+        (void)snprintf(disk->failure_text, sizeof(disk->failure_text), "%s: %s", what, why);
+    }
+    uv_mutex_unlock(&disk->failure_mutex);
+    if (first) {
+        (void)uv_async_send(&disk->failure_async);
+    }
+    hold_thread(disk);
+}
+
+static void on_failure_async(uv_async_t *async)
+{
+    struct disk *disk = async->data;
+    uv_mutex_lock(&disk->failure_mutex);
+    bool tell = disk->failure_met && !disk->failure_told && !disk->closing;
+    disk->failure_told = disk->failure_told || tell;
+    uv_mutex_unlock(&disk->failure_mutex);
+    if (tell) {
+        disk->options.on_failure(disk->options.ctx, STATUS_IO, disk->failure_text);
+    }
+}
+
+/* Libraft ends the text of a failed write with the negative errno. */
+static void meet_write_failure(struct disk *disk, const char *what, const char *text)
+{
+    static const char before[] = "write failed: -";
+    const char *number = strstr(text, before);
+    disk_meet_failure(disk, what,
+                      number == NULL ? text
+                                     : strerror((int)strtol(number + sizeof before - 1, NULL, 10)));
+}
+
+static void note_retry(struct disk *disk, enum disk_task task)
+{
+    struct disk_detail why;
+    disk_error_get(task, &why);
+    disk_retries_fail(disk->retries, task, why.text);
+}
+
+static void meet_snapshot_failure(struct disk *disk, const char *what)
+{
+    struct disk_detail why;
+    disk_error_get(DISK_TASK_SNAPSHOT, &why);
+    disk_meet_failure(disk, what, why.text);
+}
+
+/* The text has the file and the error, for people. With two nodes that fail alike in one process it
+ * may be the other one's. */
+static void take_trace(struct disk *disk, const struct trace_place *place, const char *text)
+{
+    switch (place->kind) {
+    case TRACE_KIND_WRITE_FAILURE:
+        /* Libraft is about to start the timer of its retry, and the node to end. */
+        raft_uv_set_disk_retry(&disk->io, FAILED_RETRY_MS);
+        meet_write_failure(disk, place->what, text);
+        return;
+    case TRACE_KIND_FAILURE:
+        disk_meet_failure(disk, place->what, text);
+        return;
+    case TRACE_KIND_SNAPSHOT_STAYS:
+        atomic_store(&disk->put_kept_old, true);
+        return;
+    case TRACE_KIND_SEGMENT_CLOSED:
+        atomic_store(&disk->segment_closed, true);
+        return;
+    case TRACE_KIND_SEGMENT_CUT:
+        disk_cut_begin(disk);
+        return;
+    case TRACE_KIND_CUT_BEGUN:
+        disk->cutting = true;
+        return;
+    case TRACE_KIND_CUT_ENDED:
+        disk_cut_end(disk);
+        return;
+    case TRACE_KIND_SNAPSHOT_FAILURE:
+        meet_snapshot_failure(disk, place->what);
+        return;
+    case TRACE_KIND_SNAPSHOT_RETRY:
+        note_retry(disk, DISK_TASK_SNAPSHOT);
+        return;
+    case TRACE_KIND_SEGMENT_RETRY:
+        note_retry(disk, DISK_TASK_SEGMENT);
+        return;
+    case TRACE_KIND_SEGMENT_MADE:
+        disk_retries_succeed(disk->retries, DISK_TASK_SEGMENT);
+        return;
+    }
+}
+
+/* Writes are submitted and completed on the loop; the rest comes from anywhere. */
+static void on_trace(struct raft_tracer *tracer, int type, const void *info)
+{
+    struct disk *disk = tracer->impl;
+    atomic_fetch_add(&disk->signs, 1);
+    if (type == RAFT_UV_TRACER_WRITE_SUBMIT) {
+        if (disk->log_in_flight++ == 0) {
+            disk->log_ticket = ++disk->ticket;
+            disk->log_submitted_ns = uv_hrtime();
+        }
+    } else if (type == RAFT_UV_TRACER_WRITE_COMPLETE) {
+        CHECK(disk->log_in_flight > 0);
+        disk->log_in_flight--;
+        disk->log_last_ns = uv_hrtime() - disk->log_submitted_ns;
+        disk->log_max_ns = max_u64(disk->log_max_ns, disk->log_last_ns);
+        disk->log_submitted_ns = uv_hrtime();
+        disk->log_ticket = disk->log_in_flight > 0 ? ++disk->ticket : 0;
+    } else if (type == RAFT_TRACER_DIAGNOSTIC) {
+        const struct raft_tracer_info *diagnostic = info;
+        const struct trace_place *place = trace_place_find(diagnostic);
+        if (place != NULL) {
+            take_trace(disk, place, diagnostic->diagnostic.message);
+        }
+    }
+}
+
+/* --- jobs in the pool ------------------------------------------------------------------------- */
+
+static int job_space(struct disk *disk)
+{
+    struct statvfs info;
+    if (fstatvfs(disk->dir_fd, &info) != 0) {
+        return -1;
+    }
+    disk->job_free_len = (uint64_t)info.f_bavail * (uint64_t)info.f_frsize;
+    return 0;
+}
+
+/* Under another name until it is whole, so that half a reserve is none. */
+static int job_reserve_make(struct disk *disk)
+{
+    int fd = openat(disk->dir_fd, "reserve.new", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return -1;
+    }
+    int code = posix_fallocate(fd, 0, (off_t)disk->options.reserve_len);
+    if (code == 0 && fsync(fd) != 0) {
+        code = errno;
+    }
+    (void)close(fd);
+    if (code == 0 && renameat(disk->dir_fd, "reserve.new", disk->dir_fd, "reserve") != 0) {
+        code = errno;
+    }
+    if (code != 0) {
+        (void)unlinkat(disk->dir_fd, "reserve.new", 0);
+        errno = code;
+        return -1;
+    }
+    return 0;
+}
+
+static int job_reserve_free(struct disk *disk)
+{
+    return unlinkat(disk->dir_fd, "reserve", 0) != 0 && errno != ENOENT ? -1 : 0;
+}
+
+static void on_work(uv_work_t *work)
+{
+    struct disk *disk = work->data;
+    int code = 0;
+    switch (disk->job) {
+    case JOB_NONE:
+        break;
+    case JOB_WATERMARK:
+        code = disk_watermark_write(disk);
+        break;
+    case JOB_SPACE:
+        code = job_space(disk);
+        break;
+    case JOB_RESERVE_MAKE:
+        code = job_reserve_make(disk);
+        break;
+    case JOB_RESERVE_FREE:
+        code = job_reserve_free(disk);
+        break;
+    case JOB_REMOVE_OLD:
+        code = disk_old_remove(disk);
+        break;
+    }
+    disk->job_error = code == 0 ? 0 : errno;
+}
+
+static void disk_report(struct disk *disk, const char *line)
+{
+    if (disk->options.on_report != NULL) {
+        disk->options.on_report(disk->options.ctx, line);
+    }
+}
+
+static bool watermark_behind(const struct disk *disk)
+{
+    return disk->noted > disk->watermark.index || atomic_load(&disk->segment_closed);
+}
+
+static void job_done_watermark(struct disk *disk)
+{
+    disk->probe_ticket = 0;
+    if (disk->job_error != 0) {
+        disk_meet_failure(disk, "writing the watermark failed", strerror(disk->job_error));
+        return;
+    }
+    disk->watermark_sequence++;
+    disk->watermark = disk->job_watermark;
+    if (!watermark_behind(disk)) {
+        disk->behind_since_ns = 0;
+    }
+}
+
+static void job_done_reserve(struct disk *disk)
+{
+    if (disk->job_error != 0) {
+        disk_retries_fail(disk->retries, DISK_TASK_RESERVE, strerror(disk->job_error));
+    } else {
+        disk_retries_succeed(disk->retries, DISK_TASK_RESERVE);
+    }
+}
+
+static void on_work_done(uv_work_t *work, int status)
+{
+    struct disk *disk = work->data;
+    (void)status;
+    enum job_kind job = disk->job;
+    disk->job = JOB_NONE;
+    switch (job) {
+    case JOB_NONE:
+        break;
+    case JOB_WATERMARK:
+        job_done_watermark(disk);
+        break;
+    case JOB_SPACE:
+        disk->space_known = disk->job_error == 0;
+        disk->free_len = disk->job_free_len;
+        break;
+    case JOB_RESERVE_MAKE:
+        job_done_reserve(disk);
+        disk->reserve_present = disk->job_error == 0;
+        if (disk->reserve_present && disk->reserve_given) {
+            disk->reserve_given = false;
+            disk_report(disk, "the reserve is there again");
+        }
+        break;
+    case JOB_RESERVE_FREE:
+        job_done_reserve(disk);
+        disk->reserve_present = disk->job_error != 0;
+        disk->reserve_given = !disk->reserve_present;
+        if (disk->reserve_given) {
+            disk_report(disk, "the disk is full: the reserve was given back");
+        }
+        break;
+    case JOB_REMOVE_OLD:
+        disk_old_report(disk);
+        break;
+    }
+    disk_continue_close(disk);
+}
+
+static void job_start(struct disk *disk, enum job_kind job)
+{
+    CHECK(disk->job == JOB_NONE);
+    disk->job = job;
+    if (job == JOB_WATERMARK) {
+        atomic_store(&disk->segment_closed, false);
+        disk->job_watermark.index = disk->noted;
+        disk->probe_ticket = ++disk->ticket;
+    } else if (job == JOB_REMOVE_OLD) {
+        disk->job_keep_from = disk->keep_from;
+        disk->job_sole = disk->sole;
+        disk->keep_from = 0;
+    }
+    disk->work.data = disk;
+    CHECK(uv_queue_work(disk->loop, &disk->work, on_work, on_work_done) == 0);
+}
+
+/* The job that is due. The reserve's and the removal of old files come first: they are rare, while
+ * a busy log always has a watermark to write and one that waits for a segment always wants the
+ * probe. */
+static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool append_waits)
+{
+    bool low = disk->io.capacity < CAPACITY_LOW_KIB;
+    if (disk->options.reserve_len > 0 && disk->space_known) {
+        disk->space_known = false; /* acted upon once */
+        if (low && disk->reserve_present && disk->free_len < SPACE_LOW_LEN) {
+            return JOB_RESERVE_FREE;
+        }
+        if (!disk->reserve_present &&
+            disk->free_len >= disk->options.reserve_len + RESERVE_ROOM_LEN) {
+            return JOB_RESERVE_MAKE;
+        }
+    }
+    if ((low || !disk->reserve_present) &&
+        (disk->space_looked_ns == 0 || now_ns - disk->space_looked_ns >= SPACE_PERIOD_NS)) {
+        disk->space_looked_ns = now_ns;
+        return JOB_SPACE;
+    }
+    if (disk->keep_from > 0) {
+        return JOB_REMOVE_OLD;
+    }
+    if (disk->noted - disk->watermark.index >= WATERMARK_ENTRIES ||
+        disk->watermark.index < min_u64(disk->noted, disk->configuration_index) ||
+        (watermark_behind(disk) && now_ns - disk->behind_since_ns >= WATERMARK_PERIOD_NS) ||
+        (append_waits && disk->log_ticket == 0)) {
+        disk->behind_since_ns = now_ns; /* for what is noted while it is written */
+        return JOB_WATERMARK;
+    }
+    return JOB_NONE;
+}
+
+void disk_tick(struct disk *disk, uint64_t now_ns, bool append_waits)
+{
+    if (!disk->started || disk->closing) {
+        return;
+    }
+    atomic_store(&disk->runs, true);
+    disk_watch_tick(disk->watch, now_ns);
+    if (disk->behind_since_ns == 0 && watermark_behind(disk)) {
+        disk->behind_since_ns = now_ns;
+    }
+    if (disk->job != JOB_NONE) {
+        return;
+    }
+    enum job_kind job = job_choose(disk, now_ns, append_waits);
+    if (job != JOB_NONE) {
+        job_start(disk, job);
+    }
+}
+
+void disk_note_durable(struct disk *disk, raft_index index)
+{
+    if (index > disk->noted) {
+        disk->noted = index;
+    }
+}
+
+void disk_note_configuration(struct disk *disk, raft_index index)
+{
+    disk->configuration_index = index;
+}
+
+uint64_t disk_oldest_write(const struct disk *disk)
+{
+    if (disk->log_ticket == 0 || disk->probe_ticket == 0) {
+        return disk->log_ticket + disk->probe_ticket;
+    }
+    return min_u64(disk->log_ticket, disk->probe_ticket);
+}
+
+void disk_write_times(const struct disk *disk, uint64_t *out_last_us, uint64_t *out_max_us)
+{
+    *out_last_us = disk->log_last_ns / 1000;
+    *out_max_us = disk->log_max_ns / 1000;
+}
+
+bool disk_low(const struct disk *disk)
+{
+    return disk->reserve_given || (disk->io.capacity < CAPACITY_LOW_KIB &&
+                                   disk->space_looked_ns != 0 && disk->free_len < SPACE_LOW_LEN);
+}
+
+bool disk_has_reserve(const struct disk *disk)
+{
+    return disk->reserve_present;
+}
+
+const char *disk_task_failure(const struct disk *disk, enum disk_task task)
+{
+    return disk->started ? disk_retries_text(disk->retries, task) : NULL;
+}
+
+const char *disk_snapshot_lost(struct disk *disk, raft_index index)
+{
+    const char *why = disk->snapshot_loss;
+    disk->snapshot_loss = NULL;
+    disk->snapshot_index = index;
+    return why;
+}
+
+/* --- start and end ---------------------------------------------------------------------------- */
+
+static int transport_init(struct raft_uv_transport *transport, raft_id id, const char *address)
+{
+    (void)transport;
+    (void)id;
+    (void)address;
+    return 0;
+}
+
+static int transport_listen(struct raft_uv_transport *transport, raft_uv_accept_cb cb)
+{
+    (void)transport;
+    (void)cb;
+    return 0;
+}
+
+/* raft_uv connects when it sends, and the guard sends in its place. */
+static int transport_connect(struct raft_uv_transport *transport, struct raft_uv_connect *req,
+                             raft_id id, const char *address, raft_uv_connect_cb cb)
+{
+    (void)transport;
+    (void)req;
+    (void)id;
+    (void)address;
+    (void)cb;
+    CHECK(false);
+    return RAFT_INVALID;
+}
+
+static void transport_close(struct raft_uv_transport *transport, raft_uv_transport_close_cb cb)
+{
+    cb(transport);
+}
+
+void disk_options_init(struct disk_options *options)
+{
+    *options = (struct disk_options){
+        .reserve_len = DISK_RESERVE_LEN,
+        .retry_ms = DISK_RETRY_MS,
+    };
+}
+
+/* Without a little space libraft can't even start; the reserve is there for that. */
+static void make_room_to_start(struct disk *disk)
+{
+    disk->reserve_present = faccessat(disk->dir_fd, "reserve", F_OK, 0) == 0;
+    (void)unlinkat(disk->dir_fd, "reserve.new", 0);
+    if (job_space(disk) == 0) {
+        disk->free_len = disk->job_free_len;
+        if (disk->reserve_present && disk->free_len < SPACE_LOW_LEN) {
+            disk->reserve_present = job_reserve_free(disk) != 0;
+            disk->reserve_given = !disk->reserve_present;
+        }
+    }
+}
+
+/* Libraft and the watch use the path again and again, and a host process may change directory. */
+static void make_path_absolute(struct disk *disk)
+{
+    char path[PATH_MAX];
+    if (disk->dir[0] != '/' && realpath(disk->dir, path) != NULL &&
+        strlen(path) < PATH_LEN_MAX / 2) {
+        memcpy(disk->dir, path, strlen(path) + 1);
+    }
+}
+
+enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
+                       const struct disk_options *options, struct raft_io **out_io,
+                       struct disk_detail *out_detail)
+{
+    CHECK(!disk->started && options->on_failure != NULL);
+    make_path_absolute(disk);
+    char path[PATH_LEN_MAX + 8];
+    disk_raft_path(disk, path);
+    disk->options = *options;
+    disk->loop = loop;
+    make_room_to_start(disk);
+    disk->transport = (struct raft_uv_transport){
+        .version = 1,
+        .init = transport_init,
+        .listen = transport_listen,
+        .connect = transport_connect,
+        .close = transport_close,
+    };
+    disk->watch = disk_watch_create(disk);
+    if (disk->watch == NULL) {
+        return disk_failed(out_detail, "open", path);
+    }
+    int code = raft_uv_init(&disk->io, loop, path, &disk->transport);
+    if (code != 0) {
+        disk_watch_destroy(disk->watch);
+        disk_say(out_detail, "%s: %s", path, disk->io.errmsg);
+        return code == RAFT_NAMETOOLONG ? STATUS_INVALID : STATUS_IO;
+    }
+    CHECK(uv_mutex_init(&disk->failure_mutex) == 0);
+    CHECK(uv_async_init(loop, &disk->failure_async, on_failure_async) == 0);
+    disk->failure_async.data = disk;
+    disk->loop_thread = uv_thread_self();
+    CHECK(uv_timer_init(loop, &disk->close_timer) == 0);
+    disk->close_timer.data = disk;
+    disk->tracer = (struct raft_tracer){.impl = disk, .version = 2, .emit = on_trace};
+    raft_uv_set_tracer(&disk->io, &disk->tracer);
+    raft_uv_set_segment_size(&disk->io, SEGMENT_LEN);
+    raft_uv_set_disk_retry(&disk->io, options->retry_ms);
+    raft_uv_set_auto_recovery(&disk->io, true);
+    disk_old_init(disk);
+    disk_cut_init(disk);
+    disk_snapshot_init(disk);
+    disk->retries = disk_retries_create(&disk->options);
+    atomic_store(&disk->segment_closed, true); /* libraft closes those that it finds open */
+    disk->started = true;
+    *out_io = &disk->io;
+    return STATUS_OK;
+}
+
+/* A stopped process is no silent disk: it wakes up to one look, not to all that it has missed. */
+static void on_close_timer(uv_timer_t *timer)
+{
+    struct disk *disk = timer->data;
+    unsigned long signs = atomic_load(&disk->signs);
+    disk->silent_ms = signs == disk->signs_seen ? disk->silent_ms + CLOSE_LOOK_MS : 0;
+    disk->signs_seen = signs;
+    if (disk->silent_ms < (disk->log_ticket != 0 ? CLOSE_WRITE_MS_MAX : CLOSE_SILENT_MS_MAX)) {
+        return;
+    }
+    (void)uv_timer_stop(timer);
+    char text[64];
+    (void)snprintf(text, sizeof(text), "disk stalled %u ms at the end", disk->silent_ms);
+    disk->options.on_failure(disk->options.ctx, STATUS_IO, text);
+}
+
+void disk_closing(struct disk *disk)
+{
+    CHECK(disk->started);
+    CHECK(uv_timer_start(&disk->close_timer, on_close_timer, CLOSE_LOOK_MS, CLOSE_LOOK_MS) == 0);
+}
+
+static void on_async_closed(uv_handle_t *handle)
+{
+    struct disk *disk = handle->data;
+    disk_close_cb cb = disk->close_cb;
+    void *ctx = disk->close_ctx;
+    uv_mutex_destroy(&disk->failure_mutex);
+    disk_watch_destroy(disk->watch);
+    disk_retries_destroy(disk->retries);
+    disk_free(disk);
+    if (cb != NULL) {
+        cb(ctx);
+    }
+}
+
+static void on_timer_closed(uv_handle_t *handle)
+{
+    struct disk *disk = handle->data;
+    uv_close((uv_handle_t *)&disk->failure_async, on_async_closed);
+}
+
+/* When the pool has nothing of ours: a last watermark, then the handles. */
+void disk_continue_close(struct disk *disk)
+{
+    if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != NULL ||
+        disk_watch_scanning(disk->watch)) {
+        return;
+    }
+    if (disk->keep_from > 0 && disk->sole.index > disk->job_sole.index && !disk->failure_met) {
+        job_start(disk, JOB_REMOVE_OLD); /* the next start would refuse the damaged snapshot */
+        return;
+    }
+    if (watermark_behind(disk) && !disk->failure_met) {
+        job_start(disk, JOB_WATERMARK);
+        return;
+    }
+    raft_uv_close(&disk->io);
+    disk_snapshot_remove_temp(disk);
+    uv_close((uv_handle_t *)&disk->close_timer, on_timer_closed);
+}
+
+void disk_close(struct disk *disk, disk_close_cb cb, void *ctx)
+{
+    CHECK(!disk->closing);
+    if (!disk->started) {
+        disk_free(disk);
+        if (cb != NULL) {
+            cb(ctx);
+        }
+        return;
+    }
+    disk->closing = true;
+    disk->close_cb = cb;
+    disk->close_ctx = ctx;
+    disk_continue_close(disk);
+}

@@ -1,0 +1,141 @@
+/* The data directory, old files: what a snapshot has made superfluous, and nobody can remove.
+ *
+ * Libraft stores a snapshot and removes older snapshots and segments in one go. A file that can't
+ * be removed, because it is immutable, or damaged on the disk below, makes it call the whole
+ * snapshot failed; the node would stop, and stop again at the next snapshot after each start. So
+ * libraft is told to keep all segments, its word that an old snapshot stays means only that,
+ * and the removing is done here, as a job of the pool: what can't be removed is reported once, and
+ * does not hinder what comes behind it.
+ *
+ * A snapshot that replaces the log is another matter. There the segments must go, and libraft
+ * removes them. If it can't the node ends, and does not start again before they are gone: libraft
+ * would count on from their end. */
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fsm/base/list.h"
+#include "fsm/base/units.h"
+#include "raft/disk/disk_internal.h"
+#include "raft/fsck/fsck_internal.h"
+
+#define SNAPSHOTS_KEPT 2u
+
+static void on_put_done(struct raft_io_snapshot_put *put, int status)
+{
+    struct disk *disk = put->data;
+    struct raft_io_snapshot_put *outer = disk->put_outer;
+    disk->put_outer = NULL;
+    if (status == RAFT_IOERR && !disk->put_installs && atomic_load(&disk->put_kept_old)) {
+        status = 0;
+    }
+    if (status == 0) {
+        disk_retries_succeed(disk->retries, DISK_TASK_SNAPSHOT);
+    }
+    if (status == 0 && !disk->put_installs) {
+        disk->keep_from = max_u64(disk->keep_from, disk->put_keeps_from);
+        disk->sole = disk->put_sole.index != 0 ? disk->put_sole : disk->sole;
+    }
+    outer->cb(outer, status);
+}
+
+static int disk_snapshot_put(struct raft_io *io, unsigned trailing,
+                             struct raft_io_snapshot_put *req, const struct raft_snapshot *snapshot,
+                             raft_io_snapshot_put_cb cb)
+{
+    struct disk *disk = CONTAINER_OF(io, struct disk, io);
+    CHECK(disk->put_outer == NULL);
+    disk->put_outer = req;
+    req->cb = cb;
+    disk->put.data = disk;
+    disk->put_installs = trailing == 0;
+    disk->put_keeps_from = snapshot->index > trailing ? snapshot->index - trailing + 1 : 1;
+    disk->put_sole = (struct sole_snapshot){.index = trailing == UINT_MAX ? snapshot->index : 0,
+                                            .time = uv_now(disk->loop)};
+    atomic_store(&disk->put_kept_old, false);
+    unsigned kept = disk->put_installs ? 0 : UINT_MAX;
+    int code = disk->raft_snapshot_put(io, kept, &disk->put, snapshot, on_put_done);
+    if (code != 0) {
+        disk->put_outer = NULL;
+    }
+    return code;
+}
+
+void disk_old_init(struct disk *disk)
+{
+    disk->raft_snapshot_put = disk->io.snapshot_put;
+    disk->io.snapshot_put = disk_snapshot_put;
+}
+
+static void remove_old(struct disk *disk, int dir, const char *name)
+{
+    if (unlinkat(dir, name, 0) == 0 || errno == ENOENT) {
+        return;
+    }
+    if (disk->kept_count++ == 0) {
+        disk_say(&disk->kept, "%s can't be removed: %s", name, strerror(errno));
+    }
+}
+
+static void remove_old_of(struct disk *disk, const struct check *check)
+{
+    for (size_t idx = 0; idx < check->segment_count; idx++) {
+        const struct segment *segment = &check->segments[idx];
+        if (!segment->open && segment->last < disk->job_keep_from) {
+            remove_old(disk, check->dir, segment->name);
+        }
+    }
+    /* A half may be one that is being stored. */
+    unsigned kept = 0;
+    for (size_t idx = check->snapshot_count; idx > 0; idx--) {
+        const struct snapshot_file *snapshot = &check->snapshots[idx - 1];
+        const struct sole_snapshot *sole = &disk->job_sole;
+        bool superseded = snapshot->index < sole->index ||
+                          (snapshot->index == sole->index && snapshot->time != sole->time);
+        if (!superseded && (!snapshot->data || !snapshot->meta || kept++ < SNAPSHOTS_KEPT)) {
+            continue;
+        }
+        char meta[NAME_LEN_MAX + 8];
+        (void)snprintf(meta, sizeof meta, "%s.meta", snapshot->name);
+        remove_old(disk, check->dir, meta);
+        remove_old(disk, check->dir, snapshot->name);
+    }
+}
+
+int disk_old_remove(struct disk *disk)
+{
+    char path[PATH_LEN_MAX + 8];
+    disk_raft_path(disk, path);
+    struct disk_detail detail;
+    struct check check = {.detail = &detail, .dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+    if (check.dir < 0) {
+        return -1;
+    }
+    disk->kept_count = 0;
+    int code = check_list_dir(&check, path) == STATUS_OK ? 0 : -1;
+    if (code == 0) {
+        remove_old_of(disk, &check);
+        code = fsync(check.dir);
+    }
+    int error = errno;
+    (void)close(check.dir);
+    check_deinit(&check);
+    errno = error;
+    return code;
+}
+
+void disk_old_report(struct disk *disk)
+{
+    if (disk->job_error != 0) {
+        disk_retries_fail(disk->retries, DISK_TASK_PRUNE, strerror(disk->job_error));
+    } else if (disk->kept_count > 0) {
+        struct disk_detail why;
+        disk_say(&why, "%u old files stay: %.350s", disk->kept_count, disk->kept.text);
+        disk_retries_fail(disk->retries, DISK_TASK_PRUNE, why.text);
+    } else {
+        disk_retries_succeed(disk->retries, DISK_TASK_PRUNE);
+    }
+}

@@ -1,0 +1,260 @@
+/* The data directory: writing and reading snapshot files.
+ *
+ * Writing. Libraft writes a snapshot and its .meta file with O_TMPFILE and names them through
+ * /proc, which NFS, FUSE and a chroot do not offer. The linker replaces its two functions
+ * (`--wrap`, CMakeLists.txt) by a named temporary file and a rename. Libraft stores one snapshot at
+ * a time, so two fixed names suffice; the next start removes what a crash leaves of them.
+ *
+ * Reading, for a peer. Libraft reports success with uninitialised memory when it finds no snapshot,
+ * and does not say which file it could not read. So the files are read here, in libuv's pool. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fsm/base/list.h"
+#include "raft/disk/disk_internal.h"
+#include "raft/fsck/fsck_internal.h"
+#include "raft/wrap/crc32.h"
+
+#define TEMP_DATA "tmp-snapshot"
+#define TEMP_META "tmp-snapshot.meta"
+
+/* Of a .meta file: format, CRC, configuration index, configuration length (fsck.c). */
+#define META_HEADER_LEN 32u
+
+struct snapshot_read {
+    uv_work_t work;
+    struct disk *disk;
+    struct raft_io_snapshot_get *request; /* NULL: cancelled */
+    struct raft_snapshot *snapshot;       /* owned until the request completes */
+    enum status status;
+    struct disk_detail why;
+};
+
+/* The linker's names. */
+int on_create_temp(const char *dir, struct raft_buffer *parts, unsigned count, int *out_fd,
+                   char *errmsg) __asm__("__wrap_UvFsCreateTempFile");
+int on_finalize_temp(int fd, const char *dir, const char *name,
+                     char *errmsg) __asm__("__wrap_UvFsFinalizeTempFile");
+
+static int write_parts(int fd, const struct raft_buffer *parts, unsigned count);
+static int store_failed(const char *what, const char *name, int error, char *errmsg);
+static int get_snapshot(struct raft_io *io, struct raft_io_snapshot_get *request,
+                        raft_io_snapshot_get_cb cb);
+static void cancel_read_and_close(struct raft_io *io, raft_io_close_cb cb);
+static void on_read_work(uv_work_t *work);
+static void on_read_done(uv_work_t *work, int status);
+static enum status read_newest(struct check *check, struct raft_snapshot *snapshot);
+static enum status read_meta(struct check *check, const char *name, struct raft_snapshot *snapshot);
+static enum status read_whole(struct check *check, const char *name, struct raft_buffer *out_bytes);
+
+void disk_snapshot_init(struct disk *disk)
+{
+    disk->io.snapshot_get = get_snapshot;
+    disk->close_after_read = disk->io.close;
+    disk->io.close = cancel_read_and_close;
+}
+
+void disk_snapshot_remove_temp(const struct disk *disk)
+{
+    const char *const names[] = {"raft/" TEMP_DATA, "raft/" TEMP_META};
+    for (size_t idx = 0; idx < sizeof names / sizeof names[0]; idx++) {
+        if (faccessat(disk->dir_fd, names[idx], F_OK, 0) == 0) {
+            (void)unlinkat(disk->dir_fd, names[idx], 0);
+        }
+    }
+}
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+/* The .meta file comes in two parts, the data in one. The file is closed here, where NFS reports
+ * its errors; libraft only passes the descriptor on, or closes it. */
+__attribute__((used)) int on_create_temp(const char *dir, struct raft_buffer *parts, unsigned count,
+                                         int *out_fd, char *errmsg)
+{
+    CHECK(count == 1 || count == 2);
+    const char *name = count == 2 ? TEMP_META : TEMP_DATA;
+    char path[PATH_LEN_MAX + NAME_LEN_MAX];
+    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return store_failed("create", name, errno, errmsg);
+    }
+    int error = write_parts(fd, parts, count);
+    if (close(fd) != 0 && error == 0) {
+        error = errno;
+    }
+    if (error != 0) {
+        (void)unlink(path);
+        return store_failed("write", name, error, errmsg);
+    }
+    *out_fd = -1;
+    return 0;
+}
+
+__attribute__((used)) int on_finalize_temp(int fd, const char *dir, const char *name, char *errmsg)
+{
+    (void)fd;
+    char from[PATH_LEN_MAX + NAME_LEN_MAX];
+    char to[PATH_LEN_MAX + NAME_LEN_MAX];
+    (void)snprintf(from, sizeof from, "%s/%s", dir,
+                   strstr(name, ".meta") != NULL ? TEMP_META : TEMP_DATA);
+    (void)snprintf(to, sizeof to, "%s/%s", dir, name);
+    return rename(from, to) == 0 ? 0 : store_failed("rename to", name, errno, errmsg);
+}
+
+/* Durably; 0 or an errno. Space is allocated first, so that a full disk fails at once. */
+static int write_parts(int fd, const struct raft_buffer *parts, unsigned count)
+{
+    size_t len = 0;
+    for (unsigned idx = 0; idx < count; idx++) {
+        len += parts[idx].len;
+    }
+    int error = posix_fallocate(fd, 0, (off_t)len);
+    off_t offset = 0;
+    for (unsigned idx = 0; idx < count && error == 0; idx++) {
+        error = disk_write_all(fd, parts[idx].base, parts[idx].len, offset) == 0 ? 0 : errno;
+        offset += (off_t)parts[idx].len;
+    }
+    return error == 0 && fsync(fd) != 0 ? errno : error;
+}
+
+static int store_failed(const char *what, const char *name, int error, char *errmsg)
+{
+    (void)snprintf(errmsg, RAFT_ERRMSG_BUF_SIZE, "%s raft/%s: %s", what, name, strerror(error));
+    disk_error_set(DISK_TASK_SNAPSHOT, errmsg);
+    return RAFT_IOERR;
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+/* The guard asks for one at a time. */
+static int get_snapshot(struct raft_io *io, struct raft_io_snapshot_get *request,
+                        raft_io_snapshot_get_cb cb)
+{
+    struct disk *disk = CONTAINER_OF(io, struct disk, io);
+    CHECK(disk->snapshot_read == NULL);
+    struct snapshot_read *read = calloc(1, sizeof *read);
+    CHECK(read != NULL);
+    read->snapshot = raft_calloc(1, sizeof *read->snapshot);
+    CHECK(read->snapshot != NULL);
+    read->snapshot->bufs = raft_calloc(1, sizeof *read->snapshot->bufs);
+    CHECK(read->snapshot->bufs != NULL);
+    read->snapshot->n_bufs = 1;
+    read->disk = disk;
+    read->request = request;
+    read->snapshot->index = disk->snapshot_index;
+    request->cb = cb;
+    disk->snapshot_read = read;
+    CHECK(uv_queue_work(disk->loop, &read->work, on_read_work, on_read_done) == 0);
+    return 0;
+}
+
+/* Every request must complete before libraft has closed. disk_close() waits for the pool. */
+static void cancel_read_and_close(struct raft_io *io, raft_io_close_cb cb)
+{
+    struct disk *disk = CONTAINER_OF(io, struct disk, io);
+    if (disk->snapshot_read != NULL) {
+        struct raft_io_snapshot_get *request = disk->snapshot_read->request;
+        disk->snapshot_read->request = NULL;
+        request->cb(request, NULL, RAFT_CANCELED);
+    }
+    disk->close_after_read(io, cb);
+}
+
+static void on_read_work(uv_work_t *work)
+{
+    struct snapshot_read *read = CONTAINER_OF(work, struct snapshot_read, work);
+    char path[PATH_LEN_MAX + 8];
+    disk_raft_path(read->disk, path);
+    struct check check = {.detail = &read->why,
+                          .dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+    if (check.dir < 0) {
+        read->status = check_failed(&check, "open", path);
+        return;
+    }
+    read->status = check_list_dir(&check, path);
+    if (read->status == STATUS_OK) {
+        read->status = read_newest(&check, read->snapshot);
+    }
+    (void)close(check.dir);
+    check_deinit(&check);
+}
+
+static void on_read_done(uv_work_t *work, int status)
+{
+    (void)status;
+    struct snapshot_read *read = CONTAINER_OF(work, struct snapshot_read, work);
+    struct disk *disk = read->disk;
+    struct raft_io_snapshot_get *request = read->request;
+    struct raft_snapshot *snapshot = read->snapshot;
+    if (request == NULL || read->status != STATUS_OK) {
+        (void)snprintf(disk->io.errmsg, sizeof disk->io.errmsg, "%.255s", read->why.text);
+        disk->snapshot_loss = disk->io.errmsg;
+        raft_configuration_close(&snapshot->configuration);
+        raft_free(snapshot->bufs[0].base);
+        raft_free(snapshot->bufs);
+        raft_free(snapshot);
+        snapshot = NULL;
+    }
+    free(read);
+    disk->snapshot_read = NULL;
+    if (request != NULL) {
+        request->cb(request, snapshot, snapshot != NULL ? 0 : RAFT_IOERR);
+    } else {
+        disk_continue_close(disk);
+    }
+}
+
+/* None older than snapshot->index. One that lacks one of its two files may be being stored. */
+static enum status read_newest(struct check *check, struct raft_snapshot *snapshot)
+{
+    for (size_t idx = check->snapshot_count; idx > 0; idx--) {
+        const struct snapshot_file *file = &check->snapshots[idx - 1];
+        if (file->data && file->meta && file->index >= snapshot->index) {
+            char meta[NAME_LEN_MAX + 8];
+            (void)snprintf(meta, sizeof meta, "%s.meta", file->name);
+            snapshot->term = file->term;
+            snapshot->index = file->index;
+            enum status status = read_meta(check, meta, snapshot);
+            return status == STATUS_OK ? read_whole(check, file->name, snapshot->bufs) : status;
+        }
+    }
+    disk_say(check->detail, "its file is missing");
+    return STATUS_CORRUPT;
+}
+
+static enum status read_meta(struct check *check, const char *name, struct raft_snapshot *snapshot)
+{
+    struct raft_buffer file = {0};
+    enum status status = read_whole(check, name, &file);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    uint8_t *at = file.base;
+    bool sound = file.len > META_HEADER_LEN && disk_u64(at) == FORMAT &&
+                 disk_u64(at + 8) == crc32_raft(0, at + 16, file.len - 16);
+    if (sound) {
+        const struct raft_buffer members = {at + META_HEADER_LEN, file.len - META_HEADER_LEN};
+        struct raft_configuration configuration;
+        sound = raft_configuration_decode(&members, &configuration) == 0;
+        snapshot->configuration = sound ? configuration : snapshot->configuration;
+        snapshot->configuration_index = disk_u64(at + 16);
+    }
+    raft_free(file.base);
+    return sound ? STATUS_OK : check_corrupt(check, name, 0, "format or checksum differs");
+}
+
+/* Libraft frees the bytes. Its heap is that of malloc, since nobody sets another. */
+static enum status read_whole(struct check *check, const char *name, struct raft_buffer *out_bytes)
+{
+    struct content content;
+    enum status status = check_read_file(check, name, &content);
+    if (status == STATUS_OK) {
+        *out_bytes = (struct raft_buffer){.base = content.base, .len = content.len};
+    }
+    return status;
+}

@@ -1,0 +1,35 @@
+/* Notices when the files of a running node are removed, renamed or replaced.
+ *
+ * Writes to an open file succeed after it has lost its name, so a node would go on acknowledging
+ * entries that no restart can find. The watch compares the names in the data directory with what
+ * the node has open and has stored: the directory itself, raft/, lock, watermark, identity,
+ * libraft's metadata, and the segments that hold the log behind the newest snapshot. A loss is a
+ * failure of the disk (disk_meet_failure). A missing snapshot is only reported, since it can be
+ * written again from memory. File contents are not compared.
+ *
+ * It scans in libuv's pool, beside the disk's other jobs: a disk that hangs stops neither the loop
+ * nor them. An error that does not prove a loss, such as EMFILE, is left to the next scan. */
+#ifndef RAFT_DISK_DISK_WATCH_H_
+#define RAFT_DISK_DISK_WATCH_H_
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct disk;
+struct disk_watch;
+
+/* Between two scans, while the log grows and while it does not. */
+#define DISK_WATCH_BUSY_NS 250000000ull
+#define DISK_WATCH_IDLE_NS 2000000000ull
+
+/* Borrows `disk`, which has its loop. NULL with errno if raft/ can't be opened. */
+struct disk_watch *disk_watch_create(struct disk *disk);
+
+/* Not while it scans. */
+void disk_watch_destroy(struct disk_watch *watch);
+
+/* Starts a scan if one is due. At its end the watch calls disk_continue_close(). */
+void disk_watch_tick(struct disk_watch *watch, uint64_t now_ns);
+bool disk_watch_scanning(const struct disk_watch *watch);
+
+#endif

@@ -1,0 +1,145 @@
+/* The guard, membership and fail-over: L8, a new term for who leads without an election, voters
+ * that stand one after the other when their leader is gone, and one that would rather not. */
+#include "raft/guard/guard_internal.h"
+
+int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, int role,
+                 raft_change_cb cb)
+{
+    struct raft *raft = guard_raft(guard);
+    if (!guard_runs(guard)) {
+        return RAFT_NOTLEADER;
+    }
+    int code = raft_assign(raft, request, id, role, cb);
+    if (code != 0 && !guard->failed && guard_cures(guard, GUARD_CURE_L8) &&
+        raft->legacy.change == request) {
+        raft->legacy.change = NULL;
+    }
+    return code;
+}
+
+/* Standbys may have an entry of this term that was sent before it was on the leader's own disk. Had
+ * another one its place and its term, they would keep theirs, and differ for ever. The vote goes
+ * along: somebody whom this voter was just making one could ask for it in that very term. */
+void guard_lead(struct guard *guard)
+{
+    struct raft *raft = guard_raft(guard);
+    unsigned voters = 0;
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        voters += raft->configuration.servers[idx].role == RAFT_VOTER ? 1 : 0;
+    }
+    if (!guard_runs(guard) || raft->state != RAFT_LEADER || voters != 1 ||
+        !guard_cures(guard, GUARD_CURE_TERMS)) {
+        return;
+    }
+    raft_term term = raft->current_term + 1;
+    (void)guard_io_set_term(&guard->io, term);
+    if (!guard->failed) {
+        (void)guard_io_set_vote(&guard->io, raft->id);
+    }
+    raft->current_term = term;
+    raft->voted_for = raft->id;
+}
+
+/* This node as it knows itself in its configuration: a voter? */
+static bool guard_votes(const struct raft *raft)
+{
+    const struct raft_server *self = guard_self(raft);
+    return self != NULL && self->role == RAFT_VOTER;
+}
+
+bool guard_leader_link_lost(struct guard *guard, raft_id peer, uint64_t *out_delay_ns)
+{
+    struct raft *raft = guard_raft(guard);
+    if (!guard_runs(guard) || peer == 0 || raft->state != RAFT_FOLLOWER ||
+        raft->follower_state.current_leader.id != peer) {
+        return false;
+    }
+    raft->follower_state.current_leader.id = 0;
+    if (!guard_votes(raft)) {
+        return false; /* it forgets too: its vote may be asked for all the same */
+    }
+    uint64_t rank = 0;
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        const struct raft_server *server = &raft->configuration.servers[idx];
+        if (server->role == RAFT_VOTER && server->id != peer && server->id < raft->id) {
+            rank++;
+        }
+    }
+    *out_delay_ns = rank * GUARD_CAMPAIGN_STEP_NS;
+    return true;
+}
+
+/* How long libraft waits for a leader, or for votes. */
+static unsigned guard_election_timeout(const struct raft *raft)
+{
+    return raft->state == RAFT_FOLLOWER ? raft->follower_state.randomized_election_timeout
+                                        : raft->candidate_state.randomized_election_timeout;
+}
+
+bool guard_campaign_open(const struct guard *guard)
+{
+    const struct raft *raft = guard_raft(guard);
+    if (guard->reluctant) {
+        return false;
+    }
+    if (raft->state == RAFT_CANDIDATE) {
+        return raft->candidate_state.in_pre_vote;
+    }
+    return raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id == 0 &&
+           guard_votes(raft);
+}
+
+raft_term guard_log_term(const struct guard *guard)
+{
+    const struct raft *raft = guard_raft(guard);
+    return guard_term_at(&raft->trail, raft->last_stored);
+}
+
+bool guard_log_reaches(const struct guard *guard, raft_term term, raft_index index)
+{
+    const struct raft *raft = guard_raft(guard);
+    raft_term ours = guard_log_term(guard);
+    return ours > term || (ours == term && raft->last_stored >= index);
+}
+
+void guard_campaign(struct guard *guard)
+{
+    struct raft *raft = guard_raft(guard);
+    if (!guard_runs(guard) || !guard_campaign_open(guard)) {
+        return;
+    }
+    /* The timer runs out now; the subtraction may wrap and the addition in libraft wraps back. */
+    raft->election_timer_start = raft->now - guard_election_timeout(raft);
+    guard_tick(guard);
+}
+
+void guard_set_reluctant(struct guard *guard, bool reluctant)
+{
+    guard->reluctant = reluctant;
+    guard->rounds_missed = 0;
+}
+
+/* The timer begins anew instead of running out. Whoever it would have made a candidate forgets its
+ * leader by that, and so does this node: others may need its vote. */
+void guard_put_off_election(struct guard *guard)
+{
+    struct raft *raft = guard_raft(guard);
+    if (!guard->reluctant || raft->state == RAFT_LEADER) {
+        return;
+    }
+    raft_time now = guard->backend->time(guard->backend);
+    if (now - raft->election_timer_start < guard_election_timeout(raft)) {
+        bool led = raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0;
+        guard->rounds_missed = led ? 0 : guard->rounds_missed;
+        return;
+    }
+    if (guard->rounds_missed == GUARD_RELUCTANT_ROUNDS) {
+        return;
+    }
+    guard->rounds_missed++;
+    guard->stats.elections_left++;
+    if (raft->state == RAFT_FOLLOWER) {
+        raft->follower_state.current_leader.id = 0;
+    }
+    raft->election_timer_start = now;
+}

@@ -1,0 +1,83 @@
+/* The guard, a follower whose log has gone back: "regression".
+ *
+ * Libraft never lowers a match index, since in Raft a follower keeps what it has acknowledged. One
+ * that was put back to an older copy, or has cut a damaged log, rejects everything at that index
+ * for as long as the term lasts, and is still counted as having it. Here the leader forgets what it
+ * knew of that follower, as a new leader would. That is safe at any time: the commit index stays,
+ * and the next acknowledgement sets the match index again. */
+#include "raft/guard/guard_internal.h"
+
+#include "fsm/base/units.h"
+
+#define PROGRESS_PROBE 0u
+
+/* Rejections that were merely overtaken (L10) come together; so many ticks later it is no such. */
+#define LATE_TICKS_MAX 2u
+
+/* What a leader keeps for each member of its configuration; private to libraft (progress.h). */
+struct raft_progress {
+    unsigned short state;
+    unsigned short catch_up;
+    unsigned short features;
+    unsigned short capacity;
+    raft_index next_index;
+    raft_index match_index;
+    raft_time last_send;
+    raft_time last_recv;
+    raft_index snapshot_index;
+    raft_time snapshot_last_send;
+};
+
+static struct raft_progress *guard_progress_of(const struct raft *raft, raft_id peer_id)
+{
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        if (raft->configuration.servers[idx].id == peer_id) {
+            return &raft->leader_state.progress[idx];
+        }
+    }
+    return NULL;
+}
+
+/* Nothing overtakes the first answer on a new link, and a process that starts has one. */
+static bool guard_loss_is_real(const struct guard *guard, struct guard_peer *peer)
+{
+    if (peer->doubted_tick == 0) {
+        peer->doubted_tick = guard->ticks + LATE_TICKS_MAX;
+    }
+    return peer->link_new || guard->ticks >= peer->doubted_tick;
+}
+
+void guard_note_regression(struct guard *guard, raft_id peer_id,
+                           const struct raft_append_entries_result *result)
+{
+    struct raft *raft = guard_raft(guard);
+    raft_index match;
+    if (raft->state != RAFT_LEADER || result->term != raft->current_term ||
+        !guard_cures(guard, GUARD_CURE_REGRESSION) ||
+        raft_match_index(raft, peer_id, &match) != 0) {
+        return;
+    }
+    struct guard_peer *peer = guard_peer(guard, peer_id);
+    if (result->rejected == 0) {
+        peer->link_new = false;
+        peer->doubted_tick = 0;
+        return;
+    }
+    raft_index has = min_u64(result->last_log_index, result->rejected - 1);
+    if (has >= match || result->rejected > raft_last_index(raft) ||
+        !guard_loss_is_real(guard, peer)) {
+        return;
+    }
+    struct raft_progress *progress = guard_progress_of(raft, peer_id);
+    CHECK(progress != NULL && progress->match_index == match);
+    progress->state = PROGRESS_PROBE;
+    progress->match_index = 0;
+    progress->next_index = result->rejected + 1; /* libraft goes back from here by itself */
+    progress->snapshot_index = 0;
+    peer->told.term = 0;
+    peer->snapshot_index = 0;
+    peer->doubted_tick = 0;
+    if (guard->options.on_regression != NULL) {
+        guard->options.on_regression(guard->options.ctx, peer_id, match, has);
+    }
+}

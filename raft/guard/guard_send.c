@@ -1,0 +1,233 @@
+/* The guard, messages that go out: L4, L5, "stale", "hidden" and "repeats". */
+#include "raft/guard/guard_internal.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+void guard_link_lost(struct guard *guard, raft_id peer_id)
+{
+    for (size_t idx = 0; idx < GUARD_PEERS_MAX; idx++) {
+        if (guard->peers[idx].id == peer_id) {
+            guard->peers[idx].told.term = 0; /* of no leader */
+            guard->peers[idx].link_new = true;
+        }
+    }
+}
+
+struct guard_peer *guard_peer(struct guard *guard, raft_id id)
+{
+    struct guard_peer *unused = NULL;
+    for (size_t idx = 0; idx < GUARD_PEERS_MAX; idx++) {
+        if (guard->peers[idx].id == id) {
+            return &guard->peers[idx];
+        }
+        if (guard->peers[idx].id == 0 && unused == NULL) {
+            unused = &guard->peers[idx];
+        }
+    }
+    if (unused == NULL) {
+        unused = &guard->peers[guard->peer_next];
+        guard->peer_next = (guard->peer_next + 1) % GUARD_PEERS_MAX;
+    }
+    memset(unused, 0, sizeof(*unused));
+    unused->id = id;
+    return unused;
+}
+
+/* L4 and L5; false: not to be sent. */
+static bool guard_admit_snapshot(struct guard *guard, struct raft_message *message)
+{
+    struct raft_install_snapshot *install = &message->install_snapshot;
+    struct guard_peer *peer = guard_peer(guard, message->server_id);
+    if (guard->loaded) {
+        peer->snapshot_index = guard->loaded_wanted_index;
+    }
+    if (guard->loaded && guard->loaded_nothing) {
+        return false;
+    }
+    if (guard_cures(guard, GUARD_CURE_L4)) {
+        raft_time now = guard->backend->time(guard->backend);
+        if (peer->snapshot_in_flight || now < peer->snapshot_not_before) {
+            guard->stats.snapshots_spared++;
+            guard->get_not_before = now + guard->options.snapshot_pause_ms;
+            return false;
+        }
+        peer->snapshot_in_flight = true;
+    }
+    if (guard_cures(guard, GUARD_CURE_L5) && guard->loaded &&
+        install->last_index == guard->loaded_index && install->last_term != guard->loaded_term) {
+        install->last_term = guard->loaded_term;
+        guard->stats.terms_corrected++;
+    }
+    return true;
+}
+
+/* Libraft answers a pre-vote in the term that it was asked for, also where it refuses since its own
+ * term is higher. Whoever asked never learns of that term and goes on asking in the old one; if its
+ * log is the only one that is good enough, nobody is elected any more. False: nothing to correct.
+ */
+static bool guard_tell_term(struct guard *guard, struct raft_message *message)
+{
+    struct raft_request_vote_result *result = &message->request_vote_result;
+    raft_term term = guard_raft(guard)->current_term;
+    if (message->type != RAFT_REQUEST_VOTE_RESULT || !result->pre_vote || result->vote_granted ||
+        result->term >= term || !guard_cures(guard, GUARD_CURE_HIDDEN)) {
+        return false;
+    }
+    result->term = term;
+    guard->stats.terms_told++;
+    return true;
+}
+
+/* "Repeats". Whoever has not answered for a tick is probed: libraft forgets what it has sent, and
+ * sends all of it again each time that an entry is proposed (progressShouldReplicate in its
+ * progress.c), if its heartbeat time-out, which is short for other reasons, has passed. A slow link
+ * is filled by that, and what is new waits behind the copies. Here they are cut off. The message
+ * still follows what was sent before, so that whoever lacks some of that rejects it. Entries go
+ * again when a rejection asks for them, and now and then to who says nothing at all. */
+static void guard_spare_entries(struct guard *guard, struct raft_message *message)
+{
+    struct guard_peer *peer = guard_peer(guard, message->server_id);
+    struct raft_append_entries *append = &message->append_entries;
+    if (append->n_entries == 0 || peer->told.term != append->term ||
+        peer->told.prev_log_index <= append->prev_log_index ||
+        !guard_cures(guard, GUARD_CURE_REPEATS)) {
+        return;
+    }
+    if (guard->rejected || guard->ticks >= peer->repeat_tick) {
+        peer->repeat_tick = guard->ticks + GUARD_SILENT_TICKS;
+        peer->repeated_index = peer->told.prev_log_index;
+        return;
+    }
+    raft_index known = peer->told.prev_log_index - append->prev_log_index;
+    unsigned count = known < append->n_entries ? (unsigned)known : append->n_entries;
+    append->prev_log_index += count;
+    append->prev_log_term = append->entries[count - 1].term;
+    append->entries += count;
+    append->n_entries -= count;
+    guard->stats.entries_spared += count;
+}
+
+static void guard_note_told(struct guard *guard, const struct raft_message *message)
+{
+    struct guard_peer *peer = guard_peer(guard, message->server_id);
+    struct raft_append_entries *told = &peer->told;
+    if (told->term != message->append_entries.term) {
+        peer->repeated_index = 0; /* of another log, or never sent */
+        peer->snapshot_index = told->term == 0 ? peer->snapshot_index : 0;
+    }
+    *told = message->append_entries;
+    if (told->n_entries > 0) {
+        told->prev_log_index += told->n_entries;
+        told->prev_log_term = told->entries[told->n_entries - 1].term;
+    }
+    told->entries = NULL;
+    told->n_entries = 0;
+}
+
+/* The guard says it itself. A tick with a heartbeat time-out of 0 would make libraft say it, but
+ * also send a follower that lags or can't be reached all that it lacks, again with each commit. */
+bool guard_notify_commit(struct guard *guard)
+{
+    struct raft *raft = guard_raft(guard);
+    if (!guard_runs(guard) || raft->state != RAFT_LEADER ||
+        raft->commit_index <= guard->commit_notified) {
+        return false;
+    }
+    guard->commit_notified = raft->commit_index;
+    bool notified = false;
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        const struct raft_server *server = &raft->configuration.servers[idx];
+        if (server->id == raft->id || server->role == RAFT_SPARE) {
+            continue;
+        }
+        struct guard_peer *peer = guard_peer(guard, server->id);
+        struct raft_append_entries *told = &peer->told;
+        if (told->term != raft->current_term || told->leader_commit >= raft->commit_index ||
+            peer->snapshot_in_flight) {
+            continue;
+        }
+        told->leader_commit = raft->commit_index;
+        struct raft_message message = {
+            .type = RAFT_APPEND_ENTRIES,
+            .server_id = server->id,
+            .server_address = server->address,
+            .append_entries = *told,
+        };
+        guard->options.on_send(guard->options.ctx, &message);
+        notified = true;
+    }
+    guard->stats.commits_notified += notified ? 1 : 0;
+    return notified;
+}
+
+static void guard_queue_send(struct guard *guard, struct raft_io_send *req)
+{
+    if (guard->send_count == guard->send_cap) {
+        size_t cap = guard->send_cap == 0 ? 64 : guard->send_cap * 2;
+        struct raft_io_send **grown = realloc(guard->sends, cap * sizeof(*grown));
+        CHECK(grown != NULL);
+        guard->sends = grown;
+        guard->send_cap = cap;
+    }
+    guard->sends[guard->send_count++] = req;
+}
+
+int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raft_message *message,
+                  raft_io_send_cb cb)
+{
+    struct guard *guard = guard_of(io);
+    req->cb = cb;
+    guard_queue_send(guard, req);
+    if (guard->failed || guard->closing) {
+        return 0;
+    }
+    if (message->type == RAFT_INSTALL_SNAPSHOT) {
+        struct raft_message corrected = *message;
+        if (guard_admit_snapshot(guard, &corrected)) {
+            guard->options.on_send(guard->options.ctx, &corrected);
+        }
+        return 0;
+    }
+    if (message->type == RAFT_APPEND_ENTRIES) {
+        struct raft_message spared = *message;
+        guard_spare_entries(guard, &spared);
+        guard_note_told(guard, &spared);
+        guard->options.on_send(guard->options.ctx, &spared);
+        return 0;
+    }
+    if (message->type == RAFT_APPEND_ENTRIES_RESULT && guard->stale &&
+        guard_cures(guard, GUARD_CURE_STALE)) {
+        /* It is about the term alone. What libraft never set may read as a success up to some
+         * index, and if the receiver leads again, in the answer's term, it would believe that. */
+        struct raft_message cleared = *message;
+        cleared.append_entries_result.rejected = 0;
+        cleared.append_entries_result.last_log_index = 0;
+        guard->stats.answers_cleared++;
+        guard->options.on_send(guard->options.ctx, &cleared);
+        return 0;
+    }
+    struct raft_message corrected = *message;
+    guard->options.on_send(guard->options.ctx,
+                           guard_tell_term(guard, &corrected) ? &corrected : message);
+    return 0;
+}
+
+void guard_flush_sends(struct guard *guard, int status)
+{
+    for (size_t idx = 0; idx < guard->send_count; idx++) {
+        struct raft_io_send *request = guard->sends[idx];
+        request->cb(request, status);
+    }
+    guard->send_count = 0;
+}
+
+void guard_snapshot_done(struct guard *guard, raft_id peer_id)
+{
+    struct guard_peer *peer = guard_peer(guard, peer_id);
+    if (peer->snapshot_in_flight) {
+        peer->snapshot_in_flight = false;
+        peer->snapshot_not_before =
+            guard->backend->time(guard->backend) + guard->options.snapshot_pause_ms;
+    }
+}

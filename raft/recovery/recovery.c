@@ -1,0 +1,688 @@
+/* Both read a whole state into memory, change it by one command, and have libraft write it as a
+ * snapshot behind which there is no log.
+ *
+ * Recovery does four things after each other:
+ *
+ *   1. the new log is written beside the old one, in before-generation-N/raft
+ *   2. the identity goes to before-generation-N, and from now on no node starts here
+ *   3. the two `raft` folders change places in one step: now that name tells the truth
+ *   4. the new identity is stored
+ *
+ * Who finds a directory between 2 and 4 looks whose table is in it: the new one's, and 4 is all
+ * that is left to be done; or the old one's, and the identity goes back.
+ *
+ * A file system that can't exchange two names, such as NFS, does step 3 in three moves, by way of
+ * `raft-new`, which keeps a node from starting as a new one between the last two. Who finds the
+ * directory without a log makes the last move. */
+#include "raft/recovery/recovery.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fsm/command_codec.h"
+#include "fsm/snapshot.h"
+#include "raft/fsck/disk_error.h"
+#include "raft/recovery/offline_disk.h"
+#include "raft/wire/message_codec.h"
+
+#define PATH_LEN 1024u
+#define BESIDE   "before-generation-"
+
+/* What libraft reads in a directory. */
+struct raft_log {
+    raft_term term;
+    struct raft_snapshot *snapshot;
+    raft_index start;
+    struct raft_entry *entries;
+    size_t count;
+};
+
+/* --- what a log says -------------------------------------------------------------------------- */
+
+static void log_free(struct raft_log *log)
+{
+    void *batch = NULL;
+    for (size_t i = 0; i < log->count; i++) {
+        if (log->entries[i].batch != batch) {
+            batch = log->entries[i].batch;
+            raft_free(batch);
+        }
+    }
+    raft_free(log->entries);
+    if (log->snapshot != NULL) {
+        raft_configuration_close(&log->snapshot->configuration);
+        for (unsigned i = 0; i < log->snapshot->n_bufs; i++) {
+            raft_free(log->snapshot->bufs[i].base);
+        }
+        raft_free(log->snapshot->bufs);
+        raft_free(log->snapshot);
+    }
+}
+
+/* Whoever chose the keys that are in there did not know it. */
+static struct hash_key draw_hash_key(void)
+{
+    struct hash_key key = {0};
+    (void)!getrandom(&key, sizeof key, 0);
+    return key;
+}
+
+static enum status decode_snapshot(struct slice bytes, struct fsm **out_fsm,
+                                   struct disk_detail *detail)
+{
+    const struct hash_key hash_key = draw_hash_key();
+    uint32_t version = 0;
+    const char *why = "";
+    enum status status = snapshot_decode(bytes, &hash_key, out_fsm, &version, &why);
+    if (status == STATUS_INCOMPATIBLE) {
+        disk_say(detail, "the snapshot has format version %" PRIu32 ", this node knows version %u",
+                 version, FORMAT_VERSION);
+    } else if (status != STATUS_OK) {
+        disk_say(detail, "the snapshot can't be loaded: %s", why);
+    }
+    return status;
+}
+
+static void note_voters(const struct raft_configuration *configuration,
+                        struct recovery_found *found)
+{
+    found->voter_count = 0;
+    found->member = false;
+    for (unsigned i = 0; i < configuration->n; i++) {
+        found->member = found->member || configuration->servers[i].id == found->node_id;
+        if (configuration->servers[i].role == RAFT_VOTER &&
+            found->voter_count < RECOVERY_VOTERS_MAX) {
+            found->voters[found->voter_count++] = configuration->servers[i].id;
+        }
+    }
+}
+
+static enum status apply_commands(struct fsm *fsm, struct command_decoder *decoder, uint64_t index,
+                                  const struct raft_entry *raft_entry, struct disk_detail *detail)
+{
+    struct entry entry;
+    uint32_t version = 0;
+    enum status status = entry_decode(
+        decoder, slice_from(raft_entry->buf.base, raft_entry->buf.len), &entry, &version);
+    if (status != STATUS_OK) {
+        disk_say(detail, "entry %" PRIu64 " (format version %" PRIu32 "): %s", index, version,
+                 status_text(status));
+        return status;
+    }
+    fsm_apply(fsm, index, &entry, NULL, NULL);
+    return STATUS_OK;
+}
+
+/* Apply all entries behind the snapshot: which of them were committed nobody is left to say, and
+ * any of them may have been. */
+static enum status replay(const struct raft_log *log, struct fsm *fsm, struct recovery_found *found,
+                          struct disk_detail *detail)
+{
+    struct command_decoder *decoder = command_decoder_create();
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < log->count && status == STATUS_OK; i++) {
+        const struct raft_entry *entry = &log->entries[i];
+        struct raft_configuration configuration;
+        if (log->start + i <= found->index) {
+            continue; /* kept behind the snapshot for slow followers */
+        }
+        found->index = log->start + i;
+        found->term = entry->term;
+        if (entry->type == RAFT_COMMAND) {
+            status = apply_commands(fsm, decoder, found->index, entry, detail);
+        } else if (entry->type == RAFT_CHANGE) {
+            if (raft_configuration_decode(&entry->buf, &configuration) != 0) {
+                disk_say(detail, "entry %" PRIu64 " is no configuration", found->index);
+                status = STATUS_CORRUPT;
+                break;
+            }
+            note_voters(&configuration, found);
+            raft_configuration_close(&configuration);
+        }
+    }
+    command_decoder_destroy(decoder);
+    return status;
+}
+
+/* Nobody has anything of a table that was not born. */
+static enum status describe(const struct fsm *fsm, struct recovery_found *found,
+                            struct disk_detail *detail)
+{
+    struct fsm_stats stats;
+    fsm_stats(fsm, &stats);
+    found->token = fsm_token(fsm);
+    found->leases = stats.leases_own + stats.leases_del;
+    if (!fsm_born(fsm)) {
+        disk_say(detail, "there is no table in it: its cluster had not been born");
+        return STATUS_UNINITIALISED;
+    }
+    return STATUS_OK;
+}
+
+static enum status build(const struct raft_log *log, struct recovery_found *found,
+                         struct fsm **out_fsm, struct disk_detail *detail)
+{
+    const struct hash_key hash_key = draw_hash_key();
+    struct fsm *fsm = NULL;
+    enum status status = STATUS_OK;
+    if (log->snapshot != NULL) {
+        found->index = log->snapshot->index;
+        found->term = log->snapshot->term;
+        note_voters(&log->snapshot->configuration, found);
+        const struct raft_buffer *bytes = &log->snapshot->bufs[0];
+        status = decode_snapshot(slice_from(bytes->base, bytes->len), &fsm, detail);
+    } else {
+        fsm = fsm_create();
+        fsm_set_hash_key(fsm, &hash_key);
+    }
+    if (status == STATUS_OK) {
+        status = replay(log, fsm, found, detail);
+    }
+    if (status == STATUS_OK) {
+        status = describe(fsm, found, detail);
+    }
+    if (status != STATUS_OK) {
+        fsm_destroy(fsm);
+        return status;
+    }
+    found->term_seen = max_u64(found->term, log->term);
+    *out_fsm = fsm;
+    return STATUS_OK;
+}
+
+/* What is looked over before anything is touched. */
+struct looking {
+    struct recovery_found *found;
+    struct command_decoder *decoder;
+};
+
+static void on_repair(void *ctx, const char *line)
+{
+    struct looking *looking = ctx;
+    (void)line;
+    looking->found->repairs++;
+}
+
+static enum status verify_entry(void *ctx, struct slice bytes, struct disk_detail *out_why)
+{
+    struct looking *looking = ctx;
+    struct entry entry;
+    uint32_t version = 0;
+    enum status status = entry_decode(looking->decoder, bytes, &entry, &version);
+    if (status != STATUS_OK) {
+        disk_say(out_why, "an entry has format version %" PRIu32 ", this node knows version %u: %s",
+                 version, FORMAT_VERSION, status_text(status));
+    }
+    return status;
+}
+
+static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why)
+{
+    struct fsm *fsm = NULL;
+    (void)ctx;
+    enum status status = decode_snapshot(bytes, &fsm, out_why);
+    fsm_destroy(fsm);
+    return status;
+}
+
+/* The table as all entries leave it. The shelf is started by this. */
+static enum status load(struct shelf *shelf, uint64_t node_id, struct recovery_found *found,
+                        struct fsm **out_fsm)
+{
+    struct disk_state state;
+    struct looking looking = {.found = found, .decoder = command_decoder_create()};
+    const struct disk_check_options check = {
+        .verify_entry = verify_entry,
+        .verify_snapshot = verify_snapshot,
+        .on_report = on_repair,
+        .ctx = &looking,
+    };
+    enum status status = disk_verify(shelf->disk, &check, &state, shelf->detail);
+    command_decoder_destroy(looking.decoder);
+    found->incomplete = disk_marked(shelf->disk, DISK_MARK_INCOMPLETE);
+    if (status == STATUS_OK) {
+        status = shelf_start(shelf, node_id);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct raft_log log = {0};
+    raft_id vote = 0;
+    if (shelf->io->load(shelf->io, &log.term, &vote, &log.snapshot, &log.start, &log.entries,
+                        &log.count) != 0) {
+        disk_say(shelf->detail, "%s", shelf->io->errmsg);
+        return STATUS_IO;
+    }
+    status = build(&log, found, out_fsm, shelf->detail);
+    log_free(&log);
+    return status;
+}
+
+/* --- what is changed -------------------------------------------------------------------------- */
+
+/* One entry of ours at that index, behind all others. */
+static enum status change(struct fsm *fsm, uint64_t index, const struct op *op,
+                          struct disk_detail *detail)
+{
+    struct violation violation;
+    if (op_validate(op, &violation) != STATUS_OK) {
+        disk_say(detail, "%s %s: %s", violation.field, violation.value, violation.rule);
+        return STATUS_INVALID;
+    }
+    if (op->token_floor <= fsm_token(fsm)) {
+        disk_say(detail,
+                 "the token floor %" PRIu64 " is not above the last token %" PRIu64
+                 ": set the clock, or give a higher floor",
+                 op->token_floor, fsm_token(fsm));
+        return STATUS_INVALID;
+    }
+    const struct command command = {.op = *op};
+    const struct entry entry = {
+        .stamp_ms = fsm_clock_ms(fsm), .commands = &command, .command_count = 1};
+    fsm_apply(fsm, index, &entry, NULL, NULL);
+    if (memcmp(fsm_identity(fsm), &op->identity, sizeof op->identity) != 0) {
+        disk_say(detail, "the table is not of the cluster that the identity names");
+        return STATUS_CORRUPT;
+    }
+    return STATUS_OK;
+}
+
+static enum status put(struct shelf *shelf, const struct fsm *fsm, uint64_t term)
+{
+    struct buf bytes;
+    buf_init(&bytes, MESSAGE_SNAPSHOT_LEN_MAX);
+    snapshot_encode(fsm, &bytes);
+    CHECK(!buf_overflown(&bytes));
+    return shelf_put(shelf, &bytes, fsm_index(fsm), term);
+}
+
+static int remove_one(const char *path, const struct stat *info, int kind, struct FTW *place)
+{
+    (void)info;
+    (void)kind;
+    (void)place;
+    return remove(path);
+}
+
+static enum status remove_tree(const char *path, struct disk_detail *detail)
+{
+    bool gone = nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS) == 0 || errno == ENOENT;
+    return gone ? STATUS_OK : disk_failed(detail, "can't remove", path);
+}
+
+static enum status sync_dir(const char *path, struct disk_detail *detail)
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    enum status status = fd >= 0 && fsync(fd) == 0 ? STATUS_OK : disk_failed(detail, "sync", path);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return status;
+}
+
+static enum status move(const char *from_dir, const char *from_name, const char *to_dir,
+                        const char *to_name, struct disk_detail *detail)
+{
+    char from[PATH_LEN + 16];
+    char to[PATH_LEN + 16];
+    (void)snprintf(from, sizeof from, "%s/%s", from_dir, from_name);
+    (void)snprintf(to, sizeof to, "%s/%s", to_dir, to_name);
+    if (rename(from, to) != 0) {
+        return disk_failed(detail, "move", from);
+    }
+    enum status status = sync_dir(to_dir, detail);
+    return status == STATUS_OK ? sync_dir(from_dir, detail) : status;
+}
+
+/* Step 3. */
+static enum status exchange_logs(const char *beside, const char *dir, struct disk_detail *detail)
+{
+    char from[PATH_LEN + 16];
+    char to[PATH_LEN + 16];
+    (void)snprintf(from, sizeof from, "%s/raft", beside);
+    (void)snprintf(to, sizeof to, "%s/raft", dir);
+    if (renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_EXCHANGE) == 0) {
+        enum status status = sync_dir(dir, detail);
+        return status == STATUS_OK ? sync_dir(beside, detail) : status;
+    }
+    if (errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP) {
+        return disk_failed(detail, "exchange", from);
+    }
+    (void)snprintf(to, sizeof to, "%s/raft-new", dir);
+    enum status status = remove_tree(to, detail); /* of a try that got less far */
+    if (status == STATUS_OK) {
+        status = move(beside, "raft", dir, "raft-new", detail);
+    }
+    if (status == STATUS_OK) {
+        status = move(dir, "raft", beside, "raft", detail);
+    }
+    return status == STATUS_OK ? move(dir, "raft-new", dir, "raft", detail) : status;
+}
+
+static bool has(const char *dir, const char *name)
+{
+    char path[PATH_LEN + 16];
+    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
+    return access(path, F_OK) == 0;
+}
+
+/* --- recovery --------------------------------------------------------------------------------- */
+
+/* A directory that is one: opening makes it. */
+static enum status open_existing(struct shelf *shelf, const char *dir, struct disk_detail *detail)
+{
+    if (strlen(dir) > PATH_LEN / 2) {
+        disk_say(detail, "the path of the data directory is longer than %u bytes", PATH_LEN / 2);
+        return STATUS_INVALID;
+    }
+    if (!has(dir, "raft") && !has(dir, "raft-new")) {
+        disk_say(detail, "%s is no data directory", dir);
+        return STATUS_UNINITIALISED;
+    }
+    return shelf_open(shelf, dir, detail);
+}
+
+/* The last generation that a recovery began with and whose old identity is kept; 0: none. */
+static uint64_t last_begun(const char *dir)
+{
+    uint64_t last = 0;
+    DIR *files = opendir(dir);
+    for (const struct dirent *file = files != NULL ? readdir(files) : NULL; file != NULL;
+         file = readdir(files)) {
+        uint64_t generation = 0;
+        char identity[sizeof file->d_name + 16];
+        (void)snprintf(identity, sizeof identity, "%s/identity", file->d_name);
+        if (sscanf(file->d_name, BESIDE "%" SCNu64, &generation) == 1 && has(dir, identity)) {
+            last = max_u64(last, generation);
+        }
+    }
+    if (files != NULL) {
+        (void)closedir(files);
+    }
+    return last;
+}
+
+static void beside_of(const char *dir, uint64_t generation, char out_path[PATH_LEN])
+{
+    (void)snprintf(out_path, PATH_LEN, "%s/" BESIDE "%" PRIu64, dir, generation);
+}
+
+enum status recovery_look(const char *dir, struct recovery_found *out_found,
+                          struct disk_detail *out_detail)
+{
+    struct shelf shelf;
+    enum status status = open_existing(&shelf, dir, out_detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct disk_identity identity;
+    struct fsm *fsm = NULL;
+    if (!has(dir, "identity") && last_begun(dir) > 0) {
+        disk_say(out_detail, "a recovery was interrupted: repeat it");
+        status = STATUS_BUSY;
+    } else {
+        status = disk_identity_load(shelf.disk, &identity, out_detail);
+    }
+    if (status == STATUS_OK) {
+        *out_found =
+            (struct recovery_found){.cluster = identity.cluster, .node_id = identity.node_id};
+        status = load(&shelf, identity.node_id, out_found, &fsm);
+    }
+    fsm_destroy(fsm);
+    shelf_close(&shelf);
+    return status;
+}
+
+/* The identity that was put aside. */
+static enum status load_old_identity(const char *beside, struct disk_identity *out_identity,
+                                     struct disk_detail *detail)
+{
+    struct shelf shelf;
+    enum status status = shelf_open(&shelf, beside, detail);
+    if (status == STATUS_OK) {
+        status = disk_identity_load(shelf.disk, out_identity, detail);
+        shelf_close(&shelf);
+    }
+    return status;
+}
+
+/* There is no identity, but one was put aside for that generation. */
+static enum status resume(struct shelf *shelf, const char *dir, uint64_t generation,
+                          struct recovery_found *found, bool *out_done)
+{
+    char beside[PATH_LEN];
+    struct disk_identity identity;
+    struct fsm *fsm = NULL;
+    beside_of(dir, generation, beside);
+    /* It replaces the empty folder that opening has made, and never a log. */
+    struct disk_detail ignored;
+    (void)!move(dir, "raft-new", dir, "raft", &ignored);
+    enum status status = load_old_identity(beside, &identity, shelf->detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    *found = (struct recovery_found){.node_id = identity.node_id};
+    status = load(shelf, identity.node_id, found, &fsm);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    found->cluster = *fsm_identity(fsm);
+    *out_done = found->cluster.generation == generation;
+    fsm_destroy(fsm);
+    if (!*out_done) {
+        return move(beside, "identity", dir, "identity", shelf->detail);
+    }
+    identity = (struct disk_identity){.cluster = found->cluster, .node_id = identity.node_id};
+    return disk_identity_store(shelf->disk, &identity, shelf->detail);
+}
+
+static enum status write_beside(const char *beside, const struct fsm *fsm, uint64_t node_id,
+                                uint64_t term, struct disk_detail *detail)
+{
+    struct shelf shelf;
+    enum status status = remove_tree(beside, detail); /* of a try that got less far */
+    if (status == STATUS_OK) {
+        status = shelf_open(&shelf, beside, detail);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = shelf_start(&shelf, node_id);
+    if (status == STATUS_OK) {
+        status = put(&shelf, fsm, term);
+    }
+    shelf_close(&shelf);
+    return status;
+}
+
+/* Steps 2 to 4. Where the exchange is refused everything is as it was. */
+static enum status take_over(struct shelf *shelf, const char *dir, const char *beside,
+                             const struct disk_identity *identity)
+{
+    enum status status = move(dir, "identity", beside, "identity", shelf->detail);
+    if (status == STATUS_OK) {
+        status = exchange_logs(beside, dir, shelf->detail);
+        if (status != STATUS_OK && has(dir, "raft") && !has(dir, "raft-new")) {
+            struct disk_detail ignored;
+            (void)!move(beside, "identity", dir, "identity", &ignored);
+        }
+    }
+    return status == STATUS_OK ? disk_identity_store(shelf->disk, identity, shelf->detail) : status;
+}
+
+static enum status recover(struct shelf *shelf, const char *dir,
+                           const struct recovery_options *options, struct recovery_found *found)
+{
+    struct disk_identity identity;
+    struct fsm *fsm = NULL;
+    enum status status = disk_identity_load(shelf->disk, &identity, shelf->detail);
+    if (status == STATUS_OK) {
+        *found = (struct recovery_found){.cluster = identity.cluster, .node_id = identity.node_id};
+        status = load(shelf, identity.node_id, found, &fsm);
+    }
+    if (status == STATUS_OK && !found->member) {
+        disk_say(shelf->detail,
+                 "this node was removed from its cluster, which goes on without it: recover one of "
+                 "its members, or restore a snapshot");
+        fsm_destroy(fsm);
+        return STATUS_DENIED;
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct op op = {
+        .kind = OP_KIND_RECOVER, .identity = identity.cluster, .token_floor = options->token_floor};
+    op.identity.generation++;
+    memcpy(&op.identity.generation_random, options->random, 8);
+    identity = (struct disk_identity){.cluster = op.identity, .node_id = identity.node_id};
+    char beside[PATH_LEN];
+    beside_of(dir, op.identity.generation, beside);
+    status = change(fsm, found->index + 1, &op, shelf->detail);
+    if (status == STATUS_OK && has(beside, "identity")) {
+        disk_say(shelf->detail, "%s holds the state of an earlier recovery: move it away", beside);
+        status = STATUS_BUSY;
+    }
+    if (status == STATUS_OK) {
+        status = write_beside(beside, fsm, identity.node_id, found->term_seen + 1, shelf->detail);
+    }
+    if (status == STATUS_OK && disk_marked(shelf->disk, DISK_MARK_CONTRADICTED)) {
+        status = disk_mark_store(shelf->disk, DISK_MARK_CONTRADICTED, false, shelf->detail);
+    }
+    if (status == STATUS_OK) {
+        status = take_over(shelf, dir, beside, &identity);
+    }
+    fsm_destroy(fsm);
+    return status;
+}
+
+enum status recovery_recover(const char *dir, const struct recovery_options *options,
+                             struct recovery_found *out_found, struct disk_detail *out_detail)
+{
+    struct shelf shelf;
+    enum status status = open_existing(&shelf, dir, out_detail);
+    uint64_t begun = status != STATUS_OK || has(dir, "identity") ? 0 : last_begun(dir);
+    bool done = false;
+    if (begun > 0) {
+        status = resume(&shelf, dir, begun, out_found, &done);
+        shelf_close(&shelf);
+        if (status == STATUS_OK && !done) {
+            status = shelf_open(&shelf, dir, out_detail);
+        } else {
+            return status;
+        }
+    }
+    if (status == STATUS_OK) {
+        status = recover(&shelf, dir, options, out_found);
+        shelf_close(&shelf);
+    }
+    return status;
+}
+
+/* --- restore ---------------------------------------------------------------------------------- */
+
+/* A log without an identity is one that an interrupted restore has left only where no node has ever
+ * begun a term on it. */
+static enum status clean(struct shelf *shelf, const char *dir)
+{
+    char path[PATH_LEN + 16];
+    struct disk_state state;
+    const struct disk_check_options check = {0};
+    enum status status = disk_verify(shelf->disk, &check, &state, shelf->detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (state.term > 1 || state.first_index != 0) {
+        disk_say(shelf->detail, "%s holds a log: restore into an empty directory", dir);
+        return STATUS_CORRUPT;
+    }
+    (void)snprintf(path, sizeof path, "%s/watermark", dir);
+    status = remove_tree(path, shelf->detail);
+    if (status == STATUS_OK) {
+        (void)snprintf(path, sizeof path, "%s/raft", dir);
+        status = remove_tree(path, shelf->detail);
+    }
+    return status;
+}
+
+/* Clean, and with nothing of what was there before in our hands. */
+static enum status open_empty(struct shelf *shelf, const char *dir, struct disk_detail *detail)
+{
+    enum status status = shelf_open(shelf, dir, detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (has(dir, "identity")) {
+        disk_say(detail,
+                 "%s belongs to a cluster, perhaps to the one that an earlier try has made: "
+                 "restore into an empty directory",
+                 dir);
+        status = STATUS_BUSY;
+    } else {
+        status = clean(shelf, dir);
+    }
+    shelf_close(shelf);
+    return status == STATUS_OK ? shelf_open(shelf, dir, detail) : status;
+}
+
+static enum status restore(const char *dir, const struct fsm *fsm,
+                           const struct disk_identity *identity, struct disk_detail *detail)
+{
+    struct shelf shelf;
+    struct disk_identity none;
+    enum status status = open_empty(&shelf, dir, detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = disk_identity_load(shelf.disk, &none, detail);
+    status = status == STATUS_UNINITIALISED ? STATUS_OK : STATUS_BUSY;
+    if (status == STATUS_OK) {
+        status = shelf_start(&shelf, identity->node_id);
+    }
+    if (status == STATUS_OK) {
+        status = put(&shelf, fsm, 1);
+    }
+    if (status == STATUS_OK) {
+        status = disk_identity_store(shelf.disk, identity, detail);
+    }
+    shelf_close(&shelf);
+    return status;
+}
+
+enum status recovery_restore(const char *dir, struct slice snapshot,
+                             const struct recovery_options *options,
+                             struct recovery_found *out_found, struct disk_detail *out_detail)
+{
+    struct op op = {.kind = OP_KIND_RESTORE,
+                    .identity = {.generation = 1},
+                    .token_floor = options->token_floor};
+    memcpy(op.identity.id, options->random, CLUSTER_ID_LEN);
+    memcpy(&op.identity.generation_random, options->random + CLUSTER_ID_LEN, 8);
+    struct disk_identity identity = {.cluster = op.identity};
+    memcpy(&identity.node_id, options->random + RECOVERY_NODE_ID_AT, 8);
+    identity.node_id = max_u64(identity.node_id, 1);
+
+    struct fsm *fsm = NULL;
+    enum status status = decode_snapshot(snapshot, &fsm, out_detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    *out_found = (struct recovery_found){.cluster = *fsm_identity(fsm), .index = fsm_index(fsm)};
+    status = describe(fsm, out_found, out_detail);
+    if (status == STATUS_OK) {
+        status = change(fsm, fsm_index(fsm) + 1, &op, out_detail);
+    }
+    if (status == STATUS_OK) {
+        status = restore(dir, fsm, &identity, out_detail);
+    }
+    fsm_destroy(fsm);
+    return status;
+}

@@ -1,0 +1,43 @@
+/* The leader's side of the cluster clock: which stamp the next log entry carries.
+ *
+ * Leases end by the replicated cluster clock, and that clock moves only when an entry with a later
+ * stamp is applied (docs/design.md, decision 4). So the leader is the only one who turns real time
+ * into cluster time, and this module is the only place where it does. Three rules, each a promise
+ * somewhere else:
+ *
+ *   - stamps never go back and never run faster than the leader's own monotonic clock (P3)
+ *   - a stamp is never more than CLUSTER_CLOCK_LEAD_MS past the last stamp that was committed (P12)
+ *   - real time that was cut off by that limit is lost for good and is not caught up later (P12)
+ *
+ * Pure: the caller passes its clock in. Driven by raft/replica/replica, which owns one of these
+ * while its node leads. */
+#ifndef RAFT_REPLICA_CLUSTER_CLOCK_H_
+#define RAFT_REPLICA_CLUSTER_CLOCK_H_
+
+#include <stdint.h>
+
+/* How far the clock may run ahead of what a majority has on disk. Twice the interval at which a
+ * leader commits a stamp while anything depends on time (250 ms): one late commit costs nothing, a
+ * stalled one stops the clock. */
+#define CLUSTER_CLOCK_LEAD_MS 500u
+
+struct cluster_clock {
+    uint64_t base_cluster_ns; /* cluster time at base_local_ns, with the fraction that stamps cut */
+    uint64_t base_local_ns;   /* the leader's monotonic clock, counting suspend */
+    uint64_t committed_ms;    /* the largest stamp known to be committed */
+    uint64_t lost_ns;         /* real time given away in this term; a metric */
+};
+
+/* Start a term: the clock stands at `applied_ms`, the stamp of the last applied entry, when the
+ * local clock shows `now_ns`. Call once everything before the term is applied, not earlier. */
+void cluster_clock_start(struct cluster_clock *clock, uint64_t applied_ms, uint64_t now_ns);
+
+/* The stamp, in milliseconds, for an entry that is closed at `now_ns`. Read `now_ns` after the
+ * entry's last command came off its socket, and add nothing to the entry afterwards. */
+uint64_t cluster_clock_stamp(struct cluster_clock *clock, uint64_t now_ns);
+
+/* An entry stamped `stamp_ms` is committed, as seen at `now_ns`. Stamps may be reported late, twice
+ * or out of order. */
+void cluster_clock_committed(struct cluster_clock *clock, uint64_t stamp_ms, uint64_t now_ns);
+
+#endif

@@ -1,0 +1,365 @@
+/* The log audit: how.
+ *
+ * A node of a release without LOG_QUERY drops it. Its requests for votes say where its log ends,
+ * and a refill shows in its AppendEntries, so an incomplete log needs nothing new of it. Against
+ * such a leader the guard's comparison of terms is all that protects committed entries. */
+#include "raft/replica/log_audit.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "raft/replica/replica_internal.h"
+
+/* Between two queries to the voters; well within an election time-out. */
+#define POLL_PERIOD_NS (200ull * NS_PER_MS)
+
+/* Queries to one leader: one may be lost, and an older release never answers. */
+#define LEADER_QUERIES_MAX 3u
+#define REPORT_WAIT_NS     (500ull * NS_PER_MS)
+
+/* Where the log of a voter ends, as heard since ours became incomplete. */
+struct log_end {
+    uint64_t node_id; /* 0: free */
+    raft_term term;
+    raft_index index;
+};
+
+struct log_audit {
+    struct replica *replica;
+
+    bool incomplete;
+    raft_term refill_term; /* of the leader that has set refill_index; 0: none has */
+    raft_index refill_index;
+    uint64_t poll_ns;
+    struct log_end ends[REPLICA_MEMBERS_MAX]; /* by the place in the configuration */
+
+    uint64_t leader_id; /* whose log was compared last, or is being compared; 0: nobody's */
+    raft_term leader_term;
+    unsigned queries_left;
+    uint64_t report_due_ns; /* no snapshot of it is taken before; 0: it has reported */
+};
+
+static bool audit_store(struct log_audit *audit, enum disk_mark mark, bool set);
+static void audit_begin_waiting(struct log_audit *audit, const char *why);
+static bool audit_refilled(const struct log_audit *audit);
+static void audit_poll_voters(struct log_audit *audit);
+static void audit_note_end(struct log_audit *audit, struct log_end end);
+static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index);
+static bool audit_admits_append(struct log_audit *audit, const struct raft_message *message);
+static bool audit_meet_leader(struct log_audit *audit, uint64_t peer_id, raft_term term);
+static void audit_send_query(struct log_audit *audit, uint64_t peer_id);
+static void audit_send_report(struct log_audit *audit, uint64_t peer_id, raft_index index,
+                              bool regressed);
+static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
+                              const struct message_log_report *report);
+static uint32_t audit_fingerprint(const struct log_audit *audit, raft_index index, unsigned back);
+
+struct log_audit *log_audit_create(struct replica *replica)
+{
+    struct log_audit *audit = calloc(1, sizeof *audit);
+    CHECK(audit != NULL);
+    audit->replica = replica;
+    return audit;
+}
+
+void log_audit_destroy(struct log_audit *audit)
+{
+    free(audit);
+}
+
+void log_audit_start(struct log_audit *audit)
+{
+    const struct replica *replica = audit->replica;
+    const struct replica_backend_files *files = replica->config.backend_files;
+    audit->incomplete = replica->disk != NULL ? disk_marked(replica->disk, DISK_MARK_INCOMPLETE)
+                                              : files != NULL && files->incomplete;
+    if (audit->incomplete && replica->raft.state != RAFT_LEADER) { /* a sole voter leads already */
+        audit_begin_waiting(audit, "a part of the log was damaged or lost");
+    }
+}
+
+bool log_audit_incomplete(const struct log_audit *audit)
+{
+    return audit->incomplete;
+}
+
+bool log_audit_admits(struct log_audit *audit, const struct raft_message *message)
+{
+    const struct replica *replica = audit->replica;
+    const struct raft_request_vote *asked = &message->request_vote;
+    switch (message->type) {
+    case RAFT_APPEND_ENTRIES:
+        return audit_admits_append(audit, message);
+    case RAFT_REQUEST_VOTE:
+        audit_note_end(audit, (struct log_end){.node_id = message->server_id,
+                                               .term = asked->last_log_term,
+                                               .index = asked->last_log_index});
+        return audit_may_elect(audit, asked->last_log_term, asked->last_log_index);
+    case RAFT_REQUEST_VOTE_RESULT: /* it may ask for pre-votes, which changes nothing */
+        return !message->request_vote_result.vote_granted ||
+               audit_may_elect(audit, guard_log_term(replica->guard), replica->raft.last_stored);
+    case RAFT_TIMEOUT_NOW:
+        return !audit->incomplete;
+    case RAFT_INSTALL_SNAPSHOT: /* does not show which entries went into it, and comes again */
+        (void)audit_meet_leader(audit, message->server_id, message->install_snapshot.term);
+        return replica->now_ns >= audit->report_due_ns;
+    case RAFT_APPEND_ENTRIES_RESULT:
+        break;
+    }
+    return true;
+}
+
+void log_audit_receive(struct log_audit *audit, uint64_t peer_id, const struct message *message)
+{
+    if (message->kind == MESSAGE_KIND_LOG_REPORT) {
+        audit_take_report(audit, peer_id, &message->log_report);
+        return;
+    }
+    CHECK(message->kind == MESSAGE_KIND_LOG_QUERY);
+    /* A leader has all that was committed up to its term. Anybody else answers for what it knows as
+     * committed itself. */
+    const struct replica *replica = audit->replica;
+    const struct message_log_query *query = &message->log_query;
+    bool has_all = replica->raft.state == RAFT_LEADER && replica->raft.current_term >= query->term;
+    raft_index committed = guard_committed_index(replica->guard);
+    audit_send_report(audit, peer_id, has_all ? query->index : min_u64(query->index, committed),
+                      false);
+}
+
+void log_audit_link_lost(struct log_audit *audit, uint64_t peer_id)
+{
+    if (audit->leader_id == peer_id) {
+        audit->queries_left = LEADER_QUERIES_MAX;
+    }
+}
+
+void log_audit_on_contradicted(void *ctx)
+{
+    const struct replica *replica = ctx;
+    (void)audit_store(replica->audit, DISK_MARK_CONTRADICTED, true);
+}
+
+void log_audit_on_regression(void *ctx, raft_id peer_id, raft_index had, raft_index has)
+{
+    struct replica *replica = ctx;
+    replica_log(replica, 1,
+                "event=log_went_back node=%016" PRIx64 " acknowledged=%llu last_index=%llu: that "
+                "node was put back to an older copy or has cut a damaged log; refilling it",
+                (uint64_t)peer_id, had, has);
+    audit_send_report(replica->audit, peer_id, 0, true);
+}
+
+void log_audit_turn(struct log_audit *audit, uint64_t now_ns)
+{
+    if (!audit->incomplete) {
+        return;
+    }
+    struct replica *replica = audit->replica;
+    const struct raft *raft = &replica->raft;
+    if (raft->state == RAFT_LEADER || audit_refilled(audit)) {
+        if (audit_store(audit, DISK_MARK_INCOMPLETE, false)) {
+            replica_log(replica, 2, "event=log_complete last_index=%llu", raft->last_stored);
+        }
+        return;
+    }
+    bool led = raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0;
+    if (!led && now_ns >= audit->poll_ns) {
+        audit->poll_ns = now_ns + POLL_PERIOD_NS;
+        audit_poll_voters(audit);
+    }
+}
+
+/* On the loop, as libraft writes a vote. False: the disk failed, and the node stops. */
+static bool audit_store(struct log_audit *audit, enum disk_mark mark, bool set)
+{
+    struct replica *replica = audit->replica;
+    struct disk_detail detail = {""};
+    enum status status =
+        replica->disk != NULL ? disk_mark_store(replica->disk, mark, set, &detail) : STATUS_OK;
+    if (status != STATUS_OK) {
+        guard_fail(replica->guard, status, detail.text);
+        return false;
+    }
+    struct replica_backend_files *files = replica->config.backend_files;
+    if (files != NULL) {
+        *(mark == DISK_MARK_INCOMPLETE ? &files->incomplete : &files->contradicted) = set;
+    }
+    if (mark == DISK_MARK_INCOMPLETE) {
+        audit->incomplete = set;
+    }
+    return true;
+}
+
+/* --- an incomplete log */
+
+static void audit_begin_waiting(struct log_audit *audit, const char *why)
+{
+    memset(audit->ends, 0, sizeof audit->ends);
+    audit->refill_term = 0;
+    replica_log(audit->replica, 1,
+                "event=log_incomplete last_index=%llu: %s; this node does not vote until a leader "
+                "has refilled its log or all voters are running",
+                audit->replica->raft.last_stored, why);
+}
+
+/* A committed entry of the leader's own term comes behind all that earlier leaders have committed.
+ * What this one did with our acknowledgements ends at refill_index. */
+static bool audit_refilled(const struct log_audit *audit)
+{
+    const struct raft *raft = &audit->replica->raft;
+    raft_index index = min_u64(raft->commit_index, raft->last_stored);
+    return audit->refill_term != 0 && audit->refill_term == raft->current_term &&
+           index >= audit->refill_index &&
+           guard_entry_term(audit->replica->guard, index) == raft->current_term;
+}
+
+static void audit_poll_voters(struct log_audit *audit)
+{
+    const struct raft *raft = &audit->replica->raft;
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        const struct raft_server *server = &raft->configuration.servers[idx];
+        if (server->role == RAFT_VOTER && server->id != raft->id) {
+            audit_send_query(audit, server->id);
+        }
+    }
+}
+
+static void audit_note_end(struct log_audit *audit, struct log_end end)
+{
+    const struct raft_configuration *configuration = &audit->replica->raft.configuration;
+    CHECK(configuration->n <= REPLICA_MEMBERS_MAX);
+    for (unsigned idx = 0; idx < configuration->n; idx++) {
+        if (configuration->servers[idx].id == end.node_id) {
+            audit->ends[idx] = end;
+        }
+    }
+}
+
+/* Whether this node may help to elect one whose log ends there. Libraft compares it with ours. */
+static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index)
+{
+    const struct raft *raft = &audit->replica->raft;
+    for (unsigned idx = 0; audit->incomplete && idx < raft->configuration.n; idx++) {
+        const struct raft_server *server = &raft->configuration.servers[idx];
+        const struct log_end *end = &audit->ends[idx];
+        if (server->role != RAFT_VOTER || server->id == raft->id) {
+            continue;
+        }
+        if (end->node_id != server->id || end->term > term ||
+            (end->term == term && end->index > index)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* --- the leader's log */
+
+static bool audit_admits_append(struct log_audit *audit, const struct raft_message *message)
+{
+    const struct replica *replica = audit->replica;
+    const struct raft_append_entries *append = &message->append_entries;
+    /* A leader sends nothing from below the match index that it counts, and has committed nothing
+     * above its commit index. */
+    if (append->term >= replica->raft.current_term && append->term != audit->refill_term) {
+        audit->refill_term = append->term;
+        audit->refill_index = max_u64(append->prev_log_index, append->leader_commit);
+    }
+    /* Entries of a term that we know may continue another log than ours: they wait for the report,
+     * and the leader sends them again. */
+    bool first = audit_meet_leader(audit, message->server_id, append->term);
+    return !first || append->n_entries == 0 ||
+           append->entries[0].term > guard_log_term(replica->guard);
+}
+
+/* The query leaves before libraft's answer, so the report comes before whatever that answer causes.
+ * A leader of an older term is asked too: it may be elected again. True at the first meeting. */
+static bool audit_meet_leader(struct log_audit *audit, uint64_t peer_id, raft_term term)
+{
+    bool first = audit->leader_id != peer_id || audit->leader_term != term;
+    if (first) {
+        audit->leader_id = peer_id;
+        audit->leader_term = term;
+        audit->queries_left = LEADER_QUERIES_MAX;
+    }
+    if (audit->queries_left > 0 && guard_committed_index(audit->replica->guard) > 0) {
+        if (audit->queries_left == LEADER_QUERIES_MAX) {
+            audit->report_due_ns = audit->replica->now_ns + REPORT_WAIT_NS;
+        }
+        audit->queries_left--;
+        audit_send_query(audit, peer_id);
+    }
+    return first;
+}
+
+/* --- queries and reports */
+
+static void audit_send_query(struct log_audit *audit, uint64_t peer_id)
+{
+    struct replica *replica = audit->replica;
+    struct message query = {
+        .kind = MESSAGE_KIND_LOG_QUERY,
+        .log_query = {.term = replica->raft.current_term,
+                      .index = guard_committed_index(replica->guard)},
+    };
+    replica_links_send(replica, peer_id, &query);
+}
+
+static void audit_send_report(struct log_audit *audit, uint64_t peer_id, raft_index index,
+                              bool regressed)
+{
+    struct replica *replica = audit->replica;
+    struct replica_view view;
+    replica_view(replica, &view);
+    struct message message = {
+        .kind = MESSAGE_KIND_LOG_REPORT,
+        .log_report =
+            {
+                .last_term = guard_entry_term(replica->guard, view.last_index),
+                .last_index = view.last_index,
+                .index = index,
+                .voter = view.role == REPLICA_MEMBER_ROLE_VOTER,
+                .regressed = regressed,
+            },
+    };
+    for (unsigned back = 0; back < MESSAGE_FINGERPRINTS; back++) {
+        message.log_report.fingerprints[back] = audit_fingerprint(audit, index, back);
+    }
+    replica_links_send(replica, peer_id, &message);
+}
+
+static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
+                              const struct message_log_report *report)
+{
+    struct replica *replica = audit->replica;
+    if (report->regressed) {
+        if (replica->raft.state != RAFT_LEADER && audit_store(audit, DISK_MARK_INCOMPLETE, true)) {
+            audit_begin_waiting(audit, "the leader has seen this node's log go back");
+        }
+        return;
+    }
+    /* A node that does not know itself as a voter never stands, so its log must not be the one that
+     * a candidate has to reach. */
+    audit_note_end(audit, (struct log_end){.node_id = peer_id,
+                                           .term = report->voter ? report->last_term : 0,
+                                           .index = report->voter ? report->last_index : 0});
+    if (peer_id != audit->leader_id || report->index > guard_committed_index(replica->guard)) {
+        return;
+    }
+    audit->queries_left = 0;
+    audit->report_due_ns = 0;
+    bool differs = report->last_index < report->index;
+    for (unsigned back = 0; back < MESSAGE_FINGERPRINTS; back++) {
+        uint32_t ours = audit_fingerprint(audit, report->index, back);
+        uint32_t theirs = report->fingerprints[back];
+        differs = differs || (ours != 0 && theirs != 0 && ours != theirs);
+    }
+    if (differs) {
+        guard_fail_contradicted(replica->guard);
+    }
+}
+
+static uint32_t audit_fingerprint(const struct log_audit *audit, raft_index index, unsigned back)
+{
+    return index > back ? guard_fingerprint(audit->replica->guard, index - back) : 0;
+}

@@ -1,0 +1,345 @@
+/* Members: who they are, the one change that runs, and the transfer of leadership.
+ *
+ * The owner decides, the rules say whether now (change_rules.h), this file asks libraft and waits.
+ * Three ways in which
+ * libraft may never call back for a change are closed here: a refused assignment (the guard's
+ * cure L8), a catch-up that ended well and whose entry then found no room, and the loss of
+ * leadership, of which libraft does tell. */
+#include "raft/replica/replica_internal.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "fsm/base/check.h"
+
+static enum status may_change(const struct replica *replica);
+static void view_of_change(const struct replica *replica, struct replica_member *members,
+                           struct change_view *out_view);
+static const struct replica_member *find(const struct change_view *view, uint64_t node_id);
+static enum status begun(struct replica *replica, int code);
+static bool change_running(const struct replica *replica);
+static bool change_lost(const struct replica *replica);
+static void on_change(struct raft_change *request, int code);
+static void finish_change(struct replica *replica);
+static uint64_t best_heir(const struct replica *replica);
+static void on_transfer(struct raft_transfer *request);
+static void finish_transfer(struct replica *replica);
+static int role_to_raft(enum replica_member_role role);
+static const char *role_name(enum replica_member_role role);
+
+unsigned replica_members(const struct replica *replica, struct replica_member *out_members)
+{
+    if (!replica_running(replica)) {
+        return 0;
+    }
+    const struct raft *raft = &replica->raft;
+    unsigned count = raft->configuration.n;
+    CHECK(count <= REPLICA_MEMBERS_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        const struct raft_server *server = &raft->configuration.servers[i];
+        raft_index match = 0;
+        if (raft->state == RAFT_LEADER) {
+            CHECK(raft_match_index(raft, server->id, &match) == 0);
+        }
+        out_members[i] = (struct replica_member){
+            .id = server->id,
+            .role = replica_role_from_raft(server->role),
+            .match_index = match,
+            .link_up = server->id == raft->id || replica_links_up(replica, server->id),
+        };
+    }
+    return count;
+}
+
+enum status replica_admit(struct replica *replica, uint64_t node_id, replica_change_cb cb,
+                          void *ctx)
+{
+    enum status st = may_change(replica);
+    if (st != STATUS_OK) {
+        return st;
+    }
+    if (node_id == 0) {
+        return STATUS_INVALID;
+    }
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    struct change_view view;
+    view_of_change(replica, members, &view);
+    bool member = find(&view, node_id) != NULL;
+    if (replica->change.running || (!member && !change_rules_may_admit(&view))) {
+        return STATUS_BUSY;
+    }
+    if (!member && view.count >= REPLICA_MEMBERS_MAX) {
+        return STATUS_LIMIT;
+    }
+    replica->change = (struct replica_change){
+        .running = true,
+        .done = member,
+        .status = STATUS_OK,
+        .cb = cb,
+        .ctx = ctx,
+        .node_id = node_id,
+        .role = REPLICA_MEMBER_ROLE_SPARE,
+    };
+    if (member) {
+        return STATUS_OK;
+    }
+    char address[24];
+    (void)snprintf(address, sizeof address, "%" PRIu64, node_id);
+    return begun(replica,
+                 raft_add(&replica->raft, &replica->change.request, node_id, address, on_change));
+}
+
+enum status replica_assign(struct replica *replica, uint64_t node_id, enum replica_member_role role,
+                           replica_change_cb cb, void *ctx)
+{
+    enum status st = may_change(replica);
+    if (st != STATUS_OK) {
+        return st;
+    }
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    struct change_view view;
+    view_of_change(replica, members, &view);
+    const struct replica_member *member = find(&view, node_id);
+    if (member == NULL || member->role == role || node_id == view.self_id) {
+        return STATUS_INVALID;
+    }
+    if (!change_rules_may_assign(&view, node_id, role)) {
+        return STATUS_BUSY;
+    }
+    replica->change = (struct replica_change){
+        .running = true,
+        .cb = cb,
+        .ctx = ctx,
+        .node_id = node_id,
+        .role = role,
+    };
+    struct raft_change *request = &replica->change.request;
+    int code = role == REPLICA_MEMBER_ROLE_NONE
+                   ? raft_remove(&replica->raft, request, node_id, on_change)
+                   : guard_assign(replica->guard, request, node_id, role_to_raft(role), on_change);
+    return begun(replica, code);
+}
+
+enum status replica_transfer(struct replica *replica, uint64_t node_id, replica_change_cb cb,
+                             void *ctx)
+{
+    if (replica->closing || replica->state == REPLICA_STATE_CLOSED) {
+        return STATUS_CLOSING;
+    }
+    if (!replica_running(replica) || replica->raft.state != RAFT_LEADER) {
+        return STATUS_NOT_LEADER;
+    }
+    if (replica->transfer.running || raft_transferee(&replica->raft) != 0) {
+        return STATUS_BUSY;
+    }
+    node_id = node_id == 0 ? best_heir(replica) : node_id;
+    if (node_id == 0) {
+        return STATUS_INVALID;
+    }
+    replica->transfer = (struct replica_transfer){.running = true, .cb = cb, .ctx = ctx};
+    int code = raft_transfer(&replica->raft, &replica->transfer.request, node_id, on_transfer);
+    if (code != 0) {
+        replica->transfer.running = false;
+        bool nobody = code == RAFT_NOTFOUND || code == RAFT_BADID;
+        return nobody ? STATUS_INVALID : status_from_raft(code);
+    }
+    return STATUS_OK;
+}
+
+void replica_members_turn(struct replica *replica)
+{
+    if (replica->change.done) {
+        finish_change(replica);
+    }
+    if (replica->transfer.done) {
+        finish_transfer(replica);
+    }
+    if (!replica_running(replica) || replica->raft.state != RAFT_LEADER) {
+        return;
+    }
+    if (change_lost(replica)) {
+        replica->raft.legacy.change = NULL;
+        replica->change.status = STATUS_DISK_FULL;
+        finish_change(replica);
+    }
+}
+
+uint64_t replica_members_timer_ns(const struct replica *replica)
+{
+    return replica->change.done || replica->transfer.done ? 0 : UINT64_MAX;
+}
+
+void replica_members_abandon(struct replica *replica)
+{
+    if (replica->change.running) {
+        if (!replica->change.done) {
+            replica->change.status = STATUS_LEADERSHIP_LOST;
+        }
+        finish_change(replica);
+    }
+    if (replica->transfer.running) {
+        finish_transfer(replica);
+    }
+}
+
+/* --- the change */
+
+static enum status may_change(const struct replica *replica)
+{
+    if (replica->closing || replica->state == REPLICA_STATE_CLOSED) {
+        return STATUS_CLOSING;
+    }
+    if (!replica_running(replica) || replica->raft.state != RAFT_LEADER ||
+        raft_transferee(&replica->raft) != 0) {
+        return STATUS_NOT_LEADER;
+    }
+    return replica_serving(replica) ? STATUS_OK : STATUS_NOT_SERVING;
+}
+
+static void view_of_change(const struct replica *replica, struct replica_member *members,
+                           struct change_view *out_view)
+{
+    const struct raft *raft = &replica->raft;
+    struct replica_view view;
+    replica_view(replica, &view);
+    *out_view = (struct change_view){
+        .self_id = raft->id,
+        .members = members,
+        .count = replica_members(replica, members),
+        .last_index = view.last_index,
+        .change_index = raft->configuration_committed_index,
+        .running = change_running(replica),
+        .serving = replica->lead.serving,
+    };
+}
+
+static const struct replica_member *find(const struct change_view *view, uint64_t node_id)
+{
+    for (unsigned i = 0; i < view->count; i++) {
+        if (view->members[i].id == node_id) {
+            return &view->members[i];
+        }
+    }
+    return NULL;
+}
+
+/* What libraft said to the change that was just asked of it. */
+static enum status begun(struct replica *replica, int code)
+{
+    if (code != 0) {
+        replica->change.running = false;
+        return status_from_raft(code);
+    }
+    replica_log(replica, 2, "event=change node=%016" PRIx64 " role=%s", replica->change.node_id,
+                role_name(replica->change.role));
+    return STATUS_OK;
+}
+
+static bool change_running(const struct replica *replica)
+{
+    const struct raft *raft = &replica->raft;
+    return replica->change.running || raft->configuration_uncommitted_index != 0 ||
+           raft->leader_state.promotee_id != 0;
+}
+
+/* The candidate had caught up, and its entry was refused for lack of space: libraft has forgotten
+ * the promotion, keeps the request, and calls nobody. */
+static bool change_lost(const struct replica *replica)
+{
+    const struct raft *raft = &replica->raft;
+    return replica->change.running && !replica->change.done &&
+           raft->legacy.change == &replica->change.request &&
+           replica->change.request.catch_up_id == 0 && raft->leader_state.promotee_id == 0 &&
+           raft->configuration_uncommitted_index == 0;
+}
+
+static void on_change(struct raft_change *request, int code)
+{
+    struct replica_change *change = CONTAINER_OF(request, struct replica_change, request);
+    change->done = true;
+    change->status = status_from_raft(code);
+}
+
+static void finish_change(struct replica *replica)
+{
+    struct replica_change change = replica->change;
+    replica->change = (struct replica_change){0};
+    replica_log(replica, change.status == STATUS_OK ? 2 : 1,
+                "event=change_done node=%016" PRIx64 " role=%s status=%s", change.node_id,
+                role_name(change.role), status_name(change.status));
+    replica_enter(replica);
+    change.cb(change.ctx, change.status);
+    replica_leave(replica);
+}
+
+/* --- transfer */
+
+/* Of the other voters that are there the one with most of the log; 0: there is none. Libraft would
+ * look at the log alone. */
+static uint64_t best_heir(const struct replica *replica)
+{
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = replica_members(replica, members);
+    const struct replica_member *heir = NULL;
+    for (unsigned i = 0; i < count; i++) {
+        const struct replica_member *member = &members[i];
+        if (member->role == REPLICA_MEMBER_ROLE_VOTER && member->id != replica->raft.id &&
+            member->link_up && (heir == NULL || member->match_index > heir->match_index)) {
+            heir = member;
+        }
+    }
+    return heir == NULL ? 0 : heir->id;
+}
+
+static void on_transfer(struct raft_transfer *request)
+{
+    struct replica_transfer *transfer =
+        CONTAINER_OF(request, struct replica_transfer, request);
+    transfer->done = true;
+}
+
+/* libraft calls back at success and at the time-out alike. */
+static void finish_transfer(struct replica *replica)
+{
+    struct replica_transfer transfer = replica->transfer;
+    replica->transfer = (struct replica_transfer){0};
+    const struct raft *raft = &replica->raft;
+    bool moved = replica_running(replica) && raft->state == RAFT_FOLLOWER &&
+                 raft->follower_state.current_leader.id != 0;
+    replica_enter(replica);
+    transfer.cb(transfer.ctx, moved ? STATUS_OK : STATUS_NO_LEADER);
+    replica_leave(replica);
+}
+
+/* --- roles */
+
+enum replica_member_role replica_role_from_raft(int role)
+{
+    return role == RAFT_VOTER     ? REPLICA_MEMBER_ROLE_VOTER
+           : role == RAFT_STANDBY ? REPLICA_MEMBER_ROLE_STANDBY
+           : role == RAFT_SPARE   ? REPLICA_MEMBER_ROLE_SPARE
+                                  : REPLICA_MEMBER_ROLE_NONE;
+}
+
+static int role_to_raft(enum replica_member_role role)
+{
+    CHECK(role != REPLICA_MEMBER_ROLE_NONE);
+    return role == REPLICA_MEMBER_ROLE_VOTER     ? RAFT_VOTER
+           : role == REPLICA_MEMBER_ROLE_STANDBY ? RAFT_STANDBY
+                                                 : RAFT_SPARE;
+}
+
+static const char *role_name(enum replica_member_role role)
+{
+    switch (role) {
+    case REPLICA_MEMBER_ROLE_NONE:
+        return "none";
+    case REPLICA_MEMBER_ROLE_SPARE:
+        return "spare";
+    case REPLICA_MEMBER_ROLE_STANDBY:
+        return "standby";
+    case REPLICA_MEMBER_ROLE_VOTER:
+        return "voter";
+    }
+    return "none";
+}

@@ -1,0 +1,396 @@
+/* Libraft counts the threshold of a snapshot and the log that trails behind it in entries; both are
+ * set anew in each turn.
+ *
+ * Libraft takes no second snapshot at one index, and a leader that needs the lagging follower for
+ * its quorum never gets to another. So the replacement of a damaged snapshot is stored past
+ * libraft, which is only told that one is being taken. It copes with a file that is newer than it
+ * believes (L5). */
+#include "raft/replica/replica_snapshots.h"
+
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "fsm/snapshot.h"
+#include "raft/guard/guard_internal.h"
+#include "raft/replica/replica_internal.h"
+
+#define ENTRIES_FOR_MEAN 32u /* before their mean length is believed */
+#define SNAPSHOT_SHARES  16u
+
+/* Snapshots that only the length of the log asks for are so far apart, until it is so many times
+ * as long. */
+#define SNAPSHOT_PAUSE_NS     (10000ull * NS_PER_MS)
+#define SNAPSHOT_PAUSE_FACTOR 3u
+
+/* What libraft's log in memory needs for an entry beside its bytes, roughly. */
+#define ENTRY_OVERHEAD_LEN 128u
+
+/* More entries than are appended between two turns. A follower that is no further behind has caught
+ * up: the usual trailing is never shorter. */
+#define RETENTION_SLACK_ENTRIES 256u
+
+/* A sender repeats a snapshot that was refused within seconds, if it still has to. */
+#define REJECTION_REMEMBERED_NS (60000ull * NS_PER_MS)
+
+#define PROBLEM_LEN 400u
+
+/* The log that is kept for one follower. */
+struct retention {
+    uint64_t peer_id;
+    raft_index index;     /* of the snapshot, or of the last entry that it has since */
+    uint64_t start_len;   /* log_len() at the snapshot */
+    uint64_t progress_ns; /* when it last got further */
+};
+
+enum rewrite_state {
+    REWRITE_STATE_NONE,
+    REWRITE_STATE_DUE,
+    REWRITE_STATE_STORING,
+};
+
+struct replica_snapshots {
+    struct replica *replica;
+    uint64_t taken_seen;
+    uint64_t taken_ns;  /* when the last of them was seen */
+    uint64_t entry_len; /* mean */
+
+    struct retention retentions[REPLICA_PEERS_MAX];
+    unsigned retention_count;
+
+    enum rewrite_state rewrite;
+    struct raft_io_snapshot_put put;
+    struct raft_snapshot snapshot; /* while it is stored */
+
+    /* Each stands until its time; 0: never met. */
+    char problems[REPLICA_PROBLEM_SNAPSHOT_FAILING][PROBLEM_LEN];
+    uint64_t problems_until_ns[REPLICA_PROBLEM_SNAPSHOT_FAILING];
+    raft_index rejected_index; /* of the snapshot that was refused last */
+};
+
+static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns);
+static uint64_t snapshot_share(const struct replica *replica, uint64_t limit);
+static bool snapshot_full(struct replica_snapshots *snapshots, uint64_t now_ns);
+static uint64_t log_len(const struct replica *replica);
+static uint64_t retained_entries(struct replica_snapshots *snapshots, uint64_t now_ns);
+static bool retention_goes_on(struct replica_snapshots *snapshots, struct retention *retention,
+                              uint64_t now_ns);
+static struct retention *retention_find(struct replica_snapshots *snapshots, uint64_t peer_id);
+static void note_damage(struct replica_snapshots *snapshots, const char *why);
+static void rewrite_begin(struct replica_snapshots *snapshots);
+static void on_rewritten(struct raft_io_snapshot_put *put, int status);
+static void raise_problem(struct replica_snapshots *snapshots, enum replica_problem problem,
+                          uint64_t for_ns, const char *event);
+
+struct replica_snapshots *replica_snapshots_create(struct replica *replica)
+{
+    struct replica_snapshots *snapshots = calloc(1, sizeof *snapshots);
+    CHECK(snapshots != NULL);
+    snapshots->replica = replica;
+    snapshots->entry_len = 1;
+    return snapshots;
+}
+
+void replica_snapshots_destroy(struct replica_snapshots *snapshots)
+{
+    CHECK(snapshots->rewrite != REWRITE_STATE_STORING);
+    free(snapshots);
+}
+
+void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns)
+{
+    struct replica *replica = snapshots->replica;
+    const struct raft *raft = &replica->raft;
+    schedule_turn(snapshots, now_ns);
+    if (replica->disk != NULL && !raft->snapshot.installing) {
+        const char *why = disk_snapshot_lost(replica->disk, raft->trail.snapshot.index);
+        if (why != NULL) {
+            note_damage(snapshots, why);
+        }
+    }
+    if (snapshots->rewrite == REWRITE_STATE_DUE && replica_running(replica)) {
+        rewrite_begin(snapshots);
+    }
+    if (raft->last_applied >= snapshots->rejected_index) {
+        snapshots->problems_until_ns[REPLICA_PROBLEM_SNAPSHOT_REJECTED] = 0;
+    }
+}
+
+bool replica_snapshots_verify_own(struct replica_snapshots *snapshots,
+                                  const struct raft_install_snapshot *install)
+{
+    const char *why = snapshot_damage(slice_from(install->data.base, install->data.len));
+    if (why != NULL) {
+        note_damage(snapshots, why);
+        return false;
+    }
+    if (install->data.len > MESSAGE_SNAPSHOT_LEN_MAX) {
+        (void)snprintf(snapshots->problems[REPLICA_PROBLEM_FOLLOWER_STRANDED], PROBLEM_LEN,
+                       "a follower needs a snapshot of %zu bytes, and at most %llu can be sent",
+                       install->data.len, MESSAGE_SNAPSHOT_LEN_MAX);
+        raise_problem(snapshots, REPLICA_PROBLEM_FOLLOWER_STRANDED, REJECTION_REMEMBERED_NS,
+                      "follower_stranded");
+        return false;
+    }
+    return true;
+}
+
+void replica_snapshots_retain(struct replica_snapshots *snapshots, uint64_t peer_id,
+                              raft_index index)
+{
+    const struct replica *replica = snapshots->replica;
+    struct retention *retention = retention_find(snapshots, peer_id);
+    if (retention == NULL && snapshots->retention_count == REPLICA_PEERS_MAX) {
+        return;
+    }
+    if (retention == NULL) {
+        retention = &snapshots->retentions[snapshots->retention_count++];
+    } else if (retention->index < index) {
+        /* It may still be installing the earlier one, and then does without this one. */
+        retention->progress_ns = replica->now_ns;
+        return;
+    }
+    uint64_t since_len = replica->adapter.bytes_since_snapshot +
+                         replica->adapter.entries_since_snapshot * ENTRY_OVERHEAD_LEN;
+    *retention = (struct retention){.peer_id = peer_id,
+                                    .index = index,
+                                    .start_len = sub_or_zero_u64(log_len(replica), since_len),
+                                    .progress_ns = replica->now_ns};
+}
+
+void replica_snapshots_note_progress(struct replica_snapshots *snapshots, uint64_t peer_id)
+{
+    struct retention *retention = retention_find(snapshots, peer_id);
+    if (retention != NULL) {
+        retention->progress_ns = snapshots->replica->now_ns;
+    }
+}
+
+bool replica_snapshots_needless(const struct replica_snapshots *snapshots, uint64_t peer_id)
+{
+    const struct raft *raft = &snapshots->replica->raft;
+    raft_index match = 0;
+    return raft->state == RAFT_LEADER && raft_match_index(raft, peer_id, &match) == 0 &&
+           match > 0 && guard_term_at(&raft->trail, match) != 0;
+}
+
+bool replica_snapshots_verify_received(struct replica_snapshots *snapshots, uint64_t peer_id,
+                                       const struct raft_install_snapshot *install)
+{
+    struct replica *replica = snapshots->replica;
+    const struct raft *raft = &replica->raft;
+    if (raft->snapshot.installing || raft->legacy.snapshot_taking) {
+        return true; /* the guard drops it unread */
+    }
+    const char *why =
+        fsm_adapter_prepare_restore(&replica->adapter, &install->data, install->last_index);
+    if (why == NULL) {
+        return true;
+    }
+    replica->stats.snapshots_rejected++;
+    snapshots->rejected_index = install->last_index;
+    (void)snprintf(snapshots->problems[REPLICA_PROBLEM_SNAPSHOT_REJECTED], PROBLEM_LEN,
+                   "node %016" PRIx64 " sent a damaged snapshot, which was not installed: %s",
+                   peer_id, why);
+    raise_problem(snapshots, REPLICA_PROBLEM_SNAPSHOT_REJECTED, REJECTION_REMEMBERED_NS,
+                  "snapshot_rejected");
+    return false;
+}
+
+const char *replica_snapshots_problem(const struct replica_snapshots *snapshots,
+                                      enum replica_problem problem)
+{
+    const struct replica *replica = snapshots->replica;
+    if (problem < REPLICA_PROBLEM_SNAPSHOT_FAILING) {
+        bool stands = replica->now_ns < snapshots->problems_until_ns[problem];
+        return stands ? snapshots->problems[problem] : NULL;
+    }
+    if (replica->disk == NULL) {
+        return NULL;
+    }
+    if (problem == REPLICA_PROBLEM_SNAPSHOT_FAILING) {
+        return disk_task_failure(replica->disk, DISK_TASK_SNAPSHOT);
+    }
+    const char *text = NULL;
+    for (enum disk_task task = DISK_TASK_SEGMENT; task < DISK_TASK_COUNT && text == NULL; task++) {
+        text = disk_task_failure(replica->disk, task);
+    }
+    return text;
+}
+
+/* --- when a snapshot is due */
+
+/* Threshold and trailing are counted in entries by libraft; we want bytes as well. */
+static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns)
+{
+    struct replica *replica = snapshots->replica;
+    const struct fsm_adapter *adapter = &replica->adapter;
+    uint64_t threshold = snapshot_full(snapshots, now_ns)
+                             ? 1
+                             : snapshot_share(replica, replica->config.snapshot_entries);
+    raft_set_snapshot_threshold(&replica->raft, (unsigned)min_u64(threshold, UINT32_MAX));
+    if (adapter->entries_since_snapshot >= ENTRIES_FOR_MEAN) {
+        snapshots->entry_len = adapter->bytes_since_snapshot / adapter->entries_since_snapshot;
+    }
+    uint64_t trailing = max_u64(replica_trailing_entries(&replica->config, snapshots->entry_len),
+                                retained_entries(snapshots, now_ns));
+    raft_set_snapshot_trailing(&replica->raft, (unsigned)min_u64(trailing, UINT_MAX - 1));
+}
+
+/* A snapshot holds up the log of its node for a moment. Nodes that count alike would all take one
+ * at the same entry, and nobody could commit: each has a share of the limit, from half to all of
+ * it, by its id. */
+static uint64_t snapshot_share(const struct replica *replica, uint64_t limit)
+{
+    uint64_t part = replica->identity.node_id % SNAPSHOT_SHARES;
+    return limit - limit / (2 * SNAPSHOT_SHARES) * part;
+}
+
+/* True when there are bytes enough for a snapshot. The table is encoded on the loop, which takes
+ * 5 ms for 10,000 leases and more for more. Under large batches that would be each second; then the
+ * log may become longer instead, where the disk has room. Not much longer: a node that starts
+ * applies all of it in one turn, and must not be silent for 300 ms meanwhile. */
+static bool snapshot_full(struct replica_snapshots *snapshots, uint64_t now_ns)
+{
+    const struct replica *replica = snapshots->replica;
+    const struct fsm_adapter *adapter = &replica->adapter;
+    if (snapshots->taken_seen != adapter->snapshots_taken) {
+        snapshots->taken_seen = adapter->snapshots_taken;
+        snapshots->taken_ns = now_ns;
+    }
+    uint64_t share = snapshot_share(replica, replica->config.snapshot_bytes);
+    bool recent = snapshots->taken_seen > 0 && now_ns - snapshots->taken_ns < SNAPSHOT_PAUSE_NS &&
+                  (replica->disk == NULL || disk_has_reserve(replica->disk));
+    return adapter->bytes_since_snapshot >= (recent ? SNAPSHOT_PAUSE_FACTOR * share : share);
+}
+
+/* --- retention */
+
+/* The memory that all entries since the start would take. */
+static uint64_t log_len(const struct replica *replica)
+{
+    return replica->adapter.bytes_applied + replica->stats.entries_applied * ENTRY_OVERHEAD_LEN;
+}
+
+/* How many entries must trail behind a snapshot that is taken now; ends the retentions that are
+ * over. */
+static uint64_t retained_entries(struct replica_snapshots *snapshots, uint64_t now_ns)
+{
+    uint64_t entries = 0;
+    for (unsigned idx = snapshots->retention_count; idx > 0; idx--) {
+        struct retention *retention = &snapshots->retentions[idx - 1];
+        if (retention_goes_on(snapshots, retention, now_ns)) {
+            raft_index last = raft_last_index(&snapshots->replica->raft);
+            entries = max_u64(entries, last - retention->index + RETENTION_SLACK_ENTRIES);
+        } else {
+            *retention = snapshots->retentions[--snapshots->retention_count];
+        }
+    }
+    return entries;
+}
+
+static bool retention_goes_on(struct replica_snapshots *snapshots, struct retention *retention,
+                              uint64_t now_ns)
+{
+    struct replica *replica = snapshots->replica;
+    struct raft *raft = &replica->raft;
+    raft_index match = 0;
+    if (raft->state != RAFT_LEADER || raft_match_index(raft, retention->peer_id, &match) != 0 ||
+        (match >= retention->index && raft_last_index(raft) - match < RETENTION_SLACK_ENTRIES)) {
+        return false;
+    }
+    if (match > retention->index) {
+        retention->index = match;
+        retention->progress_ns = now_ns;
+    }
+    bool no_room = replica->disk != NULL && disk_low(replica->disk);
+    if (no_room || log_len(replica) - retention->start_len > RETENTION_LEN_MAX) {
+        (void)snprintf(snapshots->problems[REPLICA_PROBLEM_FOLLOWER_STRANDED], PROBLEM_LEN,
+                       "node %016" PRIx64 " did not catch up from its snapshot before %s",
+                       retention->peer_id,
+                       no_room ? "this disk was full" : "the log had grown by 256 MiB");
+        raise_problem(snapshots, REPLICA_PROBLEM_FOLLOWER_STRANDED, 10 * REJECTION_REMEMBERED_NS,
+                      "follower_stranded");
+        return false;
+    }
+    return now_ns < retention->progress_ns + RETENTION_STALL_NS;
+}
+
+static struct retention *retention_find(struct replica_snapshots *snapshots, uint64_t peer_id)
+{
+    for (unsigned idx = 0; idx < snapshots->retention_count; idx++) {
+        if (snapshots->retentions[idx].peer_id == peer_id) {
+            return &snapshots->retentions[idx];
+        }
+    }
+    return NULL;
+}
+
+/* --- damage */
+
+static void note_damage(struct replica_snapshots *snapshots, const char *why)
+{
+    struct replica *replica = snapshots->replica;
+    if (snapshots->rewrite != REWRITE_STATE_NONE) {
+        return;
+    }
+    snapshots->rewrite = REWRITE_STATE_DUE;
+    replica->stats.snapshots_damaged++;
+    (void)snprintf(snapshots->problems[REPLICA_PROBLEM_SNAPSHOT_DAMAGED], PROBLEM_LEN,
+                   "the snapshot at index %llu on this node's disk was unusable, and is replaced "
+                   "from memory: %.250s",
+                   replica->raft.trail.snapshot.index, why);
+    snapshots->problems_until_ns[REPLICA_PROBLEM_SNAPSHOT_DAMAGED] = 0; /* each one is logged */
+    raise_problem(snapshots, REPLICA_PROBLEM_SNAPSHOT_DAMAGED, DAMAGE_REMEMBERED_NS,
+                  "snapshot_damaged");
+}
+
+/* Under the conditions on which libraft takes one; else in a later turn. */
+static void rewrite_begin(struct replica_snapshots *snapshots)
+{
+    struct raft *raft = &snapshots->replica->raft;
+    struct raft_snapshot *snapshot = &snapshots->snapshot;
+    *snapshot = (struct raft_snapshot){.index = raft->commit_index,
+                                       .term = guard_term_at(&raft->trail, raft->commit_index),
+                                       .configuration_index = raft->configuration_committed_index};
+    if (raft->legacy.snapshot_taking || raft->snapshot.installing || snapshot->term == 0 ||
+        raft->fsm->snapshot(raft->fsm, &snapshot->bufs, &snapshot->n_bufs) != 0) {
+        return;
+    }
+    raft_configuration_init(&snapshot->configuration);
+    for (unsigned idx = 0; idx < raft->configuration_committed.n; idx++) {
+        const struct raft_server *server = &raft->configuration_committed.servers[idx];
+        CHECK(raft_configuration_add(&snapshot->configuration, server->id, server->address,
+                                     server->role) == 0);
+    }
+    snapshots->rewrite = REWRITE_STATE_STORING;
+    raft->legacy.snapshot_taking = true;
+    snapshots->put.data = snapshots;
+    int code = raft->io->snapshot_put(raft->io, UINT_MAX, &snapshots->put, snapshot, on_rewritten);
+    if (code != 0) {
+        on_rewritten(&snapshots->put, code);
+    }
+}
+
+static void on_rewritten(struct raft_io_snapshot_put *put, int status)
+{
+    struct replica_snapshots *snapshots = put->data;
+    struct raft *raft = &snapshots->replica->raft;
+    struct raft_snapshot *snapshot = &snapshots->snapshot;
+    (void)raft->fsm->snapshot_finalize(raft->fsm, &snapshot->bufs, &snapshot->n_bufs);
+    raft_configuration_close(&snapshot->configuration);
+    raft->legacy.snapshot_taking = false;
+    snapshots->rewrite = status == 0 ? REWRITE_STATE_NONE : REWRITE_STATE_DUE;
+}
+
+/* Its text has been written. It is logged unless it stands already. */
+static void raise_problem(struct replica_snapshots *snapshots, enum replica_problem problem,
+                          uint64_t for_ns, const char *event)
+{
+    struct replica *replica = snapshots->replica;
+    if (replica->now_ns >= snapshots->problems_until_ns[problem]) {
+        replica_log(replica, 1, "event=%s detail=\"%s\"", event, snapshots->problems[problem]);
+    }
+    snapshots->problems_until_ns[problem] = replica->now_ns + for_ns;
+}

@@ -1,0 +1,154 @@
+/* A keeper whose requests take 15 ms to reach a real node, whose program the first argument names.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/rpc/client.h"
+#include "fsm/base/units.h"
+#include "tests/client/keeper/keeper_bed.h"
+
+#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
+#define LATENCY_MS      15u
+#define KINDS           300u /* one after the other they would take 4.5 s */
+
+struct gateway {
+    struct fixture *fixture;
+    struct io io;
+    atomic_bool far;
+    struct tenure_client *client;
+    struct tenure_keeper *keeper;
+    enum tenure_outcome_kind peer; /* what a peer's claim got at the end of a stop */
+};
+
+static enum status send_late(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+                             int cancel_fd)
+{
+    if (atomic_load((atomic_bool *)ctx)) {
+        sleep_ms(LATENCY_MS);
+    }
+    return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+}
+
+/* Lease i has a namespace and a TTL of its own; the first is "box" in the default namespace. */
+static void lease_namespace(unsigned i, char *out_ns, size_t size)
+{
+    (void)snprintf(out_ns, size, i == 0 ? "default" : "ns-%u", i);
+}
+
+static void open_gateway(struct gateway *gateway, unsigned kinds, uint64_t ttl_ms)
+{
+    const struct tenure_options options = {.socket = gateway->fixture->socket};
+    const struct tenure_item item = {.key = "box"};
+    gateway->io = *io_system();
+    gateway->io.ctx = &gateway->far;
+    gateway->io.send = send_late;
+    assert_int_equal(client_create_with(&gateway->io, &options, &gateway->client, NULL),
+                     TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(gateway->client, NULL, &gateway->keeper, NULL),
+                     TENURE_ERROR_NONE);
+    for (unsigned i = 0; i < kinds; i++) {
+        char ns[16];
+        struct tenure_reply *reply = NULL;
+        const struct tenure_call call = {
+            .ns = ns, .ttl_ms = ttl_ms + i, .items = &item, .item_count = 1};
+        lease_namespace(i, ns, sizeof ns);
+        assert_int_equal(tenure_keeper_claim(gateway->keeper, &call, &reply, NULL),
+                         TENURE_ERROR_NONE);
+        tenure_reply_free(reply);
+    }
+    atomic_store(&gateway->far, true);
+}
+
+static void test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl(void **state)
+{
+    struct gateway gateway = {.fixture = *state};
+    unsigned held = 0;
+    open_gateway(&gateway, KINDS, TTL_MS);
+    sleep_ms(2 * TTL_MS);
+    for (unsigned i = 0; i < KINDS; i++) {
+        char ns[16];
+        struct tenure_reply *reply = NULL;
+        const struct tenure_call call = {.ns = ns};
+        lease_namespace(i, ns, sizeof ns);
+        assert_int_equal(tenure_list(gateway.fixture->other, &call, &reply, NULL),
+                         TENURE_ERROR_NONE);
+        held += reply->lease_count == 1 && reply->leases[0].ttl_ms == TTL_MS + i &&
+                tenure_keeper_holds(gateway.keeper, ns, "box");
+        tenure_reply_free(reply);
+    }
+    tenure_keeper_destroy(gateway.keeper);
+    tenure_client_destroy(gateway.client);
+    assert_int_equal(held, KINDS);
+}
+
+static void test_keeper_latency__shutdown_releases_all_namespaces_at_once(void **state)
+{
+    struct gateway gateway = {.fixture = *state};
+    const struct tenure_shutdown how = {.deadline_ms = KINDS * LATENCY_MS - 500};
+    open_gateway(&gateway, KINDS, 3 * WAIT_MS);
+    assert_int_equal(tenure_client_shutdown(&gateway.client, &gateway.keeper, &how), 0);
+    assert_int_equal(claimed_by_other(gateway.fixture, "box"), TENURE_OUTCOME_GRANTED);
+}
+
+static void outlast(uint64_t deadline_ns, unsigned by_ms)
+{
+    sleep_ms((unsigned)ns_to_ms_ceil(sub_or_zero_u64(deadline_ns, tenure_now_ns())) + by_ms);
+}
+
+static void stop_slowly(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
+{
+    struct gateway *gateway = ctx;
+    (void)ns;
+    outlast(deadline_ns, TTL_MS + TTL_MS / 3);
+    gateway->peer = claimed_by_other(gateway->fixture, key);
+}
+
+static void test_keeper_latency__a_stop_beyond_the_deadline_keeps_its_marker(void **state)
+{
+    struct gateway gateway = {.fixture = *state};
+    const struct tenure_shutdown how = {.deadline_ms = 1000, .stop = stop_slowly, .ctx = &gateway};
+    open_gateway(&gateway, 1, TTL_MS);
+    (void)tenure_client_shutdown(&gateway.client, &gateway.keeper, &how);
+    assert_int_equal(gateway.peer, TENURE_OUTCOME_HELD);
+}
+
+/* A refresh may last a third of the TTL, which is 2 s here. */
+static void test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_item item = {.key = "box"};
+    const struct tenure_call call = {.ttl_ms = 6000, .items = &item, .item_count = 1};
+    assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, NULL),
+                     TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    assert_int_equal(kill(fixture->node, SIGSTOP), 0);
+    sleep_ms(2100);
+    uint64_t began_ns = tenure_now_ns();
+    assert_int_not_equal(tenure_teardown_end(teardown, 50, NULL), TENURE_ERROR_NONE);
+    assert_in_range(tenure_now_ns() - began_ns, 0, 1300 * NS_PER_MS);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        WITH_NODE(test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl),
+        WITH_NODE(test_keeper_latency__shutdown_releases_all_namespaces_at_once),
+        WITH_NODE(test_keeper_latency__a_stop_beyond_the_deadline_keeps_its_marker),
+        WITH_NODE(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh),
+    };
+    if (argc > 1) {
+        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
+    }
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,166 @@
+/* Which token a release through the keeper means, at a real node whose program the first argument
+ * names. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <signal.h>
+#include <stdlib.h>
+
+#include "client/tenure.h"
+#include "tests/client/fake_node.h"
+#include "tests/client/keeper/keeper_bed.h"
+
+#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
+
+static const struct tenure_item box = {.key = "box"};
+static const struct tenure_call box_call = {.ttl_ms = WAIT_MS, .items = &box, .item_count = 1};
+
+static enum tenure_outcome_kind release(struct tenure_keeper *keeper, struct tenure_item item)
+{
+    struct tenure_reply *reply = NULL;
+    const struct tenure_call call = {.items = &item, .item_count = 1};
+    assert_int_equal(tenure_keeper_release(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    enum tenure_outcome_kind kind = reply->outcomes[0].kind;
+    tenure_reply_free(reply);
+    return kind;
+}
+
+static void test_keeper_release__leaves_the_marker_of_a_teardown(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = NULL;
+    (void)claim(fixture, "box");
+    assert_int_equal(tenure_teardown_begin(fixture->client, &box_call, &teardown, &reply, NULL),
+                     TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    enum tenure_outcome_kind first = release(fixture->keeper, box);
+    enum tenure_outcome_kind second = release(fixture->keeper, box); /* it has no token any more */
+    enum tenure_outcome_kind peer = claimed_by_other(fixture, "box");
+    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(peer, TENURE_OUTCOME_HELD);
+    assert_int_equal(first, TENURE_OUTCOME_NOT_OWNER);
+    assert_int_equal(second, TENURE_OUTCOME_NOT_OWNER);
+    assert_false(holds(fixture, "box"));
+}
+
+static void test_keeper_release__leaves_the_lease_of_another_keeper(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tenure_keeper *second = NULL;
+    (void)claim(fixture, "box");
+    assert_int_equal(tenure_keeper_create(fixture->client, NULL, &second, NULL), TENURE_ERROR_NONE);
+    enum tenure_outcome_kind kind = release(second, box);
+    tenure_keeper_destroy(second);
+    assert_int_equal(kind, TENURE_OUTCOME_NOT_OWNER);
+    assert_int_equal(claimed_by_other(fixture, "box"), TENURE_OUTCOME_HELD);
+    assert_int_equal(release(fixture->keeper, box), TENURE_OUTCOME_RELEASED);
+}
+
+static void test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_item old = {
+        .key = "box", .has_if_token = true, .if_token = claim(fixture, "box")};
+    const struct tenure_call call = {.deadline_ms = 20, .items = &old, .item_count = 1};
+    (void)claim(fixture, "box");
+    assert_int_equal(kill(fixture->node, SIGSTOP), 0);
+    sleep_ms(20); /* until it has stopped */
+    assert_int_not_equal(tenure_keeper_release(fixture->keeper, &call, &reply, NULL),
+                         TENURE_ERROR_NONE);
+    assert_int_equal(kill(fixture->node, SIGCONT), 0);
+    sleep_ms(TTL_MS + TTL_MS / 5);
+    assert_true(holds(fixture, "box"));
+    assert_int_equal(claimed_by_other(fixture, "box"), TENURE_OUTCOME_HELD);
+}
+
+static void test_keeper_release__that_is_invalid_lets_nothing_go(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_item items[] = {box, {.key = "line\nbreak"}};
+    const struct tenure_call call = {.items = items, .item_count = 2};
+    (void)claim(fixture, "box");
+    assert_int_equal(tenure_keeper_release(fixture->keeper, &call, &reply, NULL),
+                     TENURE_ERROR_INVALID);
+    assert_true(holds(fixture, "box"));
+}
+
+/* A second claim is not answered, and has drawn token 9. */
+static void test_keeper_release__follows_a_grant_that_it_has_not_heard_of(void **state)
+{
+    (void)state;
+    const struct keyed_outcome outcomes[] = {
+        {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 5}},
+        {.outcome = {.kind = OUTCOME_KIND_STALE,
+                     .holder = {.owner = slice_text("me"), .state = LEASE_STATE_OWN, .token = 9}}},
+        {.outcome = {.kind = OUTCOME_KIND_RELEASED}}};
+    const struct fake_step steps[] = {
+        {.reply = {.outcomes = &outcomes[0], .outcome_count = 1}},
+        {.kind = FAKE_STEP_HANG_UP},
+        {.kind = FAKE_STEP_HANG_UP}, /* the renewal that asks what came of it */
+        {.reply = {.outcomes = &outcomes[1], .outcome_count = 1}},
+        {.reply = {.outcomes = &outcomes[2], .outcome_count = 1}}};
+    struct fake_node *node = fake_node_start(steps, 5);
+    const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
+    struct tenure_client *client = NULL;
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, NULL), TENURE_ERROR_UNKNOWN);
+    for (unsigned waited_ms = 0; fake_node_seen(node).requests < 3; waited_ms++) {
+        assert_true(waited_ms < WAIT_MS);
+        sleep_ms(1);
+    }
+    assert_int_equal(release(keeper, box), TENURE_OUTCOME_RELEASED);
+    tenure_keeper_destroy(keeper);
+    tenure_client_destroy(client);
+    fake_node_stop(node, false);
+}
+
+static void *wait_for_the_box(void *ctx)
+{
+    struct tenure_reply *reply = NULL;
+    struct tenure_call call = box_call;
+    call.wait_ms = 300;
+    (void)tenure_keeper_claim(ctx, &call, &reply, NULL);
+    tenure_reply_free(reply);
+    return NULL;
+}
+
+static void test_keeper_release__is_not_blocked_by_a_cancelled_thread(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tenure_reply *reply = NULL;
+    pthread_t thread;
+    assert_int_equal(tenure_claim(fixture->other, &box_call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    assert_int_equal(pthread_create(&thread, NULL, wait_for_the_box, fixture->keeper), 0);
+    assert_int_equal(pthread_cancel(thread), 0);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(release(fixture->keeper, box), TENURE_OUTCOME_NOT_OWNER);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        WITH_NODE(test_keeper_release__leaves_the_marker_of_a_teardown),
+        WITH_NODE(test_keeper_release__leaves_the_lease_of_another_keeper),
+        WITH_NODE(test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept),
+        WITH_NODE(test_keeper_release__that_is_invalid_lets_nothing_go),
+        cmocka_unit_test(test_keeper_release__follows_a_grant_that_it_has_not_heard_of),
+        WITH_NODE(test_keeper_release__is_not_blocked_by_a_cancelled_thread),
+    };
+    if (argc > 1) {
+        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
+    }
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

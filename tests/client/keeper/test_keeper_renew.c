@@ -1,0 +1,208 @@
+/* Renewals beside other calls, at a real node whose program the first argument names. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/keeper/keeper.h"
+#include "client/rpc/client.h"
+#include "client/tenure_admin.h"
+#include "fsm/base/units.h"
+#include "tests/client/keeper/keeper_bed.h"
+
+#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
+#define LEASES          1200u
+
+static bool had_the_lock;
+
+static void *want_the_lock(void *ctx)
+{
+    keeper_lock(ctx);
+    had_the_lock = true;
+    keeper_unlock(ctx);
+    return NULL;
+}
+
+static void test_keeper_renew__who_waits_for_the_lock_has_it_between_slices(void **state)
+{
+    (void)state;
+    struct tenure_keeper keeper = {.door = PTHREAD_MUTEX_INITIALIZER,
+                                   .gate = PTHREAD_MUTEX_INITIALIZER,
+                                   .lock = PTHREAD_MUTEX_INITIALIZER};
+    pthread_t waiter;
+    keeper_lock(&keeper);
+    assert_int_equal(pthread_create(&waiter, NULL, want_the_lock, &keeper), 0);
+    while (pthread_mutex_trylock(&keeper.gate) == 0) { /* until he waits */
+        (void)pthread_mutex_unlock(&keeper.gate);
+        sleep_ms(1);
+    }
+    keeper_give_way(&keeper);
+    bool had = had_the_lock;
+    keeper_unlock(&keeper);
+    assert_int_equal(pthread_join(waiter, NULL), 0);
+    assert_true(had);
+}
+
+#define ASKERS 8u
+#define TURNS  50u
+
+struct crowd {
+    struct tenure_keeper keeper;
+    unsigned passed; /* had the lock while a thread of the keeper waited for it */
+    unsigned asked;
+    bool over;
+};
+
+static void *ask_in_a_loop(void *ctx)
+{
+    struct crowd *crowd = ctx;
+    for (bool over = false; !over;) {
+        keeper_lock(&crowd->keeper);
+        crowd->passed += atomic_load(&crowd->keeper.door_shut) ? 1 : 0;
+        crowd->asked++;
+        over = crowd->over;
+        keeper_unlock(&crowd->keeper);
+    }
+    return NULL;
+}
+
+static void test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once(void **state)
+{
+    (void)state;
+    struct crowd crowd = {.keeper = {.door = PTHREAD_MUTEX_INITIALIZER,
+                                     .gate = PTHREAD_MUTEX_INITIALIZER,
+                                     .lock = PTHREAD_MUTEX_INITIALIZER}};
+    pthread_t askers[ASKERS];
+    for (unsigned i = 0; i < ASKERS; i++) {
+        assert_int_equal(pthread_create(&askers[i], NULL, ask_in_a_loop, &crowd), 0);
+    }
+    uint64_t passed_max = 0;
+    for (unsigned turn = 0; turn < TURNS;) {
+        keeper_lock_first(&crowd.keeper);
+        passed_max = max_u64(passed_max, crowd.passed);
+        turn += crowd.asked > 0 ? 1 : 0;
+        crowd.passed = 0;
+        crowd.asked = 0;
+        crowd.over = turn == TURNS;
+        keeper_unlock(&crowd.keeper);
+    }
+    for (unsigned i = 0; i < ASKERS; i++) {
+        assert_int_equal(pthread_join(askers[i], NULL), 0);
+    }
+    assert_in_range(passed_max, 0, ASKERS);
+}
+
+static uint64_t count_leases(struct tenure_client *client)
+{
+    struct tenure_reply *reply = NULL;
+    assert_int_equal(tenure_count(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    uint64_t count = reply->count;
+    tenure_reply_free(reply);
+    return count;
+}
+
+static void test_keeper_renew__each_lease_comes_back_with_its_own_metadata(void **state)
+{
+    struct fixture *fixture = *state;
+    static char keys[LEASES][12];
+    static struct tenure_item items[LEASES];
+    static struct tenure_item names[LEASES];
+    for (unsigned i = 0; i < LEASES; i++) {
+        (void)snprintf(keys[i], sizeof keys[i], "%u-box", i);
+        names[i].key = keys[i];
+        items[i] = (struct tenure_item){.key = keys[i],
+                                        .meta = i % 5 != 0 ? keys[i] : NULL,
+                                        .meta_len = i % 5,
+                                        .identity = i % 3 != 0 ? keys[i] + 1 : NULL,
+                                        .identity_len = i % 3};
+    }
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    struct tenure_call call = {.ttl_ms = WAIT_MS, .items = items, .item_count = LEASES};
+    assert_int_equal(tenure_keeper_create(fixture->other, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    keeper_lock(keeper); /* so that all are gone when it asks */
+    assert_int_equal(tenure_purge(fixture->client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    keeping_doubt_all(&keeper->keeping, tenure_now_ns());
+    keeper_unlock(keeper);
+    keeper_wake(keeper);
+    uint64_t end_ns = tenure_now_ns() + ms_to_ns(WAIT_MS);
+    while (count_leases(fixture->client) < LEASES && tenure_now_ns() < end_ns) {
+        sleep_ms(1);
+    }
+    tenure_keeper_destroy(keeper);
+    call = (struct tenure_call){.items = names, .item_count = LEASES};
+    assert_int_equal(tenure_owner(fixture->client, &call, &reply, NULL), TENURE_ERROR_NONE);
+    for (unsigned i = 0; i < LEASES; i++) {
+        const struct tenure_lease *lease = &reply->leases[i];
+        assert_non_null(lease->key);
+        assert_int_equal(lease->meta_len, items[i].meta_len);
+        assert_memory_equal(lease->meta, items[i].meta, lease->meta_len);
+        assert_int_equal(lease->identity_len, items[i].identity_len);
+        assert_memory_equal(lease->identity, items[i].identity, lease->identity_len);
+    }
+    tenure_reply_free(reply);
+}
+
+/* A renewer who is held up between his table and the socket; `ctx` says while he is. */
+static enum status send_renewals_late(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+                                      int cancel_fd)
+{
+    if (memmem(bytes.base, bytes.len, "renew", 5) != NULL) {
+        atomic_store((atomic_bool *)ctx, true);
+        sleep_ms(TTL_MS / 5);
+        atomic_store((atomic_bool *)ctx, false);
+    }
+    return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+}
+
+static void test_keeper_renew__nothing_is_sent_after_a_release_D12(void **state)
+{
+    struct fixture *fixture = *state;
+    atomic_bool unsent = false;
+    struct io io = *io_system();
+    io.ctx = &unsent;
+    io.send = send_renewals_late;
+    struct tenure_client *client = NULL;
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_options options = {.socket = fixture->socket, .deadline_ms = WAIT_MS};
+    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    const struct tenure_item item = {.key = "box"};
+    struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    while (!atomic_load(&unsent)) {
+        sleep_ms(1);
+    }
+    call.ttl_ms = 0;
+    assert_int_equal(tenure_keeper_release(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    bool sent_after = atomic_load(&unsent);
+    tenure_reply_free(reply);
+    tenure_keeper_destroy(keeper);
+    tenure_client_destroy(client);
+    assert_false(sent_after);
+}
+
+int main(int argc, char **argv)
+{
+    if (argc > 1) {
+        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
+    }
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices),
+        cmocka_unit_test(test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once),
+        WITH_NODE(test_keeper_renew__each_lease_comes_back_with_its_own_metadata),
+        WITH_NODE(test_keeper_renew__nothing_is_sent_after_a_release_D12),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,17 @@
+/* What the tests of a keeper's table share. */
+#ifndef TESTS_CLIENT_LEASE_LEASE_SET_BED_H_
+#define TESTS_CLIENT_LEASE_LEASE_SET_BED_H_
+
+#include "client/lease/lease_set.h"
+
+/* A batch that is gathered in one go; returns how many are in it. */
+static inline unsigned gather_due(struct keeping *keeping, uint64_t now_ns, struct kept **out_kept,
+                                  unsigned kept_max, bool *out_reestablish)
+{
+    struct keeping_batch batch = {.kept = out_kept};
+    unsigned count = keeping_due(keeping, now_ns, kept_max, &batch);
+    *out_reestablish = batch.reestablish;
+    return count;
+}
+
+#endif

@@ -1,0 +1,234 @@
+/* Methods, which parameters each may name and how often, what becomes of unknown ones (U6), and how
+ * keys are named (hazard I7). */
+#include "client/protocol/protocol.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "fsm/command.h"
+#include "tests/client/protocol/protocol_bed.h"
+
+static void test_protocol__methods_are_those_of_the_state_machine(void **state)
+{
+    (void)state;
+    for (int i = PROTO_METHOD_TAKE; i <= PROTO_METHOD_PURGE; i++) {
+        assert_string_equal(proto_method_name((enum proto_method)i),
+                            op_kind_name((enum op_kind)(i - 1)));
+    }
+}
+
+static void test_protocol__administrators_methods_are_known(void **state)
+{
+    (void)state;
+    static const enum proto_method everybodys[] = {
+        PROTO_METHOD_HELLO,     PROTO_METHOD_TAKE,        PROTO_METHOD_CLAIM,
+        PROTO_METHOD_RENEW,     PROTO_METHOD_HEARTBEAT,   PROTO_METHOD_RELEASE,
+        PROTO_METHOD_RENEW_ALL, PROTO_METHOD_RELEASE_ALL, PROTO_METHOD_OWNER,
+        PROTO_METHOD_LIST,      PROTO_METHOD_COUNT,       PROTO_METHOD_STATUS,
+        PROTO_METHOD_MEMBERS,   PROTO_METHOD_METRICS,     PROTO_METHOD_CLUSTER_SETTINGS,
+        PROTO_METHOD_WATCH,
+    };
+    size_t next = 0;
+    for (int i = PROTO_METHOD_HELLO; i <= PROTO_METHOD_LAST; i++) {
+        bool everybody =
+            next < sizeof everybodys / sizeof everybodys[0] && (int)everybodys[next] == i;
+        assert_int_equal(proto_method_admin((enum proto_method)i), !everybody);
+        next += everybody ? 1 : 0;
+    }
+    assert_int_equal(next, sizeof everybodys / sizeof everybodys[0]);
+}
+
+static void test_protocol__parameters_stand_where_they_mean_something(void **state)
+{
+    struct protocol_bed *bed = *state;
+    static const struct {
+        const char *method;
+        const char *name;
+        const char *field;
+    } rows[] = {
+        {"take", "stale", "stale"},
+        {"take", "limit", "limit"},
+        {"count", "limit", "limit"},
+        {"count", "after", "after"},
+        {"owner", "if_token", "if_token"},
+        {"owner", "owner", "owner"},
+        {"list", "ttl_ms", "ttl_ms"},
+        {"status", "ns", "namespace"},
+        {"cluster_init", "key", "key"},
+        {"list", "keys", "keys"},
+        {"cluster_init", "node_id", "node_id"},
+        {"cluster_leave", "node_id", "node_id"},
+        {"cluster_replace", "force", "force"},
+        {"cluster_init", "dry_run", "dry_run"},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        msgpack_packer packer = bed_begin(bed, rows[i].method, 1);
+        bed_pack_str(&packer, rows[i].name);
+        msgpack_pack_int(&packer, 1);
+        assert_int_equal(bed_decode(bed), STATUS_INVALID);
+        assert_string_equal(bed->violation.field, rows[i].field);
+        assert_string_equal(bed->violation.rule, RULE_NOT_HERE);
+    }
+}
+
+static void test_protocol__a_name_that_stands_twice_is_refused(void **state)
+{
+    struct protocol_bed *bed = *state;
+    static const char *const names[] = {"owner", "key", "meta", "unheard_of"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        msgpack_packer packer = bed_begin(bed, "take", 2);
+        for (int twice = 0; twice < 2; twice++) {
+            bed_pack_str(&packer, names[i]);
+            bed_pack_str(&packer, "same");
+        }
+        assert_int_equal(bed_decode(bed), STATUS_INVALID);
+        assert_string_equal(bed->violation.rule, "must be named once");
+    }
+    msgpack_packer packer = bed_begin(bed, "renew", 1);
+    bed_pack_str(&packer, "keys");
+    msgpack_pack_array(&packer, 1);
+    msgpack_pack_map(&packer, 2);
+    for (int twice = 0; twice < 2; twice++) {
+        bed_pack_str(&packer, "key");
+        bed_pack_str(&packer, "same");
+    }
+    assert_int_equal(bed_decode(bed), STATUS_INVALID);
+    assert_string_equal(bed->violation.rule, "must be named once");
+}
+
+/* U6 */
+static void test_protocol__unknown_names_are_ignored_unless_they_insist(void **state)
+{
+    struct protocol_bed *bed = *state;
+    msgpack_packer packer = bed_begin(bed, "take", 2);
+    bed_pack_str(&packer, "colour");
+    msgpack_pack_map(&packer, 1);
+    msgpack_pack_nil(&packer);
+    msgpack_pack_double(&packer, 0.5);
+    bed_pack_str(&packer, "ttl_ms");
+    msgpack_pack_int(&packer, 10);
+    assert_int_equal(bed_decode(bed), STATUS_OK);
+    assert_int_equal(bed->request.op.ttl_ms, 10);
+
+    packer = bed_begin(bed, "take", 2);
+    bed_pack_str(&packer, "version");
+    msgpack_pack_int(&packer, 2);
+    bed_pack_str(&packer, "!colour");
+    msgpack_pack_nil(&packer);
+    assert_int_equal(bed_decode(bed), STATUS_INCOMPATIBLE);
+    assert_int_equal(bed->request.id, 7);
+    assert_int_equal(bed->request.client_version, 2);
+    assert_string_equal(bed->violation.value, "!colour");
+    assert_string_equal(bed->violation.rule,
+                        "is required by the caller and unknown to protocol version 1");
+
+    packer = bed_begin(bed, "renew", 1);
+    bed_pack_str(&packer, "keys");
+    msgpack_pack_array(&packer, 1);
+    msgpack_pack_map(&packer, 1);
+    bed_pack_str(&packer, "!colour");
+    msgpack_pack_nil(&packer);
+    assert_int_equal(bed_decode(bed), STATUS_INCOMPATIBLE);
+}
+
+static void test_protocol__at_most_64_parameters(void **state)
+{
+    struct protocol_bed *bed = *state;
+    for (int count = 64; count <= 65; count++) {
+        msgpack_packer packer = bed_begin(bed, "status", (size_t)count);
+        for (int i = 0; i < count; i++) {
+            char name[24];
+            (void)snprintf(name, sizeof name, "name-%d", i);
+            bed_pack_str(&packer, name);
+            msgpack_pack_nil(&packer);
+        }
+        assert_int_equal(bed_decode(bed), count <= 64 ? STATUS_OK : STATUS_INVALID);
+    }
+}
+
+static void test_protocol__key_and_keys_exclude_each_other(void **state)
+{
+    struct protocol_bed *bed = *state;
+    msgpack_packer packer = bed_begin(bed, "renew", 2);
+    bed_pack_str(&packer, "key");
+    bed_pack_str(&packer, "a");
+    bed_pack_str(&packer, "keys");
+    msgpack_pack_array(&packer, 0);
+    assert_int_equal(bed_decode(bed), STATUS_INVALID);
+    assert_string_equal(bed->violation.field, "keys");
+
+    packer = bed_begin(bed, "renew", 2);
+    bed_pack_str(&packer, "keys");
+    msgpack_pack_array(&packer, 1);
+    bed_pack_str(&packer, "a");
+    bed_pack_str(&packer, "if_token");
+    msgpack_pack_int(&packer, 1);
+    assert_int_equal(bed_decode(bed), STATUS_INVALID);
+    assert_string_equal(bed->violation.field, "if_token");
+}
+
+static void test_protocol__keys_are_0_to_10000(void **state)
+{
+    struct protocol_bed *bed = *state;
+    static const uint32_t counts[] = {0, 1, 2, 10000, 10001};
+    for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
+        msgpack_packer packer = bed_begin(bed, "renew", 1);
+        bed_pack_str(&packer, "keys");
+        msgpack_pack_array(&packer, counts[i]);
+        for (uint32_t key = 0; key < counts[i]; key++) {
+            msgpack_pack_map(&packer, 2);
+            bed_pack_str(&packer, "key");
+            bed_pack_str(&packer, "same");
+            bed_pack_str(&packer, "if_token");
+            msgpack_pack_uint32(&packer, key);
+        }
+        size_t len = 0;
+        assert_int_equal(proto_scan(buf_slice(&bed->bytes), &len), PROTO_VERDICT_WHOLE);
+        bool fits = counts[i] <= KEYS_MAX;
+        assert_int_equal(bed_decode(bed), fits ? STATUS_OK : STATUS_INVALID);
+        if (!fits) {
+            assert_string_equal(bed->violation.field, "keys");
+            assert_string_equal(bed->violation.value, "10001");
+            assert_string_equal(bed->violation.rule, RULE_KEYS);
+            continue;
+        }
+        assert_int_equal(bed->request.op.key_count, counts[i]);
+        for (uint32_t key = 0; key < counts[i]; key++) {
+            assert_int_equal(bed->request.op.keys[key].if_token, key);
+        }
+    }
+}
+
+static void test_protocol__one_bad_key_spoils_the_request(void **state)
+{
+    struct protocol_bed *bed = *state;
+    msgpack_packer packer = bed_begin(bed, "renew", 1);
+    bed_pack_str(&packer, "keys");
+    msgpack_pack_array(&packer, 3);
+    bed_pack_str(&packer, "a");
+    msgpack_pack_int(&packer, 5);
+    bed_pack_str(&packer, "b");
+    assert_int_equal(bed_decode(bed), STATUS_INVALID);
+    assert_string_equal(bed->violation.field, "key");
+    assert_string_equal(bed->violation.rule, RULE_KEY);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        PROTOCOL_TEST(methods_are_those_of_the_state_machine),
+        PROTOCOL_TEST(administrators_methods_are_known),
+        PROTOCOL_TEST(parameters_stand_where_they_mean_something),
+        PROTOCOL_TEST(a_name_that_stands_twice_is_refused),
+        PROTOCOL_TEST(unknown_names_are_ignored_unless_they_insist),
+        PROTOCOL_TEST(at_most_64_parameters),
+        PROTOCOL_TEST(key_and_keys_exclude_each_other),
+        PROTOCOL_TEST(keys_are_0_to_10000),
+        PROTOCOL_TEST(one_bad_key_spoils_the_request),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,155 @@
+/* Callers of the same process: they pass no socket, and for the API's owner they are like others.
+ */
+#include "node/api/api.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <unistd.h>
+#include <cmocka.h>
+
+#include "tests/node/api/api_bed.h"
+
+static struct api_bed bed;
+static struct api_conn *conn;
+static struct buf in;
+static bool listens; /* somebody waits for replies */
+static unsigned ends;
+
+static bool on_reply(void *ctx, struct slice reply)
+{
+    (void)ctx;
+    buf_append(&in, reply.base, reply.len);
+    return listens;
+}
+
+static void on_end(void *ctx)
+{
+    (void)ctx;
+    conn = NULL;
+    ends++;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    char why[256];
+    bed_open(&bed);
+    buf_init(&in, 1000);
+    listens = true;
+    ends = 0;
+    assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0600, .gid = -1}, why),
+                     STATUS_OK);
+    conn = api_direct_open(bed.api, &(struct api_direct){.on_reply = on_reply, .on_end = on_end});
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    if (conn != NULL) {
+        api_direct_close(conn);
+    }
+    bed_close(&bed);
+    buf_deinit(&in);
+    return 0;
+}
+
+static bool say(const char *text)
+{
+    return api_direct_message(conn, slice_text(text));
+}
+
+static void test_api_direct__answers_at_once_and_tells_at_the_end_of_the_turn(void **state)
+{
+    (void)state;
+    assert_true(say("hello"));
+    assert_true(slice_equal(buf_slice(&in), slice_text("hello")));
+    assert_int_equal(bed.written, 0);
+    api_flush(bed.api);
+    assert_int_equal(bed.written, 1);
+    assert_int_equal(bed.peer.uid, geteuid());
+    assert_int_equal(bed.peer.pid, getpid());
+}
+
+static void test_api_direct__a_reply_that_nobody_waits_for_ends_the_connection(void **state)
+{
+    (void)state;
+    listens = false;
+    assert_true(say("hello"));
+    assert_int_equal(ends, 0);
+    api_flush(bed.api);
+    assert_int_equal(bed.written, 0);
+    assert_int_equal(bed.unwritten, 1);
+    assert_int_equal(ends, 1);
+}
+
+static void test_api_direct__calls_of_who_leaves_are_lost(void **state)
+{
+    (void)state;
+    bed.hold = true;
+    assert_true(say("hello"));
+    api_direct_close(conn);
+    conn = NULL;
+    assert_int_equal(bed.lost, 1);
+    assert_int_equal(ends, 0); /* he knows */
+}
+
+static void test_api_direct__who_has_his_reply_may_leave(void **state)
+{
+    (void)state;
+    assert_true(say("hello"));
+    api_direct_close(conn);
+    conn = NULL;
+    assert_int_equal(bed.written, 1);
+}
+
+static void test_api_direct__who_is_refused_hears_of_it_at_the_end_of_the_turn(void **state)
+{
+    (void)state;
+    bed.refuse = true;
+    assert_true(say("hello"));
+    assert_int_equal(ends, 0);
+    api_flush(bed.api);
+    assert_int_equal(ends, 1);
+}
+
+static void test_api_direct__an_api_that_closes_ends_everybody(void **state)
+{
+    (void)state;
+    bed.hold = true;
+    assert_true(say("hello"));
+    bed_close_api(&bed);
+    assert_int_equal(bed.lost, 1);
+    assert_int_equal(ends, 1);
+}
+
+static void test_api_direct__a_message_waits_for_room_like_others(void **state)
+{
+    (void)state;
+    bed.hold = true;
+    bed.keep_len = 2 * (size_t)API_KEPT_LEN_MAX;
+    assert_true(say("hello"));
+    assert_false(say("again"));
+    assert_int_equal(bed.messages, 1);
+    bed_answer_one(&bed);
+    api_flush(bed.api);
+    assert_true(say("again"));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(test_api_direct__answers_at_once_and_tells_at_the_end_of_the_turn),
+        TEST(test_api_direct__a_reply_that_nobody_waits_for_ends_the_connection),
+        TEST(test_api_direct__calls_of_who_leaves_are_lost),
+        TEST(test_api_direct__who_has_his_reply_may_leave),
+        TEST(test_api_direct__who_is_refused_hears_of_it_at_the_end_of_the_turn),
+        TEST(test_api_direct__an_api_that_closes_ends_everybody),
+        TEST(test_api_direct__a_message_waits_for_room_like_others),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

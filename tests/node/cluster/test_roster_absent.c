@@ -1,0 +1,126 @@
+/* Members of whom the cluster decided while they were away: one that lost its role, and whose log
+ * ends before that; one that was removed. */
+#include "tests/sim/sim_seams.h" /* first: node/ is called as the simulator has it */
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "node/dispatch/dispatch_internal.h"
+#include "node/server/node_internal.h"
+#include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/sim/sim_members.h"
+#include "tests/sim/sim_trust.h"
+
+#define REPLACE_MS 2000u
+#define SETTLE_MS  10000u /* for a replacement, or an upkeep */
+
+static int set_up(void **state)
+{
+    struct sim_config config = {
+        .seed = 11, .nodes = 6, .keys = 1, .sealed = true, .replace_after_ms = REPLACE_MS};
+    struct sim *sim = sim_create(&config);
+    assert_string_equal(sim->failure, "");
+    bed_run(sim, 3000);
+    *state = sim;
+    return 0;
+}
+
+/* A voter is away until it is replaced, and comes back as a spare. */
+static struct sim_node *former_voter(struct sim *sim)
+{
+    struct sim_node *node = bed_follower(sim);
+    sim_kill(node);
+    bed_run(sim, SETTLE_MS);
+    sim_start(node);
+    bed_run(sim, SETTLE_MS);
+    assert_true(dispatch_is_spare(node->dispatch));
+    return node;
+}
+
+static void assert_same_seats(const struct sim_node *node, const struct sim_node *leader)
+{
+    struct members_seat seats[2][MEMBERS_SEATS_MAX];
+    struct members_view here;
+    struct members_view there;
+    node_see_members(node->self, seats[0], &here);
+    node_see_members(leader->self, seats[1], &there);
+    assert_int_equal(here.seat_count, there.seat_count);
+    unsigned same = 0;
+    for (unsigned i = 0; i < here.seat_count; i++) {
+        for (unsigned k = 0; k < there.seat_count; k++) {
+            same += seats[0][i].id == seats[1][k].id && seats[0][i].role == seats[1][k].role;
+        }
+    }
+    assert_int_equal(same, there.seat_count);
+}
+
+static void test_node_absent__a_former_voter_lists_the_members_of_today(void **state)
+{
+    struct sim *sim = *state;
+    const struct sim_node *spare = former_voter(sim);
+    assert_same_seats(spare, bed_leader(sim));
+    struct sim_node *gone = bed_leader(sim);
+    sim_kill(gone);
+    bed_run(sim, SETTLE_MS);
+    sim_members_remove(bed_leader(sim), gone->node_id);
+    bed_run(sim, SETTLE_MS);
+    assert_false(node_is_member(bed_leader(sim)->self, gone->node_id));
+    assert_same_seats(spare, bed_leader(sim));
+}
+
+/* No log tells it that the last voter of an older release is gone, and gossip has no news then. */
+static void test_node_absent__a_spare_finds_its_format_anew(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *spare = former_voter(sim);
+    dispatch_set_format(spare->dispatch, FORMAT_FIRST);
+    bed_run(sim, SETTLE_MS);
+    assert_int_equal(dispatch_format(spare->dispatch), FORMAT_VERSION);
+}
+
+static void on_rotated(void *call, enum status status, const char *detail)
+{
+    (void)call;
+    (void)detail;
+    assert_int_equal(status, STATUS_OK);
+}
+
+/* Nobody whom it believes can tell it of its removal. The simulator's people do what its log says:
+ * they empty it, and give it a token. */
+static void test_node_absent__who_was_removed_before_another_authority_joins_anew(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *node = bed_follower(sim);
+    uint64_t old_id = node->node_id;
+    sim_kill(node);
+    bed_run(sim, SETTLE_MS);
+    sim_members_remove(leader, old_id);
+    const char *detail = "";
+    assert_int_equal(node_rotate_authority(leader->self, &detail, on_rotated, NULL), STATUS_OK);
+    bed_run(sim, 2 * SETTLE_MS);
+    assert_int_equal(leader->self->rotations[ROTATION_KIND_AUTHORITY].wish, ROTATION_WISH_NONE);
+    sim_start(node);
+    for (unsigned ms = 0; ms < 3 * SETTLE_MS; ms += 100) {
+        bed_run(sim, 100);
+        sim_trust_look(sim);
+    }
+    assert_int_not_equal(node->node_id, old_id);
+    assert_true(node_is_member(leader->self, node->node_id));
+}
+
+#define ABSENT_TEST(name)                                                                          \
+    cmocka_unit_test_setup_teardown(test_node_absent__##name, set_up, bed_tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        ABSENT_TEST(a_former_voter_lists_the_members_of_today),
+        ABSENT_TEST(a_spare_finds_its_format_anew),
+        ABSENT_TEST(who_was_removed_before_another_authority_joins_anew),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,598 @@
+/* What a node holds for its cluster: the text of it, handing it on, and changing the gossip key. */
+#include "node/cluster/trust/credentials.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include <openssl/objects.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fsm/base/hash.h"
+#include "node/net/tls/session.h"
+#include "tests/node/net/tls/tls_people.h"
+
+static struct certificate_subject node_of(uint64_t node_id)
+{
+    struct certificate_subject subject = {.node_id = node_id};
+    memcpy(subject.cluster_id, people_cluster, CLUSTER_ID_LEN);
+    return subject;
+}
+
+static void found(struct credentials *credentials)
+{
+    struct certificate_subject self = node_of(5);
+    credentials_init(credentials);
+    credentials_found(credentials, &self, people_now_s());
+}
+
+/* By an authority that people bring along. */
+static enum status found_by(const struct papers *authority, struct certificate_why *out_why)
+{
+    struct credentials credentials;
+    struct certificate_subject self = node_of(5);
+    struct certificate_signer signer = {buf_slice(&authority->key),
+                                        buf_slice(&authority->certificate), people_now_s()};
+    credentials_init(&credentials);
+    enum status status = credentials_found_by(&credentials, &self, &signer, out_why);
+    assert_int_equal(credentials.certificate.len > 0, status == STATUS_OK);
+    assert_int_equal(credentials.trust_version, status == STATUS_OK);
+    credentials_deinit(&credentials);
+    return status;
+}
+
+/* What the other end of a link makes of those parts. */
+static void hand_on(const struct credentials *from, unsigned parts, struct credentials *out)
+{
+    struct buf text;
+    buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
+    credentials_write(from, parts, &text);
+    credentials_init(out);
+    assert_int_equal(credentials_read(buf_slice(&text), out), STATUS_OK);
+    buf_deinit(&text);
+}
+
+static void expect_same_text(const struct credentials *a, const struct credentials *b)
+{
+    struct buf texts[2];
+    const struct credentials *both[] = {a, b};
+    for (unsigned i = 0; i < 2; i++) {
+        buf_init(&texts[i], CREDENTIALS_TEXT_LEN_MAX);
+        credentials_write(both[i], CREDENTIALS_PART_ALL, &texts[i]);
+    }
+    assert_true(slice_equal(buf_slice(&texts[0]), buf_slice(&texts[1])));
+    buf_deinit(&texts[0]);
+    buf_deinit(&texts[1]);
+}
+
+/* The first is one that `openssl` of some years ago makes. The others may sign, but nodes would
+ * refuse each other, or this one its own next start. */
+static void test_credentials__an_authority_is_tried_before_it_counts(void **state)
+{
+    (void)state;
+    static const struct {
+        int kind;
+        const char *value;
+        enum status status;
+        const char *why;
+    } cases[] = {
+        {NID_subject_key_identifier, NULL, STATUS_OK, ""},
+        {NID_ext_key_usage, "serverAuth,clientAuth", STATUS_OK, ""},
+        {NID_ext_key_usage, "serverAuth", STATUS_INVALID, "purpose"},
+        {NID_ext_key_usage, "codeSigning", STATUS_INVALID, "purpose"},
+        {NID_name_constraints, "critical,permitted;URI:.example.org", STATUS_INVALID,
+         "name constraints"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct papers authority = people_found_odd(cases[i].kind, cases[i].value);
+        struct certificate_why why = {""};
+        assert_int_equal(found_by(&authority, &why), cases[i].status);
+        assert_non_null(strstr(why.text, cases[i].why));
+        people_free(&authority);
+    }
+}
+
+/* Every member would refuse it in a handshake: see node/net/tls/key_screen.h. */
+static void test_credentials__no_cluster_is_founded_on_a_costly_key(void **state)
+{
+    (void)state;
+    struct papers costly[] = {people_found_written("encoding", "explicit"),
+                              people_found_written("point-format", "compressed")};
+    for (size_t i = 0; i < sizeof costly / sizeof costly[0]; i++) {
+        struct certificate_why why = {""};
+        assert_int_equal(found_by(&costly[i], &why), STATUS_INVALID);
+        assert_non_null(strstr(why.text, "named curves"));
+        people_free(&costly[i]);
+    }
+}
+
+/* An id belongs to a key: whoever has no other key is nobody else. */
+static void test_credentials__a_node_keeps_its_key_and_its_id(void **state)
+{
+    (void)state;
+    struct credentials credentials;
+    struct credentials other;
+    credentials_init(&credentials);
+    credentials_init(&other);
+    struct certificate_subject self = node_of(credentials_node_id(&credentials));
+    assert_int_not_equal(self.node_id, 0);
+    assert_int_not_equal(self.node_id, credentials_node_id(&other));
+    credentials_found(&credentials, &self, people_now_s());
+    credentials_found(&credentials, &self, people_now_s());
+    assert_int_equal(credentials_node_id(&credentials), self.node_id);
+    struct certificate_about about;
+    assert_int_equal(certificate_read(buf_slice(&credentials.certificate), &about), STATUS_OK);
+    assert_int_equal(about.node_id, self.node_id);
+    uint64_t node_id = 0;
+    assert_int_equal(certificate_node_id(slice_text("no request"), &node_id), STATUS_MALFORMED);
+    credentials_deinit(&credentials);
+    credentials_deinit(&other);
+}
+
+static void test_credentials__the_text_keeps_all_of_it(void **state)
+{
+    (void)state;
+    struct credentials all;
+    struct credentials read;
+    found(&all);
+    hand_on(&all, CREDENTIALS_PART_ALL, &read);
+    assert_int_equal(read.trust_version, 1);
+    assert_int_equal(read.gossip_key_count, 1);
+    assert_true(read.key.len > 0 && read.certificate.len > 0 && read.authority_key.len > 0);
+    expect_same_text(&all, &read);
+    credentials_deinit(&all);
+    credentials_deinit(&read);
+}
+
+static void test_credentials__others_get_nothing_of_our_own(void **state)
+{
+    (void)state;
+    struct credentials all;
+    struct credentials read;
+    found(&all);
+    hand_on(&all, CREDENTIALS_PART_TRUST, &read);
+    assert_int_equal(read.key.len + read.certificate.len + read.authority_key.len, 0);
+    assert_true(slice_equal(buf_slice(&read.authorities), buf_slice(&all.authorities)));
+    credentials_deinit(&read);
+    hand_on(&all, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &read);
+    assert_int_equal(read.key.len + read.certificate.len, 0);
+    assert_true(slice_equal(buf_slice(&read.authority_key), buf_slice(&all.authority_key)));
+    credentials_deinit(&read);
+    credentials_deinit(&all);
+}
+
+/* A newcomer asks, a member signs, and both believe each other. */
+static void test_credentials__a_newcomer_becomes_a_member(void **state)
+{
+    (void)state;
+    struct credentials member;
+    struct credentials newcomer;
+    struct credentials trust;
+    struct buf request;
+    struct certificate_subject subject = node_of(6);
+    found(&member);
+    credentials_init(&newcomer);
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_request(&newcomer, &request);
+    assert_int_equal(credentials_sign(&newcomer, buf_slice(&request), &subject, people_now_s(),
+                                      &newcomer.certificate),
+                     STATUS_DENIED);
+    assert_int_equal(credentials_sign(&member, buf_slice(&request), &subject, people_now_s(),
+                                      &newcomer.certificate),
+                     STATUS_OK);
+    hand_on(&member, CREDENTIALS_PART_TRUST, &trust);
+    assert_true(credentials_take(&newcomer, &trust));
+    assert_false(credentials_take(&newcomer, &trust));
+    struct certificate_about about;
+    assert_int_equal(certificate_read(buf_slice(&newcomer.certificate), &about), STATUS_OK);
+    assert_int_equal(about.node_id, 6);
+    assert_int_equal(newcomer.authority_key.len, 0);
+    credentials_deinit(&trust);
+
+    hand_on(&member, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust); /* now a voter */
+    assert_true(credentials_take(&newcomer, &trust));
+    assert_int_equal(credentials_sign(&newcomer, buf_slice(&request), &subject, people_now_s(),
+                                      &newcomer.certificate),
+                     STATUS_OK);
+    buf_deinit(&request);
+    credentials_deinit(&trust);
+    credentials_deinit(&member);
+    credentials_deinit(&newcomer);
+}
+
+static bool understands(const struct credentials *listener, const struct credentials *speaker)
+{
+    for (unsigned i = 0; i < listener->gossip_key_count; i++) {
+        if (memcmp(&listener->gossip_keys[i], &speaker->gossip_keys[0], SEAL_KEY_LEN) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whoever is one step behind is understood, and understands. */
+static void test_credentials__the_gossip_key_changes_without_a_gap(void **state)
+{
+    (void)state;
+    struct credentials leader;
+    struct credentials member;
+    struct seal_key first;
+    found(&leader);
+    first = leader.gossip_keys[0];
+    hand_on(&leader, CREDENTIALS_PART_ALL, &member);
+    for (unsigned step = 0; step < 3; step++) {
+        struct credentials trust;
+        credentials_rotate(&leader, 7);
+        assert_true(understands(&member, &leader));
+        assert_true(understands(&leader, &member));
+        hand_on(&leader, CREDENTIALS_PART_TRUST, &trust);
+        assert_true(credentials_take(&member, &trust));
+        credentials_deinit(&trust);
+        expect_same_text(&leader, &member);
+    }
+    assert_int_equal(leader.rotation, CREDENTIALS_ROTATION_NONE);
+    assert_int_equal(leader.gossip_key_count, 1);
+    assert_memory_not_equal(&leader.gossip_keys[0], &first, SEAL_KEY_LEN);
+    credentials_deinit(&leader);
+    credentials_deinit(&member);
+}
+
+/* Whether a node with these lets in who shows that certificate. */
+static bool believes(const struct credentials *judge, const struct credentials *shown)
+{
+    struct certificate_why why;
+    struct tls_options options = {.key = buf_slice(&shown->key),
+                                  .certificate = buf_slice(&shown->certificate),
+                                  .authorities = buf_slice(&judge->authorities)};
+    memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
+    struct tls *tls = tls_create(&options, &why);
+    tls_destroy(tls);
+    return tls != NULL;
+}
+
+static void renew_at(struct credentials *member, uint64_t now_s)
+{
+    struct buf request;
+    struct certificate_subject self = node_of(5);
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_request(member, &request);
+    buf_clear(&member->certificate);
+    assert_int_equal(
+        credentials_sign(member, buf_slice(&request), &self, now_s, &member->certificate),
+        STATUS_OK);
+    buf_deinit(&request);
+}
+
+static void renew(struct credentials *member)
+{
+    renew_at(member, people_now_s());
+}
+
+static void test_credentials__a_certificate_is_due_at_two_thirds_of_its_life(void **state)
+{
+    (void)state;
+    struct credentials member;
+    struct certificate_about about;
+    credentials_init(&member);
+    assert_false(credentials_is_due(&member, people_now_s()));
+    found(&member);
+    uint64_t later_s = people_now_s() + CERTIFICATE_LIFE_S;
+    renew_at(&member, later_s);
+    assert_int_equal(certificate_read(buf_slice(&member.certificate), &about), STATUS_OK);
+    assert_true(credentials_is_due(&member, about.from_s - 1)); /* a clock was wrong then */
+    assert_false(credentials_is_due(&member, about.from_s));
+    assert_false(credentials_is_due(&member, certificate_renewal_s(&about) - 1));
+    assert_true(credentials_is_due(&member, certificate_renewal_s(&about)));
+    credentials_deinit(&member);
+}
+
+/* In the authority's last hours each certificate is past two thirds of its life when it is made. */
+static void test_credentials__the_last_certificate_of_an_authority_is_not_renewed(void **state)
+{
+    (void)state;
+    struct credentials member;
+    struct certificate_about authority;
+    found(&member);
+    assert_int_equal(certificate_read(buf_slice(&member.authorities), &authority), STATUS_OK);
+    uint64_t now_s = authority.until_s - 3600;
+    assert_true(credentials_is_due(&member, now_s));
+    renew_at(&member, now_s);
+    assert_false(credentials_is_due(&member, now_s));
+    assert_false(credentials_is_due(&member, authority.until_s));
+
+    now_s = authority.from_s - 1; /* and the same at its beginning */
+    assert_true(credentials_is_due(&member, now_s));
+    renew_at(&member, now_s);
+    assert_false(credentials_is_due(&member, now_s));
+    credentials_deinit(&member);
+}
+
+/* The same with the authority: twice, since the one that people brought may have others above it
+ * and the next one has not. */
+static void test_credentials__the_authority_changes_without_a_gap_U5(void **state)
+{
+    (void)state;
+    struct credentials leader;
+    struct credentials member;
+    found(&leader);
+    struct papers above = people_found(people_cluster);
+    buf_append(&leader.authorities, above.certificate.base, above.certificate.len);
+    people_free(&above);
+    hand_on(&leader, CREDENTIALS_PART_ALL, &member);
+    for (unsigned step = 0; step < 6; step++) {
+        struct credentials trust;
+        credentials_rotate_authority(&leader, people_cluster, people_now_s(), 7);
+        assert_true(believes(&leader, &member) && believes(&member, &leader));
+        hand_on(&leader, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
+        assert_true(credentials_take(&member, &trust));
+        credentials_deinit(&trust);
+        expect_same_text(&leader, &member);
+        assert_int_equal(credentials_is_superseded(&member), step % 3 == 1);
+        if (step % 3 == 1) {
+            renew(&leader);
+            assert_true(believes(&leader, &member) && believes(&member, &leader));
+            buf_clear(&member.certificate);
+            buf_append(&member.certificate, leader.certificate.base, leader.certificate.len);
+            assert_false(credentials_is_superseded(&member));
+        }
+    }
+    assert_int_equal(leader.authority_rotation, CREDENTIALS_ROTATION_NONE);
+    credentials_deinit(&leader);
+    credentials_deinit(&member);
+}
+
+/* Who missed it is shut out, and does not shut itself out further by what it would be told. */
+static void test_credentials__an_authority_that_is_gone_counts_no_more_U5(void **state)
+{
+    (void)state;
+    struct credentials leader;
+    struct credentials absent;
+    struct credentials trust;
+    found(&leader);
+    hand_on(&leader, CREDENTIALS_PART_ALL, &absent);
+    for (unsigned step = 0; step < 3; step++) {
+        credentials_rotate_authority(&leader, people_cluster, people_now_s(), 7);
+        if (step == 1) {
+            renew(&leader);
+        }
+    }
+    assert_false(believes(&leader, &absent));
+    assert_false(believes(&absent, &leader));
+    hand_on(&leader, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
+    assert_false(credentials_take(&absent, &trust));
+    credentials_deinit(&trust);
+    credentials_deinit(&leader);
+    credentials_deinit(&absent);
+}
+
+/* Whoever may lead next needs the key of the authority that signs next. */
+static void test_credentials__both_keys_go_together_while_both_authorities_count(void **state)
+{
+    (void)state;
+    struct credentials leader;
+    struct credentials member;
+    struct credentials trust;
+    found(&leader);
+    hand_on(&leader, CREDENTIALS_PART_ALL, &member);
+    credentials_rotate_authority(&leader, people_cluster, people_now_s(), 7);
+    hand_on(&leader, CREDENTIALS_PART_TRUST, &trust);
+    assert_true(credentials_take(&member, &trust));
+    assert_int_equal(member.authority_key.len, 0); /* so that it asks for both */
+    credentials_deinit(&trust);
+    hand_on(&leader, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
+    assert_true(credentials_take(&member, &trust));
+    expect_same_text(&leader, &member);
+    credentials_deinit(&trust);
+    credentials_deinit(&leader);
+    credentials_deinit(&member);
+}
+
+/* A spare heard of the next authority from a leader that was lost with the key, and leads now. */
+static void test_credentials__the_only_key_is_not_given_up_for_trust_without_one(void **state)
+{
+    (void)state;
+    struct credentials lost;
+    struct credentials voter;
+    struct credentials trust;
+    found(&lost);
+    hand_on(&lost, CREDENTIALS_PART_ALL, &voter);
+    credentials_rotate(&lost, 7);
+    hand_on(&lost, CREDENTIALS_PART_TRUST, &trust);
+    assert_false(credentials_would_lose_key(&voter, &trust)); /* the same authority */
+    credentials_deinit(&trust);
+    credentials_rotate_authority(&lost, people_cluster, people_now_s(), 7);
+    hand_on(&lost, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
+    assert_false(credentials_would_lose_key(&voter, &trust));
+    credentials_deinit(&trust);
+    hand_on(&lost, CREDENTIALS_PART_TRUST, &trust);
+    assert_true(credentials_would_lose_key(&voter, &trust));
+
+    struct credentials again;
+    hand_on(&voter, CREDENTIALS_PART_TRUST, &again);
+    assert_false(credentials_would_lose_key(&again, &trust)); /* a spare, which has none */
+    credentials_deinit(&again);
+
+    /* The voter says again what it has, and whoever was told the other follows. */
+    assert_true(credentials_claim(&voter, 8));
+    hand_on(&voter, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &again);
+    assert_true(credentials_take(&trust, &again));
+    assert_true(slice_equal(buf_slice(&trust.authority_key), buf_slice(&voter.authority_key)));
+    assert_false(credentials_would_lose_key(&voter, &trust)); /* no newer one */
+    credentials_deinit(&again);
+    credentials_deinit(&trust);
+    credentials_deinit(&voter);
+    credentials_deinit(&lost);
+}
+
+/* What the last leader said may be on some nodes only: the next one says it again. */
+static void test_credentials__a_leader_claims_what_is_trusted_once(void **state)
+{
+    (void)state;
+    struct credentials leader;
+    found(&leader);
+    assert_true(credentials_claim(&leader, 7));
+    assert_int_equal(leader.trust_version, 7u << 20);
+    assert_false(credentials_claim(&leader, 7));
+    assert_false(credentials_claim(&leader, 6));
+    credentials_rotate(&leader, 7);
+    assert_int_equal(leader.trust_version, (7u << 20) + 1);
+    credentials_deinit(&leader);
+}
+
+/* A member that was away does not take the others back. */
+static void test_credentials__older_trust_changes_nothing(void **state)
+{
+    (void)state;
+    struct credentials leader;
+    struct credentials old;
+    found(&leader);
+    hand_on(&leader, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &old);
+    credentials_rotate(&leader, 7);
+    assert_false(credentials_take(&leader, &old));
+    assert_int_equal(leader.trust_version, 7u << 20);
+    credentials_deinit(&leader);
+    credentials_deinit(&old);
+}
+
+/* A member that handed on what it made up would otherwise cut everybody off. */
+static void test_credentials__trust_that_does_not_know_us_is_refused(void **state)
+{
+    (void)state;
+    struct credentials member;
+    struct credentials before;
+    struct credentials other;
+    struct credentials trust;
+    found(&member);
+    found(&other);
+    hand_on(&member, CREDENTIALS_PART_ALL, &before);
+    other.trust_version = 9;
+    hand_on(&other, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
+    assert_false(credentials_take(&member, &trust));
+    trust.trust_version =
+        member.trust_version; /* and the same with a key that signs nothing here */
+    assert_false(credentials_take(&member, &trust));
+    expect_same_text(&member, &before);
+    credentials_deinit(&member);
+    credentials_deinit(&before);
+    credentials_deinit(&other);
+    credentials_deinit(&trust);
+}
+
+/* With a last line that fits. */
+static enum status read_text(const char *start, struct slice rest)
+{
+    char line[32];
+    struct buf text;
+    struct credentials read;
+    buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
+    buf_append(&text, start, strlen(start));
+    buf_append(&text, rest.base, rest.len);
+    int len = snprintf(line, sizeof line, "crc %08x\n", crc32c(0, text.base, text.len));
+    buf_append(&text, line, (size_t)len);
+    credentials_init(&read);
+    enum status status = credentials_read(buf_slice(&text), &read);
+    credentials_deinit(&read);
+    buf_deinit(&text);
+    return status;
+}
+
+static void test_credentials__what_could_not_be_used_is_refused(void **state)
+{
+    (void)state;
+    static const char *const texts[] = {
+        "key 5\nhello\n",
+        "key 0\n\n",
+        "trust 9\nrotation 0\n",
+        "trust 0\nrotation 0\n",
+        "gossip-key 32\n0123456789abcdef0123456789abcdef\n",
+        "authority-key 4\njunk\n",
+        "something 1\n",
+        "authority-rotation 1\n",
+    };
+    struct slice none = {0};
+    assert_int_equal(read_text("tenure-credentials 1\n", none), STATUS_OK);
+    assert_int_equal(read_text("tenure-credentials 01\n", none), STATUS_MALFORMED);
+    for (unsigned i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        assert_int_equal(read_text("tenure-credentials 1\n", slice_text(texts[i])),
+                         STATUS_MALFORMED);
+    }
+    /* Trust with each number of keys and each step of a rotation. */
+    struct credentials all;
+    found(&all);
+    for (unsigned rotation = 0; rotation < 4; rotation++) {
+        for (unsigned keys = 0; keys < 4; keys++) {
+            char head[96];
+            struct buf rest;
+            buf_init(&rest, CREDENTIALS_TEXT_LEN_MAX);
+            buf_append(&rest, all.authorities.base, all.authorities.len);
+            buf_append_u8(&rest, '\n');
+            for (unsigned i = 0; i < keys; i++) {
+                buf_append(&rest, "gossip-key 32\n0123456789abcdef0123456789abcdef\n", 47);
+            }
+            (void)snprintf(head, sizeof head,
+                           "tenure-credentials 1\ntrust 9\nrotation %u\nauthorities %zu\n",
+                           rotation, all.authorities.len);
+            bool good = rotation < 3 && keys == (rotation == 0 ? 1u : 2u);
+            assert_int_equal(read_text(head, buf_slice(&rest)),
+                             good ? STATUS_OK : STATUS_MALFORMED);
+            buf_deinit(&rest);
+        }
+    }
+    credentials_deinit(&all);
+}
+
+static void test_credentials__damage_is_seen_wherever_it_is(void **state)
+{
+    (void)state;
+    struct credentials all;
+    struct buf text;
+    found(&all);
+    buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
+    credentials_write(&all, CREDENTIALS_PART_ALL, &text);
+    for (size_t at = 0; at < text.len; at++) {
+        struct credentials read;
+        credentials_init(&read);
+        text.base[at] ^= 1;
+        assert_int_not_equal(credentials_read(buf_slice(&text), &read), STATUS_OK);
+        text.base[at] ^= 1;
+        credentials_deinit(&read);
+        credentials_init(&read);
+        assert_int_equal(credentials_read(slice_from(text.base, at), &read), STATUS_MALFORMED);
+        credentials_deinit(&read);
+    }
+    text.base[sizeof "tenure-credentials " - 1] = '2';
+    struct credentials read;
+    credentials_init(&read);
+    assert_int_equal(credentials_read(buf_slice(&text), &read), STATUS_INCOMPATIBLE);
+    credentials_deinit(&read);
+    buf_deinit(&text);
+    credentials_deinit(&all);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_credentials__an_authority_is_tried_before_it_counts),
+        cmocka_unit_test(test_credentials__no_cluster_is_founded_on_a_costly_key),
+        cmocka_unit_test(test_credentials__a_node_keeps_its_key_and_its_id),
+        cmocka_unit_test(test_credentials__the_text_keeps_all_of_it),
+        cmocka_unit_test(test_credentials__others_get_nothing_of_our_own),
+        cmocka_unit_test(test_credentials__a_newcomer_becomes_a_member),
+        cmocka_unit_test(test_credentials__the_gossip_key_changes_without_a_gap),
+        cmocka_unit_test(test_credentials__a_certificate_is_due_at_two_thirds_of_its_life),
+        cmocka_unit_test(test_credentials__the_last_certificate_of_an_authority_is_not_renewed),
+        cmocka_unit_test(test_credentials__the_authority_changes_without_a_gap_U5),
+        cmocka_unit_test(test_credentials__an_authority_that_is_gone_counts_no_more_U5),
+        cmocka_unit_test(test_credentials__both_keys_go_together_while_both_authorities_count),
+        cmocka_unit_test(test_credentials__the_only_key_is_not_given_up_for_trust_without_one),
+        cmocka_unit_test(test_credentials__a_leader_claims_what_is_trusted_once),
+        cmocka_unit_test(test_credentials__older_trust_changes_nothing),
+        cmocka_unit_test(test_credentials__trust_that_does_not_know_us_is_refused),
+        cmocka_unit_test(test_credentials__what_could_not_be_used_is_refused),
+        cmocka_unit_test(test_credentials__damage_is_seen_wherever_it_is),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

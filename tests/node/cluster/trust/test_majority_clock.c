@@ -1,0 +1,42 @@
+/* Which of several wall clocks counts. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "node/cluster/trust/majority_clock.h"
+
+#define YEAR_S 31536000u
+#define NOW_S  1800000000u
+
+static void test_common_time__most_clocks_count_whoever_is_asked_first(void **state)
+{
+    (void)state;
+    static const struct {
+        uint64_t clocks_s[5];
+        unsigned count;
+        uint64_t expected_s;
+    } rows[] = {
+        {{0}, 0, 0},
+        {{NOW_S}, 1, NOW_S},
+        {{NOW_S, NOW_S + COMMON_TIME_SKEW_S}, 2, NOW_S},
+        {{NOW_S, NOW_S + COMMON_TIME_SKEW_S + 1}, 2, 0},
+        {{NOW_S + YEAR_S, NOW_S, NOW_S + 1}, 3, NOW_S},
+        {{NOW_S, 0, NOW_S + 1}, 3, NOW_S},
+        {{NOW_S, NOW_S - YEAR_S, NOW_S + YEAR_S}, 3, 0},
+        {{NOW_S + YEAR_S, NOW_S + YEAR_S, NOW_S, NOW_S}, 4, 0},
+        {{NOW_S + YEAR_S, NOW_S + YEAR_S, NOW_S, NOW_S, NOW_S}, 5, NOW_S},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        assert_int_equal(common_time_s(rows[i].clocks_s, rows[i].count), rows[i].expected_s);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_common_time__most_clocks_count_whoever_is_asked_first),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

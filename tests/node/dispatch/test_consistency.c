@@ -1,0 +1,218 @@
+/* Nodes whose states differ: whoever is in the minority serves nobody until it has the others'
+ * state, and without a majority nobody serves. */
+#include "node/dispatch/dispatch.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "fsm/fsm_state.h"
+#include "node/dispatch/digest_vote.h"
+#include "tests/node/dispatch/dispatch_bed.h"
+
+/* As if an entry had been another one here: the counter of tokens is part of the state. */
+static void tamper(const struct sim_node *node)
+{
+    struct fsm *fsm = (struct fsm *)(uintptr_t)replica_fsm(node->replica);
+    fsm->token += 1;
+}
+
+static void mend(const struct sim_node *node)
+{
+    struct fsm *fsm = (struct fsm *)(uintptr_t)replica_fsm(node->replica);
+    fsm->token -= 1;
+}
+
+/* The simulator sees that states differ, which is what is played here. */
+static void run_differing(struct sim *sim, uint64_t ms)
+{
+    uint64_t end_ns = sim->clock.now_ns + ms * SIM_MS;
+    while (fake_clock_step(&sim->clock, end_ns)) {
+        sim->failure[0] = '\0';
+    }
+}
+
+static enum agreement_verdict verdict_of(const struct sim_node *node)
+{
+    return dispatch_agreement(node->dispatch)->finding.verdict;
+}
+
+static enum status refusal_of(struct sim_node *node)
+{
+    struct bed_call call = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    return bed_try(&call, node, 1000);
+}
+
+/* A lease makes the leader commit a stamp each 250 ms at most: AGREEMENT_STEP of them. */
+#define STEP_MS (AGREEMENT_STEP * 250u)
+
+static void test_dispatch__a_wrong_follower_serves_nobody(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *wrong = bed_follower(sim);
+    (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
+    bed_run(sim, STEP_MS);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_int_equal(verdict_of(&sim->nodes[i]), AGREEMENT_VERDICT_EQUAL);
+        assert_true(dispatch_agreement(sim->nodes[i].dispatch)->finding.index >= AGREEMENT_STEP);
+    }
+    (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
+    tamper(wrong);
+    run_differing(sim, STEP_MS);
+    struct dispatch_view view;
+    for (unsigned i = 0; i < 3; i++) {
+        struct sim_node *node = &sim->nodes[i];
+        assert_int_equal(verdict_of(node),
+                         node == wrong ? AGREEMENT_VERDICT_DIFFERS : AGREEMENT_VERDICT_EQUAL);
+        dispatch_view(node->dispatch, &view);
+        assert_int_equal(view.ready, node != wrong);
+    }
+    assert_int_equal(refusal_of(wrong), STATUS_QUARANTINED);
+    assert_ptr_equal(bed_leader(sim), leader);
+    assert_int_equal(bed_ask(leader, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
+    assert_int_equal(bed_ask(&sim->nodes[BED_SPARE], PROTO_METHOD_CLAIM, "l", "you").outcome,
+                     OUTCOME_KIND_HELD);
+}
+
+/* As by a snapshot of the leader's. */
+static void test_dispatch__whose_state_was_replaced_serves_again(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *wrong = bed_follower(sim);
+    (void)bed_ask(wrong, PROTO_METHOD_TAKE, "k", "me");
+    (void)bed_ask(bed_leader(sim), PROTO_METHOD_CLAIM, "k", "you"); /* its origin is known to all */
+    tamper(wrong);
+    while (verdict_of(wrong) == AGREEMENT_VERDICT_EQUAL) {
+        /* Draws no token. */
+        assert_int_equal(bed_ask(bed_leader(sim), PROTO_METHOD_CLAIM, "k", "you").outcome,
+                         OUTCOME_KIND_HELD);
+    }
+    assert_int_equal(refusal_of(wrong), STATUS_QUARANTINED);
+    run_differing(sim, 10);
+    mend(wrong);
+    dispatch_on_applied(wrong->dispatch, fsm_index(replica_fsm(wrong->replica)), NULL);
+    sim_turn_soon(wrong);
+    bed_run(sim, 100);
+    assert_string_equal(bed_ask(wrong, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "me");
+    bed_run(sim, STEP_MS);
+    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_EQUAL);
+    assert_int_equal(dispatch_agreement(wrong->dispatch)->finding.index, 2 * AGREEMENT_STEP);
+}
+
+/* The calls of its peers are carried out all the same, by the next leader. Then that one is gone
+ * too, and the third voter leads, not the wrong one. */
+static void test_dispatch__a_wrong_leader_hands_over(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *wrong = bed_leader(sim);
+    struct sim_node *follower = bed_follower(sim);
+    (void)bed_ask(follower, PROTO_METHOD_TAKE, "k", "me"); /* its origin is known to all */
+    tamper(wrong);
+    unsigned asked = 0;
+    while (verdict_of(wrong) == AGREEMENT_VERDICT_EQUAL) {
+        struct bed_call call = bed_ask(follower, PROTO_METHOD_TAKE, "l", "me");
+        assert_int_equal(call.outcome, OUTCOME_KIND_GRANTED);
+        assert_in_range(++asked, 1, AGREEMENT_STEP);
+    }
+    assert_int_equal(bed_ask(follower, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
+    run_differing(sim, 100);
+    struct sim_node *next = bed_leader(sim);
+    assert_true(next != NULL && next != wrong);
+    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(refusal_of(wrong), STATUS_QUARANTINED);
+    sim_pause(next);
+    run_differing(sim, 5000);
+    struct sim_node *last = bed_leader(sim);
+    assert_true(last != NULL && last != wrong && last != next);
+    assert_int_equal(bed_ask(last, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
+}
+
+/* One voter is away and the other two differ. Their clock stands still until it is back. */
+static void test_dispatch__without_a_majority_nobody_serves(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *wrong = bed_follower(sim);
+    struct sim_node *away = NULL;
+    for (unsigned i = 0; i < 3; i++) {
+        away = &sim->nodes[i] != leader && &sim->nodes[i] != wrong ? &sim->nodes[i] : away;
+    }
+    (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
+    sim_pause(away);
+    tamper(wrong);
+    run_differing(sim, STEP_MS + 2000);
+    assert_int_equal(verdict_of(leader), AGREEMENT_VERDICT_SPLIT);
+    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_SPLIT);
+    assert_int_equal(refusal_of(leader), STATUS_QUARANTINED);
+    assert_int_equal(refusal_of(wrong), STATUS_QUARANTINED);
+    uint64_t clock_ms = fsm_clock_ms(replica_fsm(leader->replica));
+    run_differing(sim, 100000);
+    assert_int_equal(fsm_clock_ms(replica_fsm(leader->replica)), clock_ms);
+    sim_resume(away);
+    run_differing(sim, 3000);
+    assert_int_equal(verdict_of(leader), AGREEMENT_VERDICT_EQUAL);
+    assert_int_equal(verdict_of(away), AGREEMENT_VERDICT_EQUAL);
+    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(bed_ask(away, PROTO_METHOD_CLAIM, "k", "you").outcome, OUTCOME_KIND_HELD);
+}
+
+/* Without the third voter's word a sound leader can't know that it is right. It would stop, and
+ * with it the log, so that no further digest came. */
+static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *wrong = bed_follower(sim);
+    struct sim_node *third = &sim->nodes[0 + 1 + 2 - leader->idx - wrong->idx];
+    (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
+    tamper(wrong);
+    while (fsm_index(replica_fsm(third->replica)) < AGREEMENT_STEP - 1) {
+        run_differing(sim, 1);
+    }
+    sim->network.ways[third->idx][leader->idx].refuses = 1000;
+    while (dispatch_agreement(third->dispatch)->told_index == 0) {
+        run_differing(sim, 1);
+    }
+    sim->network.ways[third->idx][leader->idx].refuses = 0;
+    for (unsigned ms = 0; ms < 3000; ms += 10) {
+        run_differing(sim, 10);
+        assert_int_equal(verdict_of(leader), AGREEMENT_VERDICT_EQUAL);
+    }
+    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(bed_ask(leader, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
+}
+
+static void test_dispatch__an_idle_cluster_compares_once(void **state)
+{
+    struct sim *sim = *state;
+    bed_run(sim, 61000); /* nothing is held, so nothing is appended */
+    uint64_t index = fsm_index(replica_fsm(bed_leader(sim)->replica));
+    for (unsigned i = 0; i < 3; i++) {
+        const struct agreement *agreement = dispatch_agreement(sim->nodes[i].dispatch);
+        assert_int_equal(agreement->finding.index, index);
+        assert_int_equal(agreement->finding.heard, 3);
+    }
+    (void)bed_ask(bed_leader(sim), PROTO_METHOD_RELEASE, "k", "me");
+    bed_run(sim, 1000);
+    struct sim_node *wrong = bed_follower(sim);
+    tamper(wrong);
+    run_differing(sim, 61000);
+    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(verdict_of(bed_leader(sim)), AGREEMENT_VERDICT_EQUAL);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        DISPATCH_TEST(a_wrong_follower_serves_nobody),
+        DISPATCH_TEST(whose_state_was_replaced_serves_again),
+        DISPATCH_TEST(a_wrong_leader_hands_over),
+        DISPATCH_TEST(without_a_majority_nobody_serves),
+        DISPATCH_TEST(a_digest_that_was_dropped_is_told_again),
+        DISPATCH_TEST(an_idle_cluster_compares_once),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,132 @@
+/* Reads: many long ones take turns, and none shows what is over, whatever a leader has slept
+ * through. And who may watch. */
+#include "node/dispatch/dispatch.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "tests/node/dispatch/dispatch_bed.h"
+
+/* Reads that take 2 ms each: three of them are answered in one turn, then everybody has his. */
+static void test_dispatch__long_reads_do_not_hold_up_the_turn(void **state)
+{
+    enum { READS = 20 };
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
+    struct bed_call reads[READS];
+    for (unsigned i = 0; i < READS; i++) {
+        reads[i] = (struct bed_call){.asked = {.method = PROTO_METHOD_COUNT,
+                                               .op = {.ns = slice_text("default")},
+                                               .stale = i % 2 == 0},
+                                     .cost_ns = 2 * SIM_MS};
+        bed_submit(&reads[i], leader, 1000);
+    }
+    struct bed_call take = bed_call_of(PROTO_METHOD_TAKE, "l", "me");
+    bed_submit(&take, leader, 1000);
+    unsigned answered = 0;
+    unsigned turns = 0;
+    uint64_t end_ns = sim->clock.now_ns + 500 * SIM_MS;
+    while (answered < READS && fake_clock_step(&sim->clock, end_ns)) {
+        unsigned before = answered;
+        answered = 0;
+        for (unsigned i = 0; i < READS; i++) {
+            answered += reads[i].replies;
+        }
+        assert_true(answered - before <= 3);
+        turns += answered > before ? 1 : 0;
+    }
+    assert_int_equal(answered, READS);
+    assert_true(turns >= 7);
+    for (unsigned i = 0; i < READS; i++) {
+        assert_int_equal(reads[i].status, STATUS_OK);
+        dispatch_delivered(leader->dispatch, &reads[i].dispatch, true, sim->clock.now_ns);
+    }
+    bed_finish(&take);
+    assert_int_equal(take.outcome, OUTCOME_KIND_GRANTED);
+}
+
+static void test_dispatch__f9_a_paused_leader_shows_nothing_old(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *old = bed_leader(sim);
+    struct sim_node *follower = bed_follower(sim);
+    (void)bed_ask(old, PROTO_METHOD_TAKE, "k", "first");
+    sim_pause(old);
+    bed_run(sim, 1500);
+    assert_int_equal(bed_ask(follower, PROTO_METHOD_TAKE, "k", "second").outcome,
+                     OUTCOME_KIND_GRANTED);
+    sim_resume(old);
+    struct bed_call owner = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    bed_submit(&owner, old, 2000); /* before anything that waited for it is read */
+    bed_finish(&owner);
+    assert_true(owner.status == STATUS_OK ||
+                status_api_error(owner.status) == API_ERROR_UNAVAILABLE);
+    if (owner.status == STATUS_OK) {
+        assert_string_equal(owner.shown[0].owner, "second");
+    }
+}
+
+/* While no disk writes nothing ends. A read waits for what is due, and then shows it all the same:
+ * as it was by the table's clock, not by the leader's, by which it would be over. */
+static void test_dispatch__what_can_not_end_is_shown_as_it_was(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct bed_call take = bed_call_of(PROTO_METHOD_TAKE, "k", "first");
+    take.asked.op.ttl_ms = 100;
+    bed_submit(&take, leader, 2000);
+    bed_finish(&take);
+    assert_int_equal(take.outcome, OUTCOME_KIND_GRANTED);
+    for (unsigned i = 0; i < 3; i++) {
+        fake_disk_stall(sim->nodes[i].disk, true);
+    }
+    bed_run(sim, 300);
+    struct bed_call owner = bed_ask(leader, PROTO_METHOD_OWNER, "k", NULL);
+    assert_int_equal(owner.status, STATUS_OK);
+    assert_string_equal(owner.shown[0].owner, "first");
+    assert_true(owner.clock_ms <= owner.expiry_ms);
+    for (unsigned i = 0; i < 3; i++) {
+        fake_disk_stall(sim->nodes[i].disk, false);
+    }
+}
+
+static enum status try_to_watch(struct sim_node *node)
+{
+    const struct proto_request asked = {.method = PROTO_METHOD_WATCH};
+    struct dispatch_watch watch = {0};
+    enum status st = dispatch_watch(node->dispatch, &watch, &asked, node->sim->clock.now_ns);
+    if (st == STATUS_OK) {
+        dispatch_unwatch(node->dispatch, &watch);
+    }
+    return st;
+}
+
+/* To a client the one is an outage, while the other waits for a person. */
+static void test_dispatch__a_voter_without_a_leader_is_not_without_a_cluster(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *voter = bed_follower(sim);
+    bed_hold_up(sim, voter);
+    sim_kill(voter);
+    sim_start(voter);
+    bed_run(sim, 100);
+    assert_int_equal(try_to_watch(voter), STATUS_NO_LEADER);
+    bed_let_go(sim);
+    bed_run(sim, 2000);
+    assert_int_equal(try_to_watch(voter), STATUS_OK);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        DISPATCH_TEST(long_reads_do_not_hold_up_the_turn),
+        DISPATCH_TEST(f9_a_paused_leader_shows_nothing_old),
+        DISPATCH_TEST(what_can_not_end_is_shown_as_it_was),
+        DISPATCH_TEST(a_voter_without_a_leader_is_not_without_a_cluster),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,69 @@
+/* Two members with one name. */
+#include "node/membership/name_conflict.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+static void test_namesakes__one_of_two_has_to_go(void **state)
+{
+    (void)state;
+    static const struct {
+        struct namesake own;
+        struct namesake other;
+        bool yields;
+    } rows[] = {
+        {{1, 10, false}, {2, 11, false}, true},
+        {{1, 11, false}, {2, 10, false}, false},
+        {{1, 10, true}, {2, 11, true}, true},
+        {{1, 10, false}, {2, 10, false}, false},
+        {{2, 10, false}, {1, 10, false}, true},
+        {{1, 10, true}, {2, 9999, false}, false}, /* it took the name while this voter was away */
+        {{1, 9999, false}, {2, 10, true}, true},
+    };
+    for (unsigned i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        assert_int_equal(namesakes_yields(&rows[i].own, &rows[i].other), rows[i].yields);
+        assert_int_equal(namesakes_yields(&rows[i].other, &rows[i].own), !rows[i].yields);
+    }
+}
+
+static void test_namesakes__a_shared_name_is_found(void **state)
+{
+    (void)state;
+    static const struct member_about a = {.name = "a", .address = "10.0.0.1:1"};
+    static const struct member_about a_elsewhere = {.name = "a", .address = "10.0.0.2:1"};
+    static const struct member_about b = {.name = "b", .address = "10.0.0.3:1"};
+    static const struct member_about ungiven = {.name = "vm:1", .address = "10.0.0.4:1"};
+    static const struct member_about ungiven_too = {.name = "vm:1", .address = "10.0.0.5:1"};
+    static const struct member_about nameless = {.address = "10.0.0.6:1"};
+    static const struct member_about nameless_too = {.address = "10.0.0.7:1"};
+    const struct member_about *abouts[] = {
+        &a, &b, &ungiven, &ungiven_too, &nameless, &nameless_too, NULL, &a};
+    struct members_row rows[8];
+    for (unsigned i = 0; i < 8; i++) {
+        rows[i] = (struct members_row){.id = i + 1, .seated = true, .about = abouts[i]};
+    }
+    assert_string_equal(namesakes_find(rows, 0), "");
+    assert_string_equal(namesakes_find(rows, 8), "");
+    rows[7].about = &a_elsewhere;
+    assert_string_equal(namesakes_find(rows, 7), "");
+    assert_string_equal(namesakes_find(rows, 8), "a");
+    rows[0].reach = MEMBERS_REACH_TCP_ONLY;
+    assert_string_equal(namesakes_find(rows, 8), "a");
+    rows[0].reach = MEMBERS_REACH_DOWN;
+    assert_string_equal(namesakes_find(rows, 8), "");
+    rows[0].reach = MEMBERS_REACH_UP;
+    rows[7].seated = false; /* it was taken out, or has not been let in */
+    assert_string_equal(namesakes_find(rows, 8), "");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_namesakes__one_of_two_has_to_go),
+        cmocka_unit_test(test_namesakes__a_shared_name_is_found),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

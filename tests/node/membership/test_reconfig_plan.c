@@ -1,0 +1,315 @@
+/* What may be done to members and what stands against it, and the frames that carry it. Members are
+ * drawn as pictures: "1V* 2V 3V- 4S" is voter 1, which leads, voters 2 and 3, the latter out of
+ * reach, and standby 4; `~` is behind, `<` not found where it says it is, `s` a spare. */
+#include "node/membership/reconfig_plan.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "node/net/peer_frame.h"
+#include "node/net/transport.h"
+#include "tests/golden/golden.h"
+
+#define TERM 5u
+
+struct picture {
+    struct roles_member members[8];
+    struct roles_view view;
+};
+
+static void draw(struct picture *picture, const char *text)
+{
+    *picture = (struct picture){0};
+    picture->view =
+        (struct roles_view){.members = picture->members, .voters_wanted = 3, .replace_after_ns = 1};
+    struct roles_member *member = NULL;
+    for (const char *at = text; *at != '\0'; at++) {
+        if (*at >= '1' && *at <= '9') {
+            member = &picture->members[picture->view.count++];
+            *member = (struct roles_member){
+                .id = (uint64_t)(*at - '0'), .may_vote = true, .there = true, .caught_up = true};
+        } else if (*at == 'V' || *at == 'S') {
+            member->role = *at == 'V' ? ROLE_VOTER : ROLE_STANDBY;
+        } else if (*at == '<') {
+            member->one_way = true;
+        } else if (*at == '*') {
+            picture->view.self_id = member->id;
+        } else if (*at == '-' || *at == '~') {
+            member->there = *at == '~';
+            member->caught_up = false;
+        }
+    }
+}
+
+struct row {
+    const char *picture;
+    struct order order;
+    enum status status;
+    enum order_state state;
+    enum order_step step;
+    const char *text; /* a part of it */
+};
+
+static void judge_rows(const struct row *rows, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct row *row = &rows[i];
+        struct picture picture;
+        draw(&picture, row->picture);
+        struct order_verdict verdict;
+        order_judge(&row->order, &picture.view, TERM, &verdict);
+        if (verdict.status != row->status || verdict.step != row->step ||
+            (row->status == STATUS_OK && verdict.state != row->state) ||
+            strstr(verdict.text, row->text) == NULL) {
+            fail_msg("row %zu, %s: status %s, state %d, step %d: %s", i, row->picture,
+                     status_name(verdict.status), (int)verdict.state, (int)verdict.step,
+                     verdict.text);
+        }
+    }
+}
+#define JUDGE(rows) judge_rows(rows, sizeof(rows) / sizeof(rows)[0])
+
+#define DONE      STATUS_OK, ORDER_STATE_DONE, ORDER_STEP_NONE
+#define UNDER_WAY STATUS_OK, ORDER_STATE_UNDER_WAY
+#define NEVER     STATUS_INVALID, (enum order_state)0, ORDER_STEP_NONE
+#define NOT_NOW   STATUS_HINDERED, (enum order_state)0, ORDER_STEP_NONE
+#define ORDER(what, whom, ...)                                                                     \
+    {                                                                                              \
+        .kind = ORDER_KIND_##what, .id = (whom), __VA_ARGS__                                       \
+    }
+
+static void test_orders__transfer(void **state)
+{
+    (void)state;
+    const struct row rows[] = {
+        {"1V* 2V 3V", ORDER(TRANSFER, 0, ), UNDER_WAY, ORDER_STEP_TRANSFER, "another voter"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 2, ), UNDER_WAY, ORDER_STEP_TRANSFER, "0002"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 2, .term = TERM), UNDER_WAY, ORDER_STEP_TRANSFER, "0002"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 2, .begun = true, .term = TERM), NOT_NOW, "still leads"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 0, .begun = true, .term = TERM), NOT_NOW, "still leads"},
+        {"1V 2V* 3V", ORDER(TRANSFER, 2, .begun = true, .term = TERM - 1), DONE, "0002 leads"},
+        {"1V* 2V~ 3V", ORDER(TRANSFER, 2, ), NOT_NOW, "behind"},
+        {"1V* 2V~ 3V", ORDER(TRANSFER, 2, .dry_run = true), NOT_NOW, "behind"},
+        {"1V* 2V~ 3V", ORDER(TRANSFER, 0, ), UNDER_WAY, ORDER_STEP_TRANSFER, "another voter"},
+        {"1V* 2V~ 3V-", ORDER(TRANSFER, 0, ), NOT_NOW, "nobody else can lead"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 1, ), DONE, "0001 leads already"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 1, .dry_run = true), DONE, "0001 leads already"},
+        {"1V* 2V 3V 4S", ORDER(TRANSFER, 4, ), NEVER, "must be a voter"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 9, ), NEVER, "must be a voter"},
+        {"1V* 2V- 3V", ORDER(TRANSFER, 2, ), NOT_NOW, "out of reach"},
+        {"1V* 2S", ORDER(TRANSFER, 0, ), NOT_NOW, "nobody else can lead"},
+        {"1V 2V* 3V", ORDER(TRANSFER, 0, .term = TERM - 1), DONE, "0002 leads"},
+        {"1V 2V* 3V", ORDER(TRANSFER, 2, .term = TERM - 1), DONE, "0002 leads"},
+        {"1V 2V* 3V", ORDER(TRANSFER, 3, .term = TERM - 1), STATUS_HINDERED, ORDER_STATE_DONE,
+         ORDER_STEP_NONE, "0002 leads"},
+    };
+    JUDGE(rows);
+}
+
+/* M7: a member that never started can always be taken out; M1: nothing costs the majority. */
+static void test_orders__remove(void **state)
+{
+    (void)state;
+    const struct row rows[] = {
+        {"1V* 2V 3V-", ORDER(REMOVE, 9, ), NEVER, "must be a member"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 9, .begun = true), DONE, "no member any more"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 9, .term = TERM - 1), DONE, "whether or not it ever was"},
+        {"1V* 2V 3V", ORDER(REMOVE, 3, .term = TERM - 1), NEVER, "must be out of reach"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 1, .force = true), NEVER, "leadership over first"},
+        {"1V* 2V 3V", ORDER(REMOVE, 3, ), NEVER, "--force"},
+        {"1V* 2V 3V", ORDER(REMOVE, 3, .force = true), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 1"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 3, ), NOT_NOW, "there would be 1"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 3, .dry_run = true), NOT_NOW, "--force"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 3, .begun = true), NOT_NOW, "--force"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 1"},
+        {"1V* 2V 3V 4V 5V-", ORDER(REMOVE, 5, ), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 3"},
+        {"1V* 2V 3V- 4S~", ORDER(REMOVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "4 catches up"},
+        {"1V* 2V 3V- 4s", ORDER(REMOVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "4 catches up"},
+        {"1V* 2V 3V- 4s-", ORDER(REMOVE, 3, ), NOT_NOW, "--force"},
+        {"1V* 2V 3V- 4S", ORDER(REMOVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "4 votes in"},
+        {"1V* 2V 3S-", ORDER(REMOVE, 3, .begun = true), UNDER_WAY, ORDER_STEP_TAKE_OUT, "out"},
+        {"1V* 2V- 3V 4s-", ORDER(REMOVE, 4, ), UNDER_WAY, ORDER_STEP_TAKE_OUT, "out"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 2, .force = true), NOT_NOW, "start 0000000000000003 first"},
+        {"1V* 2V 3V- 4S", ORDER(REMOVE, 2, .force = true), UNDER_WAY, ORDER_STEP_RELIEVE, "0004"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true, .dry_run = true), STATUS_OK,
+         ORDER_STATE_PLANNED, ORDER_STEP_NONE, "can be done: 0000000000000003 gives up its vote"},
+    };
+    JUDGE(rows);
+}
+
+static void test_orders__replace(void **state)
+{
+    (void)state;
+    const struct row rows[] = {
+        {"1V* 2V 3V- 4S", ORDER(REPLACE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "0004 votes in"},
+        {"1V* 2V 3V~ 4S", ORDER(REPLACE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "0004 votes in"},
+        {"1V* 2V 3V 4S", ORDER(REPLACE, 3, ), NEVER, "out of reach or far behind"},
+        {"1V* 2V 3V- 4S~", ORDER(REPLACE, 3, ), NOT_NOW, "no standby has caught up"},
+        {"1V* 2V 3V- 4S<", ORDER(REPLACE, 3, ), NOT_NOW, "and can be reached"},
+        {"1V* 2V 3V- 4S", ORDER(REPLACE, 4, ), NEVER, "must be a voter"},
+        {"1V* 2V 3V- 4S", ORDER(REPLACE, 1, ), NEVER, "must be a voter"},
+        {"1V* 2V 3S- 4V", ORDER(REPLACE, 3, .begun = true), DONE, "no more; there are 3 voters"},
+        {"1V* 2V 3S- 4V", ORDER(REPLACE, 3, .term = TERM - 1), DONE, "did; there are 3 voters"},
+        {"1V* 2V 3V", ORDER(REPLACE, 9, .term = TERM - 1), DONE, "whether or not it ever did"},
+        {"1V* 2V 3V 4V", ORDER(REPLACE, 3, .begun = true), UNDER_WAY, ORDER_STEP_RELIEVE, ""},
+    };
+    JUDGE(rows);
+}
+
+static void test_orders__leave(void **state)
+{
+    (void)state;
+    const struct row rows[] = {
+        {"1V*", ORDER(LEAVE, 1, ), NOT_NOW, "only member"},
+        {"1V* 2S~", ORDER(LEAVE, 1, ), NOT_NOW, "whole log"},
+        {"1V* 2S", ORDER(LEAVE, 1, ), UNDER_WAY, ORDER_STEP_RELIEVE, "0002 votes in"},
+        {"1V* 2V", ORDER(LEAVE, 1, ), UNDER_WAY, ORDER_STEP_TRANSFER, ""},
+        {"1V* 2V 3V", ORDER(LEAVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 1"},
+        {"1V* 2V 3V-", ORDER(LEAVE, 2, ), NOT_NOW, "start 0000000000000003 first"},
+        {"1V* 2V 3V-", ORDER(LEAVE, 1, ), NOT_NOW, "start 0000000000000003 first"},
+        {"1V* 2V 3S", ORDER(LEAVE, 3, ), UNDER_WAY, ORDER_STEP_TAKE_OUT, "taken out"},
+        {"1V* 2V", ORDER(LEAVE, 3, ), UNDER_WAY, ORDER_STEP_TELL, "has to confirm"},
+        {"1V* 2V", ORDER(LEAVE, 3, .begun = true), UNDER_WAY, ORDER_STEP_TELL, "has to confirm"},
+    };
+    JUDGE(rows);
+}
+
+/* --- frames */
+
+static void encode(enum frame_type type, struct buf *out)
+{
+    const struct frame_order order = {
+        .ticket = 6,
+        .order = {.kind = ORDER_KIND_REMOVE, .id = 7, .force = true, .begun = true, .term = 8}};
+    const struct frame_order_reply reply = {.ticket = 6,
+                                            .status = STATUS_OK,
+                                            .state = ORDER_STATE_UNDER_WAY,
+                                            .text = slice_text("it goes on")};
+    if (type == FRAME_TYPE_ORDER) {
+        frame_order_encode(&order, out);
+    } else if (type == FRAME_TYPE_ORDER_REPLY) {
+        frame_order_reply_encode(&reply, out);
+    } else {
+        frame_role_encode(&(struct frame_role_told){.term = 8, .member = true}, out);
+    }
+}
+
+/* MALFORMED, or what is encoded again is the same. */
+static enum status decode(enum frame_type type, struct slice payload)
+{
+    struct buf again = {.len_max = 4096};
+    struct frame_order order;
+    struct frame_order_reply reply = {.status = STATUS_OK};
+    struct frame_role_told role;
+    enum status st = type == FRAME_TYPE_ORDER         ? frame_order_decode(payload, &order)
+                     : type == FRAME_TYPE_ORDER_REPLY ? frame_order_reply_decode(payload, &reply)
+                                                      : frame_role_decode(payload, &role);
+    if (st == STATUS_OK && type == FRAME_TYPE_ORDER) {
+        frame_order_encode(&order, &again);
+    } else if (st == STATUS_OK && type == FRAME_TYPE_ORDER_REPLY) {
+        frame_order_reply_encode(&reply, &again);
+    } else if (st == STATUS_OK) {
+        frame_role_encode(&role, &again);
+    }
+    assert_true(st == STATUS_MALFORMED || reply.status == STATUS_UNKNOWN ||
+                slice_equal(payload, buf_slice(&again)));
+    buf_deinit(&again);
+    return st;
+}
+
+/* Autoscaled gateways leave more dead behind than anybody takes out. */
+static void test_orders__who_has_been_dead_the_longest_makes_room(void **state)
+{
+    (void)state;
+    struct picture picture;
+    draw(&picture, "1V* 2V- 3S- 4s- 5s- 6s- 7s");
+    for (unsigned i = 1; i < 6; i++) {
+        picture.members[i].dead_ns = ORDER_DEAD_NS - 1;
+    }
+    picture.members[1].dead_ns = picture.members[2].dead_ns = 9 * ORDER_DEAD_NS; /* have a role */
+    assert_int_equal(order_room(&picture.view), 0);
+    picture.members[4].dead_ns = ORDER_DEAD_NS;
+    assert_int_equal(order_room(&picture.view), 5);
+    picture.members[3].dead_ns = picture.members[5].dead_ns = ORDER_DEAD_NS + 1;
+    assert_int_equal(order_room(&picture.view), 4);
+}
+
+static void test_orders__frames_are_golden_and_every_harm_is_refused_or_exact(void **state)
+{
+    (void)state;
+    static const char *const names[] = {"order", "order_reply", "role"};
+    struct golden *golden = golden_open("order_frames.hex");
+    for (int type = FRAME_TYPE_ORDER; type <= FRAME_TYPE_ROLE; type++) {
+        struct buf bytes = {.len_max = 4096};
+        encode((enum frame_type)type, &bytes);
+        assert_true(golden_matches(golden, names[type - FRAME_TYPE_ORDER], buf_slice(&bytes)));
+        assert_int_equal(decode((enum frame_type)type, buf_slice(&bytes)), STATUS_OK);
+        for (size_t len = 0; len < bytes.len; len++) {
+            uint8_t *cut = malloc(len > 0 ? len : 1); /* so that a sanitizer sees its end */
+            assert_non_null(cut);
+            memcpy(cut, bytes.base, len);
+            (void)decode((enum frame_type)type, slice_from(cut, len));
+            free(cut);
+        }
+        for (size_t bit = 0; bit < bytes.len * 8; bit++) {
+            bytes.base[bit / 8] = (uint8_t)(bytes.base[bit / 8] ^ (1u << (bit % 8)));
+            (void)decode((enum frame_type)type, buf_slice(&bytes));
+            bytes.base[bit / 8] = (uint8_t)(bytes.base[bit / 8] ^ (1u << (bit % 8)));
+        }
+        buf_deinit(&bytes);
+    }
+    assert_true(golden_close(golden));
+}
+
+static void test_orders__a_text_drives_no_terminal(void **state)
+{
+    (void)state;
+    struct buf bytes = {.len_max = 4096};
+    encode(FRAME_TYPE_ORDER_REPLY, &bytes);
+    bytes.base[bytes.len - 1] = 0x1b;
+    assert_int_equal(decode(FRAME_TYPE_ORDER_REPLY, buf_slice(&bytes)), STATUS_MALFORMED);
+    bytes.base[bytes.len - 1] = 'x';
+    while (bytes.len < 11 + ORDER_TEXT_LEN - 1) {
+        buf_append_u8(&bytes, 'x');
+    }
+    assert_int_equal(decode(FRAME_TYPE_ORDER_REPLY, buf_slice(&bytes)), STATUS_OK);
+    buf_append_u8(&bytes, 'x');
+    assert_int_equal(decode(FRAME_TYPE_ORDER_REPLY, buf_slice(&bytes)), STATUS_MALFORMED);
+    buf_deinit(&bytes);
+}
+
+/* What stands against an order travels as that, not as something that nobody knows. */
+static void test_orders__a_hindrance_arrives_as_one(void **state)
+{
+    (void)state;
+    struct buf bytes = {.len_max = 4096};
+    frame_order_reply_encode(&(struct frame_order_reply){.ticket = 7,
+                                                         .status = STATUS_HINDERED,
+                                                         .text = slice_text("start 2 first")},
+                             &bytes);
+    struct frame_order_reply reply;
+    assert_int_equal(frame_order_reply_decode(buf_slice(&bytes), &reply), STATUS_OK);
+    assert_int_equal(reply.status, STATUS_HINDERED);
+    assert_true(slice_equal(reply.text, slice_text("start 2 first")));
+    buf_deinit(&bytes);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_orders__transfer),
+        cmocka_unit_test(test_orders__remove),
+        cmocka_unit_test(test_orders__replace),
+        cmocka_unit_test(test_orders__leave),
+        cmocka_unit_test(test_orders__who_has_been_dead_the_longest_makes_room),
+        cmocka_unit_test(test_orders__frames_are_golden_and_every_harm_is_refused_or_exact),
+        cmocka_unit_test(test_orders__a_text_drives_no_terminal),
+        cmocka_unit_test(test_orders__a_hindrance_arrives_as_one),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

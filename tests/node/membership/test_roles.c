@@ -1,0 +1,604 @@
+/* Roles, written as people draw them. A member is its number and
+ *
+ *     V voter   S standby   s standby whose log is behind   o spare
+ *     - gone for long   ~ gone a moment ago   ! behind for long   x may not vote   @N in zone N
+ *     / isolated for long
+ *     ? well since a moment ago, and ill for long before
+ *     < there, but not found by the leader, since a moment ago   << for long
+ *
+ * and the first one leads. What is expected is the next step: "4V" makes 4 a voter, "" nothing. */
+#include "node/membership/roles.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/rng.h"
+
+#define SECOND_NS   1000000000ull
+#define NOW_NS      (1000 * SECOND_NS)
+#define MEMBERS_MAX 12u
+
+static struct roles_member parse_member(const char **text)
+{
+    char *end = NULL;
+    struct roles_member member = {.id = strtoull(*text, &end, 10), .may_vote = true, .there = true};
+    member.role = *end == 'V' ? ROLE_VOTER : *end == 'o' ? ROLE_SPARE : ROLE_STANDBY;
+    member.caught_up = *end != 's';
+    member.ill_since_ns = NOW_NS - SECOND_NS;
+    for (end++; *end != ' ' && *end != '\0'; end++) {
+        if (*end == '-' || *end == '~' || *end == '!') {
+            member.there = *end == '!';
+            member.caught_up = false;
+            member.ill_since_ns = *end == '~' ? NOW_NS - SECOND_NS : NOW_NS - 61 * SECOND_NS;
+        } else if (*end == '?') {
+            member.shaky = true;
+            member.ill_since_ns = NOW_NS - 61 * SECOND_NS;
+        } else if (*end == '/') {
+            member.isolated = true;
+            member.ill_since_ns = NOW_NS - 61 * SECOND_NS;
+        } else if (*end == '<') {
+            member.ill_since_ns = NOW_NS - (member.one_way ? 61 : 1) * SECOND_NS;
+            member.one_way = true;
+        } else if (*end == 'x') {
+            member.may_vote = false;
+        } else {
+            assert_int_equal(*end, '@');
+            member.zone = (uint32_t)strtoul(end + 1, &end, 10);
+            end--;
+        }
+    }
+    *text = *end == ' ' ? end + 1 : end;
+    return member;
+}
+
+static struct roles_view parse(const char *text, struct roles_member members[MEMBERS_MAX])
+{
+    struct roles_view view = {
+        .members = members,
+        .voters_wanted = 3,
+        .standbys_wanted = 2,
+        .replace_after_ns = ROLES_REPLACE_AFTER_NS,
+        .now_ns = NOW_NS,
+    };
+    while (*text != '\0') {
+        assert_true(view.count < MEMBERS_MAX);
+        members[view.count++] = parse_member(&text);
+    }
+    view.self_id = members[0].id;
+    return view;
+}
+
+static void expect_step(struct roles *roles, const struct roles_view *view, const char *picture,
+                        const char *expected)
+{
+    struct roles_step step = roles_next(roles, view);
+    char found[32] = "";
+    if (step.id != 0) {
+        (void)snprintf(found, sizeof found, "%llu%c", (unsigned long long)step.id,
+                       "oSV"[step.role]);
+    }
+    if (strcmp(found, expected) != 0) {
+        fail_msg("%s: \"%s\", expected \"%s\"", picture, found, expected);
+    }
+}
+
+static void expect(unsigned voters_wanted, const char *picture, const char *expected)
+{
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse(picture, members);
+    struct roles roles = {0};
+    view.voters_wanted = voters_wanted;
+    expect_step(&roles, &view, picture, expected);
+}
+
+static void test_roles__a_cluster_grows_by_pairs(void **state)
+{
+    (void)state;
+    expect(3, "1V", "");
+    expect(3, "1V 2o", "2S");
+    expect(3, "1V 2S", "");
+    expect(3, "1V 2S 3o", "3S");
+    expect(3, "1V 2S 3s", "");
+    expect(3, "1V 2S 3S", "2V");
+    expect(3, "1V 2V 3S", "3V");
+    expect(3, "1V 2V 3V", "");
+    expect(3, "1V 2V 3V 4o", "4S");
+    expect(3, "1V 2V 3V 4S 5S 6o", "");
+    expect(5, "1V 2V 3V 4S 5S 6o", "4V");
+    expect(5, "1V 2V 3V 4V 5S 6o", "5V");
+    expect(1, "1V 2S 3S 4o", "");
+}
+
+static void test_roles__the_second_of_a_pair_has_two_seconds(void **state)
+{
+    (void)state;
+    struct roles_member members[MEMBERS_MAX];
+    const char *picture = "1V 2V 3s";
+    struct roles_view view = parse(picture, members);
+    struct roles roles = {0};
+    expect_step(&roles, &view, picture, "");
+    assert_int_equal(roles_timer_ns(&roles, &view), NOW_NS + ROLES_PAIR_NS);
+    view.now_ns += ROLES_PAIR_NS - 1;
+    expect_step(&roles, &view, picture, "");
+    view.now_ns++;
+    expect_step(&roles, &view, picture, "2S");
+    members[1].role = ROLE_STANDBY;
+    members[2].caught_up = true;
+    expect_step(&roles, &view, "right behind that", "");
+    assert_int_equal(roles_timer_ns(&roles, &view), view.now_ns + ROLES_PAUSE_NS);
+    view.now_ns += ROLES_PAUSE_NS;
+    expect_step(&roles, &view, "after a pause", "2V");
+    expect(3, "1V 2V 3S-", "2S");
+    expect(3, "1V 2V", "2S");
+}
+
+static void test_roles__a_voter_that_is_gone_is_replaced_after_a_while(void **state)
+{
+    (void)state;
+    expect(3, "1V 2V 3V~ 4S 5S", "");
+    expect(3, "1V 2V 3V- 4S 5S", "4V");
+    expect(3, "1V 2V 3V- 4V 5S", "3S");
+    expect(3, "1V 2V 3S- 4V 5S", "3o");
+    expect(3, "1V 2V 3o- 4V 5S 6o", "6S");
+    expect(5, "1V 2V 3V- 4S", "4V");
+    expect(5, "1V 2V 3V- 4V", "3S");
+    expect(3, "1V 2V 3V- 4s", "");
+    expect(3, "1V 2V 3V! 4S", "4V");         /* who can't follow is of no use either */
+    expect(3, "1V 2V 3V- 4s! 5s! 6o", "6S"); /* nobody waits for ever */
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1V 2V 3V~ 4S", members);
+    struct roles roles = {0};
+    assert_int_equal(roles_timer_ns(&roles, &view), NOW_NS + 59 * SECOND_NS);
+}
+
+/* Four voters need three, and its own entry is what they would have to write first. */
+static void test_roles__nobody_is_promoted_when_that_could_not_commit(void **state)
+{
+    (void)state;
+    expect(3, "1V 2V- 3V! 4S", "");
+    expect(3, "1V 2V 3V! 4S", "4V");
+    expect(3, "1V 2V/ 3V/ 4S", "4V"); /* these write */
+    expect(5, "1V 2V 3V! 4V- 5V- 6S", "");
+    expect(3, "1V 2V! 3S", "3V");
+}
+
+/* It crashes again and again, and is just up when the next step is taken. */
+static void test_roles__who_was_ill_lately_goes_first(void **state)
+{
+    (void)state;
+    expect(3, "1V 2V? 3V 4S", "");
+    expect(3, "1V 2V? 3V 4V", "2S");
+    expect(3, "1V 2V 3V- 4S?", "4V");
+    expect(3, "1V@1 2V@1 3V@2 4S@3", "4V");
+    expect(3, "1V@1 2V@1 3V@2 4S?@3", ""); /* it would come and go for ever */
+}
+
+/* G3: the leader reaches it, the next one may not. */
+static void test_roles__who_is_isolated_is_not_promoted_but_replaced(void **state)
+{
+    (void)state;
+    expect(3, "1V 2V 3V 4o/", "");
+    expect(3, "1V 2V 3V 4o/ 5o", "5S");
+    expect(3, "1V 2S 3S/", "");
+    expect(3, "1V 2V 3V/", "");
+    expect(3, "1V 2V 3V/ 4S", "4V");
+    expect(3, "1V 2V 3V/ 4V", "3S");
+}
+
+/* There is nobody who could vote at once, but somebody who can learn to. */
+static void test_roles__a_spare_replaces_a_voter_where_nobody_stands_by(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *picture;
+        const char *step;
+    } rows[] = {
+        {"1V 2V 3V 4o", ""},    {"1V 2V 3V~ 4o", ""},   {"1V 2V 3V- 4o", "4S"},
+        {"1V 2V 3V- 4s", ""},   {"1V 2V 3V- 4S", "4V"}, {"1V 2V 3V- 4V", "3S"},
+        {"1V 2V 4V 3S-", "3o"}, {"1V 2V 3V 4S", "4o"},  {"1V 2V 3Vx 4o", "4S"},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct roles_member members[MEMBERS_MAX];
+        struct roles_view view = parse(rows[i].picture, members);
+        struct roles roles = {0};
+        view.standbys_wanted = 0;
+        expect_step(&roles, &view, rows[i].picture, rows[i].step);
+    }
+}
+
+/* Its disk is full, or slow: it is there, has all but the last entries, and no promotion of it
+ * ends. */
+static void test_roles__who_does_not_come_to_vote_is_passed_over(void **state)
+{
+    (void)state;
+    static const char *const rows[][3] = {
+        {"1V 2V 3V- 4S 5S", "4V", "5V"}, {"1V 2V 3S", "3V", "2S"}, /* two are worse than one */
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct roles_member members[MEMBERS_MAX];
+        struct roles_view view = parse(rows[i][0], members);
+        struct roles roles = {0};
+        expect_step(&roles, &view, rows[i][0], rows[i][1]);
+        assert_int_equal(roles_timer_ns(&roles, &view), NOW_NS + ROLES_ASKED_NS);
+        view.now_ns += ROLES_ASKED_NS - 1;
+        expect_step(&roles, &view, "not yet", rows[i][1]);
+        view.now_ns++;
+        expect_step(&roles, &view, "another one", rows[i][2]);
+    }
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1V 2V 3V- 4S", members);
+    struct roles roles = {0};
+    expect_step(&roles, &view, "nobody else", "4V");
+    view.now_ns += ROLES_ASKED_NS;
+    expect_step(&roles, &view, "nobody at all", "");
+    view.now_ns += ROLES_PASSED_NS - 1;
+    expect_step(&roles, &view, "nor now", "");
+    view.now_ns++;
+    expect_step(&roles, &view, "once more", "4V");
+}
+
+/* M7: it has connected to the leader; with a vote and without that link it would be missed. */
+static void test_roles__who_is_reached_one_way_gets_no_vote_and_keeps_one_M7(void **state)
+{
+    (void)state;
+    expect(3, "1V 2V 3V- 4S<", "");
+    expect(3, "1V 2V 3V- 4S< 5S", "5V");
+    expect(3, "1V 2V 3V- 4S<< 5S<< 6o", "6S"); /* nobody waits for ever */
+    expect(3, "1V 2S 3S<", "");
+    expect(3, "1V 2V 3Vx 4S<", "");
+    expect(3, "1V 2V 3Vx 4S<<", "3o");
+    expect(3, "1V 2V 3V<< 4S 5S", "");
+    expect(3, "1V 2V<< 3V- 4S", "4V");
+    expect(3, "1V 2V<< 3V<< 4V- 5V", "4S");
+    /* It gets the log where nobody else can, but not one after the other. */
+    expect(3, "1V 2V 3V 4o< 5o", "5S");
+    expect(3, "1V 2V 3V 4o<< 5o<<", "4S");
+    expect(3, "1V 2V 3V 4S<< 5o<<", "5S");
+    expect(3, "1V 2V 3V 4S<< 5S<< 6o<<", "");
+    expect(3, "1V 2V 3V 4S<< 5S<< 6o<< 7o", "7S");
+    expect(3, "1V 2V 3Vx 4S<< 5S<< 6o<<", "3o");
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1Vx 2V<<", members);
+    assert_int_equal(roles_heir(&view, 0), 2);
+}
+
+/* M1: nobody is taken away without a replacement, however many are gone. */
+static void test_roles__the_gone_keep_their_vote_until_somebody_has_it_M1(void **state)
+{
+    (void)state;
+    expect(5, "1V 2V 3V 4V 5V-", "");
+    expect(5, "1V 2V 3V 4V- 5V-", "");
+    expect(5, "1V 2V 3V- 4V- 5V-", "");
+    expect(5, "1V 2V- 3V- 4V- 5V-", "");
+    expect(3, "1V 2V- 3V-", "");
+    expect(3, "1V 2V-", "2S"); /* it came and went while the cluster grew: back to where it was */
+}
+
+static void test_roles__who_may_not_vote_is_replaced_or_goes(void **state)
+{
+    (void)state;
+    expect(3, "1V 2V 3Vx 4S", "4V");
+    expect(3, "1V 2V 3Vx 4V", "3o");
+    expect(3, "1V 2V 3Vx", "3o");
+    expect(3, "1V 2V 3ox", "2S");
+    expect(3, "1V 2S 3ox", "");
+    expect(3, "1V 2V- 3Vx", "");   /* the majority is more than a wish */
+    expect(3, "1V 2V 3Vx 4s", ""); /* somebody comes */
+    expect(3, "1V 2V 3Vx 4s!", "3o");
+    expect(3, "1V 2V! 3Vx", ""); /* 2 would hold up every commit */
+    expect(5, "1V 2V 3V 4V- 5Vx", "5o");
+    expect(3, "1V 2Sx 3o", "2o");
+}
+
+/* It can't demote itself, and must not be the last who could have led. */
+static void test_roles__a_leader_that_leaves_has_a_successor(void **state)
+{
+    (void)state;
+    expect(3, "1Vx 2S", "2V");
+    expect(3, "1Vx 2V", "");
+    expect(3, "2V 1Vx", "1o"); /* after the hand-over */
+    expect(3, "1Vx 2V 3Vx", "3o");
+    expect(3, "1Vx 2V 3V 4S", "4V");
+    expect(3, "1Vx 2V 3V 4V", "");
+    expect(3, "2V 1Vx 3V 4V", "1o");
+}
+
+static void test_roles__a_leader_that_may_not_vote_has_an_heir(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *picture;
+        uint64_t heir_id;
+    } rows[] = {
+        {"1V 2V 3V", 0}, {"1Vx 2V 3V-", 2}, {"1Vx 2V~ 3V!", 0}, {"1Vx 2Vx 3V", 3},
+        {"1Vx 2S 3S", 0}, {"1Vx", 0},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct roles_member members[MEMBERS_MAX];
+        struct roles_view view = parse(rows[i].picture, members);
+        assert_int_equal(roles_heir(&view, 0), rows[i].heir_id);
+    }
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1Vx 2V 3Vx 4V", members);
+    for (uint32_t attempt = 0; attempt < 4; attempt++) {
+        assert_int_equal(roles_heir(&view, attempt), attempt % 2 == 0 ? 2 : 4);
+    }
+}
+
+/* G3: only a few are served while it leads. Two that are isolated don't take turns. */
+static void test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *picture;
+        uint64_t heir_id;
+    } rows[] = {
+        {"1V 2V 3V", 2}, {"1V 2V/ 3V", 3}, {"1V 2V/ 3V/", 0}, {"1V 2V! 3V-", 0}, {"1V 2S 3o", 0},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct roles_member members[MEMBERS_MAX];
+        struct roles_view view = parse(rows[i].picture, members);
+        assert_int_equal(roles_heir(&view, 0), 0);
+        view.isolated = true;
+        assert_int_equal(roles_heir(&view, 0), rows[i].heir_id);
+    }
+}
+
+static void test_roles__a_smaller_design_takes_away_who_is_missed_least(void **state)
+{
+    (void)state;
+    expect(3, "1V 2V 3V~ 4V 5V", "3S");
+    expect(3, "1V 2V 3S~ 4V 5V", "5S");
+    expect(1, "1V 2V 3V", "3S");
+    expect(1, "1V 2V 3S", "2S");
+    expect(3, "1V 2V 3V 4S 5S 6S 7S", "7o");
+}
+
+static void test_roles__voters_are_spread_over_zones(void **state)
+{
+    (void)state;
+    expect(3, "1V@1 2S@1 3S@1 4S@2", "4V");
+    expect(3, "1V@1 4V@2 2S@1 3S@3", "3V");
+    expect(3, "1V@1 2V@1 3V@2 4S@2 5S@1", "");
+    expect(3, "1V@1 2V@1 3V@2 4S@3", "4V");
+    expect(3, "1V@1 2V@1 3V@2 4V@3", "2S");
+    expect(3, "1V@1 2S@1 3V@2 4V@3", "");
+    expect(3, "1V@1 2V@1 3V@2~ 4S@3", ""); /* not while somebody is missing */
+    expect(5, "1V@1 2V@1 3V@1 4V@2 5V@2 6S@3", "6V");
+    expect(5, "1V@1 2V@1 3V@1 4S@2", "4V");                /* also below the design */
+    expect(3, "1V@1 2V@1 3V@1 4S@1 5S@1 6o@2 7o@3", "6S"); /* through the standbys */
+    expect(3, "1V@1 2V@1 3V@1 4S@1 5S@1 6s@2 7o@3", "5o");
+    expect(3, "1V@1 2V@1 3V@1 4S@1 5o@1 6s@2 7o@3", "7S");
+}
+
+/* --- any cluster, any luck ---------------------------------------------------------------------
+ */
+
+struct walk {
+    struct rng rng;
+    struct roles roles;
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view;
+};
+
+static unsigned count(const struct walk *walk, bool well_only)
+{
+    unsigned voters = 0;
+    for (unsigned i = 0; i < walk->view.count; i++) {
+        const struct roles_member *member = &walk->members[i];
+        voters +=
+            member->role == ROLE_VOTER && ((member->there && member->caught_up) || !well_only);
+    }
+    return voters;
+}
+
+static void shake(struct walk *walk)
+{
+    struct roles_member *member = &walk->members[1 + rng_below(&walk->rng, walk->view.count - 1)];
+    switch (rng_below(&walk->rng, 5)) {
+    case 0:
+        member->there = !member->there;
+        member->ill_since_ns = walk->view.now_ns;
+        break;
+    case 1:
+        member->caught_up = !member->caught_up;
+        member->ill_since_ns = walk->view.now_ns;
+        break;
+    case 2:
+        member->may_vote = rng_below(&walk->rng, 4) != 0;
+        break;
+    case 3:
+        member->one_way = !member->one_way;
+        member->ill_since_ns = walk->view.now_ns;
+        break;
+    default:
+        walk->view.voters_wanted = 1 + 2 * (unsigned)rng_below(&walk->rng, 3);
+    }
+}
+
+/* Take the step. No step may cost a majority that was there. */
+static bool take_step(struct walk *walk)
+{
+    bool served = count(walk, true) > count(walk, false) / 2;
+    struct roles_step step = roles_next(&walk->roles, &walk->view);
+    assert_true(roles_timer_ns(&walk->roles, &walk->view) > walk->view.now_ns);
+    for (unsigned i = 0; i < walk->view.count; i++) {
+        if (walk->members[i].id == step.id) {
+            assert_int_not_equal(walk->members[i].role, step.role);
+            assert_false(i == 0);
+            walk->members[i].role = step.role;
+        }
+    }
+    assert_true(!served || count(walk, true) > count(walk, false) / 2);
+    return step.id != 0;
+}
+
+/* Pairs of voters that would fail together. */
+static unsigned count_pairs(const struct walk *walk)
+{
+    unsigned pairs = 0;
+    for (unsigned i = 0; i < walk->view.count; i++) {
+        for (unsigned k = 0; k < i; k++) {
+            const struct roles_member *one = &walk->members[i];
+            const struct roles_member *other = &walk->members[k];
+            pairs += one->role == ROLE_VOTER && other->role == ROLE_VOTER && one->zone != 0 &&
+                     one->zone == other->zone;
+        }
+    }
+    return pairs;
+}
+
+/* No voter but the leader could be exchanged for one that stands more alone. */
+static void expect_spread(struct walk *walk)
+{
+    unsigned pairs = count_pairs(walk);
+    for (unsigned i = 1; i < walk->view.count; i++) {
+        for (unsigned k = 1; k < walk->view.count; k++) {
+            struct roles_member *voter = &walk->members[i];
+            struct roles_member *other = &walk->members[k];
+            if (voter->role == ROLE_VOTER && other->role != ROLE_VOTER && other->may_vote) {
+                enum role role = other->role;
+                other->role = ROLE_VOTER;
+                voter->role = role;
+                assert_true(count_pairs(walk) >= pairs);
+                voter->role = ROLE_VOTER;
+                other->role = role;
+            }
+        }
+    }
+}
+
+/* Until nothing moves any more. */
+static void rest(struct walk *walk)
+{
+    unsigned steps = 0;
+    for (unsigned idle = 0; idle < 5;) {
+        walk->view.now_ns += SECOND_NS;
+        idle = take_step(walk) ? 0 : idle + 1;
+        assert_true(++steps < 100);
+    }
+}
+
+/* Everybody is well again: the design is reached and then nothing moves any more. */
+static void settle(struct walk *walk)
+{
+    unsigned able = 0;
+    for (unsigned i = 0; i < walk->view.count; i++) {
+        walk->members[i].there = true;
+        walk->members[i].one_way = false;
+        walk->members[i].caught_up = true;
+        walk->members[i].ill_since_ns = walk->view.now_ns;
+        able += walk->members[i].may_vote ? 1 : 0;
+    }
+    rest(walk);
+    unsigned possible = able % 2 == 0 ? able - 1 : able;
+    unsigned wanted = walk->view.voters_wanted < possible ? walk->view.voters_wanted : possible;
+    if (count(walk, false) != wanted) {
+        fail_msg("%u voters, %u wanted, %u of %u may vote", count(walk, false),
+                 walk->view.voters_wanted, able, walk->view.count);
+    }
+    expect_spread(walk);
+}
+
+static void test_roles__any_luck_ends_well(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 3000; seed++) {
+        struct walk walk = {.view = {.self_id = 1,
+                                     .voters_wanted = 3,
+                                     .standbys_wanted = 2,
+                                     .replace_after_ns = ROLES_REPLACE_AFTER_NS,
+                                     .now_ns = NOW_NS}};
+        rng_init(&walk.rng, seed);
+        walk.view.members = walk.members;
+        walk.view.count = 2 + (unsigned)rng_below(&walk.rng, MEMBERS_MAX - 1);
+        for (unsigned i = 0; i < walk.view.count; i++) {
+            walk.members[i] = (struct roles_member){
+                .id = i + 1,
+                .role = i == 0 ? ROLE_VOTER : ROLE_SPARE,
+                .zone = (uint32_t)rng_below(&walk.rng, 4),
+                .may_vote = true,
+                .there = true,
+                .caught_up = true,
+            };
+        }
+        for (unsigned turn = 0; turn < 200; turn++) {
+            walk.view.now_ns += rng_below(&walk.rng, 20 * SECOND_NS);
+            if (rng_below(&walk.rng, 3) == 0) {
+                shake(&walk);
+            }
+            (void)take_step(&walk);
+        }
+        settle(&walk);
+    }
+}
+
+/* One after the other is gone for good, and the rest has a majority each time: as long as there are
+ * enough, those who vote are there. */
+static void test_roles__the_dead_are_replaced_by_whoever_is_left(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 3000; seed++) {
+        struct walk walk = {
+            .view = {.self_id = 1, .replace_after_ns = ROLES_REPLACE_AFTER_NS, .now_ns = NOW_NS}};
+        rng_init(&walk.rng, seed);
+        walk.view.members = walk.members;
+        walk.view.voters_wanted = 3 + 2 * (unsigned)rng_below(&walk.rng, 2);
+        walk.view.standbys_wanted = (unsigned)rng_below(&walk.rng, 4);
+        walk.view.count = MEMBERS_MAX;
+        for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+            walk.members[i] = (struct roles_member){.id = i + 1,
+                                                    .role = i == 0 ? ROLE_VOTER : ROLE_SPARE,
+                                                    .zone = (uint32_t)rng_below(&walk.rng, 4),
+                                                    .may_vote = true,
+                                                    .there = true,
+                                                    .caught_up = true};
+        }
+        rest(&walk);
+        for (unsigned left = MEMBERS_MAX; left > walk.view.voters_wanted; left--) {
+            struct roles_member *victim = NULL;
+            while (victim == NULL || !victim->there) {
+                victim = &walk.members[1 + rng_below(&walk.rng, MEMBERS_MAX - 1)];
+            }
+            victim->there = false;
+            victim->caught_up = false;
+            victim->ill_since_ns = walk.view.now_ns;
+            walk.view.now_ns += ROLES_REPLACE_AFTER_NS;
+            rest(&walk);
+            assert_int_equal(count(&walk, true), walk.view.voters_wanted);
+            assert_int_equal(count(&walk, false), walk.view.voters_wanted);
+        }
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_roles__a_cluster_grows_by_pairs),
+        cmocka_unit_test(test_roles__the_second_of_a_pair_has_two_seconds),
+        cmocka_unit_test(test_roles__a_voter_that_is_gone_is_replaced_after_a_while),
+        cmocka_unit_test(test_roles__nobody_is_promoted_when_that_could_not_commit),
+        cmocka_unit_test(test_roles__who_was_ill_lately_goes_first),
+        cmocka_unit_test(test_roles__who_is_isolated_is_not_promoted_but_replaced),
+        cmocka_unit_test(test_roles__a_spare_replaces_a_voter_where_nobody_stands_by),
+        cmocka_unit_test(test_roles__who_does_not_come_to_vote_is_passed_over),
+        cmocka_unit_test(test_roles__who_is_reached_one_way_gets_no_vote_and_keeps_one_M7),
+        cmocka_unit_test(test_roles__the_gone_keep_their_vote_until_somebody_has_it_M1),
+        cmocka_unit_test(test_roles__who_may_not_vote_is_replaced_or_goes),
+        cmocka_unit_test(test_roles__a_leader_that_leaves_has_a_successor),
+        cmocka_unit_test(test_roles__a_leader_that_may_not_vote_has_an_heir),
+        cmocka_unit_test(test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not),
+        cmocka_unit_test(test_roles__a_smaller_design_takes_away_who_is_missed_least),
+        cmocka_unit_test(test_roles__voters_are_spread_over_zones),
+        cmocka_unit_test(test_roles__any_luck_ends_well),
+        cmocka_unit_test(test_roles__the_dead_are_replaced_by_whoever_is_left),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

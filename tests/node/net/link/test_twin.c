@@ -1,0 +1,136 @@
+/* Who of two processes with one node id keeps the link, and when that proves a twin. */
+#include "node/net/link/twin.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#define LINKED_MS 100000u
+
+static struct twin_process process(uint64_t instance, uint64_t uptime_ms)
+{
+    return (struct twin_process){
+        .instance = instance, .has_uptime = true, .uptime_ns = ms_to_ns(uptime_ms)};
+}
+
+static struct twin_process earlier_release(uint64_t instance)
+{
+    return (struct twin_process){.instance = instance};
+}
+
+static struct twin_incumbent linked(struct twin_process who)
+{
+    struct twin_incumbent incumbent;
+    twin_incumbent_init(&incumbent, &who, ms_to_ns(LINKED_MS));
+    return incumbent;
+}
+
+/* Times count from when the link came up. */
+static enum twin_verdict greet(struct twin_incumbent *incumbent, struct twin_process who,
+                               uint64_t at_ms)
+{
+    return twin_decide(incumbent, &who, ms_to_ns(LINKED_MS + at_ms));
+}
+
+static bool challenge(struct twin_incumbent *incumbent, uint64_t at_ms)
+{
+    return twin_challenge(incumbent, ms_to_ns(LINKED_MS + at_ms));
+}
+
+static void test_twin__the_same_process_may_dial_again(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(process(1, 5000));
+    assert_int_equal(greet(&incumbent, process(1, 5000), 10), TWIN_VERDICT_ADMIT);
+    incumbent = linked(earlier_release(1));
+    assert_int_equal(greet(&incumbent, earlier_release(1), 10), TWIN_VERDICT_ADMIT);
+}
+
+static void test_twin__only_an_older_process_takes_the_link(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(process(1, 5000));
+    assert_int_equal(greet(&incumbent, process(2, 6000), 1000), TWIN_VERDICT_WAIT);
+    assert_int_equal(greet(&incumbent, process(2, 6001), 1000), TWIN_VERDICT_ADMIT);
+    struct twin_process oldest = {.instance = 3, .has_uptime = true, .uptime_ns = UINT64_MAX};
+    assert_int_equal(greet(&incumbent, oldest, 1000), TWIN_VERDICT_ADMIT);
+}
+
+static void test_twin__a_restart_is_no_twin_however_long_the_link_lasts(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(process(1, 5000));
+    for (uint64_t ms = 0; ms < 60000; ms += 400) {
+        assert_int_equal(greet(&incumbent, process(2, ms), 1000 + ms), TWIN_VERDICT_WAIT);
+        assert_int_equal(challenge(&incumbent, 1000 + ms), ms == 0);
+    }
+}
+
+static void test_twin__an_answered_challenge_stops_the_later_one(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(process(1, 5000));
+    assert_int_equal(greet(&incumbent, process(2, 0), 1000), TWIN_VERDICT_WAIT);
+    assert_true(challenge(&incumbent, 1000));
+    twin_answered(&incumbent);
+    assert_int_equal(greet(&incumbent, process(2, 50), 1050), TWIN_VERDICT_STOP);
+}
+
+static void test_twin__an_answer_counts_only_for_who_ran_at_its_challenge(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(process(1, 5000));
+    assert_true(challenge(&incumbent, 1000));
+    twin_answered(&incumbent);
+    /* Started 1 ms after the challenge, on a clock that is a tenth too fast. */
+    assert_int_equal(greet(&incumbent, process(2, 769), 1700), TWIN_VERDICT_WAIT);
+    assert_int_equal(greet(&incumbent, process(3, 799), 1700), TWIN_VERDICT_WAIT);
+    assert_int_equal(greet(&incumbent, process(4, 800), 1700), TWIN_VERDICT_STOP);
+}
+
+static void test_twin__an_answer_without_a_challenge_proves_nothing(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(process(1, 5000));
+    assert_int_equal(greet(&incumbent, process(2, 500), 1000), TWIN_VERDICT_WAIT);
+    twin_answered(&incumbent);
+    assert_int_equal(greet(&incumbent, process(2, 550), 1050), TWIN_VERDICT_WAIT);
+}
+
+static void test_twin__a_newcomer_of_an_earlier_release_is_found_out(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(process(1, 0));
+    assert_int_equal(greet(&incumbent, earlier_release(2), 1000), TWIN_VERDICT_WAIT);
+    assert_true(challenge(&incumbent, 1000));
+    twin_answered(&incumbent);
+    assert_int_equal(greet(&incumbent, earlier_release(2), 1050), TWIN_VERDICT_STOP);
+    assert_int_equal(greet(&incumbent, earlier_release(3), 1060), TWIN_VERDICT_WAIT);
+}
+
+static void test_twin__an_incumbent_of_an_earlier_release_keeps_its_link(void **state)
+{
+    (void)state;
+    struct twin_incumbent incumbent = linked(earlier_release(1));
+    assert_int_equal(greet(&incumbent, process(2, 90000), 1000), TWIN_VERDICT_WAIT);
+    assert_false(challenge(&incumbent, 1000));
+    assert_int_equal(greet(&incumbent, process(2, 93999), 4999), TWIN_VERDICT_WAIT);
+    assert_int_equal(greet(&incumbent, process(2, 94000), 5000), TWIN_VERDICT_SUSPECT);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_twin__the_same_process_may_dial_again),
+        cmocka_unit_test(test_twin__only_an_older_process_takes_the_link),
+        cmocka_unit_test(test_twin__a_restart_is_no_twin_however_long_the_link_lasts),
+        cmocka_unit_test(test_twin__an_answered_challenge_stops_the_later_one),
+        cmocka_unit_test(test_twin__an_answer_counts_only_for_who_ran_at_its_challenge),
+        cmocka_unit_test(test_twin__an_answer_without_a_challenge_proves_nothing),
+        cmocka_unit_test(test_twin__a_newcomer_of_an_earlier_release_is_found_out),
+        cmocka_unit_test(test_twin__an_incumbent_of_an_earlier_release_keeps_its_link),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,258 @@
+/* Settling: of a call that ended UNKNOWN, or whose caller never got its grant, no lease is left,
+ * and whoever could notice waits until that is certain. */
+#include "node/router/router.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "tests/node/router/router_bed.h"
+
+static void test_router__settled_before_it_was_applied_is_void(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    bed_serve(bed, 1);
+    assert_true(router_idle(bed->router));
+    bed_apply(bed, 0); /* the late forward */
+    assert_int_equal(bed->sendings[0].result_status, STATUS_VOID);
+    bed_reply(bed, 0);
+    assert_null(bed_holder(bed, "k").base);
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+    /* Also after the mark has moved over it. */
+    bed_take(bed, "l", "a", 5000);
+    bed_settle_all(bed);
+    bed_apply(bed, 0);
+    assert_null(bed_holder(bed, "k").base);
+}
+
+static void test_router__settled_after_it_was_applied_ends_the_lease(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    bed_apply(bed, 0);
+    assert_non_null(bed_holder(bed, "k").base);
+    bed_serve(bed, 1);
+    assert_null(bed_holder(bed, "k").base);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__a_lease_that_was_held_before_is_kept_when_settled(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take(bed, "k", "a", 5000);
+    bed_settle_all(bed);
+    bed_follow(bed, 2, 1);
+    uint32_t again = bed_take(bed, "k", "a", 400);
+    bed_run(bed, 400);
+    bed_apply(bed, 1);
+    bed_serve(bed, 2);
+    assert_int_equal(bed->calls[again].status, STATUS_UNKNOWN);
+    assert_true(slice_equal(bed_holder(bed, "k"), slice_text("a")));
+}
+
+static void test_router__a_settle_is_sent_until_it_is_answered(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    bed_run(bed, 120000);
+    uint32_t sent = bed->sending_count;
+    assert_true(sent > 20);
+    bed_refuse(bed, sent - 1, STATUS_NOT_LEADER);
+    bed_orphan(bed);
+    bed_run(bed, 10000);
+    assert_int_equal(bed->sending_count, sent);
+    bed_lead(bed, 7);
+    assert_int_equal(bed->sending_count, sent + 1);
+    bed_refuse(bed, sent, STATUS_LEADERSHIP_LOST);
+    bed_run(bed, 100);
+    assert_int_equal(bed->sending_count, sent + 2);
+    bed_serve(bed, sent + 1);
+    assert_true(router_idle(bed->router));
+    bed_run(bed, 10000);
+    assert_int_equal(bed->sending_count, sent + 2);
+}
+
+/* What the state machine could not keep is not void yet: only then may the number be confirmed. */
+static void test_router__a_settle_that_was_not_kept_is_sent_again(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    static const enum status refusals[] = {STATUS_OVERLOADED, STATUS_UNINITIALISED};
+    for (uint32_t i = 0; i < 2; i++) {
+        bed_answer(bed, 1 + i, OP_KIND_SETTLE, refusals[i]);
+        bed_run(bed, 100);
+        assert_int_equal(bed->sending_count, 3 + i);
+        assert_int_equal(bed_stats(bed).settling, 1);
+        assert_int_equal(bed_stats(bed).unconfirmed, 1);
+    }
+    bed_serve(bed, 3);
+    assert_true(router_idle(bed->router));
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+}
+
+/* --- who waits meanwhile */
+
+static void test_router__while_settling_the_owner_and_the_key_wait(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    uint32_t settle = bed->sending_count - 1;
+    uint32_t of_owner = bed_take(bed, "other", "a", 5000);
+    uint32_t of_key = bed_owner(bed, "k", 5000);
+    assert_int_equal(bed->sending_count, settle + 1);
+    assert_int_equal(bed->reads_asked_peer, 0);
+    assert_int_equal(bed_stats(bed).waiting, 2);
+
+    bed_take(bed, "k", "b", 5000); /* another owner's write goes on */
+    bed_owner(bed, "other", 5000); /* and the read of another key */
+    assert_int_equal(bed->sending_count, settle + 2);
+    assert_int_equal(bed->reads_asked_peer, 1);
+
+    bed_serve(bed, settle);
+    assert_int_equal(bed->sending_count, settle + 3);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[of_owner].outcome, OUTCOME_KIND_GRANTED);
+    uint32_t round = bed->read_last.round;
+    struct reads_point_reply point = {
+        .ticket = bed->read_last.ticket, .status = STATUS_OK, .index = bed->index};
+    reads_point(router_reads(bed->router), &point, bed->now_ns);
+    bed_turn(bed);
+    (void)reads_reached(router_reads(bed->router), round, STATUS_OK, 0, bed->now_ns);
+    bed_turn(bed);
+    assert_int_equal(bed->calls[of_key].replies, 0); /* it asks for a point of its own now */
+    assert_int_equal(bed->reads_asked_peer, 2);
+}
+
+static void test_router__what_is_held_back_ends_at_its_deadline(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    uint32_t write = bed_take(bed, "other", "a", 300);
+    uint32_t read = bed_owner(bed, "k", 300);
+    bed_run(bed, 299);
+    assert_int_equal(bed->calls[write].replies + bed->calls[read].replies, 0);
+    bed_run(bed, 1);
+    assert_int_equal(status_api_error(bed->calls[write].status), API_ERROR_UNAVAILABLE);
+    assert_int_equal(status_api_error(bed->calls[read].status), API_ERROR_UNAVAILABLE);
+}
+
+static void test_router__a_stale_read_is_not_held_back(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    struct key_item key = {.key = slice_text("k")};
+    struct proto_request asked = {
+        .method = PROTO_METHOD_OWNER,
+        .op = {.ns = slice_text(NAMESPACE_DEFAULT), .keys = &key, .key_count = 1},
+        .stale = true,
+    };
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, &asked, 100, &call), STATUS_OK);
+    assert_int_equal(bed->calls[call].replies, 1);
+    assert_int_equal(bed->calls[call].status, STATUS_OK);
+}
+
+/* --- callers that got no reply */
+
+static void test_router__a_grant_that_was_not_written_is_settled(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed->keep_replies = true;
+    uint32_t call = bed_take(bed, "k", "a", 5000);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
+    assert_int_equal(bed_stats(bed).unconfirmed, 1);
+    bed_deliver(bed, call, false);
+    assert_int_equal(bed->sendings[1].kind, OP_KIND_SETTLE);
+    uint32_t next = bed_take(bed, "l", "a", 5000);
+    assert_int_equal(bed->sending_count, 2); /* its owner waits */
+    bed_apply(bed, 1);
+    assert_null(bed_holder(bed, "k").base);
+    bed_reply(bed, 1);
+    bed_settle_all(bed);
+    bed_deliver(bed, next, true);
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+}
+
+static void test_router__other_outcomes_that_were_not_written_are_confirmed(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take(bed, "k", "a", 5000);
+    bed_settle_all(bed);
+    bed->keep_replies = true;
+    uint32_t held = bed_claim(bed, "k", "b", 5000);
+    uint32_t again = bed_take(bed, "k", "a", 5000); /* held before: nothing to take back */
+    uint32_t renewed = bed_renew(bed, "k", "a", 5000);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[held].outcome, OUTCOME_KIND_HELD);
+    assert_true(bed->calls[again].held_before);
+    assert_int_equal(bed->calls[renewed].outcome, OUTCOME_KIND_RENEWED);
+    bed_deliver(bed, held, false);
+    bed_deliver(bed, again, false);
+    bed_deliver(bed, renewed, false);
+    assert_int_equal(bed_stats(bed).settles, 0);
+    assert_true(router_idle(bed->router));
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+}
+
+static void test_router__abandoned_before_it_was_sent_leaves_nothing(void **state)
+{
+    struct bed *bed = *state;
+    bed_orphan(bed);
+    uint32_t call = bed_take(bed, "k", "a", 5000);
+    bed_abandon(bed, call);
+    assert_true(router_idle(bed->router));
+    bed_lead(bed, 1);
+    bed_open(bed);
+    bed_orphan(bed);
+    call = bed_take(bed, "k", "a", 5000); /* numbered, unsent */
+    bed_abandon(bed, call);
+    assert_true(router_idle(bed->router));
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+}
+
+static void test_router__abandoned_after_it_was_sent_is_settled(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    uint32_t call = bed_take(bed, "k", "a", 5000);
+    bed_abandon(bed, call);
+    assert_int_equal(bed->sendings[1].kind, OP_KIND_SETTLE);
+    bed_serve(bed, 0); /* nobody is there to hear it */
+    bed_serve(bed, 1);
+    assert_null(bed_holder(bed, "k").base);
+    assert_true(router_idle(bed->router));
+    assert_int_equal(bed->calls[call].replies, 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        ROUTER_TEST(settled_before_it_was_applied_is_void),
+        ROUTER_TEST(settled_after_it_was_applied_ends_the_lease),
+        ROUTER_TEST(a_lease_that_was_held_before_is_kept_when_settled),
+        ROUTER_TEST(a_settle_is_sent_until_it_is_answered),
+        ROUTER_TEST(a_settle_that_was_not_kept_is_sent_again),
+        ROUTER_TEST(while_settling_the_owner_and_the_key_wait),
+        ROUTER_TEST(what_is_held_back_ends_at_its_deadline),
+        ROUTER_TEST(a_stale_read_is_not_held_back),
+        ROUTER_TEST(a_grant_that_was_not_written_is_settled),
+        ROUTER_TEST(other_outcomes_that_were_not_written_are_confirmed),
+        ROUTER_TEST(abandoned_before_it_was_sent_leaves_nothing),
+        ROUTER_TEST(abandoned_after_it_was_sent_is_settled),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

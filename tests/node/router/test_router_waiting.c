@@ -1,0 +1,193 @@
+/* Requests that wait for their key: submitted again under new numbers, in order of arrival, and
+ * always answered. */
+#include "node/router/router.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "tests/node/router/router_bed.h"
+
+/* A bed where "holder" has "k". */
+static struct bed *begin(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take(bed, "k", "holder", 5000);
+    bed_settle_all(bed);
+    return bed;
+}
+
+static void check_refused(const struct bed *bed, uint32_t call)
+{
+    assert_int_equal(bed->calls[call].replies, 1);
+    assert_int_equal(bed->calls[call].status, STATUS_OK);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_HELD);
+    assert_string_equal(bed->calls[call].holder, "holder");
+}
+
+static void test_router__a_refusal_is_waited_out(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 4000);
+    assert_int_equal(bed_stats(bed).unconfirmed, 0); /* nobody will ask for the refusal */
+    uint32_t refused = bed->sending_count - 1;
+    bed_run(bed, 700);
+    bed_release(bed, "k", "holder");
+    uint32_t again = bed->sending_count - 1;
+    assert_int_equal(bed->calls[call].replies, 0);
+    assert_true(bed->sendings[again].sequence > bed->sendings[refused].sequence);
+    bed_run(bed, 50);
+    bed_serve(bed, again);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
+    assert_int_equal(bed->calls[call].waited_ms, 700); /* its holder counts from there */
+    assert_true(slice_equal(bed_holder(bed, "k"), slice_text("a")));
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__a_key_goes_from_one_waiter_to_the_next(void **state)
+{
+    struct bed *bed = begin(state);
+    static const char *const owners[] = {"holder", "a", "b", "c"};
+    uint32_t calls[4] = {0};
+    for (unsigned i = 1; i < 4; i++) {
+        calls[i] = bed_await(bed, "k", owners[i], 4000);
+    }
+    for (unsigned i = 1; i < 4; i++) {
+        uint32_t sent = bed->sending_count;
+        bed_release(bed, "k", owners[i - 1]);
+        assert_int_equal(bed->sending_count, sent + 2); /* the release, and one who asks again */
+        bed_settle_all(bed);
+        assert_int_equal(bed->calls[calls[i]].outcome, OUTCOME_KIND_GRANTED);
+        assert_int_equal(bed_stats(bed).live, 3 - i);
+    }
+}
+
+static void test_router__the_last_refusal_ends_the_wait(void **state)
+{
+    struct bed *bed = begin(state);
+    uint64_t began_ns = bed->now_ns;
+    uint32_t call = bed_await(bed, "k", "a", 700);
+    bed_run(bed, 699);
+    assert_int_equal(bed->calls[call].replies, 0);
+    bed_run(bed, 1);
+    check_refused(bed, call);
+    assert_int_equal(bed->calls[call].replied_ns, began_ns + 700 * BED_MS);
+    assert_true(router_idle(bed->router));
+}
+
+/* Whoever waits as long as the deadline hears who has the key, not that there was no time. */
+static void test_router__a_wait_to_the_deadline_ends_with_the_refusal(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 5000);
+    bed_run(bed, 5000);
+    check_refused(bed, call);
+}
+
+static void test_router__what_is_not_sent_again_was_refused(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 700);
+    bed_orphan(bed);
+    waiters_changed_all(router_waiters(bed->router), bed->index);
+    bed_run(bed, 700);
+    check_refused(bed, call);
+    assert_int_equal(bed_stats(bed).waiting, 0);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__what_is_sent_again_may_have_been_done(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 700);
+    bed_release(bed, "k", "holder");
+    bed_run(bed, 4999);
+    assert_int_equal(bed->calls[call].replies, 0);
+    bed_run(bed, 1);
+    assert_int_equal(bed->calls[call].status, STATUS_UNKNOWN);
+    assert_int_equal(bed->sendings[bed->sending_count - 1].kind, OP_KIND_SETTLE);
+    bed_settle_all(bed);
+    assert_null(bed_holder(bed, "k").base);
+    assert_true(router_idle(bed->router));
+}
+
+/* Whoever was asked did not lead, and nobody does. */
+static void test_router__what_was_sent_in_vain_ends_with_the_wait(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 1000);
+    bed_run(bed, 900);
+    bed_release(bed, "k", "holder");
+    uint32_t again = bed->sending_count - 1;
+    bed_orphan(bed);
+    bed_refuse(bed, again, STATUS_NOT_LEADER);
+    bed_run(bed, 99);
+    assert_int_equal(bed->calls[call].replies, 0);
+    bed_run(bed, 1);
+    check_refused(bed, call);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__who_is_gone_keeps_nobody_waiting(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t gone = bed_await(bed, "k", "a", 4000);
+    uint32_t asking = bed_await(bed, "k", "b", 4000);
+    uint32_t last = bed_await(bed, "k", "c", 4000);
+    bed_abandon(bed, gone);
+    bed_release(bed, "k", "holder");
+    bed_abandon(bed, asking); /* its submission is under way, and is settled before c asks */
+    bed_settle_all(bed);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[last].outcome, OUTCOME_KIND_GRANTED);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__waiting_takes_no_numbers(void **state)
+{
+    struct bed *bed = begin(state);
+    char owner[16];
+    for (unsigned i = 0; i < 2 * UNCONFIRMED_MAX; i++) {
+        (void)snprintf(owner, sizeof owner, "o%u", i);
+        bed_await(bed, "k", owner, 4000);
+    }
+    uint32_t other = bed_take(bed, "l", "x", 5000);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[other].outcome, OUTCOME_KIND_GRANTED);
+    assert_int_equal(bed_stats(bed).live, 2 * UNCONFIRMED_MAX);
+}
+
+static void test_router__a_node_that_closes_lets_nobody_wait(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t parked = bed_await(bed, "k", "a", 4000);
+    uint32_t asking = bed_claim_waiting(bed, "k", "b", 4000, 5000);
+    router_close(bed->router);
+    bed_turn(bed);
+    assert_int_equal(bed->calls[parked].status, STATUS_CLOSING); /* another node may wait on */
+    assert_int_equal(bed->calls[asking].replies, 0);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[asking].status, STATUS_CLOSING);
+    assert_true(router_idle(bed->router));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        ROUTER_TEST(a_refusal_is_waited_out),
+        ROUTER_TEST(a_key_goes_from_one_waiter_to_the_next),
+        ROUTER_TEST(the_last_refusal_ends_the_wait),
+        ROUTER_TEST(a_wait_to_the_deadline_ends_with_the_refusal),
+        ROUTER_TEST(what_is_not_sent_again_was_refused),
+        ROUTER_TEST(what_is_sent_again_may_have_been_done),
+        ROUTER_TEST(what_was_sent_in_vain_ends_with_the_wait),
+        ROUTER_TEST(who_is_gone_keeps_nobody_waiting),
+        ROUTER_TEST(waiting_takes_no_numbers),
+        ROUTER_TEST(a_node_that_closes_lets_nobody_wait),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,287 @@
+/* How much is under way at once: 1024 numbers and 4 MiB of outcomes of one origin; what waits for
+ * room, in which order, and when no more may wait. */
+#include "node/router/router.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "tests/node/router/router_bed.h"
+
+static void test_router__1024_are_under_way_and_the_next_waits(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed->keep_replies = true;
+    char key[16];
+    uint32_t first = bed->call_count;
+    for (unsigned i = 0; i < UNCONFIRMED_MAX + 3; i++) {
+        (void)snprintf(key, sizeof key, "k%u", i);
+        bed_take(bed, key, "a", 60000);
+    }
+    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX);
+    assert_int_equal(bed_stats(bed).waiting, 3);
+    assert_int_equal(bed_stats(bed).unconfirmed, UNCONFIRMED_MAX);
+    bed_settle_all(bed);
+    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX); /* answered, not confirmed */
+    bed_deliver(bed, first + 1, true);                     /* out of order: the mark cannot move */
+    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX);
+    bed_deliver(bed, first, true);
+    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX + 2);
+    assert_int_equal(bed->sendings[UNCONFIRMED_MAX].confirmed, bed->sendings[0].sequence + 1);
+}
+
+/* One reply is not read; what others ask is answered until the numbers that the state machine keeps
+ * for it are used up. Returns the call that is not read. */
+static uint32_t one_does_not_read(struct bed *bed, bool grant)
+{
+    if (!grant) {
+        bed_take(bed, "deaf", "other", 5000);
+        bed_settle_all(bed);
+    }
+    uint32_t before = bed->sending_count;
+    bed->keep_replies = true;
+    uint32_t deaf = bed_claim(bed, "deaf", "deaf", 5000);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[deaf].outcome, grant ? OUTCOME_KIND_GRANTED : OUTCOME_KIND_HELD);
+    bed->keep_replies = false;
+    char key[16];
+    for (unsigned i = 0; i < UNCONFIRMED_MAX + 3; i++) {
+        (void)snprintf(key, sizeof key, "k%u", i);
+        bed_take(bed, key, "a", 60000);
+        bed_settle_all(bed);
+    }
+    assert_int_equal(bed->sending_count, before + UNCONFIRMED_MAX);
+    assert_int_equal(bed_stats(bed).waiting, 4);
+    assert_int_equal(bed_stats(bed).unconfirmed, UNCONFIRMED_MAX);
+    return deaf;
+}
+
+static void test_router__a_reply_that_is_given_up_lets_others_go_on_at_once(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    uint32_t deaf = one_does_not_read(bed, false);
+    uint64_t now_ns = bed->now_ns;
+    uint32_t sent = bed->sending_count;
+    bed_deliver(bed, deaf, false);
+    assert_int_equal(bed_stats(bed).settles, 0); /* a refusal: nothing to take back */
+    assert_int_equal(bed->sending_count, sent + 4);
+    assert_int_equal(bed->now_ns, now_ns);
+    bed_settle_all(bed);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__a_grant_that_is_given_up_is_settled_before_others_go_on(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    uint32_t deaf = one_does_not_read(bed, true);
+    uint64_t now_ns = bed->now_ns;
+    uint32_t sent = bed->sending_count;
+    bed_deliver(bed, deaf, false);
+    assert_int_equal(bed->sending_count, sent + 1);
+    assert_int_equal(bed->sendings[sent].kind, OP_KIND_SETTLE);
+    bed_serve(bed, sent);
+    assert_int_equal(bed->sending_count, sent + 5);
+    assert_int_equal(bed->now_ns, now_ns);
+    assert_null(bed_holder(bed, "deaf").base);
+    bed_settle_all(bed);
+    assert_true(router_idle(bed->router));
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+}
+
+static void test_router__outcomes_of_4_mib_are_under_way_and_no_more(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    struct proto_request asked = {
+        .method = PROTO_METHOD_RENEW_ALL,
+        .op = {.kind = OP_KIND_RENEW_ALL,
+               .ns = slice_text(NAMESPACE_DEFAULT),
+               .owner = slice_text("a"),
+               .ttl_ms = 1000},
+    };
+    size_t fits = UNCONFIRMED_LEN_MAX / result_len_max(&asked.op);
+    uint32_t call = 0;
+    for (size_t i = 0; i < fits + 2; i++) {
+        assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
+    }
+    assert_int_equal(bed->sending_count, fits);
+    bed_settle_all(bed);
+    assert_int_equal(bed->sending_count, fits + 2);
+    assert_int_equal(bed->calls[call].replies, 1);
+}
+
+/* A claim of as many keys as a request may have; its outcomes take most of an origin's bytes. */
+static uint32_t claim_batch(struct bed *bed, struct key_item *keys, const char *owner,
+                            uint64_t deadline_ms)
+{
+    static char names[KEYS_MAX][8];
+    for (unsigned i = 0; i < KEYS_MAX; i++) {
+        (void)snprintf(names[i], sizeof names[i], "b%04u", i);
+        keys[i] = (struct key_item){.key = slice_text(names[i])};
+    }
+    struct proto_request asked = {
+        .method = PROTO_METHOD_CLAIM,
+        .op = {.kind = OP_KIND_CLAIM,
+               .ns = slice_text(NAMESPACE_DEFAULT),
+               .owner = slice_text(owner),
+               .ttl_ms = 60000,
+               .keys = keys,
+               .key_count = KEYS_MAX},
+    };
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, &asked, deadline_ms, &call), STATUS_OK);
+    return call;
+}
+
+/* As many small ones as find room; the last one waits. Returns how many went. */
+static uint32_t fill_with_small(struct bed *bed)
+{
+    char key[16];
+    uint32_t went = 0;
+    for (;;) {
+        uint32_t sent = bed->sending_count;
+        (void)snprintf(key, sizeof key, "s%u", bed->call_count);
+        bed_take(bed, key, "small", 60000);
+        if (bed->sending_count == sent) {
+            return went;
+        }
+        went++;
+    }
+}
+
+/* I7: two batches at once do not fit; what others ask goes on meanwhile, and the second batch goes
+ * when the first one is done with, however much others ask. */
+static void test_router__small_ones_pass_a_batch_that_waits(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    struct key_item *keys = calloc(3 * KEYS_MAX, sizeof *keys);
+    assert_non_null(keys);
+    uint32_t batches[3];
+    for (unsigned i = 0; i < 3; i++) {
+        batches[i] = claim_batch(bed, &keys[i * KEYS_MAX], i == 0 ? "a" : "b", 60000);
+    }
+    assert_int_equal(bed->sending_count, ROUTER_PARTS_SENDING_MAX);
+    assert_int_equal(bed_stats(bed).waiting, 2);
+    uint32_t small = bed_take(bed, "k", "small", 5000);
+    assert_int_equal(bed->sending_count, ROUTER_PARTS_SENDING_MAX + 1);
+    bed_serve(bed, ROUTER_PARTS_SENDING_MAX);
+    assert_int_equal(bed->calls[small].outcome, OUTCOME_KIND_GRANTED);
+
+    assert_true(fill_with_small(bed) > 500);
+    uint32_t waiting = bed->call_count - 1;
+    /* The first batch is answered, of the small ones none. */
+    for (uint32_t i = 0; bed->calls[batches[0]].replies == 0; i++) {
+        if (bed->sendings[i].kind == OP_KIND_CLAIM) {
+            bed_serve(bed, i);
+        }
+    }
+    uint32_t claims = 0;
+    for (uint32_t i = 0; i < bed->sending_count; i++) {
+        claims += bed->sendings[i].kind == OP_KIND_CLAIM && !bed->sendings[i].applied;
+    }
+    assert_int_equal(claims, ROUTER_PARTS_SENDING_MAX); /* the second one's */
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[batches[1]].outcome, OUTCOME_KIND_HELD);
+    assert_int_equal(bed->calls[batches[2]].outcome, OUTCOME_KIND_HELD);
+    assert_int_equal(bed->calls[waiting].outcome, OUTCOME_KIND_GRANTED);
+    assert_true(router_idle(bed->router));
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+    free(keys);
+}
+
+static void test_router__more_small_parts_go_at_a_time_where_commits_are_slow(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    struct key_item *keys = calloc(KEYS_MAX, sizeof *keys);
+    assert_non_null(keys);
+    router_cut_finely(bed->router, true);
+    uint32_t batch = claim_batch(bed, keys, "a", 60000);
+    bed->now_ns += ROUTER_SLOW_NS - 1;
+    bed_serve(bed, 0);
+    assert_int_equal(bed->sending_count, 1 + ROUTER_PARTS_SENDING_MAX);
+    bed->now_ns += 1;
+    bed_serve(bed, 1);
+    assert_int_equal(bed->sending_count, 2 + ROUTER_SLOW_PARTS_SENDING_MAX);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[batch].outcome, OUTCOME_KIND_GRANTED);
+    free(keys);
+}
+
+/* A batch that gives up waiting, or is held back, takes its claim to room with it. */
+static void test_router__a_batch_that_ends_makes_room_for_small_ones(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    struct key_item *keys = calloc(2 * KEYS_MAX, sizeof *keys);
+    assert_non_null(keys);
+    claim_batch(bed, keys, "a", 60000);
+    uint32_t second = claim_batch(bed, &keys[KEYS_MAX], "b", 500);
+    (void)fill_with_small(bed);
+    uint32_t sent = bed->sending_count;
+    bed_run(bed, 500);
+    assert_int_equal(status_api_error(bed->calls[second].status), API_ERROR_UNAVAILABLE);
+    assert_true(bed->sending_count >= sent);
+    bed_settle_all(bed);
+    assert_true(router_idle(bed->router));
+    /* Small ones and batches are numbered in the order of their arrival where both fit. */
+    bed_orphan(bed);
+    sent = bed->sending_count;
+    bed_take(bed, "first", "c", 5000);
+    claim_batch(bed, keys, "a", 5000);
+    bed_take(bed, "last", "d", 5000);
+    bed_lead(bed, 2);
+    assert_int_equal(bed->sendings[sent].kind, OP_KIND_TAKE);
+    assert_int_equal(bed->sendings[sent + 1].kind, OP_KIND_CLAIM);
+    assert_int_equal(bed->sendings[sent + 1].sequence, bed->sendings[sent].sequence + 1);
+    assert_int_equal(bed->sendings[sent + 1 + ROUTER_PARTS_SENDING_MAX].kind, OP_KIND_TAKE);
+    bed_settle_all(bed);
+    assert_true(router_idle(bed->router));
+    free(keys);
+}
+
+static void test_router__16384_wait_and_the_next_is_refused(void **state)
+{
+    struct bed *bed = *state;
+    bed_orphan(bed);
+    uint32_t call = 0;
+    struct key_item key = {.key = slice_text("k")};
+    struct proto_request asked = {
+        .method = PROTO_METHOD_TAKE,
+        .op = {.kind = OP_KIND_TAKE,
+               .ns = slice_text(NAMESPACE_DEFAULT),
+               .owner = slice_text("a"),
+               .ttl_ms = 1000,
+               .keys = &key,
+               .key_count = 1},
+    };
+    for (unsigned i = 0; i < ROUTER_WAITING_MAX; i++) {
+        assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OK);
+    }
+    assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OVERLOADED);
+    bed_run(bed, 1000);
+    assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OK);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        ROUTER_TEST(1024_are_under_way_and_the_next_waits),
+        ROUTER_TEST(a_reply_that_is_given_up_lets_others_go_on_at_once),
+        ROUTER_TEST(a_grant_that_is_given_up_is_settled_before_others_go_on),
+        ROUTER_TEST(outcomes_of_4_mib_are_under_way_and_no_more),
+        ROUTER_TEST(small_ones_pass_a_batch_that_waits),
+        ROUTER_TEST(more_small_parts_go_at_a_time_where_commits_are_slow),
+        ROUTER_TEST(a_batch_that_ends_makes_room_for_small_ones),
+        ROUTER_TEST(16384_wait_and_the_next_is_refused),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,109 @@
+/* Who may open a data directory: one process at a time, which its lock outlives by nothing. */
+#include "raft/disk/disk.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tests/raft/disk/disk_bed.h"
+
+static void test_disk__second_opening_is_refused_and_names_the_pid_K15(void **state)
+{
+    const char *dir = *state;
+    struct disk *disk = bed_open_disk(dir);
+    struct disk *second = NULL;
+    struct disk_detail detail;
+    assert_int_equal(disk_open(dir, &second, &detail), STATUS_IN_USE);
+    char words[128];
+    (void)snprintf(words, sizeof(words),
+                   "in use by pid %ld (this process); if its node has failed, restart the process",
+                   (long)getpid());
+    assert_non_null(strstr(detail.text, words));
+    disk_close(disk, NULL, NULL);
+    disk = bed_open_disk(dir);
+    disk_close(disk, NULL, NULL);
+}
+
+static void test_disk__lock_ends_with_the_process_K15(void **state)
+{
+    const char *dir = *state;
+    int ready[2];
+    assert_int_equal(pipe(ready), 0);
+    pid_t pid = fork();
+    assert_true(pid >= 0);
+    if (pid == 0) {
+        (void)bed_open_disk(dir);
+        (void)!write(ready[1], "x", 1);
+        (void)pause();
+        _exit(0);
+    }
+    char byte;
+    assert_int_equal(read(ready[0], &byte, 1), 1);
+    struct disk *disk = NULL;
+    struct disk_detail detail;
+    assert_int_equal(disk_open(dir, &disk, &detail), STATUS_IN_USE);
+    char words[64];
+    (void)snprintf(words, sizeof(words), "in use by pid %ld", (long)pid);
+    assert_non_null(strstr(detail.text, words));
+    assert_null(strstr(detail.text, "this process"));
+    assert_int_equal(kill(pid, SIGKILL), 0);
+    assert_int_equal(waitpid(pid, NULL, 0), pid);
+    disk = bed_open_disk(dir); /* at once */
+    disk_close(disk, NULL, NULL);
+    (void)close(ready[0]);
+    (void)close(ready[1]);
+}
+
+static void test_disk__a_child_that_was_forked_does_not_keep_the_lock(void **state)
+{
+    const char *dir = *state;
+    int wait[2];
+    struct disk *disk = bed_open_disk(dir);
+    assert_int_equal(pipe(wait), 0);
+    pid_t pid = fork();
+    assert_true(pid >= 0);
+    if (pid == 0) {
+        char byte;
+        (void)close(wait[1]);
+        (void)!read(wait[0], &byte, 1);
+        _exit(0);
+    }
+    disk_close(disk, NULL, NULL);
+    disk = bed_open_disk(dir);
+    disk_close(disk, NULL, NULL);
+    (void)close(wait[0]);
+    (void)close(wait[1]);
+    assert_int_equal(waitpid(pid, NULL, 0), pid);
+}
+
+static void test_disk__directory_that_can_not_be_made_is_refused(void **state)
+{
+    (void)state;
+    struct disk *disk = NULL;
+    struct disk_detail detail;
+    assert_int_equal(disk_open("./no/such/parent", &disk, &detail), STATUS_IO);
+    assert_non_null(strstr(detail.text, "no/such/parent"));
+    char path[2000];
+    memset(path, 'x', sizeof(path) - 1);
+    path[sizeof(path) - 1] = '\0';
+    assert_int_equal(disk_open(path, &disk, &detail), STATUS_INVALID);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        DISK_TEST(second_opening_is_refused_and_names_the_pid_K15),
+        DISK_TEST(lock_ends_with_the_process_K15),
+        DISK_TEST(a_child_that_was_forked_does_not_keep_the_lock),
+        cmocka_unit_test(test_disk__directory_that_can_not_be_made_is_refused),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

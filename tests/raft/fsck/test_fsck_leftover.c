@@ -1,0 +1,134 @@
+/* What libraft leaves when it is killed in the middle of a snapshot, a truncation or an
+ * installation: that is finished or undone. */
+#include "raft/fsck/fsck.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tests/raft/fsck/fsck_bed.h"
+
+static void test_disk_check__leftovers_of_a_snapshot_are_removed_K9(void **state)
+{
+    struct check_bed *bed = *state;
+    (void)bed_put_running(bed);
+    raft_files_write(&bed->files, "tmp-0000000000000001-0000000000000005", "x", 1);
+    raft_files_snapshot(&bed->files, 1, 8, true, false);
+    raft_files_snapshot(&bed->files, 2, 20, false, true);
+    bed->options.watermark = 60;
+    bed_expect_sound(bed, 1, 60);
+    assert_int_equal(bed->reports, 3);
+    assert_int_equal(bed->state.snapshot_index, 0);
+    assert_false(raft_files_exist(&bed->files, "tmp-0000000000000001-0000000000000005"));
+    assert_false(raft_files_exist(&bed->files, "snapshot-1-8-1234"));
+    assert_false(raft_files_exist(&bed->files, "snapshot-2-20-1234.meta"));
+    bed_expect_still_sound(bed, 1, 60);
+}
+
+/* A truncation at entry 18 was killed: after the shorter copy, after the first removal. */
+static void test_disk_check__killed_truncation_is_undone_or_finished(void **state)
+{
+    struct check_bed *bed = *state;
+    raft_files_metadata(&bed->files, 5, 3);
+    bed_put_closed(bed, 1, 10, 1);
+    bed_put_closed(bed, 11, 30, 2);
+    bed_put_closed(bed, 31, 40, 2);
+    bed_put_closed(bed, 11, 17, 2); /* the shorter copy */
+    bed->options.watermark = 15;
+    bed_expect_sound(bed, 1, 40);
+    assert_int_equal(bed->reports, 1);
+    assert_false(raft_files_exist(&bed->files, "0000000000000011-0000000000000017"));
+    bed_expect_still_sound(bed, 1, 40);
+
+    bed_put_closed(bed, 11, 17, 2);
+    raft_files_remove(&bed->files, "0000000000000011-0000000000000030");
+    bed_expect_sound(bed, 1, 17);
+    assert_int_equal(bed->reports, 1);
+    assert_false(raft_files_exist(&bed->files, "0000000000000031-0000000000000040"));
+    bed_expect_still_sound(bed, 1, 17);
+}
+
+/* A snapshot from the leader was in place, and the old log, shorter or other, not removed yet. */
+static void test_disk_check__killed_installation_is_finished(void **state)
+{
+    struct check_bed *bed = *state;
+    raft_files_metadata(&bed->files, 5, 4);
+    raft_files_snapshot(&bed->files, 4, 100, true, true);
+    bed_put_closed(bed, 1, 10, 1);
+    bed_put_closed(bed, 11, 30, 2);
+    raft_files_open(&bed->files, NULL, 3);
+    bed->options.watermark = 30;
+    bed_expect_sound(bed, 0, 100);
+    assert_int_equal(bed->reports, 2);
+    assert_false(raft_files_exist(&bed->files, "0000000000000011-0000000000000030"));
+    bed_expect_still_sound(bed, 0, 100);
+
+    bed_put_closed(bed, 1, 120, 2); /* its entry 100 is of term 2, the snapshot's of term 4 */
+    bed_expect_sound(bed, 0, 100);
+    assert_int_equal(bed->reports, 1);
+    bed_expect_still_sound(bed, 0, 100);
+}
+
+/* Libraft would count on from the end of a segment that should have gone. */
+static void test_disk_check__replaced_segment_that_stays_stops_the_node(void **state)
+{
+    struct check_bed *bed = *state;
+    raft_files_metadata(&bed->files, 5, 4);
+    raft_files_snapshot(&bed->files, 4, 100, true, true);
+    char path[128]; /* a folder stands for what can't be removed */
+    (void)snprintf(path, sizeof(path), "%s/0000000000000001-0000000000000010", bed->files.dir);
+    assert_int_equal(mkdir(path, 0700), 0);
+    bed_put_closed(bed, 11, 30, 2);
+    raft_files_open(&bed->files, NULL, 3);
+    for (unsigned start = 0; start < 2; start++) {
+        assert_int_equal(bed_check(bed), STATUS_IO);
+        assert_non_null(strstr(bed->detail.text, "0000000000000001-0000000000000010 must be "
+                                                 "removed before this node can start"));
+    }
+    assert_int_equal(rmdir(path), 0);
+    bed_expect_sound(bed, 0, 100);
+}
+
+/* Its torn tail was to be cut, but then the whole of it has to go, under any name. */
+static void test_disk_check__replaced_segment_with_a_torn_tail_goes_too(void **state)
+{
+    struct check_bed *bed = *state;
+    raft_files_metadata(&bed->files, 5, 4);
+    raft_files_snapshot(&bed->files, 4, 100, true, true);
+    bed_put_closed(bed, 1, 120, 2); /* its entry 100 is of term 2, the snapshot's of term 4 */
+    raft_files_cut(&bed->files, "0000000000000001-0000000000000120",
+                   raft_files_len(&bed->files, "0000000000000001-0000000000000120") - 100);
+    bed_expect_sound(bed, 0, 100);
+    assert_int_equal(bed->reports, 1);
+    bed_expect_still_sound(bed, 0, 100);
+}
+
+static void test_disk_check__entries_that_do_not_reach_the_snapshot_stop_the_node(void **state)
+{
+    struct check_bed *bed = *state;
+    raft_files_metadata(&bed->files, 5, 4);
+    raft_files_snapshot(&bed->files, 4, 100, true, true);
+    bed_put_closed(bed, 1, 10, 1);
+    (void)bed_put_open(bed, 3, 11, 12, 2); /* of which nobody knows the indexes */
+    bed_expect_refused(bed, STATUS_CORRUPT, "open-3");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        DISK_CHECK_TEST(leftovers_of_a_snapshot_are_removed_K9),
+        DISK_CHECK_TEST(killed_truncation_is_undone_or_finished),
+        DISK_CHECK_TEST(killed_installation_is_finished),
+        DISK_CHECK_TEST(replaced_segment_that_stays_stops_the_node),
+        DISK_CHECK_TEST(replaced_segment_with_a_torn_tail_goes_too),
+        DISK_CHECK_TEST(entries_that_do_not_reach_the_snapshot_stop_the_node),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,205 @@
+/* Snapshots that are damaged, and a follower behind a slow link. */
+#include "tests/raft/replica_world.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "raft/replica/replica_internal.h"
+
+#define SNAPSHOT_ENTRIES 300u
+
+struct scene {
+    struct world world;
+    uint64_t origin;
+    uint64_t sequence;
+    unsigned leader;
+    unsigned behind; /* is down, and needs a snapshot */
+};
+
+static struct replica_stats stats_of(const struct scene *scene, unsigned idx)
+{
+    struct replica_stats stats;
+    replica_stats(scene->world.nodes[idx].replica, &stats);
+    return stats;
+}
+
+static const char *problem_of(const struct scene *scene, unsigned idx, enum replica_problem problem)
+{
+    return replica_problem(scene->world.nodes[idx].replica, problem);
+}
+
+/* One entry that takes one of 1,000 long keys. */
+static void write_entry(struct scene *scene)
+{
+    char key[400];
+    memset(key, 'x', sizeof key);
+    (void)snprintf(&key[sizeof key - 4], 4, "%03u", (unsigned)(scene->sequence++ % 1000));
+    struct command take = world_take(scene->origin, scene->sequence, key, "a", 3600000);
+    struct world_call call;
+    world_call(&scene->world, &take, &call);
+    assert_int_equal(call.status, STATUS_OK);
+}
+
+/* Ends when the leader's next snapshot is due. */
+static void scene_init(struct scene *scene, uint64_t seed)
+{
+    *scene = (struct scene){0};
+    world_init(&scene->world, 3, seed);
+    scene->world.snapshot_entries = SNAPSHOT_ENTRIES;
+    world_form(&scene->world, 3);
+    scene->origin = world_open_origin(&scene->world, 7);
+    scene->leader = (unsigned)world_leader(&scene->world);
+    scene->behind = (scene->leader + 1) % 3;
+    world_crash(&scene->world, scene->behind);
+    const struct raft *raft = &scene->world.nodes[scene->leader].replica->raft;
+    while (scene->sequence < 1000 ||
+           raft->commit_index - raft->trail.snapshot.index < raft->legacy.snapshot_threshold) {
+        write_entry(scene);
+        assert_true(scene->sequence < 2000);
+    }
+}
+
+static void test_replica__replaces_its_damaged_snapshot_before_it_sends_one(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 31);
+    world_run(&scene.world, 100);
+    fake_disk_damage_snapshot(scene.world.nodes[scene.leader].disk, 12345);
+    world_boot(&scene.world, scene.behind);
+    assert_true(world_agrees(&scene.world));
+    assert_int_equal(stats_of(&scene, scene.behind).snapshots_rejected, 0);
+    assert_int_equal(stats_of(&scene, scene.leader).snapshots_damaged, 1);
+    assert_non_null(problem_of(&scene, scene.leader, REPLICA_PROBLEM_SNAPSHOT_DAMAGED));
+    world_crash(&scene.world, scene.leader);
+    world_boot(&scene.world, scene.leader);
+    assert_true(world_run_until(&scene.world, world_has_leader, 5000));
+    write_entry(&scene);
+    assert_true(world_agrees(&scene.world));
+    world_deinit(&scene.world);
+}
+
+/* Nothing is committed behind the snapshot, and nothing can be without that follower. */
+static void test_replica__replaces_a_snapshot_without_a_quorum(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 32);
+    struct world_node *leader = &scene.world.nodes[scene.leader];
+    world_crash(&scene.world, (scene.leader + 2) % 3);
+    world_run(&scene.world, 2000);
+    assert_int_equal(fake_disk_snapshot_index(leader->disk), leader->replica->raft.commit_index);
+    fake_disk_damage_snapshot(leader->disk, 777);
+    world_boot(&scene.world, scene.behind);
+    assert_true(world_run_until(&scene.world, world_has_leader, 10000));
+    assert_true(world_agrees(&scene.world));
+    world_deinit(&scene.world);
+}
+
+/* As from a leader that does not verify what it sends. */
+static void test_replica__keeps_its_log_when_it_is_sent_a_damaged_snapshot(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 33);
+    const struct world_node *behind = &scene.world.nodes[scene.behind];
+    raft_index last = fake_disk_last_index(behind->disk);
+    scene.world.damages_chunks = true;
+    world_boot(&scene.world, scene.behind);
+    world_run(&scene.world, 3000);
+    assert_int_equal(behind->fatals, 0);
+    assert_int_equal(fake_disk_last_index(behind->disk), last);
+    assert_int_equal(fake_disk_snapshot_index(behind->disk), 0);
+    assert_true(stats_of(&scene, scene.behind).snapshots_rejected > 0);
+    assert_non_null(problem_of(&scene, scene.behind, REPLICA_PROBLEM_SNAPSHOT_REJECTED));
+    scene.world.damages_chunks = false;
+    assert_true(world_agrees(&scene.world));
+    assert_null(problem_of(&scene, scene.behind, REPLICA_PROBLEM_SNAPSHOT_REJECTED));
+    world_deinit(&scene.world);
+}
+
+static void write_for(struct scene *scene, uint64_t ms)
+{
+    uint64_t end_ns = scene->world.clock.now_ns + ms * WORLD_MS;
+    while (scene->world.clock.now_ns < end_ns) {
+        write_entry(scene);
+        world_run(&scene->world, 10);
+    }
+}
+
+static uint64_t entries_kept(const struct scene *scene)
+{
+    const struct fake_disk *disk = scene->world.nodes[scene->leader].disk;
+    return fake_disk_last_index(disk) - fake_disk_first_index(disk);
+}
+
+/* The transfer takes longer than libraft waits for one, and many snapshots are taken meanwhile. */
+static void test_replica__a_follower_behind_a_slow_link_catches_up_by_one_snapshot(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 34);
+    scene.world.chunk_pause_ms = 5000;
+    world_boot(&scene.world, scene.behind);
+    write_for(&scene, 60000);
+    const struct world_node *nodes = scene.world.nodes;
+    assert_true(nodes[scene.behind].applied_index + 10 > nodes[scene.leader].applied_index);
+    assert_int_equal(nodes[scene.behind].installs, 1);
+    assert_int_equal(stats_of(&scene, scene.leader).snapshots_sent, 1);
+    assert_true(entries_kept(&scene) < 3 * SNAPSHOT_ENTRIES);
+    world_deinit(&scene.world);
+}
+
+static void test_replica__keeps_no_log_for_a_follower_that_is_gone(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 35);
+    scene.world.chunk_pause_ms = 5000;
+    world_boot(&scene.world, scene.behind);
+    write_for(&scene, 15000);
+    assert_true(entries_kept(&scene) > 3 * SNAPSHOT_ENTRIES);
+    world_crash(&scene.world, scene.behind);
+    write_for(&scene, RETENTION_STALL_NS / WORLD_MS + 5000);
+    assert_true(entries_kept(&scene) < 3 * SNAPSHOT_ENTRIES);
+    world_deinit(&scene.world);
+}
+
+/* The bytes are only counted, not written. */
+static void test_replica__keeps_no_more_log_than_its_bound(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 36);
+    struct fsm_adapter *adapter = &scene.world.nodes[scene.leader].replica->adapter;
+    scene.world.chunk_pause_ms = 5000;
+    world_boot(&scene.world, scene.behind);
+    write_for(&scene, 1000);
+    adapter->bytes_applied += RETENTION_LEN_MAX - 2 * 1024 * 1024;
+    write_for(&scene, 14000);
+    assert_true(entries_kept(&scene) > 3 * SNAPSHOT_ENTRIES);
+    assert_null(problem_of(&scene, scene.leader, REPLICA_PROBLEM_FOLLOWER_STRANDED));
+    adapter->bytes_applied += 2 * 1024 * 1024;
+    write_for(&scene, 5000);
+    assert_true(entries_kept(&scene) < 3 * SNAPSHOT_ENTRIES);
+    assert_non_null(problem_of(&scene, scene.leader, REPLICA_PROBLEM_FOLLOWER_STRANDED));
+    world_deinit(&scene.world);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_replica__replaces_its_damaged_snapshot_before_it_sends_one),
+        cmocka_unit_test(test_replica__replaces_a_snapshot_without_a_quorum),
+        cmocka_unit_test(test_replica__keeps_its_log_when_it_is_sent_a_damaged_snapshot),
+        cmocka_unit_test(test_replica__a_follower_behind_a_slow_link_catches_up_by_one_snapshot),
+        cmocka_unit_test(test_replica__keeps_no_log_for_a_follower_that_is_gone),
+        cmocka_unit_test(test_replica__keeps_no_more_log_than_its_bound),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
