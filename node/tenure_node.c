@@ -53,7 +53,7 @@ struct tenure_node {
 
     /* The thread's. */
     struct node *core;
-    struct direct *direct;
+    struct inproc *direct;
     uv_async_t bell;
     char why[LOG_LINE_LEN_MAX + 1]; /* the last error that was logged */
 };
@@ -128,7 +128,7 @@ struct tenure_client *tenure_node_client(struct tenure_node *node,
     struct tenure_options given = options == NULL ? (struct tenure_options){0} : *options;
     struct tenure_client *client = NULL;
     given.socket = node->config.socket;
-    (void)client_create_with(direct_io(node->direct), &given, &client, out_failure);
+    (void)client_create_with(inproc_io(node->direct), &given, &client, out_failure);
     return client;
 }
 
@@ -194,7 +194,7 @@ static struct tenure_node *create(const struct tenure_node_options *options)
 {
     struct tenure_node *node = calloc(1, sizeof *node);
     CHECK(node != NULL);
-    host_exit_begin();
+    exit_hook_begin();
     node->options = *options;
     node->pid = getpid();
     pthread_condattr_t attributes;
@@ -208,13 +208,13 @@ static struct tenure_node *create(const struct tenure_node_options *options)
 static void destroy(struct tenure_node *node)
 {
     if (node->direct != NULL) {
-        direct_destroy(node->direct);
+        inproc_destroy(node->direct);
     }
     (void)pthread_cond_destroy(&node->changed);
     (void)pthread_mutex_destroy(&node->mutex);
     explicit_bzero(&node->config, sizeof node->config); /* it may have a token */
     free(node);
-    host_exit_end();
+    exit_hook_end();
 }
 
 static bool wait_for_start(struct tenure_node *node)
@@ -256,13 +256,13 @@ static void open_ways_in(struct tenure_node *node)
     CHECK(uv_async_init(loop_uv(loop), &node->bell, on_bell) == 0);
     node->bell.data = node;
     loop_add_turn_end(loop, on_turn_end, node);
-    node->direct = direct_create(loop, node->core->api);
+    node->direct = inproc_create(loop, node->core->api);
 }
 
 static void close_ways_in(struct tenure_node *node)
 {
-    direct_end(node->direct, STATUS_NODE_ENDED);
-    direct_detach(node->direct);
+    inproc_end(node->direct, STATUS_NODE_ENDED);
+    inproc_detach(node->direct);
     uv_close((uv_handle_t *)&node->bell, NULL);
 }
 
@@ -290,7 +290,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     bool closing = node->core->phase == NODE_PHASE_CLOSING;
     struct dispatch_view view = {0};
     if (closing) {
-        direct_end(node->direct, STATUS_NODE_ENDED); /* the API is still there */
+        inproc_end(node->direct, STATUS_NODE_ENDED); /* the API is still there */
     } else {
         dispatch_view(node->core->dispatch, &view);
     }
@@ -325,7 +325,7 @@ static void on_stuck(void *ctx, enum node_exit code)
     if (started) {
         enter(node, PHASE_ENDING, code);
         uv_walk(loop_uv(node->core->loop), hang_up, NULL);
-        direct_end(node->direct, STATUS_NODE_FAILED);
+        inproc_end(node->direct, STATUS_NODE_FAILED);
     }
     if (started && !atomic_load(&node->stops) && node->options.on_end != NULL) {
         node->options.on_end(node->options.ctx, TENURE_NODE_END_FAILED);

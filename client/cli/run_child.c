@@ -27,7 +27,7 @@
 
 struct run {
     const struct run_plan *plan;
-    struct guard guard;
+    struct watchdog guard;
     struct terminal terminal;
     sigset_t signals; /* that we hear of by signal_fd */
     int signal_fd;
@@ -98,7 +98,7 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     while (goes_on(&run)) {
         tend(&run);
     }
-    run.lost = guard_end(&run.guard) || run.lost;
+    run.lost = watchdog_end(&run.guard) || run.lost;
     close_gate(&run);
     terminal_close(&run.terminal);
     if (run.signal_fd >= 0) {
@@ -180,21 +180,21 @@ static bool launch(struct run *run)
     char go = 1;
     (void)setpgid(run->leader, run->leader);
     run->until_ns = plan->until_ns(plan->ctx);
-    const struct guard_plan guarded = {.group = run->leader,
-                                       .until_ns = run->until_ns,
-                                       .ahead_ns = ahead_ns_of(plan->ttl_ms),
-                                       .argv = plan->argv,
-                                       .nested = plan->nested,
-                                       .lease = plan->lease};
+    const struct watchdog_plan guarded = {.group = run->leader,
+                                          .until_ns = run->until_ns,
+                                          .ahead_ns = ahead_ns_of(plan->ttl_ms),
+                                          .argv = plan->argv,
+                                          .nested = plan->nested,
+                                          .lease = plan->lease};
     run->lost = run->until_ns == 0;
-    if (run->lost || !guard_start(&run->guard, &guarded)) {
+    if (run->lost || !watchdog_start(&run->guard, &guarded)) {
         close_gate(run);
         return run->lost;
     }
     /* The watch should see each change that the command makes or meets. Meanwhile the lease is
      * renewed, and with a short TTL the guard needs to know. */
     look_at_lease(run);
-    guard_await_watch(&run->guard, look_interval_ms(plan));
+    watchdog_await_watch(&run->guard, look_interval_ms(plan));
     look_at_lease(run);
     if (run->lost) {
         close_gate(run);
@@ -277,7 +277,7 @@ static void tend(struct run *run)
     collect(run);
     look_at_lease(run);
     if (run->ended && tenure_now_ns() >= run->rest_ns) {
-        guard_signal(&run->guard, SIGKILL);
+        watchdog_signal(&run->guard, SIGKILL);
     }
 }
 
@@ -303,10 +303,10 @@ static void pass_signal(struct run *run, int number)
 {
     run->interrupted = run->interrupted || number == SIGINT;
     if (number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT) {
-        guard_signal(&run->guard, number);
-        guard_signal(&run->guard, SIGCONT); /* a stopped one would not hear of it */
+        watchdog_signal(&run->guard, number);
+        watchdog_signal(&run->guard, SIGCONT); /* a stopped one would not hear of it */
     } else if (number == SIGTSTP || number == SIGWINCH) {
-        guard_signal(&run->guard, number);
+        watchdog_signal(&run->guard, number);
     } else if (!run->ended) {
         (void)kill(run->leader, number); /* not collected yet, so the pid is still its own */
     }
@@ -352,13 +352,13 @@ static void note_stop(struct run *run, int signal_number)
     }
     if (wants_terminal && terminal_lend(&run->terminal, run->leader)) {
         run->reads = true;
-        guard_signal(&run->guard, SIGCONT);
+        watchdog_signal(&run->guard, SIGCONT);
         return;
     }
     terminal_take_back(&run->terminal, false);
     if (!stop_ourselves()) { /* there is no shell that could let it go on */
         if (wants_terminal) {
-            guard_signal(&run->guard, SIGHUP); /* as the kernel does to a group like that */
+            watchdog_signal(&run->guard, SIGHUP); /* as the kernel does to a group like that */
         }
         resume(run);
     }
@@ -383,7 +383,7 @@ static void resume(struct run *run)
     if (run->reads) {
         (void)terminal_lend(&run->terminal, run->leader);
     }
-    guard_signal(&run->guard, SIGCONT);
+    watchdog_signal(&run->guard, SIGCONT);
 }
 
 static int look_interval_ms(const struct run_plan *plan)
@@ -397,9 +397,9 @@ static void look_at_lease(struct run *run)
     uint64_t until_ns = run->plan->until_ns(run->plan->ctx);
     if (until_ns == 0) {
         run->lost = run->lost || !run->ended;
-        guard_signal(&run->guard, SIGKILL);
+        watchdog_signal(&run->guard, SIGKILL);
     } else if (until_ns != run->until_ns) {
         run->until_ns = until_ns;
-        guard_extend(&run->guard, until_ns);
+        watchdog_extend(&run->guard, until_ns);
     }
 }

@@ -35,7 +35,7 @@ struct order {
 };
 
 struct watch {
-    struct guard_plan plan;
+    struct watchdog_plan plan;
     int orders_fd; /* -1: nobody is there any more to give any */
     int timer_fd;
     int leader_fd; /* readable when the command has ended; -1: the kernel can't tell */
@@ -46,8 +46,8 @@ struct watch {
     bool acted;
 };
 
-static void give(const struct guard *guard, struct order order);
-__attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan *plan);
+static void give(const struct watchdog *guard, struct order order);
+__attribute__((noreturn)) static void run(int orders_fd, const struct watchdog_plan *plan);
 static void change_name(char *const *argv);
 static bool pin(pid_t group);
 static bool open_files(struct watch *watch);
@@ -57,11 +57,11 @@ static bool obey(struct watch *watch);
 static void look_at_clock(struct watch *watch);
 static void act(struct watch *watch, int signal_number);
 
-bool guard_start(struct guard *guard, const struct guard_plan *plan)
+bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan)
 {
     int ends[2];
     char ready = 0;
-    *guard = (struct guard){.orders_fd = -1};
+    *guard = (struct watchdog){.orders_fd = -1};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return false;
     }
@@ -71,7 +71,7 @@ bool guard_start(struct guard *guard, const struct guard_plan *plan)
     }
     (void)close(ends[1]);
     if (pid > 0 && recv(ends[0], &ready, sizeof ready, 0) == sizeof ready) {
-        *guard = (struct guard){.pid = pid, .orders_fd = ends[0]};
+        *guard = (struct watchdog){.pid = pid, .orders_fd = ends[0]};
         return true;
     }
     (void)close(ends[0]);
@@ -81,22 +81,22 @@ bool guard_start(struct guard *guard, const struct guard_plan *plan)
     return false;
 }
 
-void guard_await_watch(const struct guard *guard, int timeout_ms)
+void watchdog_await_watch(const struct watchdog *guard, int timeout_ms)
 {
     (void)poll(&(struct pollfd){.fd = guard->orders_fd, .events = POLLIN}, 1, timeout_ms);
 }
 
-void guard_extend(const struct guard *guard, uint64_t until_ns)
+void watchdog_extend(const struct watchdog *guard, uint64_t until_ns)
 {
     give(guard, (struct order){.until_ns = until_ns});
 }
 
-void guard_signal(const struct guard *guard, int signal_number)
+void watchdog_signal(const struct watchdog *guard, int signal_number)
 {
     give(guard, (struct order){.signal_number = (uint64_t)signal_number});
 }
 
-bool guard_end(struct guard *guard)
+bool watchdog_end(struct watchdog *guard)
 {
     int status = 0;
     give(guard, (struct order){0});
@@ -104,19 +104,19 @@ bool guard_end(struct guard *guard)
     if (guard->orders_fd >= 0) {
         (void)close(guard->orders_fd);
     }
-    *guard = (struct guard){.orders_fd = -1};
+    *guard = (struct watchdog){.orders_fd = -1};
     return ended && WIFEXITED(status) && WEXITSTATUS(status) == VERDICT_ACTED;
 }
 
 /* To one that is gone: nothing. */
-static void give(const struct guard *guard, struct order order)
+static void give(const struct watchdog *guard, struct order order)
 {
     (void)!send(guard->orders_fd, &order, sizeof order, MSG_NOSIGNAL);
 }
 
 /* --- the process ------------------------------------------------------------------------------ */
 
-__attribute__((noreturn)) static void run(int orders_fd, const struct guard_plan *plan)
+__attribute__((noreturn)) static void run(int orders_fd, const struct watchdog_plan *plan)
 {
     struct watch watch = {.plan = *plan, .orders_fd = orders_fd, .loss_fd = -1};
     sigset_t all;

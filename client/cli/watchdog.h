@@ -21,12 +21,12 @@
 
 #include "client/cli/loss_watch.h"
 
-struct guard {
+struct watchdog {
     pid_t pid; /* a child of ours; 0: there is none */
     int orders_fd;
 };
 
-struct guard_plan {
+struct watchdog_plan {
     pid_t group;       /* of our session, with a leader that was not collected */
     uint64_t until_ns; /* tenure_now_ns; the deadline */
     uint64_t ahead_ns;
@@ -36,19 +36,19 @@ struct guard_plan {
 };
 
 /* When this returns the group is guarded. False: no process or no descriptor was left. */
-bool guard_start(struct guard *guard, const struct guard_plan *plan);
+bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan);
 
 /* Waits until the guard watches the key, but no longer than that. */
-void guard_await_watch(const struct guard *guard, int timeout_ms);
+void watchdog_await_watch(const struct watchdog *guard, int timeout_ms);
 
 /* The lease lasts until then. */
-void guard_extend(const struct guard *guard, uint64_t until_ns);
+void watchdog_extend(const struct watchdog *guard, uint64_t until_ns);
 
 /* Send that signal to the group. */
-void guard_signal(const struct guard *guard, int signal_number);
+void watchdog_signal(const struct watchdog *guard, int signal_number);
 
 /* Kills what is left of the group, ends the guard and collects it. True: the command was told to
  * end, or killed, by the clock or for a loss. */
-bool guard_end(struct guard *guard);
+bool watchdog_end(struct watchdog *guard);
 
 #endif

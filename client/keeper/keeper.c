@@ -31,15 +31,15 @@ void keeper_wake(struct tenure_keeper *keeper)
 }
 
 /* The lock is held, but while the event is handled. */
-static void tell(struct tenure_keeper *keeper, const struct keeping_event *news)
+static void tell(struct tenure_keeper *keeper, const struct lease_set_event *news)
 {
     struct buf id; /* the entry may go meanwhile */
     buf_init(&id, news->kept->id.len);
     buf_append(&id, news->kept->id.base, news->kept->id.len);
     const struct tenure_event event = {
-        .kind = news->state == HOLDING_STATE_SAFE       ? TENURE_EVENT_SAFE
-                : news->state == HOLDING_STATE_JEOPARDY ? TENURE_EVENT_JEOPARDY
-                                                        : TENURE_EVENT_LOST,
+        .kind = news->state == HELD_LEASE_STATE_SAFE       ? TENURE_EVENT_SAFE
+                : news->state == HELD_LEASE_STATE_JEOPARDY ? TENURE_EVENT_JEOPARDY
+                                                           : TENURE_EVENT_LOST,
         .final = news->is_final,
         .verdict = {.ns = (const char *)id.base,
                     .key = (const char *)id.base + news->kept->ns.len + 1,
@@ -66,19 +66,19 @@ static void *run_teller(void *ctx)
     struct tenure_keeper *keeper = ctx;
     keeper_lock_first(keeper);
     while (!keeper->stopping) {
-        struct keeping_event news;
-        if (keeping_news(&keeper->keeping, tenure_now_ns(), &news)) {
+        struct lease_set_event news;
+        if (lease_set_news(&keeper->keeping, tenure_now_ns(), &news)) {
             if (keeper->options.on_event != NULL) {
                 tell(keeper, &news);
             } else if (news.is_final && news.kept->acquires == 0) {
                 /* Nobody will ever drop it. */
                 struct kept *kept =
-                    keeping_drop(&keeper->keeping, news.kept->ns, news.kept->key, news.epoch);
-                keeping_dropped(&keeper->keeping, kept);
+                    lease_set_drop(&keeper->keeping, news.kept->ns, news.kept->key, news.epoch);
+                lease_set_dropped(&keeper->keeping, kept);
             }
             continue;
         }
-        uint64_t at_ns = keeping_news_ns(&keeper->keeping);
+        uint64_t at_ns = lease_set_news_ns(&keeper->keeping);
         keeper_unlock(keeper);
         sleeper_wait(&keeper->teller_sleeper, at_ns);
         keeper_lock_first(keeper);
@@ -116,7 +116,7 @@ static void free_all(struct tenure_keeper *keeper)
     sleeper_deinit(&keeper->renewer_sleeper);
     sleeper_deinit(&keeper->teller_sleeper);
     sleeper_deinit(&keeper->watcher_sleeper);
-    keeping_deinit(&keeper->keeping);
+    lease_set_deinit(&keeper->keeping);
     (void)pthread_cond_destroy(&keeper->changed);
     (void)pthread_mutex_destroy(&keeper->lock);
     (void)pthread_mutex_destroy(&keeper->gate);
@@ -250,9 +250,9 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     (void)pthread_mutex_init(&keeper->gate, NULL);
     (void)pthread_mutex_init(&keeper->door, NULL);
     init_condition(&keeper->changed);
-    keeping_init(&keeper->keeping);
+    lease_set_init(&keeper->keeping);
     keeper->threads = KEEPER_THREADS;
-    keeper->due = calloc(KEEPING_BATCH_MAX, sizeof *keeper->due);
+    keeper->due = calloc(LEASE_SET_BATCH_MAX, sizeof *keeper->due);
     CHECK(keeper->due != NULL);
     bool files = sleeper_init(&keeper->renewer_sleeper);
     files = sleeper_init(&keeper->teller_sleeper) && files;
@@ -344,8 +344,8 @@ static bool *make_reserved(const struct tenure_call *call)
 static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_call *call)
 {
     for (size_t i = 0; i < call->item_count; i++) {
-        if (keeping_admission(&keeper->keeping, keeper_space(keeper, call->ns),
-                              key_of(&call->items[i])) == KEEPING_ADMISSION_WAIT) {
+        if (lease_set_admission(&keeper->keeping, keeper_space(keeper, call->ns),
+                                key_of(&call->items[i])) == LEASE_SET_ADMISSION_WAIT) {
             return true;
         }
     }
@@ -363,15 +363,15 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
         waits = any_waits(keeper, call);
     }
     for (size_t i = 0; !waits && i < call->item_count; i++) {
-        const struct keeping_wish wish = {.ns = keeper_space(keeper, call->ns),
-                                          .key = key_of(&call->items[i]),
-                                          .sent_ns = tenure_now_ns(),
-                                          .ttl_ms = call->ttl_ms};
-        out_reserved[i] =
-            keeping_admission(&keeper->keeping, wish.ns, wish.key) == KEEPING_ADMISSION_RESERVED;
+        const struct lease_set_wish wish = {.ns = keeper_space(keeper, call->ns),
+                                            .key = key_of(&call->items[i]),
+                                            .sent_ns = tenure_now_ns(),
+                                            .ttl_ms = call->ttl_ms};
+        out_reserved[i] = lease_set_admission(&keeper->keeping, wish.ns, wish.key) ==
+                          LEASE_SET_ADMISSION_RESERVED;
         if (!out_reserved[i]) {
             parts[i].sent_ns = wish.sent_ns;
-            parts[i].kept = keeping_acquire(&keeper->keeping, &wish, &parts[i].number);
+            parts[i].kept = lease_set_acquire(&keeper->keeping, &wish, &parts[i].number);
         }
     }
     keeper_unlock(keeper);
@@ -393,22 +393,23 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
     for (size_t i = 0; i < call->item_count; i++) {
         const struct tenure_item *item = &call->items[i];
         struct outcome outcome;
-        struct holding_answer answer;
+        struct held_lease_answer answer;
         if (parts[i].kept == NULL) {
             continue;
         }
         if (reply == NULL) {
-            keeping_not_acquired(&keeper->keeping, parts[i].kept, parts[i].number, unknown, now_ns);
+            lease_set_not_acquired(&keeper->keeping, parts[i].kept, parts[i].number, unknown,
+                                   now_ns);
             continue;
         }
-        belief_of(&reply->outcomes[i], parts[i].sent_ns, call->ttl_ms, &outcome, &answer);
+        outcome_map_of(&reply->outcomes[i], parts[i].sent_ns, call->ttl_ms, &outcome, &answer);
         answer.number = parts[i].number;
         answer.owner = owner;
-        const struct keeping_attached attached = {
+        const struct lease_set_attached attached = {
             .meta = optional_bytes(item->meta, item->meta_len),
             .identity = optional_bytes(item->identity, item->identity_len),
         };
-        keeping_acquired(&keeper->keeping, parts[i].kept, &answer, &attached, now_ns);
+        lease_set_acquired(&keeper->keeping, parts[i].kept, &answer, &attached, now_ns);
     }
     if (!keeper->watches) {
         sleeper_wake(&keeper->watcher_sleeper);
@@ -444,7 +445,7 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
                                              .call = &rest,
                                              .reserved = reserved,
                                              .refusal = TENURE_OUTCOME_TEARDOWN};
-        error = partial_ask(&partial, out_reply, out_failure);
+        error = partial_call_ask(&partial, out_reply, out_failure);
         finish(keeper, call, parts, error == TENURE_ERROR_NONE ? *out_reply : NULL,
                error == TENURE_ERROR_UNKNOWN);
     } else {
@@ -484,9 +485,9 @@ uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, co
     }
     keeper_lock(keeper);
     const struct kept *kept =
-        keeping_find(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
-    bool holds = kept != NULL && keeping_believes(kept, tenure_now_ns());
-    uint64_t until_ns = holds ? holding_until_ns(&kept->holding) : 0;
+        lease_set_find(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
+    bool holds = kept != NULL && lease_set_believes(kept, tenure_now_ns());
+    uint64_t until_ns = holds ? held_lease_until_ns(&kept->holding) : 0;
     keeper_unlock(keeper);
     return until_ns;
 }
@@ -498,15 +499,15 @@ bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdic
         return false;
     }
     keeper_lock(keeper);
-    struct kept *kept = keeping_drop(&keeper->keeping, slice_text(verdict->ns),
-                                     slice_text(verdict->key), verdict->epoch);
+    struct kept *kept = lease_set_drop(&keeper->keeping, slice_text(verdict->ns),
+                                       slice_text(verdict->key), verdict->epoch);
     keeper_unlock(keeper);
     if (kept == NULL) {
         return false;
     }
     drop(ctx);
     keeper_lock(keeper);
-    keeping_dropped(&keeper->keeping, kept);
+    lease_set_dropped(&keeper->keeping, kept);
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     return true;

@@ -21,7 +21,7 @@ struct release_call {
 static bool any_busy(const struct release_call *run)
 {
     for (size_t i = 0; i < run->call->item_count; i++) {
-        if (keeping_busy(&run->keeper->keeping, run->releases[i].ns, run->releases[i].key)) {
+        if (lease_set_busy(&run->keeper->keeping, run->releases[i].ns, run->releases[i].key)) {
             return true;
         }
     }
@@ -66,7 +66,7 @@ static enum tenure_error send_releases(struct release_call *run, struct tenure_r
                                          .call = &rest,
                                          .reserved = run->skipped,
                                          .refusal = TENURE_OUTCOME_NOT_OWNER};
-    return partial_ask(&partial, out_reply, out_failure);
+    return partial_call_ask(&partial, out_reply, out_failure);
 }
 
 /* Releases once more what the reply has named under a token that we had not heard of, and puts the
@@ -76,8 +76,8 @@ static void resend_retargeted(struct release_call *run, struct tenure_reply *rep
     bool any = false;
     for (size_t i = 0; i < run->call->item_count; i++) {
         struct outcome outcome;
-        struct holding_answer answer;
-        belief_of(&reply->outcomes[i], 0, 0, &outcome, &answer);
+        struct held_lease_answer answer;
+        outcome_map_of(&reply->outcomes[i], 0, 0, &outcome, &answer);
         run->skipped[i] = !release_retarget(&run->releases[i], &outcome);
         any = any || !run->skipped[i];
     }
@@ -88,7 +88,7 @@ static void resend_retargeted(struct release_call *run, struct tenure_reply *rep
     enum tenure_error error = send_releases(run, &second, NULL);
     for (size_t i = 0; i < run->call->item_count; i++) {
         if (!run->skipped[i]) {
-            struct tenure_outcome *outcome = answer_outcome(reply, i);
+            struct tenure_outcome *outcome = reply_outcome(reply, i);
             const char *key = outcome->key;
             outcome->kind = TENURE_OUTCOME_UNKNOWN;
             *outcome = error == TENURE_ERROR_NONE ? second->outcomes[i] : *outcome;
@@ -110,13 +110,13 @@ static void end_releases(struct release_call *run, enum tenure_error error,
     for (size_t i = 0; i < run->call->item_count; i++) {
         const struct release *release = &run->releases[i];
         struct outcome outcome = {.kind = OUTCOME_KIND_UNKNOWN};
-        struct holding_answer answer = {.outcome = &outcome};
+        struct held_lease_answer answer = {.outcome = &outcome};
         if (error == TENURE_ERROR_NONE) {
-            belief_of(&reply->outcomes[i], 0, 0, &outcome, &answer);
+            outcome_map_of(&reply->outcomes[i], 0, 0, &outcome, &answer);
         }
         bool stale = outcome.kind == OUTCOME_KIND_STALE;
         if (stale && !release->named) { /* the caller has asked about no token */
-            answer_outcome(reply, i)->kind = TENURE_OUTCOME_NOT_OWNER;
+            reply_outcome(reply, i)->kind = TENURE_OUTCOME_NOT_OWNER;
         }
         while (waits && !stale && release->kept != NULL && release->kept->renewal != 0) {
             waits = keeper_wait(keeper, &run->time);

@@ -55,7 +55,8 @@ static uint64_t call_ms(uint64_t ttl_ms)
     return min_u64(max_u64(ttl_ms / CALLS_TTL, DEADLINE_MS_MIN), TENURE_DEADLINE_MS_DEFAULT);
 }
 
-static void add_call(struct pass *pass, enum proto_method method, const struct keeping_batch *batch)
+static void add_call(struct pass *pass, enum proto_method method,
+                     const struct lease_set_batch *batch)
 {
     const struct pipeline_call call = {
         .method = method,
@@ -82,13 +83,13 @@ static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
 static bool gather_renewal(struct pass *pass)
 {
     struct tenure_keeper *keeper = pass->keeper;
-    struct keeping_batch batch = {.kept = keeper->due + pass->count, .joins = pass->count > 0};
+    struct lease_set_batch batch = {.kept = keeper->due + pass->count, .joins = pass->count > 0};
     unsigned more = 0;
     do {
         unsigned gathered = pass->count + batch.count;
         unsigned room =
-            (unsigned)min_u64(SLICE_COUNT - gathered % SLICE_COUNT, KEEPING_BATCH_MAX - gathered);
-        more = keeping_due(&keeper->keeping, tenure_now_ns(), room, &batch);
+            (unsigned)min_u64(SLICE_COUNT - gathered % SLICE_COUNT, LEASE_SET_BATCH_MAX - gathered);
+        more = lease_set_due(&keeper->keeping, tenure_now_ns(), room, &batch);
         for (unsigned i = batch.count - more; i < batch.count; i++) {
             add_item(pass, batch.kept[i], batch.kept[i]->token, batch.reestablish);
         }
@@ -99,16 +100,16 @@ static bool gather_renewal(struct pass *pass)
     if (batch.count > 0) {
         add_call(pass, PROTO_METHOD_RENEW, &batch);
     }
-    return batch.count > 0 && pass->len < KEEPING_BATCH_LEN_MAX;
+    return batch.count > 0 && pass->len < LEASE_SET_BATCH_LEN_MAX;
 }
 
 /* Adds one call for what came too late. The lock is held. False: nothing more did, or fits. */
 static bool gather_release(struct pass *pass)
 {
-    struct keeping_batch batch = {.kept = pass->keeper->due + pass->count};
-    if (pass->count < KEEPING_BATCH_MAX) {
+    struct lease_set_batch batch = {.kept = pass->keeper->due + pass->count};
+    if (pass->count < LEASE_SET_BATCH_MAX) {
         batch.count =
-            keeping_late(&pass->keeper->keeping, batch.kept, KEEPING_BATCH_MAX - pass->count);
+            lease_set_late(&pass->keeper->keeping, batch.kept, LEASE_SET_BATCH_MAX - pass->count);
     }
     if (batch.count == 0) {
         return false;
@@ -152,26 +153,27 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock_first(keeper);
     uint64_t began_ns = tenure_now_ns();
-    uint64_t news_ns = keeping_news_ns(&keeper->keeping);
+    uint64_t news_ns = lease_set_news_ns(&keeper->keeping);
     for (size_t i = 0; i < done->call.item_count; i++) {
         if (i > 0 && i % SLICE_COUNT == 0) {
             end_slice(keeper, began_ns);
         }
         if (done->method == PROTO_METHOD_RELEASE) {
-            keeping_late_ended(&keeper->keeping, leases[i]);
+            lease_set_late_ended(&keeper->keeping, leases[i]);
         } else if (error != TENURE_ERROR_NONE) {
-            keeping_not_renewed(&keeper->keeping, leases[i], error == TENURE_ERROR_UNKNOWN,
-                                tenure_now_ns());
+            lease_set_not_renewed(&keeper->keeping, leases[i], error == TENURE_ERROR_UNKNOWN,
+                                  tenure_now_ns());
         } else {
             struct outcome outcome;
-            struct holding_answer answer;
-            belief_of(&reply->outcomes[i], pass->called_ns, done->call.ttl_ms, &outcome, &answer);
+            struct held_lease_answer answer;
+            outcome_map_of(&reply->outcomes[i], pass->called_ns, done->call.ttl_ms, &outcome,
+                           &answer);
             answer.number = leases[i]->renewal;
             answer.owner = owner;
-            keeping_renewed(&keeper->keeping, leases[i], &answer, tenure_now_ns());
+            lease_set_renewed(&keeper->keeping, leases[i], &answer, tenure_now_ns());
         }
     }
-    bool sooner = keeping_news_ns(&keeper->keeping) < max_u64(news_ns, 1);
+    bool sooner = lease_set_news_ns(&keeper->keeping) < max_u64(news_ns, 1);
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     if (sooner) {
@@ -183,9 +185,10 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
 static bool run_pass(struct tenure_keeper *keeper)
 {
     struct pass pass = {.keeper = keeper, .called_ns = tenure_now_ns()};
-    buf_init(&pass.calls, KEEPING_BATCH_MAX * sizeof(struct pipeline_call));
-    buf_init(&pass.items, KEEPING_BATCH_MAX * sizeof(struct tenure_item));
-    buf_init(&pass.attached, 2 * KEEPING_BATCH_LEN_MAX); /* the last call may have as much again */
+    buf_init(&pass.calls, LEASE_SET_BATCH_MAX * sizeof(struct pipeline_call));
+    buf_init(&pass.items, LEASE_SET_BATCH_MAX * sizeof(struct tenure_item));
+    buf_init(&pass.attached,
+             2 * LEASE_SET_BATCH_LEN_MAX); /* the last call may have as much again */
     while (gather_renewal(&pass)) {
     }
     while (gather_release(&pass)) {
@@ -210,7 +213,7 @@ void keeper_renew(struct tenure_keeper *keeper)
         if (run_pass(keeper)) {
             continue;
         }
-        uint64_t at_ns = keeping_due_ns(&keeper->keeping);
+        uint64_t at_ns = lease_set_due_ns(&keeper->keeping);
         keeper_unlock(keeper);
         sleeper_wait(&keeper->renewer_sleeper, at_ns);
         keeper_lock_first(keeper);

@@ -3,8 +3,8 @@
 
 #include "fsm/base/units.h"
 
-void belief_of(const struct tenure_outcome *given, uint64_t called_ns, uint64_t ttl_ms,
-               struct outcome *out_outcome, struct holding_answer *out_answer)
+void outcome_map_of(const struct tenure_outcome *given, uint64_t called_ns, uint64_t ttl_ms,
+                    struct outcome *out_outcome, struct held_lease_answer *out_answer)
 {
     uint64_t ttl_ns = ms_to_ns(ttl_ms);
     *out_outcome = (struct outcome){
@@ -18,7 +18,7 @@ void belief_of(const struct tenure_outcome *given, uint64_t called_ns, uint64_t 
     if (given->holder.owner != NULL) {
         out_outcome->holder.owner = slice_text(given->holder.owner);
     }
-    *out_answer = (struct holding_answer){
+    *out_answer = (struct held_lease_answer){
         .sent_ns = given->deadline_ns != 0 ? given->deadline_ns + ttl_ns / 100 - ttl_ns : called_ns,
         .ttl_ms = ttl_ms,
         .outcome = out_outcome,

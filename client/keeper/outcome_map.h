@@ -9,7 +9,7 @@
 /* *out_answer has all but who asked and under which number. The outcome's deadline tells when its
  * request was sent; where there is none the beginning of the call, `called_ns`, is early enough.
  * Both borrow from the outcome. */
-void belief_of(const struct tenure_outcome *given, uint64_t called_ns, uint64_t ttl_ms,
-               struct outcome *out_outcome, struct holding_answer *out_answer);
+void outcome_map_of(const struct tenure_outcome *given, uint64_t called_ns, uint64_t ttl_ms,
+                    struct outcome *out_outcome, struct held_lease_answer *out_answer);
 
 #endif

@@ -59,8 +59,9 @@ static struct tenure_reply *join(const struct partial_call *partial,
     return reply;
 }
 
-enum tenure_error partial_ask(const struct partial_call *partial, struct tenure_reply **out_reply,
-                              struct tenure_failure *out_failure)
+enum tenure_error partial_call_ask(const struct partial_call *partial,
+                                   struct tenure_reply **out_reply,
+                                   struct tenure_failure *out_failure)
 {
     const struct tenure_call *call = partial->call;
     struct tenure_item *items = calloc(call->item_count + 1, sizeof *items);

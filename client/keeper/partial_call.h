@@ -20,7 +20,8 @@ struct partial_call {
 };
 
 /* As `ask`. Where all keys are reserved nobody is asked. */
-enum tenure_error partial_ask(const struct partial_call *partial, struct tenure_reply **out_reply,
-                              struct tenure_failure *out_failure);
+enum tenure_error partial_call_ask(const struct partial_call *partial,
+                                   struct tenure_reply **out_reply,
+                                   struct tenure_failure *out_failure);
 
 #endif

@@ -32,7 +32,7 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     }
     keeper_lock(keeper);
     struct kept *kept =
-        keeping_ask_idle(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
+        lease_set_ask_idle(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
     keeper_unlock(keeper);
     if (kept == NULL) {
         return NULL;
@@ -42,9 +42,9 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     keeper_lock(keeper);
     if (reservation != NULL) {
         *reservation = (struct tenure_reservation){.keeper = keeper, .kept = kept};
-        keeping_reserve(&keeper->keeping, kept);
+        lease_set_reserve(&keeper->keeping, kept);
     } else {
-        keeping_unreserve(&keeper->keeping, kept);
+        lease_set_unreserve(&keeper->keeping, kept);
     }
     unlock_changed(keeper);
     return reservation;
@@ -58,13 +58,13 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
     }
     struct slice space = keeper_space(keeper, ns);
     keeper_lock(keeper);
-    const struct kept *kept = keeping_find(&keeper->keeping, space, slice_text(key));
+    const struct kept *kept = lease_set_find(&keeper->keeping, space, slice_text(key));
     while (kept != NULL && kept->mark == KEPT_MARK_ASKED) {
         (void)pthread_cond_wait(&keeper->changed, &keeper->lock);
-        kept = keeping_find(&keeper->keeping, space, slice_text(key));
+        kept = lease_set_find(&keeper->keeping, space, slice_text(key));
     }
     bool reusable =
-        kept != NULL && kept->mark == KEPT_MARK_NONE && keeping_believes(kept, tenure_now_ns());
+        kept != NULL && kept->mark == KEPT_MARK_NONE && lease_set_believes(kept, tenure_now_ns());
     keeper_unlock(keeper);
     return reusable;
 }
@@ -76,7 +76,7 @@ void tenure_reservation_end(struct tenure_reservation *reservation)
     }
     struct tenure_keeper *keeper = reservation->keeper;
     keeper_lock(keeper);
-    keeping_unreserve(&keeper->keeping, reservation->kept);
+    lease_set_unreserve(&keeper->keeping, reservation->kept);
     unlock_changed(keeper);
     free(reservation);
 }
@@ -95,12 +95,12 @@ static bool begin_claim(struct tenure_reservation *reservation, const struct kee
     struct tenure_keeper *keeper = reservation->keeper;
     const struct kept *kept = reservation->kept;
     keeper_lock(keeper);
-    bool busy = keeping_busy(&keeper->keeping, kept->ns, kept->key);
+    bool busy = lease_set_busy(&keeper->keeping, kept->ns, kept->key);
     while (busy && keeper_wait(keeper, time)) {
-        busy = keeping_busy(&keeper->keeping, kept->ns, kept->key);
+        busy = lease_set_busy(&keeper->keeping, kept->ns, kept->key);
     }
     if (!busy) {
-        (void)keeping_release(&keeper->keeping, kept->ns, kept->key);
+        (void)lease_set_release(&keeper->keeping, kept->ns, kept->key);
     }
     keeper_unlock(keeper);
     return !busy;
@@ -113,13 +113,13 @@ static void end_claim(struct tenure_reservation *reservation, uint64_t called_ns
     struct tenure_keeper *keeper = reservation->keeper;
     struct outcome outcome = {.kind = error == TENURE_ERROR_UNKNOWN ? OUTCOME_KIND_UNKNOWN
                                                                     : OUTCOME_KIND_UNAVAILABLE};
-    struct holding_answer answer = {.sent_ns = called_ns, .ttl_ms = ttl_ms, .outcome = &outcome};
+    struct held_lease_answer answer = {.sent_ns = called_ns, .ttl_ms = ttl_ms, .outcome = &outcome};
     if (error == TENURE_ERROR_NONE) {
-        belief_of(&reply->outcomes[0], called_ns, ttl_ms, &outcome, &answer);
+        outcome_map_of(&reply->outcomes[0], called_ns, ttl_ms, &outcome, &answer);
     }
     answer.owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock(keeper);
-    keeping_claimed(&keeper->keeping, reservation->kept, &answer, tenure_now_ns());
+    lease_set_claimed(&keeper->keeping, reservation->kept, &answer, tenure_now_ns());
     unlock_changed(keeper);
     keeper_wake(keeper);
 }

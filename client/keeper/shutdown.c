@@ -134,8 +134,8 @@ static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
         if (kept == NULL) {
             continue;
         }
-        if (call == NULL || call->item_count == KEEPING_BATCH_MAX || len > KEEPING_BATCH_LEN_MAX ||
-            !slice_equal(slice_text(call->ns), kept->ns)) {
+        if (call == NULL || call->item_count == LEASE_SET_BATCH_MAX ||
+            len > LEASE_SET_BATCH_LEN_MAX || !slice_equal(slice_text(call->ns), kept->ns)) {
             releases->calls[call_count] =
                 (struct pipeline_call){.method = PROTO_METHOD_RELEASE,
                                        .call = {.ns = (const char *)kept->ns.base,
@@ -183,7 +183,7 @@ static void release_all(struct ending *ending, struct kept **leases, size_t coun
 /* --- all of it -------------------------------------------------------------------------------- */
 
 /* What is held now, in the order of namespaces. The lock is held. */
-static struct kept **list_held(const struct keeping *keeping, size_t *out_count)
+static struct kept **list_held(const struct lease_set *keeping, size_t *out_count)
 {
     struct kept **leases = calloc(keeping->all.count + 1, sizeof(struct kept *));
     CHECK(leases != NULL);
@@ -191,7 +191,7 @@ static struct kept **list_held(const struct keeping *keeping, size_t *out_count)
     uint64_t now_ns = tenure_now_ns();
     for (struct tree_node *node = tree_first(&keeping->all); node != NULL; node = tree_next(node)) {
         struct kept *kept = CONTAINER_OF(node, struct kept, node);
-        if (keeping_believes(kept, now_ns)) {
+        if (lease_set_believes(kept, now_ns)) {
             leases[count++] = kept;
         }
     }

@@ -108,7 +108,7 @@ static enum claim_step step_after_nonce(struct marker_claim *claim,
 
 static enum claim_step step_after(struct marker_claim *claim, struct tenure_reply *reply)
 {
-    struct tenure_outcome *outcome = answer_outcome(reply, 0);
+    struct tenure_outcome *outcome = reply_outcome(reply, 0);
     bool was_unknown = claim->unknown;
     claim->unknown = false;
     if (claim->swaps) {

@@ -9,35 +9,35 @@
 #define EARLY_PARTS  100u /* a hundredth of the TTL is given up: clocks may differ by that much */
 #define RENEWALS_TTL 3u   /* two may fail before the lease is in danger */
 
-static bool is_held(const struct holding *holding);
+static bool is_held(const struct held_lease *holding);
 static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms);
-static uint64_t renewal_after(const struct holding *holding, uint64_t after_ns);
-static void close_open(struct holding *holding, uint64_t number, bool answered);
-static void overtake(struct holding *holding, const struct holding_answer *answer);
-static void extend(struct holding *holding, const struct holding_answer *answer);
-static void refuse(struct holding *holding, const struct holding_answer *answer);
-static void lose(struct holding *holding);
-static void fail(struct holding *holding);
+static uint64_t renewal_after(const struct held_lease *holding, uint64_t after_ns);
+static void close_open(struct held_lease *holding, uint64_t number, bool answered);
+static void overtake(struct held_lease *holding, const struct held_lease_answer *answer);
+static void extend(struct held_lease *holding, const struct held_lease_answer *answer);
+static void refuse(struct held_lease *holding, const struct held_lease_answer *answer);
+static void lose(struct held_lease *holding);
+static void fail(struct held_lease *holding);
 
-bool holding_is_later(struct position a, struct position b)
+bool held_lease_is_later(struct position a, struct position b)
 {
     return a.index != b.index ? a.index > b.index : a.place > b.place;
 }
 
-void holding_init(struct holding *holding)
+void held_lease_init(struct held_lease *holding)
 {
-    *holding = (struct holding){.state = HOLDING_STATE_NONE, .told = HOLDING_STATE_NONE};
+    *holding = (struct held_lease){.state = HELD_LEASE_STATE_NONE, .told = HELD_LEASE_STATE_NONE};
 }
 
-uint64_t holding_ask(struct holding *holding, uint64_t sent_ns, uint64_t ttl_ms)
+uint64_t held_lease_ask(struct held_lease *holding, uint64_t sent_ns, uint64_t ttl_ms)
 {
-    struct holding_open asked = {
+    struct held_lease_open asked = {
         .number = ++holding->asked,
         .until_ns = believed_until(sent_ns, ttl_ms),
     };
-    if (holding->open_count == HOLDING_OPEN_MAX) {
+    if (holding->open_count == HELD_LEASE_OPEN_MAX) {
         /* The two oldest become one that ends when the later one does, at the earlier deadline. */
-        struct holding_open *first = &holding->open[0];
+        struct held_lease_open *first = &holding->open[0];
         first[1].until_ns = min_u64(first[0].until_ns, first[1].until_ns);
         holding->open_count--;
         memmove(first, first + 1, holding->open_count * sizeof *first);
@@ -46,15 +46,15 @@ uint64_t holding_ask(struct holding *holding, uint64_t sent_ns, uint64_t ttl_ms)
     return asked.number;
 }
 
-void holding_answered(struct holding *holding, const struct holding_answer *answer)
+void held_lease_answered(struct held_lease *holding, const struct held_lease_answer *answer)
 {
     enum outcome_kind kind = answer->outcome->kind;
     if (kind == OUTCOME_KIND_UNKNOWN) {
-        holding_unknown(holding, answer->number);
+        held_lease_unknown(holding, answer->number);
         return;
     }
     if (kind == OUTCOME_KIND_UNAVAILABLE) {
-        holding_not_done(holding, answer->number);
+        held_lease_not_done(holding, answer->number);
         return;
     }
     bool extends = kind == OUTCOME_KIND_GRANTED || kind == OUTCOME_KIND_RENEWED ||
@@ -63,7 +63,7 @@ void holding_answered(struct holding *holding, const struct holding_answer *answ
     /* In one log what is asked later is done later, so there this only settles the order of writes
      * that were under way together. A lower position of a later one is in a log that began anew. */
     bool newest =
-        answer->number > holding->heard || holding_is_later(answer->position, holding->position);
+        answer->number > holding->heard || held_lease_is_later(answer->position, holding->position);
     if (answer->number <= holding->let_go || !newest) {
         overtake(holding, answer);
         return;
@@ -77,7 +77,7 @@ void holding_answered(struct holding *holding, const struct holding_answer *answ
     }
 }
 
-void holding_unknown(struct holding *holding, uint64_t number)
+void held_lease_unknown(struct held_lease *holding, uint64_t number)
 {
     for (unsigned i = 0; i < holding->open_count; i++) {
         if (holding->open[i].number == number) {
@@ -87,23 +87,23 @@ void holding_unknown(struct holding *holding, uint64_t number)
     fail(holding);
 }
 
-void holding_not_done(struct holding *holding, uint64_t number)
+void held_lease_not_done(struct held_lease *holding, uint64_t number)
 {
     close_open(holding, number, false);
     fail(holding);
 }
 
-void holding_let_go(struct holding *holding)
+void held_lease_let_go(struct held_lease *holding)
 {
-    holding->state = HOLDING_STATE_NONE;
-    holding->told = HOLDING_STATE_NONE;
+    holding->state = HELD_LEASE_STATE_NONE;
+    holding->told = HELD_LEASE_STATE_NONE;
     holding->token = 0;
     holding->told_token = 0;
     holding->lost_token = 0;
     holding->let_go = holding->asked;
 }
 
-uint64_t holding_until_ns(const struct holding *holding)
+uint64_t held_lease_until_ns(const struct held_lease *holding)
 {
     if (!is_held(holding)) {
         return 0;
@@ -115,49 +115,49 @@ uint64_t holding_until_ns(const struct holding *holding)
     return until_ns;
 }
 
-bool holding_believes(const struct holding *holding, uint64_t now_ns)
+bool held_lease_believes(const struct held_lease *holding, uint64_t now_ns)
 {
-    return now_ns < holding_until_ns(holding);
+    return now_ns < held_lease_until_ns(holding);
 }
 
-void holding_expire(struct holding *holding, uint64_t now_ns)
+void held_lease_expire(struct held_lease *holding, uint64_t now_ns)
 {
-    if (is_held(holding) && !holding_believes(holding, now_ns)) {
+    if (is_held(holding) && !held_lease_believes(holding, now_ns)) {
         lose(holding);
     }
 }
 
-uint64_t holding_renew_ns(const struct holding *holding, uint64_t now_ns)
+uint64_t held_lease_renew_ns(const struct held_lease *holding, uint64_t now_ns)
 {
-    if (holding->state == HOLDING_STATE_NONE || holding->is_final) {
+    if (holding->state == HELD_LEASE_STATE_NONE || holding->is_final) {
         return UINT64_MAX;
     }
     return now_ns < holding->renew_ns ? holding->renew_ns : renewal_after(holding, now_ns);
 }
 
-bool holding_has_news(const struct holding *holding)
+bool held_lease_has_news(const struct held_lease *holding)
 {
     return holding->lost_token != 0 || holding->state != holding->told ||
            holding->token != holding->told_token;
 }
 
-bool holding_news(struct holding *holding, uint64_t now_ns, enum holding_state *out_state)
+bool held_lease_news(struct held_lease *holding, uint64_t now_ns, enum held_lease_state *out_state)
 {
-    holding_expire(holding, now_ns);
-    if (!holding_has_news(holding)) {
+    held_lease_expire(holding, now_ns);
+    if (!held_lease_has_news(holding)) {
         return false;
     }
     bool lost = holding->lost_token != 0;
-    holding->told = lost ? HOLDING_STATE_LOST : holding->state;
+    holding->told = lost ? HELD_LEASE_STATE_LOST : holding->state;
     holding->told_token = lost ? holding->lost_token : holding->token;
     holding->lost_token = 0;
     *out_state = holding->told;
     return true;
 }
 
-static bool is_held(const struct holding *holding)
+static bool is_held(const struct held_lease *holding)
 {
-    return holding->state == HOLDING_STATE_SAFE || holding->state == HOLDING_STATE_JEOPARDY;
+    return holding->state == HELD_LEASE_STATE_SAFE || holding->state == HELD_LEASE_STATE_JEOPARDY;
 }
 
 static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms)
@@ -167,7 +167,7 @@ static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms)
 }
 
 /* The first moment of the schedule behind `after_ns`, which is not before the last one. */
-static uint64_t renewal_after(const struct holding *holding, uint64_t after_ns)
+static uint64_t renewal_after(const struct held_lease *holding, uint64_t after_ns)
 {
     uint64_t period_ns = ms_to_ns(holding->ttl_ms) / RENEWALS_TTL;
     uint64_t periods = sub_or_zero_u64(after_ns, holding->renew_ns) / period_ns + 1;
@@ -176,11 +176,11 @@ static uint64_t renewal_after(const struct holding *holding, uint64_t after_ns)
 
 /* An answer ends its own write, and what ended UNKNOWN before that was asked: the node holds back
  * what an owner asks until such a write is settled, so this answer has seen all of it. */
-static void close_open(struct holding *holding, uint64_t number, bool answered)
+static void close_open(struct held_lease *holding, uint64_t number, bool answered)
 {
     unsigned kept = 0;
     for (unsigned i = 0; i < holding->open_count; i++) {
-        const struct holding_open *open = &holding->open[i];
+        const struct held_lease_open *open = &holding->open[i];
         bool over =
             open->number == number || (answered && open->ended != 0 && open->ended < number);
         if (!over) {
@@ -191,37 +191,37 @@ static void close_open(struct holding *holding, uint64_t number, bool answered)
 }
 
 /* Something newer was heard. Whoever is granted it by that answer has to hear that it is over. */
-static void overtake(struct holding *holding, const struct holding_answer *answer)
+static void overtake(struct held_lease *holding, const struct held_lease_answer *answer)
 {
     if (answer->outcome->kind != OUTCOME_KIND_GRANTED || answer->number <= holding->let_go) {
         return;
     }
-    if (holding->state == HOLDING_STATE_NONE) {
-        holding->state = HOLDING_STATE_LOST;
+    if (holding->state == HELD_LEASE_STATE_NONE) {
+        holding->state = HELD_LEASE_STATE_LOST;
         holding->is_final = true;
         holding->token = answer->outcome->token;
-    } else if (is_held(holding) && holding->told == HOLDING_STATE_LOST) {
-        holding->told = HOLDING_STATE_NONE; /* he thinks that he has it again */
+    } else if (is_held(holding) && holding->told == HELD_LEASE_STATE_LOST) {
+        holding->told = HELD_LEASE_STATE_NONE; /* he thinks that he has it again */
     }
 }
 
-static void extend(struct holding *holding, const struct holding_answer *answer)
+static void extend(struct held_lease *holding, const struct held_lease_answer *answer)
 {
     bool granted = answer->outcome->kind == OUTCOME_KIND_GRANTED;
     bool same = answer->outcome->kind == OUTCOME_KIND_RENEWED &&
                 answer->outcome->token == holding->token && !holding->is_final;
-    if (!granted && holding->state == HOLDING_STATE_LOST && !same) {
+    if (!granted && holding->state == HELD_LEASE_STATE_LOST && !same) {
         holding->is_final = true;
         return;
     }
     uint64_t sent_ns = answer->sent_ns + ms_to_ns(answer->waited_ms);
-    if (granted || holding->state == HOLDING_STATE_NONE || holding->ttl_ms != answer->ttl_ms) {
+    if (granted || holding->state == HELD_LEASE_STATE_NONE || holding->ttl_ms != answer->ttl_ms) {
         holding->renew_ns = sent_ns; /* another schedule begins */
     }
-    holding->state = HOLDING_STATE_SAFE;
+    holding->state = HELD_LEASE_STATE_SAFE;
     if (granted) { /* whoever acquired it knows better than what he was told, or was not */
         holding->lost_token = 0;
-        holding->told = HOLDING_STATE_NONE;
+        holding->told = HELD_LEASE_STATE_NONE;
     }
     holding->is_final = false;
     holding->token = answer->outcome->token;
@@ -234,7 +234,7 @@ static void extend(struct holding *holding, const struct holding_answer *answer)
 
 /* A refusal changes nothing. Where it names this very lease that goes on, for as long as the answer
  * says: an earlier write that ended UNKNOWN may have shortened it. */
-static void refuse(struct holding *holding, const struct holding_answer *answer)
+static void refuse(struct held_lease *holding, const struct held_lease_answer *answer)
 {
     const struct holder *holder = &answer->outcome->holder;
     bool own = holder->owner.base != NULL && slice_equal(holder->owner, answer->owner);
@@ -243,23 +243,23 @@ static void refuse(struct holding *holding, const struct holding_answer *answer)
         holding->until_ns = min_u64(holding->until_ns, believed_until(sent_ns, holder->ms_left));
         return;
     }
-    if (holding->state != HOLDING_STATE_NONE) {
+    if (holding->state != HELD_LEASE_STATE_NONE) {
         lose(holding);
         holding->is_final = true;
     }
 }
 
-static void lose(struct holding *holding)
+static void lose(struct held_lease *holding)
 {
-    if (is_held(holding) && holding->told != HOLDING_STATE_LOST) {
+    if (is_held(holding) && holding->told != HELD_LEASE_STATE_LOST) {
         holding->lost_token = holding->token;
     }
-    holding->state = HOLDING_STATE_LOST;
+    holding->state = HELD_LEASE_STATE_LOST;
 }
 
-static void fail(struct holding *holding)
+static void fail(struct held_lease *holding)
 {
-    if (holding->state == HOLDING_STATE_SAFE) {
-        holding->state = HOLDING_STATE_JEOPARDY;
+    if (holding->state == HELD_LEASE_STATE_SAFE) {
+        holding->state = HELD_LEASE_STATE_JEOPARDY;
     }
 }

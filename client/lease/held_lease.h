@@ -26,25 +26,25 @@
 
 #include "fsm/types.h"
 
-#define HOLDING_OPEN_MAX 8u /* writes that may still shorten it; more are taken together */
+#define HELD_LEASE_OPEN_MAX 8u /* writes that may still shorten it; more are taken together */
 
-enum holding_state {
-    HOLDING_STATE_NONE, /* never had it, or let it go */
-    HOLDING_STATE_SAFE,
-    HOLDING_STATE_JEOPARDY, /* still held, but the last renewal failed */
-    HOLDING_STATE_LOST,
+enum held_lease_state {
+    HELD_LEASE_STATE_NONE, /* never had it, or let it go */
+    HELD_LEASE_STATE_SAFE,
+    HELD_LEASE_STATE_JEOPARDY, /* still held, but the last renewal failed */
+    HELD_LEASE_STATE_LOST,
 };
 
 /* A write whose effect is not known yet, and until when the lease would last by it alone. */
-struct holding_open {
+struct held_lease_open {
     uint64_t number;
     uint64_t until_ns;
     uint64_t ended; /* UNKNOWN, when so many writes had been asked; 0: it has not */
 };
 
-struct holding {
-    enum holding_state state;
-    enum holding_state told; /* by holding_news */
+struct held_lease {
+    enum held_lease_state state;
+    enum held_lease_state told; /* by held_lease_news */
     uint64_t told_token;     /* with that */
     uint64_t lost_token;     /* of a loss that was not told yet, but may be over; 0: none */
     bool is_final;           /* lost by a verdict: no renewal brings it back */
@@ -56,21 +56,21 @@ struct holding {
     uint64_t asked;  /* writes so far */
     uint64_t heard;  /* of these, when the newest answer came */
     uint64_t let_go; /* answers to writes up to this one bring nothing back */
-    struct holding_open open[HOLDING_OPEN_MAX];
+    struct held_lease_open open[HELD_LEASE_OPEN_MAX];
     unsigned open_count;
 };
 
-void holding_init(struct holding *holding);
+void held_lease_init(struct held_lease *holding);
 
 /* Has `a` a later place in one log than `b`? */
-bool holding_is_later(struct position a, struct position b);
+bool held_lease_is_later(struct position a, struct position b);
 
 /* A take, claim, renewal or heartbeat of this key by this owner is about to be written. Returns the
  * number by which its end is told; each ends exactly once. */
-uint64_t holding_ask(struct holding *holding, uint64_t sent_ns, uint64_t ttl_ms);
+uint64_t held_lease_ask(struct held_lease *holding, uint64_t sent_ns, uint64_t ttl_ms);
 
 /* What was asked, and what came of it. */
-struct holding_answer {
+struct held_lease_answer {
     uint64_t number;
     uint64_t sent_ns;
     uint64_t waited_ms; /* that the node let it wait before it was first submitted; 0: not at all */
@@ -81,34 +81,34 @@ struct holding_answer {
 };
 
 /* It was answered with an outcome; UNKNOWN and UNAVAILABLE of a single key count as below. */
-void holding_answered(struct holding *holding, const struct holding_answer *answer);
+void held_lease_answered(struct held_lease *holding, const struct held_lease_answer *answer);
 
 /* It ended UNKNOWN: it may have been done, or may still be. */
-void holding_unknown(struct holding *holding, uint64_t number);
+void held_lease_unknown(struct held_lease *holding, uint64_t number);
 
 /* It was certainly not done. */
-void holding_not_done(struct holding *holding, uint64_t number);
+void held_lease_not_done(struct held_lease *holding, uint64_t number);
 
 /* A release is about to be written: from now on it is not ours, whatever comes of it. */
-void holding_let_go(struct holding *holding);
+void held_lease_let_go(struct held_lease *holding);
 
 /* Until when it may be believed to be ours; 0: it is not. */
-uint64_t holding_until_ns(const struct holding *holding);
-bool holding_believes(const struct holding *holding, uint64_t now_ns);
+uint64_t held_lease_until_ns(const struct held_lease *holding);
+bool held_lease_believes(const struct held_lease *holding, uint64_t now_ns);
 
 /* Looks at the deadline: what can't be believed any more is lost from now on. Before an answer is
  * taken: its owner has stopped believing, and only the token that he knew brings it back. */
-void holding_expire(struct holding *holding, uint64_t now_ns);
+void held_lease_expire(struct held_lease *holding, uint64_t now_ns);
 
 /* When the next renewal is due, later than `now_ns`: each third of the TTL, on a schedule that does
  * not drift with the answers. UINT64_MAX: there is nothing to renew. */
-uint64_t holding_renew_ns(const struct holding *holding, uint64_t now_ns);
+uint64_t held_lease_renew_ns(const struct held_lease *holding, uint64_t now_ns);
 
 /* Is there something that was not told yet? A loss is, also when it is over, and another token. */
-bool holding_has_news(const struct holding *holding);
+bool held_lease_has_news(const struct held_lease *holding);
 
 /* The next state that was not told yet, once each, and in `told_token` whose; false: there is no
  * news. The deadline is looked at here. */
-bool holding_news(struct holding *holding, uint64_t now_ns, enum holding_state *out_state);
+bool held_lease_news(struct held_lease *holding, uint64_t now_ns, enum held_lease_state *out_state);
 
 #endif

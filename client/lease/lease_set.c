@@ -18,9 +18,9 @@ static bool ends_before(const struct heap_node *a, const struct heap_node *b)
            CONTAINER_OF_CONST(b, struct kept, end)->end_ns;
 }
 
-void keeping_init(struct keeping *keeping)
+void lease_set_init(struct lease_set *keeping)
 {
-    *keeping = (struct keeping){0};
+    *keeping = (struct lease_set){0};
     tree_init(&keeping->all);
     heap_init(&keeping->ends, ends_before);
     list_init(&keeping->news);
@@ -30,10 +30,10 @@ void keeping_init(struct keeping *keeping)
 
 /* --- entries ---------------------------------------------------------------------------------- */
 
-static void forget(struct keeping *keeping, struct kept *kept)
+static void forget(struct lease_set *keeping, struct kept *kept)
 {
     CHECK(kept->acquires == 0 && kept->renewal == 0);
-    keeping_group_leave(keeping, kept);
+    renew_batch_leave(keeping, kept);
     tree_remove(&keeping->all, &kept->node);
     heap_remove(&keeping->ends, &kept->end);
     list_remove(&kept->news);
@@ -44,7 +44,7 @@ static void forget(struct keeping *keeping, struct kept *kept)
     free(kept);
 }
 
-void keeping_deinit(struct keeping *keeping)
+void lease_set_deinit(struct lease_set *keeping)
 {
     struct tree_node *node;
     while ((node = tree_first(&keeping->all)) != NULL) {
@@ -63,7 +63,7 @@ static void write_id(struct buf *id, struct slice ns, struct slice key)
     buf_append_u8(id, 0);
 }
 
-struct kept *keeping_find(const struct keeping *keeping, struct slice ns, struct slice key)
+struct kept *lease_set_find(const struct lease_set *keeping, struct slice ns, struct slice key)
 {
     struct buf id;
     buf_init(&id, ns.len + key.len + 2);
@@ -73,15 +73,15 @@ struct kept *keeping_find(const struct keeping *keeping, struct slice ns, struct
     return node != NULL ? CONTAINER_OF(node, struct kept, node) : NULL;
 }
 
-static struct kept *find_or_create(struct keeping *keeping, struct slice ns, struct slice key)
+static struct kept *find_or_create(struct lease_set *keeping, struct slice ns, struct slice key)
 {
-    struct kept *kept = keeping_find(keeping, ns, key);
+    struct kept *kept = lease_set_find(keeping, ns, key);
     if (kept != NULL) {
         return kept;
     }
     kept = calloc(1, sizeof *kept);
     CHECK(kept != NULL);
-    holding_init(&kept->holding);
+    held_lease_init(&kept->holding);
     buf_init(&kept->id, ns.len + key.len + 2);
     buf_init(&kept->meta, SIZE_MAX / 2);
     buf_init(&kept->identity, SIZE_MAX / 2);
@@ -100,13 +100,13 @@ static struct kept *find_or_create(struct keeping *keeping, struct slice ns, str
 
 static bool is_held(const struct kept *kept)
 {
-    return kept->holding.state == HOLDING_STATE_SAFE ||
-           kept->holding.state == HOLDING_STATE_JEOPARDY;
+    return kept->holding.state == HELD_LEASE_STATE_SAFE ||
+           kept->holding.state == HELD_LEASE_STATE_JEOPARDY;
 }
 
-bool keeping_believes(const struct kept *kept, uint64_t now_ns)
+bool lease_set_believes(const struct kept *kept, uint64_t now_ns)
 {
-    return !kept->closed && holding_believes(&kept->holding, now_ns);
+    return !kept->closed && held_lease_believes(&kept->holding, now_ns);
 }
 
 static uint64_t next_renewal_ns(const struct kept *kept)
@@ -117,43 +117,43 @@ static uint64_t next_renewal_ns(const struct kept *kept)
     if (is_held(kept) && kept->lapsed) {
         return 0;
     }
-    uint64_t slot_ns = holding_renew_ns(&kept->holding, kept->slot_ns);
+    uint64_t slot_ns = held_lease_renew_ns(&kept->holding, kept->slot_ns);
     bool retries = kept->retry_ns != 0 && slot_ns != UINT64_MAX; /* else there is nothing to ask */
     return retries ? min_u64(slot_ns, kept->retry_ns) : slot_ns;
 }
 
-static void settle(struct keeping *keeping, struct kept *kept)
+static void settle(struct lease_set *keeping, struct kept *kept)
 {
     bool busy = kept->acquires > 0 || kept->renewal != 0 || kept->closed || kept->leftover != 0 ||
                 kept->mark != KEPT_MARK_NONE;
-    if (kept->holding.state == HOLDING_STATE_NONE && !busy) {
+    if (kept->holding.state == HELD_LEASE_STATE_NONE && !busy) {
         forget(keeping, kept);
         return;
     }
     /* While it is closed its owner lets it go by itself. */
-    uint64_t until_ns = kept->closed ? 0 : holding_until_ns(&kept->holding);
+    uint64_t until_ns = kept->closed ? 0 : held_lease_until_ns(&kept->holding);
     kept->end_ns = until_ns != 0 ? until_ns : UINT64_MAX;
     heap_moved(&keeping->ends, &kept->end);
-    bool news = !kept->closed && holding_has_news(&kept->holding);
+    bool news = !kept->closed && held_lease_has_news(&kept->holding);
     if (news && !list_linked(&kept->news)) {
         list_append(&keeping->news, &kept->news);
     } else if (!news) {
         list_remove(&kept->news);
     }
     if (kept->group != NULL) {
-        keeping_group_schedule(keeping, kept, next_renewal_ns(kept));
+        renew_batch_schedule(keeping, kept, next_renewal_ns(kept));
     }
 }
 
 /* What can't be believed any more is lost, whether its owner could be told of it or not: a listener
  * may take longer than a lease lasts, and a process may be stopped for as long. */
-static void expire(struct keeping *keeping, uint64_t now_ns)
+static void expire(struct lease_set *keeping, uint64_t now_ns)
 {
     struct heap_node *next;
     while ((next = heap_min(&keeping->ends)) != NULL &&
            CONTAINER_OF(next, struct kept, end)->end_ns <= now_ns) {
         struct kept *kept = CONTAINER_OF(next, struct kept, end);
-        holding_expire(&kept->holding, now_ns);
+        held_lease_expire(&kept->holding, now_ns);
         kept->lapsed = false;
         settle(keeping, kept);
     }
@@ -162,7 +162,7 @@ static void expire(struct keeping *keeping, uint64_t now_ns)
 /* What was told does not count any more: the same state is news again. */
 static void tell_again(struct kept *kept)
 {
-    kept->holding.told = HOLDING_STATE_NONE;
+    kept->holding.told = HELD_LEASE_STATE_NONE;
 }
 
 /* --- writes ----------------------------------------------------------------------------------- */
@@ -171,7 +171,7 @@ static uint64_t ask(struct kept *kept, uint64_t sent_ns, uint64_t ttl_ms)
 {
     bool alone = kept->holding.open_count == 0;
     kept->open_ttl_ms = alone ? ttl_ms : min_u64(kept->open_ttl_ms, ttl_ms);
-    return holding_ask(&kept->holding, sent_ns, ttl_ms);
+    return held_lease_ask(&kept->holding, sent_ns, ttl_ms);
 }
 
 static uint64_t token_in(const struct outcome *outcome)
@@ -182,21 +182,21 @@ static uint64_t token_in(const struct outcome *outcome)
 /* Until it is answered a write counts as if it was done at once, but it may wait at the node for
  * longer than its TTL. One that was done before the lease was extended has no effect any more, and
  * one that is done later lasts for its TTL from then on. */
-static void take_answer(struct kept *kept, const struct holding_answer *answer)
+static void take_answer(struct kept *kept, const struct held_lease_answer *answer)
 {
     enum outcome_kind kind = answer->outcome->kind;
     uint64_t ttl_ns = ms_to_ns(kept->open_ttl_ms);
-    struct holding_answer placed = *answer;
+    struct held_lease_answer placed = *answer;
     if (token_in(answer->outcome) != 0 && token_in(answer->outcome) < kept->named) {
         placed.position = (struct position){0}; /* maybe of a log that has ended, at a higher one */
     }
-    holding_answered(&kept->holding, &placed);
+    held_lease_answered(&kept->holding, &placed);
     if (kind != OUTCOME_KIND_GRANTED && kind != OUTCOME_KIND_RENEWED &&
         kind != OUTCOME_KIND_REESTABLISHED) {
         return;
     }
     for (unsigned i = 0; i < kept->holding.open_count; i++) {
-        struct holding_open *open = &kept->holding.open[i];
+        struct held_lease_open *open = &kept->holding.open[i];
         open->until_ns = max_u64(open->until_ns, answer->sent_ns + ttl_ns - ttl_ns / EARLY_PARTS);
     }
 }
@@ -212,13 +212,13 @@ static bool is_definite(const struct outcome *outcome)
  * from a cluster that was made anew, where everything begins again but the tokens. Those of others
  * count as well: a grant may be heard of when somebody has taken the key since. An answer that
  * names none, for nobody has the key, says nothing of that: an older grant has a larger one. */
-static void meet(struct kept *kept, const struct holding_answer *answer)
+static void meet(struct kept *kept, const struct held_lease_answer *answer)
 {
     const struct outcome *outcome = answer->outcome;
     uint64_t token = token_in(outcome);
     bool granted =
         outcome->kind == OUTCOME_KIND_GRANTED || outcome->kind == OUTCOME_KIND_REESTABLISHED;
-    if (granted && token > kept->named && holding_is_later(kept->named_at, answer->position)) {
+    if (granted && token > kept->named && held_lease_is_later(kept->named_at, answer->position)) {
         kept->holding.position = (struct position){0};
     }
     if (token != 0 && token >= kept->named) {
@@ -230,12 +230,12 @@ static void meet(struct kept *kept, const struct holding_answer *answer)
 /* It was not ours any more there: a grant that is not heard of yet may be older. */
 static void doubt_grants(struct kept *kept, struct position position)
 {
-    if (kept->acquires > 0 && holding_is_later(position, kept->doubt)) {
+    if (kept->acquires > 0 && held_lease_is_later(position, kept->doubt)) {
         kept->doubt = position;
     }
 }
 
-static void note_absent(struct kept *kept, const struct holding_answer *answer)
+static void note_absent(struct kept *kept, const struct held_lease_answer *answer)
 {
     enum outcome_kind kind = answer->outcome->kind;
     if (kind == OUTCOME_KIND_GRACE || kind == OUTCOME_KIND_LAPSED) {
@@ -254,23 +254,23 @@ static void note_settled(struct kept *kept, uint64_t number, const struct outcom
 /* --- acquiring -------------------------------------------------------------------------------- */
 
 /* Who reserved it may be closing it: that is no reason to wait for the same answer. */
-enum keeping_admission keeping_admission(const struct keeping *keeping, struct slice ns,
-                                         struct slice key)
+enum lease_set_admission lease_set_admission(const struct lease_set *keeping, struct slice ns,
+                                             struct slice key)
 {
-    const struct kept *kept = keeping_find(keeping, ns, key);
+    const struct kept *kept = lease_set_find(keeping, ns, key);
     if (kept == NULL) {
-        return KEEPING_ADMISSION_FREE;
+        return LEASE_SET_ADMISSION_FREE;
     }
     if (kept->mark == KEPT_MARK_RESERVED || kept->mark == KEPT_MARK_CLAIMED) {
-        return KEEPING_ADMISSION_RESERVED;
+        return LEASE_SET_ADMISSION_RESERVED;
     }
     bool leaves = kept->leftover != 0 && !list_linked(&kept->late);
-    return kept->closed || leaves || kept->mark == KEPT_MARK_ASKED ? KEEPING_ADMISSION_WAIT
-                                                                   : KEEPING_ADMISSION_FREE;
+    return kept->closed || leaves || kept->mark == KEPT_MARK_ASKED ? LEASE_SET_ADMISSION_WAIT
+                                                                   : LEASE_SET_ADMISSION_FREE;
 }
 
-struct kept *keeping_acquire(struct keeping *keeping, const struct keeping_wish *wish,
-                             uint64_t *out_number)
+struct kept *lease_set_acquire(struct lease_set *keeping, const struct lease_set_wish *wish,
+                               uint64_t *out_number)
 {
     struct kept *kept = find_or_create(keeping, wish->ns, wish->key);
     CHECK(!kept->closed && kept->mark == KEPT_MARK_NONE);
@@ -289,30 +289,31 @@ static void replace(struct buf *bytes, struct slice with)
     }
 }
 
-static void end_acquire(struct keeping *keeping, struct kept *kept)
+static void end_acquire(struct lease_set *keeping, struct kept *kept)
 {
     CHECK(kept->acquires > 0);
     kept->acquires--;
     if (kept->acquires == 0) {
         /* Nothing that was granted from here is newer than the newest answer. */
-        bool elsewhere = holding_is_later(kept->regranted, kept->holding.position);
+        bool elsewhere = held_lease_is_later(kept->regranted, kept->holding.position);
         kept->retry_ns = elsewhere && is_held(kept) ? AT_ONCE_NS : kept->retry_ns;
         kept->regranted = (struct position){0};
         kept->doubt = (struct position){0};
     }
     kept->epoch = ++keeping->epoch;
-    if (kept->holding.state == HOLDING_STATE_LOST) {
+    if (kept->holding.state == HELD_LEASE_STATE_LOST) {
         tell_again(kept); /* the verdict of before is of no use */
     }
     settle(keeping, kept);
 }
 
-static void take_grant(struct keeping *keeping, struct kept *kept,
-                       const struct holding_answer *answer, const struct keeping_attached *attached)
+static void take_grant(struct lease_set *keeping, struct kept *kept,
+                       const struct held_lease_answer *answer,
+                       const struct lease_set_attached *attached)
 {
     kept->granted = answer->outcome->token;
     kept->slot_ns = answer->sent_ns;
-    bool doubted = is_held(kept) && holding_is_later(kept->doubt, answer->position);
+    bool doubted = is_held(kept) && held_lease_is_later(kept->doubt, answer->position);
     kept->retry_ns = doubted ? answer->sent_ns : 0;
     kept->lapsed = false;
     kept->leftover = 0; /* it was replaced by that */
@@ -321,17 +322,17 @@ static void take_grant(struct keeping *keeping, struct kept *kept,
         replace(&kept->meta, attached->meta);
         replace(&kept->identity, attached->identity);
     }
-    keeping_group_join(keeping, kept, answer->ttl_ms);
+    renew_batch_join(keeping, kept, answer->ttl_ms);
 }
 
-void keeping_acquired(struct keeping *keeping, struct kept *kept,
-                      const struct holding_answer *answer, const struct keeping_attached *attached,
-                      uint64_t now_ns)
+void lease_set_acquired(struct lease_set *keeping, struct kept *kept,
+                        const struct held_lease_answer *answer,
+                        const struct lease_set_attached *attached, uint64_t now_ns)
 {
     const struct outcome *outcome = answer->outcome;
     if (!is_definite(outcome)) {
         bool unknown = outcome->kind == OUTCOME_KIND_UNKNOWN;
-        keeping_not_acquired(keeping, kept, answer->number, unknown, now_ns);
+        lease_set_not_acquired(keeping, kept, answer->number, unknown, now_ns);
         return;
     }
     expire(keeping, now_ns);
@@ -339,7 +340,7 @@ void keeping_acquired(struct keeping *keeping, struct kept *kept,
     meet(kept, answer);
     if (outcome->kind == OUTCOME_KIND_GRACE && is_held(kept)) {
         /* Nobody has it: the table has lost it, which its next renewal will find as well. */
-        holding_not_done(&kept->holding, answer->number);
+        held_lease_not_done(&kept->holding, answer->number);
         kept->lapsed = true;
     } else {
         take_answer(kept, answer);
@@ -354,17 +355,17 @@ void keeping_acquired(struct keeping *keeping, struct kept *kept,
 
 /* That somebody could not acquire it again says nothing of the lease that there is. Where it may
  * have been done the lease may end earlier than at its next renewal, or be a marker by now. */
-void keeping_not_acquired(struct keeping *keeping, struct kept *kept, uint64_t number, bool unknown,
-                          uint64_t now_ns)
+void lease_set_not_acquired(struct lease_set *keeping, struct kept *kept, uint64_t number,
+                            bool unknown, uint64_t now_ns)
 {
     expire(keeping, now_ns);
-    enum holding_state before = kept->holding.state;
+    enum held_lease_state before = kept->holding.state;
     if (unknown) {
-        holding_unknown(&kept->holding, number);
+        held_lease_unknown(&kept->holding, number);
         kept->unsettled = kept->holding.asked;
         kept->retry_ns = is_held(kept) ? AT_ONCE_NS : kept->retry_ns;
     } else {
-        holding_not_done(&kept->holding, number);
+        held_lease_not_done(&kept->holding, number);
         kept->holding.state = before;
     }
     end_acquire(keeping, kept);
@@ -372,13 +373,13 @@ void keeping_not_acquired(struct keeping *keeping, struct kept *kept, uint64_t n
 
 /* --- releasing -------------------------------------------------------------------------------- */
 
-bool keeping_busy(const struct keeping *keeping, struct slice ns, struct slice key)
+bool lease_set_busy(const struct lease_set *keeping, struct slice ns, struct slice key)
 {
-    const struct kept *kept = keeping_find(keeping, ns, key);
+    const struct kept *kept = lease_set_find(keeping, ns, key);
     return kept != NULL && (kept->acquires > 0 || kept->restoring || kept->closed);
 }
 
-struct kept *keeping_release(struct keeping *keeping, struct slice ns, struct slice key)
+struct kept *lease_set_release(struct lease_set *keeping, struct slice ns, struct slice key)
 {
     struct kept *kept = find_or_create(keeping, ns, key);
     CHECK(!kept->closed && kept->acquires == 0);
@@ -387,11 +388,11 @@ struct kept *keeping_release(struct keeping *keeping, struct slice ns, struct sl
     return kept;
 }
 
-void keeping_released(struct keeping *keeping, struct kept *kept, bool refused)
+void lease_set_released(struct lease_set *keeping, struct kept *kept, bool refused)
 {
     kept->closed = false;
     if (!refused) {
-        holding_let_go(&kept->holding);
+        held_lease_let_go(&kept->holding);
         kept->unsettled = 0; /* whatever there was of ours went with it */
         kept->leftover = list_linked(&kept->late) ? 0 : kept->leftover;
         list_remove(&kept->late);
@@ -399,7 +400,7 @@ void keeping_released(struct keeping *keeping, struct kept *kept, bool refused)
     settle(keeping, kept);
 }
 
-void keeping_late_ended(struct keeping *keeping, struct kept *kept)
+void lease_set_late_ended(struct lease_set *keeping, struct kept *kept)
 {
     kept->leftover = 0;
     settle(keeping, kept);
@@ -407,7 +408,7 @@ void keeping_late_ended(struct keeping *keeping, struct kept *kept)
 
 /* --- reserving -------------------------------------------------------------------------------- */
 
-struct kept *keeping_ask_idle(struct keeping *keeping, struct slice ns, struct slice key)
+struct kept *lease_set_ask_idle(struct lease_set *keeping, struct slice ns, struct slice key)
 {
     struct kept *kept = find_or_create(keeping, ns, key);
     if (kept->acquires > 0 || kept->mark != KEPT_MARK_NONE) {
@@ -418,22 +419,22 @@ struct kept *keeping_ask_idle(struct keeping *keeping, struct slice ns, struct s
     return kept;
 }
 
-void keeping_reserve(struct keeping *keeping, struct kept *kept)
+void lease_set_reserve(struct lease_set *keeping, struct kept *kept)
 {
     CHECK(kept->mark == KEPT_MARK_ASKED && kept->acquires == 0);
     kept->mark = KEPT_MARK_RESERVED;
     settle(keeping, kept);
 }
 
-void keeping_unreserve(struct keeping *keeping, struct kept *kept)
+void lease_set_unreserve(struct lease_set *keeping, struct kept *kept)
 {
     CHECK(kept->mark != KEPT_MARK_NONE);
     kept->mark = KEPT_MARK_NONE;
     settle(keeping, kept);
 }
 
-void keeping_claimed(struct keeping *keeping, struct kept *kept,
-                     const struct holding_answer *answer, uint64_t now_ns)
+void lease_set_claimed(struct lease_set *keeping, struct kept *kept,
+                       const struct held_lease_answer *answer, uint64_t now_ns)
 {
     CHECK(kept->closed && kept->mark == KEPT_MARK_RESERVED);
     enum outcome_kind kind = answer->outcome->kind;
@@ -441,23 +442,23 @@ void keeping_claimed(struct keeping *keeping, struct kept *kept,
         kept->mark = KEPT_MARK_CLAIMED;
     } else if (kind != OUTCOME_KIND_UNAVAILABLE) {
         /* Drawn this late it counts whatever was heard meanwhile: a refusal gives nothing back. */
-        struct holding_answer numbered = *answer;
+        struct held_lease_answer numbered = *answer;
         numbered.number = ask(kept, answer->sent_ns, answer->ttl_ms);
         kept->acquires++;
-        keeping_acquired(keeping, kept, &numbered, NULL, now_ns);
+        lease_set_acquired(keeping, kept, &numbered, NULL, now_ns);
     }
-    keeping_released(keeping, kept, kind != OUTCOME_KIND_GRANTED);
+    lease_set_released(keeping, kept, kind != OUTCOME_KIND_GRANTED);
 }
 
-bool keeping_is_claimed(const struct keeping *keeping, struct slice ns, struct slice key)
+bool lease_set_is_claimed(const struct lease_set *keeping, struct slice ns, struct slice key)
 {
-    const struct kept *kept = keeping_find(keeping, ns, key);
+    const struct kept *kept = lease_set_find(keeping, ns, key);
     return kept != NULL && kept->mark == KEPT_MARK_CLAIMED;
 }
 
 /* --- renewing --------------------------------------------------------------------------------- */
 
-static void begin_renewal(struct keeping *keeping, struct kept *kept, uint64_t now_ns)
+static void begin_renewal(struct lease_set *keeping, struct kept *kept, uint64_t now_ns)
 {
     kept->slot_ns = max_u64(kept->due_ns, now_ns);
     kept->restoring = kept->lapsed;
@@ -467,13 +468,13 @@ static void begin_renewal(struct keeping *keeping, struct kept *kept, uint64_t n
     settle(keeping, kept);
 }
 
-unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, unsigned more_max,
-                     struct keeping_batch *batch)
+unsigned lease_set_due(struct lease_set *keeping, uint64_t now_ns, unsigned more_max,
+                       struct lease_set_batch *batch)
 {
     expire(keeping, now_ns);
-    const struct kept_group *group = keeping_group_of_batch(keeping, batch, now_ns);
+    const struct kept_group *group = renew_batch_of_batch(keeping, batch, now_ns);
     unsigned more = 0;
-    while (group != NULL && more < more_max && keeping_group_pick(group, now_ns, batch)) {
+    while (group != NULL && more < more_max && renew_batch_pick(group, now_ns, batch)) {
         begin_renewal(keeping, batch->kept[batch->count - 1], now_ns);
         more++;
     }
@@ -499,20 +500,20 @@ static uint64_t leftover_of(const struct kept *kept, const struct outcome *outco
     return left ? token_in(outcome) : 0;
 }
 
-void keeping_renewed(struct keeping *keeping, struct kept *kept,
-                     const struct holding_answer *answer, uint64_t now_ns)
+void lease_set_renewed(struct lease_set *keeping, struct kept *kept,
+                       const struct held_lease_answer *answer, uint64_t now_ns)
 {
     CHECK(answer->number == kept->renewal);
     const struct outcome *outcome = answer->outcome;
     if (!is_definite(outcome)) {
-        keeping_not_renewed(keeping, kept, outcome->kind == OUTCOME_KIND_UNKNOWN, now_ns);
+        lease_set_not_renewed(keeping, kept, outcome->kind == OUTCOME_KIND_UNKNOWN, now_ns);
         return;
     }
     expire(keeping, now_ns);
     note_absent(kept, answer);
     bool ours = is_ours_anew(kept, outcome);
     if (ours && kept->acquires > 0 && (!is_held(kept) || kept->unsettled == 0)) {
-        keeping_not_renewed(keeping, kept, false, now_ns); /* the acquire will tell whose it is */
+        lease_set_not_renewed(keeping, kept, false, now_ns); /* the acquire will tell whose it is */
         return;
     }
     bool anew = is_held(kept) && ours;
@@ -522,7 +523,7 @@ void keeping_renewed(struct keeping *keeping, struct kept *kept,
     kept->renewal = 0;
     kept->restoring = false;
     if (kept->lapsed || anew) {
-        holding_not_done(&kept->holding, answer->number);
+        held_lease_not_done(&kept->holding, answer->number);
         kept->token = anew ? outcome->holder.token : kept->token;
         kept->retry_ns = anew ? AT_ONCE_NS : kept->retry_ns;
     } else {
@@ -543,7 +544,8 @@ void keeping_renewed(struct keeping *keeping, struct kept *kept,
     settle(keeping, kept);
 }
 
-void keeping_not_renewed(struct keeping *keeping, struct kept *kept, bool unknown, uint64_t now_ns)
+void lease_set_not_renewed(struct lease_set *keeping, struct kept *kept, bool unknown,
+                           uint64_t now_ns)
 {
     uint64_t number = kept->renewal;
     uint64_t pause_ns = ms_to_ns(kept->group->ttl_ms) / RETRY_PARTS;
@@ -552,16 +554,16 @@ void keeping_not_renewed(struct keeping *keeping, struct kept *kept, bool unknow
     }
     kept->renewal = 0;
     kept->restoring = false;
-    kept->retry_ns = now_ns + min_u64(pause_ns, KEEPING_RETRY_NS_MAX);
+    kept->retry_ns = now_ns + min_u64(pause_ns, LEASE_SET_RETRY_NS_MAX);
     if (unknown) {
-        holding_unknown(&kept->holding, number);
+        held_lease_unknown(&kept->holding, number);
     } else {
-        holding_not_done(&kept->holding, number);
+        held_lease_not_done(&kept->holding, number);
     }
     settle(keeping, kept);
 }
 
-static void doubt(struct keeping *keeping, struct kept *kept, struct position position,
+static void doubt(struct lease_set *keeping, struct kept *kept, struct position position,
                   uint64_t now_ns)
 {
     doubt_grants(kept, position);
@@ -571,32 +573,32 @@ static void doubt(struct keeping *keeping, struct kept *kept, struct position po
     }
 }
 
-void keeping_doubt(struct keeping *keeping, struct slice ns, struct slice key,
-                   struct position position, uint64_t now_ns)
+void lease_set_doubt(struct lease_set *keeping, struct slice ns, struct slice key,
+                     struct position position, uint64_t now_ns)
 {
-    struct kept *kept = keeping_find(keeping, ns, key);
+    struct kept *kept = lease_set_find(keeping, ns, key);
     /* What is under way may be answered from a log that began anew, at a lower index. */
     bool open = kept != NULL && (kept->acquires > 0 || kept->renewal != 0);
-    if (open || (kept != NULL && holding_is_later(position, kept->holding.position))) {
+    if (open || (kept != NULL && held_lease_is_later(position, kept->holding.position))) {
         doubt(keeping, kept, position, now_ns);
     }
 }
 
 /* Its answer is numbered as if it was asked for now: it counts whatever is heard of after it from
  * before. */
-void keeping_taken(struct keeping *keeping, const struct keeping_loss *loss, uint64_t now_ns)
+void lease_set_taken(struct lease_set *keeping, const struct lease_set_loss *loss, uint64_t now_ns)
 {
-    struct kept *kept = keeping_find(keeping, loss->ns, loss->key);
+    struct kept *kept = lease_set_find(keeping, loss->ns, loss->key);
     bool drawing = kept != NULL && (kept->acquires > 0 || kept->restoring || kept->unsettled != 0);
     if (kept == NULL || drawing || !is_held(kept) || loss->token <= kept->token) {
-        keeping_doubt(keeping, loss->ns, loss->key, loss->position, now_ns);
+        lease_set_doubt(keeping, loss->ns, loss->key, loss->position, now_ns);
         return;
     }
     const struct outcome outcome = {
         .kind = OUTCOME_KIND_LOST,
         .holder = {.owner = loss->owner, .state = LEASE_STATE_OWN, .token = loss->token},
     };
-    const struct holding_answer answer = {
+    const struct held_lease_answer answer = {
         .number = ask(kept, now_ns, kept->group->ttl_ms),
         .sent_ns = now_ns,
         .ttl_ms = kept->group->ttl_ms,
@@ -612,7 +614,7 @@ void keeping_taken(struct keeping *keeping, const struct keeping_loss *loss, uin
     settle(keeping, kept);
 }
 
-void keeping_doubt_all(struct keeping *keeping, uint64_t now_ns)
+void lease_set_doubt_all(struct lease_set *keeping, uint64_t now_ns)
 {
     const struct position anywhere = {.index = UINT64_MAX};
     for (struct tree_node *node = tree_first(&keeping->all); node != NULL; node = tree_next(node)) {
@@ -620,23 +622,23 @@ void keeping_doubt_all(struct keeping *keeping, uint64_t now_ns)
     }
 }
 
-void keeping_regranted(struct keeping *keeping, struct slice ns, struct slice key,
-                       struct position position, uint64_t now_ns)
+void lease_set_regranted(struct lease_set *keeping, struct slice ns, struct slice key,
+                         struct position position, uint64_t now_ns)
 {
-    struct kept *kept = keeping_find(keeping, ns, key);
-    if (kept == NULL || !holding_is_later(position, kept->holding.position)) {
+    struct kept *kept = lease_set_find(keeping, ns, key);
+    if (kept == NULL || !held_lease_is_later(position, kept->holding.position)) {
         return;
     }
     if (kept->acquires == 0) {
         doubt(keeping, kept, position, now_ns);
-    } else if (holding_is_later(position, kept->regranted)) {
+    } else if (held_lease_is_later(position, kept->regranted)) {
         kept->regranted = position; /* when they have ended it shows whose that was */
     }
 }
 
 /* --- telling ---------------------------------------------------------------------------------- */
 
-bool keeping_news(struct keeping *keeping, uint64_t now_ns, struct keeping_event *out_event)
+bool lease_set_news(struct lease_set *keeping, uint64_t now_ns, struct lease_set_event *out_event)
 {
     expire(keeping, now_ns);
     struct list *next = list_first(&keeping->news);
@@ -644,10 +646,10 @@ bool keeping_news(struct keeping *keeping, uint64_t now_ns, struct keeping_event
         return false;
     }
     struct kept *kept = CONTAINER_OF(next, struct kept, news);
-    enum holding_state state;
-    CHECK(holding_news(&kept->holding, now_ns, &state));
+    enum held_lease_state state;
+    CHECK(held_lease_news(&kept->holding, now_ns, &state));
     bool succeeded = kept->holding.is_final && kept->named > kept->holding.token;
-    *out_event = (struct keeping_event){
+    *out_event = (struct lease_set_event){
         .kept = kept,
         .state = state,
         .token = kept->holding.told_token,
@@ -659,7 +661,7 @@ bool keeping_news(struct keeping *keeping, uint64_t now_ns, struct keeping_event
     return true;
 }
 
-uint64_t keeping_news_ns(const struct keeping *keeping)
+uint64_t lease_set_news_ns(const struct lease_set *keeping)
 {
     const struct heap_node *next = heap_min(&keeping->ends);
     if (!list_empty(&keeping->news)) {
@@ -668,21 +670,21 @@ uint64_t keeping_news_ns(const struct keeping *keeping)
     return next != NULL ? CONTAINER_OF_CONST(next, struct kept, end)->end_ns : UINT64_MAX;
 }
 
-struct kept *keeping_drop(struct keeping *keeping, struct slice ns, struct slice key,
-                          uint64_t epoch)
+struct kept *lease_set_drop(struct lease_set *keeping, struct slice ns, struct slice key,
+                            uint64_t epoch)
 {
-    struct kept *kept = keeping_find(keeping, ns, key);
+    struct kept *kept = lease_set_find(keeping, ns, key);
     if (kept == NULL || kept->epoch != epoch || kept->acquires > 0 || kept->closed ||
         is_held(kept)) {
         return NULL;
     }
     kept->closed = true;
-    holding_let_go(&kept->holding); /* whatever is answered from now on */
+    held_lease_let_go(&kept->holding); /* whatever is answered from now on */
     settle(keeping, kept);
     return kept;
 }
 
-void keeping_dropped(struct keeping *keeping, struct kept *kept)
+void lease_set_dropped(struct lease_set *keeping, struct kept *kept)
 {
     kept->closed = false;
     settle(keeping, kept);

@@ -28,10 +28,10 @@
 #include "fsm/base/list.h"
 #include "fsm/base/tree.h"
 
-#define KEEPING_BATCH_MAX     KEYS_MAX
-#define KEEPING_BATCH_LEN_MAX (4u << 20) /* bytes of keys and metadata in one call */
-#define KEEPING_EARLY_PARTS   12u        /* due within this part of the TTL: taken along */
-#define KEEPING_RETRY_NS_MAX  1000000000ull
+#define LEASE_SET_BATCH_MAX     KEYS_MAX
+#define LEASE_SET_BATCH_LEN_MAX (4u << 20) /* bytes of keys and metadata in one call */
+#define LEASE_SET_EARLY_PARTS   12u        /* due within this part of the TTL: taken along */
+#define LEASE_SET_RETRY_NS_MAX  1000000000ull
 
 /* Whether somebody here is after it to tear it down. */
 enum kept_mark {
@@ -61,7 +61,7 @@ struct kept {
     struct list news;         /* in keeping.news */
     struct list late;         /* in keeping.late */
     struct kept_group *group; /* NULL: it was never granted */
-    struct holding holding;
+    struct held_lease holding;
     struct buf id;   /* namespace and key, C strings behind each other */
     struct slice ns; /* into `id`, as the next */
     struct slice key;
@@ -87,7 +87,7 @@ struct kept {
     enum kept_mark mark;
 };
 
-struct keeping {
+struct lease_set {
     struct tree all;    /* by namespace and key */
     struct heap ends;   /* by end_ns */
     struct list news;   /* of whom there is something to tell, in that order */
@@ -97,60 +97,60 @@ struct keeping {
     uint64_t epoch;     /* drawn last */
 };
 
-void keeping_init(struct keeping *keeping);
+void lease_set_init(struct lease_set *keeping);
 
 /* No call may be under way. */
-void keeping_deinit(struct keeping *keeping);
+void lease_set_deinit(struct lease_set *keeping);
 
-struct kept *keeping_find(const struct keeping *keeping, struct slice ns, struct slice key);
+struct kept *lease_set_find(const struct lease_set *keeping, struct slice ns, struct slice key);
 
 /* May it be believed to be ours? */
-bool keeping_believes(const struct kept *kept, uint64_t now_ns);
+bool lease_set_believes(const struct kept *kept, uint64_t now_ns);
 
 /* --- Acquiring. Each begin has one end, of either kind, with the number that it was given; the
  * entry stays until then. */
 
-enum keeping_admission {
-    KEEPING_ADMISSION_FREE, /* only now an acquire may begin */
-    KEEPING_ADMISSION_WAIT, /* until what goes on there has ended */
-    KEEPING_ADMISSION_RESERVED,
+enum lease_set_admission {
+    LEASE_SET_ADMISSION_FREE, /* only now an acquire may begin */
+    LEASE_SET_ADMISSION_WAIT, /* until what goes on there has ended */
+    LEASE_SET_ADMISSION_RESERVED,
 };
 
-enum keeping_admission keeping_admission(const struct keeping *keeping, struct slice ns,
-                                         struct slice key);
+enum lease_set_admission lease_set_admission(const struct lease_set *keeping, struct slice ns,
+                                             struct slice key);
 
-struct keeping_wish {
+struct lease_set_wish {
     struct slice ns;
     struct slice key;
     uint64_t sent_ns;
     uint64_t ttl_ms;
 };
 
-struct kept *keeping_acquire(struct keeping *keeping, const struct keeping_wish *wish,
-                             uint64_t *out_number);
+struct kept *lease_set_acquire(struct lease_set *keeping, const struct lease_set_wish *wish,
+                               uint64_t *out_number);
 
 /* As it was asked for; absent ones leave what there is. */
-struct keeping_attached {
+struct lease_set_attached {
     struct slice meta;
     struct slice identity;
 };
 
 /* `attached` NULL: nothing was. */
-void keeping_acquired(struct keeping *keeping, struct kept *kept,
-                      const struct holding_answer *answer, const struct keeping_attached *attached,
-                      uint64_t now_ns);
-void keeping_not_acquired(struct keeping *keeping, struct kept *kept, uint64_t number, bool unknown,
-                          uint64_t now_ns);
+void lease_set_acquired(struct lease_set *keeping, struct kept *kept,
+                        const struct held_lease_answer *answer,
+                        const struct lease_set_attached *attached, uint64_t now_ns);
+void lease_set_not_acquired(struct lease_set *keeping, struct kept *kept, uint64_t number,
+                            bool unknown, uint64_t now_ns);
 
 /* --- Releasing. lease_release.h decides which releases concern the lease. */
 
 /* Whether a release has to wait: what is asked of the key now may reach the node after it. */
-bool keeping_busy(const struct keeping *keeping, struct slice ns, struct slice key);
+bool lease_set_busy(const struct lease_set *keeping, struct slice ns, struct slice key);
 
 /* A release is about to be sent: `closed`, and not ours, until it has ended. `refused`: its guard
  * named another token, and nothing was released. */
-struct kept *keeping_release(struct keeping *keeping, struct slice ns, struct slice key);
-void keeping_released(struct keeping *keeping, struct kept *kept, bool refused);
+struct kept *lease_set_release(struct lease_set *keeping, struct slice ns, struct slice key);
+void lease_set_released(struct lease_set *keeping, struct kept *kept, bool refused);
 
 /* --- Reserving for a teardown, whether the key is ours or not. To the cluster an acquire and a
  * reaper of one process are one owner; only here they are two.
@@ -160,24 +160,24 @@ void keeping_released(struct keeping *keeping, struct kept *kept, bool refused);
  */
 
 /* The entry stays until its mark is gone. NULL: it is being acquired, or somebody else's. */
-struct kept *keeping_ask_idle(struct keeping *keeping, struct slice ns, struct slice key);
-void keeping_reserve(struct keeping *keeping, struct kept *kept);
-void keeping_unreserve(struct keeping *keeping, struct kept *kept);
+struct kept *lease_set_ask_idle(struct lease_set *keeping, struct slice ns, struct slice key);
+void lease_set_reserve(struct lease_set *keeping, struct kept *kept);
+void lease_set_unreserve(struct lease_set *keeping, struct kept *kept);
 
 /* The claim of its marker has ended, for which it was closed as for a release. Where there is no
  * marker the lease learns from that what it would from an acquire; the number is drawn here. */
-void keeping_claimed(struct keeping *keeping, struct kept *kept,
-                     const struct holding_answer *answer, uint64_t now_ns);
+void lease_set_claimed(struct lease_set *keeping, struct kept *kept,
+                       const struct held_lease_answer *answer, uint64_t now_ns);
 
 /* Is the marker of a teardown what there is to be released? */
-bool keeping_is_claimed(const struct keeping *keeping, struct slice ns, struct slice key);
+bool lease_set_is_claimed(const struct lease_set *keeping, struct slice ns, struct slice key);
 
 /* --- Renewing. */
 
 /* Leases that may be asked for in one call: of one namespace and TTL, and all to be renewed or all
  * to be established again. It begins with nothing but `kept` and `joins`. */
-struct keeping_batch {
-    struct kept **kept; /* borrowed; room for all that are added, at most KEEPING_BATCH_MAX */
+struct lease_set_batch {
+    struct kept **kept; /* borrowed; room for all that are added, at most LEASE_SET_BATCH_MAX */
     bool joins;         /* it is sent with another batch: none of its leases has to be quite due */
     unsigned count;
     size_t len; /* of keys and metadata */
@@ -187,22 +187,23 @@ struct keeping_batch {
 
 /* Adds at most `more_max` leases that are due, or nearly, and returns how many; 0: the batch is
  * whole. Anything may happen to the table between two calls. Each lease gets one answer. */
-unsigned keeping_due(struct keeping *keeping, uint64_t now_ns, unsigned more_max,
-                     struct keeping_batch *batch);
+unsigned lease_set_due(struct lease_set *keeping, uint64_t now_ns, unsigned more_max,
+                       struct lease_set_batch *batch);
 
 /* `answer->number` is the renewal's. */
-void keeping_renewed(struct keeping *keeping, struct kept *kept,
-                     const struct holding_answer *answer, uint64_t now_ns);
-void keeping_not_renewed(struct keeping *keeping, struct kept *kept, bool unknown, uint64_t now_ns);
+void lease_set_renewed(struct lease_set *keeping, struct kept *kept,
+                       const struct held_lease_answer *answer, uint64_t now_ns);
+void lease_set_not_renewed(struct lease_set *keeping, struct kept *kept, bool unknown,
+                           uint64_t now_ns);
 
 /* The lease was not ours any more at that place in the log, or may have been lost unseen: unless
  * what we know is newer, what is held is due at once. */
-void keeping_doubt(struct keeping *keeping, struct slice ns, struct slice key,
-                   struct position position, uint64_t now_ns);
-void keeping_doubt_all(struct keeping *keeping, uint64_t now_ns);
+void lease_set_doubt(struct lease_set *keeping, struct slice ns, struct slice key,
+                     struct position position, uint64_t now_ns);
+void lease_set_doubt_all(struct lease_set *keeping, uint64_t now_ns);
 
 /* At that place in the log somebody else was granted it. */
-struct keeping_loss {
+struct lease_set_loss {
     struct slice ns;
     struct slice key;
     struct slice owner; /* who has it now, and with which token */
@@ -212,29 +213,29 @@ struct keeping_loss {
 
 /* It is lost for good, and nobody has to be asked: tokens only grow. Where something of ours may
  * have drawn a later one it is in doubt, as above. */
-void keeping_taken(struct keeping *keeping, const struct keeping_loss *loss, uint64_t now_ns);
+void lease_set_taken(struct lease_set *keeping, const struct lease_set_loss *loss, uint64_t now_ns);
 
 /* Our name was granted it again at that place: by an acquire from here, or else by another process
  * under that name, and the lease is in doubt. */
-void keeping_regranted(struct keeping *keeping, struct slice ns, struct slice key,
-                       struct position position, uint64_t now_ns);
+void lease_set_regranted(struct lease_set *keeping, struct slice ns, struct slice key,
+                         struct position position, uint64_t now_ns);
 
 /* When to ask for them again; UINT64_MAX: when something happens. */
-uint64_t keeping_due_ns(const struct keeping *keeping);
+uint64_t lease_set_due_ns(const struct lease_set *keeping);
 
 /* --- Letting go what came too late: the table has given us a lease in which nobody here believes
  * any more. Without that it would keep everybody out for its whole TTL. */
 
 /* Leases of one namespace, to be released by the token `leftover`; acquires of them wait. Returns
  * how many. Each ends once, however that went: what is not released then ends by itself. */
-unsigned keeping_late(struct keeping *keeping, struct kept **out_kept, unsigned kept_max);
-void keeping_late_ended(struct keeping *keeping, struct kept *kept);
+unsigned lease_set_late(struct lease_set *keeping, struct kept **out_kept, unsigned kept_max);
+void lease_set_late_ended(struct lease_set *keeping, struct kept *kept);
 
 /* --- Telling. */
 
-struct keeping_event {
+struct lease_set_event {
     struct kept *kept; /* borrowed until the next call */
-    enum holding_state state;
+    enum held_lease_state state;
     uint64_t token;
     uint64_t present_token; /* as in struct tenure_event */
     uint64_t epoch;
@@ -242,15 +243,15 @@ struct keeping_event {
 };
 
 /* The next thing to be told; false: there is none. */
-bool keeping_news(struct keeping *keeping, uint64_t now_ns, struct keeping_event *out_event);
+bool lease_set_news(struct lease_set *keeping, uint64_t now_ns, struct lease_set_event *out_event);
 
 /* When to ask for news again; UINT64_MAX: when something happens. */
-uint64_t keeping_news_ns(const struct keeping *keeping);
+uint64_t lease_set_news_ns(const struct lease_set *keeping);
 
-/* May somebody act upon that verdict? Then the entry is `closed` until keeping_dropped(), and gone
- * with it. NULL: no. */
-struct kept *keeping_drop(struct keeping *keeping, struct slice ns, struct slice key,
-                          uint64_t epoch);
-void keeping_dropped(struct keeping *keeping, struct kept *kept);
+/* May somebody act upon that verdict? Then the entry is `closed` until lease_set_dropped(), and
+ * gone with it. NULL: no. */
+struct kept *lease_set_drop(struct lease_set *keeping, struct slice ns, struct slice key,
+                            uint64_t epoch);
+void lease_set_dropped(struct lease_set *keeping, struct kept *kept);
 
 #endif

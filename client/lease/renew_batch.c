@@ -22,13 +22,13 @@ static bool turn_before(const struct heap_node *a, const struct heap_node *b)
            first_of(CONTAINER_OF_CONST(b, struct kept_group, turn))->due_ns;
 }
 
-void keeping_groups_init(struct keeping *keeping)
+void keeping_groups_init(struct lease_set *keeping)
 {
     tree_init(&keeping->groups);
     heap_init(&keeping->turns, turn_before);
 }
 
-void keeping_group_leave(struct keeping *keeping, struct kept *kept)
+void renew_batch_leave(struct lease_set *keeping, struct kept *kept)
 {
     struct kept_group *group = kept->group;
     if (group == NULL) {
@@ -57,7 +57,7 @@ static struct buf group_id(struct slice ns, uint64_t ttl_ms)
     return id;
 }
 
-static struct kept_group *find_group(const struct keeping *keeping, struct slice ns,
+static struct kept_group *find_group(const struct lease_set *keeping, struct slice ns,
                                      uint64_t ttl_ms)
 {
     struct buf id = group_id(ns, ttl_ms);
@@ -66,12 +66,12 @@ static struct kept_group *find_group(const struct keeping *keeping, struct slice
     return node != NULL ? CONTAINER_OF(node, struct kept_group, node) : NULL;
 }
 
-void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl_ms)
+void renew_batch_join(struct lease_set *keeping, struct kept *kept, uint64_t ttl_ms)
 {
     if (kept->group != NULL && kept->group->ttl_ms == ttl_ms) {
         return;
     }
-    keeping_group_leave(keeping, kept);
+    renew_batch_leave(keeping, kept);
     struct kept_group *group = find_group(keeping, kept->ns, ttl_ms);
     if (group == NULL) {
         group = calloc(1, sizeof *group);
@@ -90,36 +90,36 @@ void keeping_group_join(struct keeping *keeping, struct kept *kept, uint64_t ttl
     }
 }
 
-void keeping_group_schedule(struct keeping *keeping, struct kept *kept, uint64_t due_ns)
+void renew_batch_schedule(struct lease_set *keeping, struct kept *kept, uint64_t due_ns)
 {
     kept->due_ns = due_ns;
     heap_moved(&kept->group->due, &kept->due);
     heap_moved(&keeping->turns, &kept->group->turn);
 }
 
-static const struct kept_group *next_group(const struct keeping *keeping)
+static const struct kept_group *next_group(const struct lease_set *keeping)
 {
     const struct heap_node *next = heap_min(&keeping->turns);
     return next != NULL ? CONTAINER_OF_CONST(next, struct kept_group, turn) : NULL;
 }
 
-const struct kept_group *keeping_group_of_batch(const struct keeping *keeping,
-                                                const struct keeping_batch *batch, uint64_t now_ns)
+const struct kept_group *renew_batch_of_batch(const struct lease_set *keeping,
+                                              const struct lease_set_batch *batch, uint64_t now_ns)
 {
     if (batch->count > 0) {
         return find_group(keeping, batch->kept[0]->ns, batch->ttl_ms);
     }
-    return batch->joins || keeping_due_ns(keeping) <= now_ns ? next_group(keeping) : NULL;
+    return batch->joins || lease_set_due_ns(keeping) <= now_ns ? next_group(keeping) : NULL;
 }
 
-bool keeping_group_pick(const struct kept_group *group, uint64_t now_ns,
-                        struct keeping_batch *batch)
+bool renew_batch_pick(const struct kept_group *group, uint64_t now_ns,
+                      struct lease_set_batch *batch)
 {
     struct kept *kept = first_of(group);
     size_t len = batch->len + kept->id.len + kept->meta.len + kept->identity.len;
-    bool fits = batch->count < KEEPING_BATCH_MAX && len <= KEEPING_BATCH_LEN_MAX &&
+    bool fits = batch->count < LEASE_SET_BATCH_MAX && len <= LEASE_SET_BATCH_LEN_MAX &&
                 kept->lapsed == batch->reestablish;
-    if (kept->due_ns > now_ns + ms_to_ns(group->ttl_ms) / KEEPING_EARLY_PARTS ||
+    if (kept->due_ns > now_ns + ms_to_ns(group->ttl_ms) / LEASE_SET_EARLY_PARTS ||
         (batch->count > 0 && !fits)) {
         return false;
     }
@@ -130,14 +130,14 @@ bool keeping_group_pick(const struct kept_group *group, uint64_t now_ns,
     return true;
 }
 
-uint64_t keeping_due_ns(const struct keeping *keeping)
+uint64_t lease_set_due_ns(const struct lease_set *keeping)
 {
     const struct kept_group *group = next_group(keeping);
     return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
 }
 
 /* A key that is being acquired has its turn when that has ended: it may be granted once more. */
-unsigned keeping_late(struct keeping *keeping, struct kept **out_kept, unsigned kept_max)
+unsigned lease_set_late(struct lease_set *keeping, struct kept **out_kept, unsigned kept_max)
 {
     unsigned count = 0;
     size_t len = 0;
@@ -147,7 +147,7 @@ unsigned keeping_late(struct keeping *keeping, struct kept **out_kept, unsigned 
     {
         struct kept *kept = CONTAINER_OF(link, struct kept, late);
         bool fits = count == 0 || (count < kept_max && slice_equal(kept->ns, out_kept[0]->ns) &&
-                                   len + kept->id.len <= KEEPING_BATCH_LEN_MAX);
+                                   len + kept->id.len <= LEASE_SET_BATCH_LEN_MAX);
         if (fits && kept->acquires == 0) {
             list_remove(link);
             len += kept->id.len;

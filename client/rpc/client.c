@@ -39,8 +39,8 @@ struct call_end {
 struct exchange {
     struct tenure_client *client;
     struct proto_request *request;
-    struct seat *seat;
-    struct session session;
+    struct pooled_conn *seat;
+    struct retry session;
     uint64_t sent_ns; /* before the last sending */
     struct proto_reply reply;
     size_t reply_len;
@@ -65,14 +65,14 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
                              struct tenure_failure *out_failure);
 static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply **out_reply,
                                   struct tenure_failure *out_failure);
-static enum session_event perform(struct exchange *exchange, enum session_action action,
-                                  enum status *out_status);
-static enum session_event perform_connect(struct exchange *exchange, enum status *out_status);
-static enum session_event perform_send(struct exchange *exchange, enum status *out_status);
-static enum session_event perform_receive(struct exchange *exchange, enum status *out_status);
+static enum retry_event perform(struct exchange *exchange, enum retry_action action,
+                                enum status *out_status);
+static enum retry_event perform_connect(struct exchange *exchange, enum status *out_status);
+static enum retry_event perform_send(struct exchange *exchange, enum status *out_status);
+static enum retry_event perform_receive(struct exchange *exchange, enum status *out_status);
 static enum status receive_more(struct exchange *exchange);
 static bool read_message(struct exchange *exchange, struct slice message,
-                         enum session_event *out_event, enum status *out_status);
+                         enum retry_event *out_event, enum status *out_status);
 static const char *owner_of_process(struct tenure_client *client);
 static struct made_owner *owner_make(void);
 static bool read_only(enum proto_method method);
@@ -393,22 +393,22 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
     request->deadline_ns = now_ns + ms_to_ns(length_ms);
     request->id = client_draw_ids(client, 1);
     struct exchange exchange = {.client = client, .request = request, .cancel_fd = end.cancel_fd};
-    exchange.seat = seat_take(client, request->op.key_count);
+    exchange.seat = pooled_conn_take(client, request->op.key_count);
     buf_clear(&exchange.seat->out);
-    seat_encode(exchange.seat, request);
+    pooled_conn_encode(exchange.seat, request);
     if (buf_overflown(&exchange.seat->out)) {
-        seat_return(client, exchange.seat);
+        pooled_conn_return(client, exchange.seat);
         return failure_set(out_failure, STATUS_TOO_LARGE, (struct slice){0}, NULL);
     }
-    enum session_action action = session_start(&exchange.session, request->deadline_ns,
-                                               read_only(request->method), now_ns ^ request->id);
-    while (action != SESSION_ACTION_FINISH && !exchange.cancelled) {
+    enum retry_action action = retry_start(&exchange.session, request->deadline_ns,
+                                           read_only(request->method), now_ns ^ request->id);
+    while (action != RETRY_ACTION_FINISH && !exchange.cancelled) {
         enum status status = STATUS_OK;
-        enum session_event event = perform(&exchange, action, &status);
-        action = session_step(&exchange.session, event, status, client->io->now(client->io->ctx));
+        enum retry_event event = perform(&exchange, action, &status);
+        action = retry_step(&exchange.session, event, status, client->io->now(client->io->ctx));
     }
     enum tenure_error error = conclude(&exchange, out_reply, out_failure);
-    seat_return(client, exchange.seat);
+    pooled_conn_return(client, exchange.seat);
     return error;
 }
 
@@ -424,13 +424,13 @@ static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply
         }
         return failure_set(out_failure, status, detail, said ? &exchange->reply.violation : NULL);
     }
-    struct answer_source source = {
+    struct reply_source source = {
         .reply = &exchange->reply,
         .message_len = exchange->reply_len,
         .request = exchange->request,
         .sent_ns = exchange->sent_ns,
     };
-    struct tenure_reply *reply = answer_create(&source);
+    struct tenure_reply *reply = reply_create(&source);
     CHECK(reply != NULL); /* it is done and cannot be undone: there is no status to say that in */
     *out_reply = reply;
     if (out_failure != NULL) {
@@ -439,69 +439,69 @@ static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply
     return TENURE_ERROR_NONE;
 }
 
-static enum session_event perform(struct exchange *exchange, enum session_action action,
-                                  enum status *out_status)
+static enum retry_event perform(struct exchange *exchange, enum retry_action action,
+                                enum status *out_status)
 {
     const struct io *io = exchange->client->io;
     switch (action) {
-    case SESSION_ACTION_CONNECT:
+    case RETRY_ACTION_CONNECT:
         return perform_connect(exchange, out_status);
-    case SESSION_ACTION_SEND:
+    case RETRY_ACTION_SEND:
         return perform_send(exchange, out_status);
-    case SESSION_ACTION_RECEIVE:
+    case RETRY_ACTION_RECEIVE:
         return perform_receive(exchange, out_status);
-    case SESSION_ACTION_WAIT:
+    case RETRY_ACTION_WAIT:
         exchange->cancelled = io->await(io->ctx, -1, exchange->cancel_fd,
                                         exchange->session.wait_until_ns) == IO_EVENT_CANCELLED;
-        return SESSION_EVENT_WAITED;
-    case SESSION_ACTION_FINISH:
+        return RETRY_EVENT_WAITED;
+    case RETRY_ACTION_FINISH:
         break;
     }
     CHECK(false);
-    return SESSION_EVENT_LOST;
+    return RETRY_EVENT_LOST;
 }
 
-static enum session_event perform_connect(struct exchange *exchange, enum status *out_status)
+static enum retry_event perform_connect(struct exchange *exchange, enum status *out_status)
 {
-    enum session_event event =
-        seat_connect(exchange->client, exchange->seat, exchange->session.fresh, out_status);
-    exchange->replied = exchange->replied && event != SESSION_EVENT_CONNECT_FAILED;
+    enum retry_event event =
+        pooled_conn_connect(exchange->client, exchange->seat, exchange->session.fresh, out_status);
+    exchange->replied = exchange->replied && event != RETRY_EVENT_CONNECT_FAILED;
     return event;
 }
 
-static enum session_event perform_send(struct exchange *exchange, enum status *out_status)
+static enum retry_event perform_send(struct exchange *exchange, enum status *out_status)
 {
     const struct io *io = exchange->client->io;
-    struct seat *seat = exchange->seat;
+    struct pooled_conn *seat = exchange->seat;
     buf_clear(&seat->in);
     exchange->replied = false;
     exchange->sent_ns = io->now(io->ctx);
     enum status st = io->send(io->ctx, seat->conn, buf_slice(&seat->out),
                               exchange->session.deadline_ns, exchange->cancel_fd);
     if (st == STATUS_OK) {
-        return SESSION_EVENT_SENT;
+        return RETRY_EVENT_SENT;
     }
     exchange->cancelled = st == STATUS_DEADLINE;
-    seat_disconnect(io, seat);
+    pooled_conn_disconnect(io, seat);
     *out_status = st;
-    return SESSION_EVENT_SEND_FAILED;
+    return RETRY_EVENT_SEND_FAILED;
 }
 
 /* Until the reply with our id is there; others are dropped. */
-static enum session_event perform_receive(struct exchange *exchange, enum status *out_status)
+static enum retry_event perform_receive(struct exchange *exchange, enum status *out_status)
 {
-    struct seat *seat = exchange->seat;
+    struct pooled_conn *seat = exchange->seat;
     struct proto_scanner scanner;
     proto_scanner_init(&scanner);
     for (;;) {
         size_t len = 0;
-        enum session_event event = SESSION_EVENT_LOST;
+        enum retry_event event = RETRY_EVENT_LOST;
         enum proto_verdict verdict = proto_scanner_look(&scanner, buf_slice(&seat->in), &len);
         if (verdict == PROTO_VERDICT_WHOLE) {
             struct slice message = slice_from(seat->in.base, len);
             if (read_message(exchange, message, &event, out_status)) {
-                if (event != SESSION_EVENT_ANSWERED) {
-                    seat_disconnect(exchange->client->io, seat);
+                if (event != RETRY_EVENT_ANSWERED) {
+                    pooled_conn_disconnect(exchange->client->io, seat);
                 }
                 return event;
             }
@@ -513,8 +513,8 @@ static enum session_event perform_receive(struct exchange *exchange, enum status
             st = receive_more(exchange);
         }
         if (st != STATUS_OK) {
-            seat_disconnect(exchange->client->io, seat);
-            return st == STATUS_DEADLINE ? SESSION_EVENT_TIMED_OUT : SESSION_EVENT_LOST;
+            pooled_conn_disconnect(exchange->client->io, seat);
+            return st == STATUS_DEADLINE ? RETRY_EVENT_TIMED_OUT : RETRY_EVENT_LOST;
         }
     }
 }
@@ -523,7 +523,7 @@ static enum session_event perform_receive(struct exchange *exchange, enum status
 static enum status receive_more(struct exchange *exchange)
 {
     const struct io *io = exchange->client->io;
-    struct seat *seat = exchange->seat;
+    struct pooled_conn *seat = exchange->seat;
     uint64_t until_ns = exchange->session.deadline_ns + CLIENT_ANSWER_GRACE_NS;
     if (exchange->cancel_fd > 0 &&
         io->await(io->ctx, seat->conn, exchange->cancel_fd, until_ns) == IO_EVENT_CANCELLED) {
@@ -535,10 +535,10 @@ static enum status receive_more(struct exchange *exchange)
 /* True when this message ends the waiting: it is our reply, speaks of the connection, or is none.
  */
 static bool read_message(struct exchange *exchange, struct slice message,
-                         enum session_event *out_event, enum status *out_status)
+                         enum retry_event *out_event, enum status *out_status)
 {
     uint32_t id = 0;
-    *out_event = SESSION_EVENT_LOST;
+    *out_event = RETRY_EVENT_LOST;
     if (proto_reply_id(message, &id) != STATUS_OK) {
         return true;
     }
@@ -557,7 +557,7 @@ static bool read_message(struct exchange *exchange, struct slice message,
     exchange->replied = true;
     exchange->reply_len = message.len;
     *out_status = exchange->reply.status;
-    *out_event = whole_connection ? SESSION_EVENT_REFUSED : SESSION_EVENT_ANSWERED;
+    *out_event = whole_connection ? RETRY_EVENT_REFUSED : RETRY_EVENT_ANSWERED;
     return true;
 }
 

@@ -16,7 +16,7 @@
 #define CLIENT_ANSWER_GRACE_NS (50 * NS_PER_MS)
 
 struct made_owner;
-struct seat;
+struct pooled_conn;
 
 struct tenure_client {
     const struct io *io;
@@ -26,8 +26,8 @@ struct tenure_client {
     uint64_t deadline_ms;
     _Atomic(struct made_owner *) made;
     _Atomic uint32_t last_id;
-    _Atomic(struct seat *) idle[CLIENT_IDLE_MAX];
-    _Atomic(struct seat *) idle_bulk; /* see pooled_conn.h */
+    _Atomic(struct pooled_conn *) idle[CLIENT_IDLE_MAX];
+    _Atomic(struct pooled_conn *) idle_bulk; /* see pooled_conn.h */
 };
 
 /* How long a call may last that is given this long; 0: the client says it. INVALID: nobody may. */

@@ -12,12 +12,12 @@
 
 #define WINDOW_CALLS   1024u
 #define WINDOW_KEYS    2048u /* an outcome has less than 512 bytes; one call alone may have more */
-#define ROUND_PAUSE_NS (SESSION_PAUSE_NS_MIN / 2) /* the shortest pause of a session */
+#define ROUND_PAUSE_NS (RETRY_PAUSE_NS_MIN / 2) /* the shortest pause of a session */
 
 struct flight {
     struct proto_request request;
-    struct session session;
-    enum session_action action;
+    struct retry session;
+    enum retry_action action;
     uint64_t sent_ns;
 };
 
@@ -25,7 +25,7 @@ struct pipeline {
     struct tenure_client *client;
     pipeline_done_cb cb;
     void *ctx;
-    struct seat *seat;
+    struct pooled_conn *seat;
     struct flight *flights; /* their request ids are consecutive */
     size_t count;
     size_t open; /* calls that have not ended */
@@ -45,15 +45,15 @@ static uint64_t pipeline_now(const struct pipeline *pipeline)
 }
 
 /* Tells the call's session what happened, and ends the call if that has an error for it. */
-static void flight_step(struct pipeline *pipeline, struct flight *flight, enum session_event event,
+static void flight_step(struct pipeline *pipeline, struct flight *flight, enum retry_event event,
                         enum status status)
 {
-    if (flight->action == SESSION_ACTION_RECEIVE) {
+    if (flight->action == RETRY_ACTION_RECEIVE) {
         pipeline->window_calls--;
         pipeline->window_keys -= flight->request.op.key_count;
     }
-    flight->action = session_step(&flight->session, event, status, pipeline_now(pipeline));
-    if (flight->action != SESSION_ACTION_FINISH) {
+    flight->action = retry_step(&flight->session, event, status, pipeline_now(pipeline));
+    if (flight->action != RETRY_ACTION_FINISH) {
         return;
     }
     pipeline->open--;
@@ -64,11 +64,11 @@ static void flight_step(struct pipeline *pipeline, struct flight *flight, enum s
 }
 
 /* The same happens to every call in flight. */
-static void drop_connection(struct pipeline *pipeline, enum session_event event, enum status status)
+static void drop_connection(struct pipeline *pipeline, enum retry_event event, enum status status)
 {
-    seat_disconnect(pipeline->client->io, pipeline->seat);
+    pooled_conn_disconnect(pipeline->client->io, pipeline->seat);
     for (size_t i = pipeline->oldest; i < pipeline->next; i++) {
-        if (pipeline->flights[i].action == SESSION_ACTION_RECEIVE) {
+        if (pipeline->flights[i].action == RETRY_ACTION_RECEIVE) {
             flight_step(pipeline, &pipeline->flights[i], event, status);
         }
     }
@@ -79,7 +79,7 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
     return pipeline->window_calls == 0 ||
            (pipeline->window_calls < WINDOW_CALLS &&
             pipeline->window_keys + flight->request.op.key_count <= WINDOW_KEYS &&
-            pipeline->seat->out.len < SEAT_LEN_MAX / 2);
+            pipeline->seat->out.len < POOLED_CONN_LEN_MAX / 2);
 }
 
 /* Writes all that fits the window at once. If that fails, any of it may have arrived, except the
@@ -87,22 +87,22 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
 static void fill_window(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
-    struct seat *seat = pipeline->seat;
+    struct pooled_conn *seat = pipeline->seat;
     struct flight *last = NULL;
     uint64_t now_ns = pipeline_now(pipeline);
     uint64_t deadline_ns = 0;
     buf_clear(&seat->out);
     for (; pipeline->next < pipeline->count; pipeline->next++) {
         struct flight *flight = &pipeline->flights[pipeline->next];
-        if (flight->action != SESSION_ACTION_SEND) {
+        if (flight->action != RETRY_ACTION_SEND) {
             continue;
         }
         if (!window_has_room(pipeline, flight)) {
             break;
         }
-        seat_encode(seat, &flight->request);
+        pooled_conn_encode(seat, &flight->request);
         flight->sent_ns = now_ns;
-        flight->action = session_step(&flight->session, SESSION_EVENT_SENT, STATUS_OK, now_ns);
+        flight->action = retry_step(&flight->session, RETRY_EVENT_SENT, STATUS_OK, now_ns);
         pipeline->window_calls++;
         pipeline->window_keys += flight->request.op.key_count;
         deadline_ns = max_u64(deadline_ns, flight->session.deadline_ns);
@@ -115,8 +115,8 @@ static void fill_window(struct pipeline *pipeline)
                          ? STATUS_TOO_LARGE
                          : io->send(io->ctx, seat->conn, buf_slice(&seat->out), deadline_ns, 0);
     if (st != STATUS_OK) {
-        flight_step(pipeline, last, SESSION_EVENT_SEND_FAILED, st);
-        drop_connection(pipeline, SESSION_EVENT_LOST, st);
+        flight_step(pipeline, last, RETRY_EVENT_SEND_FAILED, st);
+        drop_connection(pipeline, RETRY_EVENT_LOST, st);
     }
 }
 
@@ -127,7 +127,7 @@ static void take_refusal(struct pipeline *pipeline, struct slice message)
     bool refused = proto_decode_reply(pipeline->seat->decoder, message, PROTO_METHOD_HELLO,
                                       &reply) == STATUS_OK &&
                    status_class(reply.status) != STATUS_CLASS_DONE;
-    drop_connection(pipeline, refused ? SESSION_EVENT_REFUSED : SESSION_EVENT_LOST,
+    drop_connection(pipeline, refused ? RETRY_EVENT_REFUSED : RETRY_EVENT_LOST,
                     refused ? reply.status : STATUS_OK);
 }
 
@@ -139,7 +139,7 @@ static void take_message(struct pipeline *pipeline, struct slice message)
         return;
     }
     size_t idx = id - pipeline->flights[0].request.id;
-    if (idx >= pipeline->count || pipeline->flights[idx].action != SESSION_ACTION_RECEIVE) {
+    if (idx >= pipeline->count || pipeline->flights[idx].action != RETRY_ACTION_RECEIVE) {
         return;
     }
     struct flight *flight = &pipeline->flights[idx];
@@ -147,16 +147,16 @@ static void take_message(struct pipeline *pipeline, struct slice message)
     if (proto_decode_reply(pipeline->seat->decoder, message, flight->request.method, &reply) !=
             STATUS_OK ||
         !proto_reply_fits(&flight->request, &reply)) {
-        drop_connection(pipeline, SESSION_EVENT_LOST, STATUS_OK);
+        drop_connection(pipeline, RETRY_EVENT_LOST, STATUS_OK);
         return;
     }
-    flight_step(pipeline, flight, SESSION_EVENT_ANSWERED, reply.status);
+    flight_step(pipeline, flight, RETRY_EVENT_ANSWERED, reply.status);
     if (reply.status == STATUS_OK) {
-        const struct answer_source source = {.reply = &reply,
-                                             .message_len = message.len,
-                                             .request = &flight->request,
-                                             .sent_ns = flight->sent_ns};
-        struct tenure_reply *answer = answer_create(&source);
+        const struct reply_source source = {.reply = &reply,
+                                            .message_len = message.len,
+                                            .request = &flight->request,
+                                            .sent_ns = flight->sent_ns};
+        struct tenure_reply *answer = reply_create(&source);
         CHECK(answer != NULL);
         pipeline->cb(pipeline->ctx, idx, TENURE_ERROR_NONE, answer);
         tenure_reply_free(answer);
@@ -166,7 +166,7 @@ static void take_message(struct pipeline *pipeline, struct slice message)
 static void read_replies(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
-    struct seat *seat = pipeline->seat;
+    struct pooled_conn *seat = pipeline->seat;
     enum proto_verdict verdict = PROTO_VERDICT_REFUSED;
     size_t used = 0;
     if (io->receive(io->ctx, seat->conn, &seat->in, 0) != STATUS_NOT_CONNECTED) {
@@ -184,7 +184,7 @@ static void read_replies(struct pipeline *pipeline)
     }
     buf_consume(&seat->in, used);
     if (verdict == PROTO_VERDICT_REFUSED) {
-        drop_connection(pipeline, SESSION_EVENT_LOST, STATUS_OK);
+        drop_connection(pipeline, RETRY_EVENT_LOST, STATUS_OK);
     }
 }
 
@@ -195,11 +195,11 @@ static uint64_t expire_flights(struct pipeline *pipeline, uint64_t now_ns)
     for (size_t i = pipeline->oldest; i < pipeline->next; i++) {
         struct flight *flight = &pipeline->flights[i];
         uint64_t end_ns = flight->session.deadline_ns + CLIENT_ANSWER_GRACE_NS;
-        if (flight->action == SESSION_ACTION_RECEIVE && end_ns <= now_ns) {
+        if (flight->action == RETRY_ACTION_RECEIVE && end_ns <= now_ns) {
             pipeline->timed_out = true;
-            flight_step(pipeline, flight, SESSION_EVENT_TIMED_OUT, STATUS_OK);
+            flight_step(pipeline, flight, RETRY_EVENT_TIMED_OUT, STATUS_OK);
         }
-        if (flight->action == SESSION_ACTION_RECEIVE) {
+        if (flight->action == RETRY_ACTION_RECEIVE) {
             next_ns = min_u64(next_ns, end_ns);
         } else if (i == pipeline->oldest) {
             pipeline->oldest++;
@@ -211,7 +211,7 @@ static uint64_t expire_flights(struct pipeline *pipeline, uint64_t now_ns)
 static void exchange_calls(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
-    struct seat *seat = pipeline->seat;
+    struct pooled_conn *seat = pipeline->seat;
     pipeline->oldest = 0;
     pipeline->next = 0;
     pipeline->timed_out = false;
@@ -229,7 +229,7 @@ static void exchange_calls(struct pipeline *pipeline)
         }
     }
     if (pipeline->timed_out || seat->in.len > 0) {
-        seat_disconnect(io, seat);
+        pooled_conn_disconnect(io, seat);
     }
 }
 
@@ -237,18 +237,18 @@ static void exchange_calls(struct pipeline *pipeline)
 static uint64_t run_round(struct pipeline *pipeline)
 {
     enum status st = STATUS_OK;
-    enum session_event event = seat_connect(pipeline->client, pipeline->seat, false, &st);
+    enum retry_event event = pooled_conn_connect(pipeline->client, pipeline->seat, false, &st);
     uint64_t now_ns = pipeline_now(pipeline);
     for (size_t i = 0; i < pipeline->count; i++) {
         struct flight *flight = &pipeline->flights[i];
-        if (flight->action != SESSION_ACTION_FINISH && flight->session.wait_until_ns <= now_ns) {
+        if (flight->action != RETRY_ACTION_FINISH && flight->session.wait_until_ns <= now_ns) {
             flight_step(pipeline, flight, event, st);
         }
     }
     exchange_calls(pipeline);
     uint64_t next_ns = UINT64_MAX;
     for (size_t i = 0; i < pipeline->count; i++) {
-        if (pipeline->flights[i].action != SESSION_ACTION_FINISH) {
+        if (pipeline->flights[i].action != RETRY_ACTION_FINISH) {
             next_ns = min_u64(next_ns, pipeline->flights[i].session.wait_until_ns);
         }
     }
@@ -274,17 +274,17 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
         flight->request = client_request(client, calls[i].method, &calls[i].call, &keys[at]);
         flight->request.id = first_id + (uint32_t)i;
         flight->request.deadline_ns = now_ns + ms_to_ns(calls[i].call.deadline_ms);
-        flight->action = session_start(&flight->session, flight->request.deadline_ns, false,
-                                       now_ns ^ flight->request.id);
+        flight->action = retry_start(&flight->session, flight->request.deadline_ns, false,
+                                     now_ns ^ flight->request.id);
     }
-    pipeline.seat = seat_take(client, (uint32_t)min_u64(key_count, KEYS_MAX));
+    pipeline.seat = pooled_conn_take(client, (uint32_t)min_u64(key_count, KEYS_MAX));
     while (pipeline.open > 0) {
         uint64_t next_ns = run_round(&pipeline);
         if (pipeline.open > 0) {
             (void)client->io->await(client->io->ctx, -1, 0, next_ns);
         }
     }
-    seat_return(client, pipeline.seat);
+    pooled_conn_return(client, pipeline.seat);
     free(pipeline.flights);
     free(keys);
 }

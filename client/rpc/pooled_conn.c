@@ -6,13 +6,13 @@
 
 #include <stdlib.h>
 
-static struct seat *seat_create(void);
-static bool seat_fits(const struct seat *seat, size_t len_max);
-static bool seat_leave(_Atomic(struct seat *) *place, struct seat *seat);
-static void seat_destroy(const struct io *io, struct seat *seat);
+static struct pooled_conn *seat_create(void);
+static bool seat_fits(const struct pooled_conn *seat, size_t len_max);
+static bool seat_leave(_Atomic(struct pooled_conn *) *place, struct pooled_conn *seat);
+static void seat_destroy(const struct io *io, struct pooled_conn *seat);
 
-enum session_event seat_connect(struct tenure_client *client, struct seat *seat, bool fresh,
-                                enum status *out_status)
+enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *seat,
+                                     bool fresh, enum status *out_status)
 {
     const struct io *io = client->io;
     if (seat->conn >= 0) {
@@ -20,22 +20,22 @@ enum session_event seat_connect(struct tenure_client *client, struct seat *seat,
          * asked for. */
         buf_clear(&seat->in);
         if (!fresh && io->receive(io->ctx, seat->conn, &seat->in, 0) == STATUS_DEADLINE) {
-            return SESSION_EVENT_REUSED;
+            return RETRY_EVENT_REUSED;
         }
-        seat_disconnect(io, seat);
+        pooled_conn_disconnect(io, seat);
         seat->clock_offset_ns = time_namespace_offset_ns("self"); /* we may have been restored */
     }
     enum status st = io->connect(io->ctx, client->socket, &seat->conn);
     if (st != STATUS_OK) {
         seat->conn = -1;
         *out_status = st;
-        return SESSION_EVENT_CONNECT_FAILED;
+        return RETRY_EVENT_CONNECT_FAILED;
     }
     seat->process = process_stamp();
-    return SESSION_EVENT_CONNECTED;
+    return RETRY_EVENT_CONNECTED;
 }
 
-void seat_encode(struct seat *seat, struct proto_request *request)
+void pooled_conn_encode(struct pooled_conn *seat, struct proto_request *request)
 {
     if (seat->clock_offset_ns != 0) {
         request->host_deadline_ns =
@@ -44,7 +44,7 @@ void seat_encode(struct seat *seat, struct proto_request *request)
     proto_encode_request(request, &seat->out);
 }
 
-void seat_disconnect(const struct io *io, struct seat *seat)
+void pooled_conn_disconnect(const struct io *io, struct pooled_conn *seat)
 {
     if (seat->conn >= 0) {
         io->close(io->ctx, seat->conn, seat->process == process_stamp());
@@ -52,17 +52,17 @@ void seat_disconnect(const struct io *io, struct seat *seat)
     }
 }
 
-struct seat *seat_take(struct tenure_client *client, uint32_t key_count)
+struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_count)
 {
-    bool bulk = key_count >= SEAT_BULK_KEYS_MIN;
-    struct seat *seat = bulk ? atomic_exchange(&client->idle_bulk, NULL) : NULL;
+    bool bulk = key_count >= POOLED_CONN_BULK_KEYS_MIN;
+    struct pooled_conn *seat = bulk ? atomic_exchange(&client->idle_bulk, NULL) : NULL;
     for (size_t i = 0; i < CLIENT_IDLE_MAX && seat == NULL; i++) {
         seat = atomic_exchange(&client->idle[i], NULL);
     }
     if (seat == NULL) {
         seat = seat_create();
     } else if (seat->process != process_stamp()) {
-        seat_disconnect(client->io, seat);
+        pooled_conn_disconnect(client->io, seat);
     }
     if (seat->conn < 0) {
         seat->clock_offset_ns = time_namespace_offset_ns("self");
@@ -71,12 +71,13 @@ struct seat *seat_take(struct tenure_client *client, uint32_t key_count)
     return seat;
 }
 
-void seat_return(struct tenure_client *client, struct seat *seat)
+void pooled_conn_return(struct tenure_client *client, struct pooled_conn *seat)
 {
-    if (seat->bulk && seat_fits(seat, SEAT_BULK_LEN_MAX) && seat_leave(&client->idle_bulk, seat)) {
+    if (seat->bulk && seat_fits(seat, POOLED_CONN_BULK_LEN_MAX) &&
+        seat_leave(&client->idle_bulk, seat)) {
         return;
     }
-    if (!seat_fits(seat, SEAT_LEN_MAX)) {
+    if (!seat_fits(seat, POOLED_CONN_LEN_MAX)) {
         buf_deinit(&seat->in);
         buf_deinit(&seat->out);
         proto_decoder_destroy(seat->decoder);
@@ -98,9 +99,9 @@ void seats_clear(struct tenure_client *client)
     }
 }
 
-static struct seat *seat_create(void)
+static struct pooled_conn *seat_create(void)
 {
-    struct seat *seat = calloc(1, sizeof *seat);
+    struct pooled_conn *seat = calloc(1, sizeof *seat);
     CHECK(seat != NULL);
     seat->conn = -1;
     buf_init(&seat->out, MESSAGE_LEN_MAX);
@@ -109,24 +110,24 @@ static struct seat *seat_create(void)
     return seat;
 }
 
-static bool seat_fits(const struct seat *seat, size_t len_max)
+static bool seat_fits(const struct pooled_conn *seat, size_t len_max)
 {
     return seat->in.cap <= len_max && seat->out.cap <= len_max;
 }
 
 /* True: it is there for the next call. */
-static bool seat_leave(_Atomic(struct seat *) *place, struct seat *seat)
+static bool seat_leave(_Atomic(struct pooled_conn *) *place, struct pooled_conn *seat)
 {
-    struct seat *nobody = NULL;
+    struct pooled_conn *nobody = NULL;
     return seat->conn >= 0 && atomic_compare_exchange_strong(place, &nobody, seat);
 }
 
-static void seat_destroy(const struct io *io, struct seat *seat)
+static void seat_destroy(const struct io *io, struct pooled_conn *seat)
 {
     if (seat == NULL) {
         return;
     }
-    seat_disconnect(io, seat);
+    pooled_conn_disconnect(io, seat);
     buf_deinit(&seat->in);
     buf_deinit(&seat->out);
     proto_decoder_destroy(seat->decoder);

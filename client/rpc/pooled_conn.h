@@ -13,17 +13,17 @@
 #include "client/rpc/client.h"
 #include "client/rpc/retry.h"
 
-#define SEAT_BULK_KEYS_MIN 1024u
+#define POOLED_CONN_BULK_KEYS_MIN 1024u
 
 /* A seat whose request or reply grew beyond gives its memory back. The second is room for the reply
  * to KEYS_MAX renewals; decoded, that takes about four times as much again. */
-#define SEAT_LEN_MAX      (256u * 1024u)
-#define SEAT_BULK_LEN_MAX (2048u * 1024u)
+#define POOLED_CONN_LEN_MAX      (256u * 1024u)
+#define POOLED_CONN_BULK_LEN_MAX (2048u * 1024u)
 
-struct seat {
+struct pooled_conn {
     uint64_t process;        /* that opened the connection */
     int conn;                /* -1: none */
-    bool bulk;               /* its call has at least SEAT_BULK_KEYS_MIN keys */
+    bool bulk;               /* its call has at least POOLED_CONN_BULK_KEYS_MIN keys */
     int64_t clock_offset_ns; /* see time_namespace.h; read for each new connection */
     struct buf out;
     struct buf in;
@@ -32,20 +32,20 @@ struct seat {
 
 /* Keeps the connection if it is idle and healthy and no `fresh` one is asked for (REUSED), else
  * opens one (CONNECTED, or CONNECT_FAILED with `out_status`). */
-enum session_event seat_connect(struct tenure_client *client, struct seat *seat, bool fresh,
-                                enum status *out_status);
+enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *seat,
+                                     bool fresh, enum status *out_status);
 
 /* Appends the request to `out`, and sets its host_deadline_ns where our clock has an offset. */
-void seat_encode(struct seat *seat, struct proto_request *request);
+void pooled_conn_encode(struct pooled_conn *seat, struct proto_request *request);
 
 /* Harmless where it has no connection. */
-void seat_disconnect(const struct io *io, struct seat *seat);
+void pooled_conn_disconnect(const struct io *io, struct pooled_conn *seat);
 
 /* An idle seat, or a new one without a connection. From any thread, as the next. */
-struct seat *seat_take(struct tenure_client *client, uint32_t key_count);
+struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_count);
 
 /* Takes the seat; it is kept if it has a connection and there is room. */
-void seat_return(struct tenure_client *client, struct seat *seat);
+void pooled_conn_return(struct tenure_client *client, struct pooled_conn *seat);
 
 /* Ends all that are idle. */
 void seats_clear(struct tenure_client *client);

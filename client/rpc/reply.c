@@ -33,7 +33,7 @@ struct arena {
 static void *place_array(char **at, size_t count, size_t size);
 static const char *copy_text(struct arena *arena, struct slice text);
 static const void *copy_bytes(struct arena *arena, struct slice bytes, size_t *out_len);
-static void fill_outcome(struct arena *arena, const struct answer_source *source, uint32_t idx,
+static void fill_outcome(struct arena *arena, const struct reply_source *source, uint32_t idx,
                          struct tenure_outcome *to);
 static void fill_lease(struct arena *arena, const struct lease_view *from, uint64_t clock_ms,
                        struct tenure_lease *to);
@@ -72,7 +72,7 @@ const char *tenure_reason_name(enum tenure_reason reason)
     return known ? end_reason_name((enum end_reason)reason) : "?";
 }
 
-struct tenure_reply *answer_create(const struct answer_source *source)
+struct tenure_reply *reply_create(const struct reply_source *source)
 {
     const struct proto_reply *from = source->reply;
     size_t keys_len = 0;
@@ -135,7 +135,7 @@ struct tenure_reply *answer_create(const struct answer_source *source)
     return reply;
 }
 
-struct tenure_outcome *answer_outcome(struct tenure_reply *reply, size_t idx)
+struct tenure_outcome *reply_outcome(struct tenure_reply *reply, size_t idx)
 {
     CHECK(idx < reply->outcome_count);
     char *block = (char *)reply; /* the outcomes lie in it */
@@ -203,7 +203,7 @@ static const void *copy_bytes(struct arena *arena, struct slice bytes, size_t *o
     return copy_text(arena, bytes);
 }
 
-static void fill_outcome(struct arena *arena, const struct answer_source *source, uint32_t idx,
+static void fill_outcome(struct arena *arena, const struct reply_source *source, uint32_t idx,
                          struct tenure_outcome *to)
 {
     const struct keyed_outcome *keyed = &source->reply->outcomes[idx];

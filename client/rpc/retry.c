@@ -1,63 +1,62 @@
-/* Every decision of a call is in session_step; what it does not say is not retried. */
+/* Every decision of a call is in retry_step; what it does not say is not retried. */
 #include "client/rpc/retry.h"
 
-static enum session_action finish(struct session *session, enum status status);
-static enum session_action again(struct session *session, enum status status, uint64_t now_ns);
-static enum session_action lost(struct session *session, uint64_t now_ns);
+static enum retry_action finish(struct retry *session, enum status status);
+static enum retry_action again(struct retry *session, enum status status, uint64_t now_ns);
+static enum retry_action lost(struct retry *session, uint64_t now_ns);
 
-enum session_action session_start(struct session *session, uint64_t deadline_ns, bool read_only,
-                                  uint64_t seed)
+enum retry_action retry_start(struct retry *session, uint64_t deadline_ns, bool read_only,
+                              uint64_t seed)
 {
-    *session = (struct session){
+    *session = (struct retry){
         .deadline_ns = deadline_ns,
-        .pause_ns = SESSION_PAUSE_NS_MIN,
+        .pause_ns = RETRY_PAUSE_NS_MIN,
         .read_only = read_only,
         .status = STATUS_DEADLINE,
     };
     rng_init(&session->rng, seed);
-    return SESSION_ACTION_CONNECT;
+    return RETRY_ACTION_CONNECT;
 }
 
-enum session_action session_step(struct session *session, enum session_event event,
-                                 enum status status, uint64_t now_ns)
+enum retry_action retry_step(struct retry *session, enum retry_event event, enum status status,
+                             uint64_t now_ns)
 {
     switch (event) {
-    case SESSION_EVENT_CONNECTED:
-    case SESSION_EVENT_REUSED:
+    case RETRY_EVENT_CONNECTED:
+    case RETRY_EVENT_REUSED:
         session->connected = true;
         session->fresh = false;
-        session->pooled = event == SESSION_EVENT_REUSED;
-        return now_ns < session->deadline_ns ? SESSION_ACTION_SEND
-                                             : finish(session, session->status);
-    case SESSION_EVENT_CONNECT_FAILED:
-    case SESSION_EVENT_REFUSED:
+        session->pooled = event == RETRY_EVENT_REUSED;
+        return now_ns < session->deadline_ns ? RETRY_ACTION_SEND : finish(session, session->status);
+    case RETRY_EVENT_CONNECT_FAILED:
+    case RETRY_EVENT_REFUSED:
         session->connected = false;
         return again(session, status, now_ns);
-    case SESSION_EVENT_SENT:
-        return SESSION_ACTION_RECEIVE;
-    case SESSION_EVENT_SEND_FAILED:
+    case RETRY_EVENT_SENT:
+        return RETRY_ACTION_RECEIVE;
+    case RETRY_EVENT_SEND_FAILED:
         session->connected = false;
         if (session->pooled && now_ns < session->deadline_ns) {
             /* The node was restarted since; its successor may be there already. */
             session->fresh = true;
-            return SESSION_ACTION_CONNECT;
+            return RETRY_ACTION_CONNECT;
         }
         return again(session, status, now_ns);
-    case SESSION_EVENT_ANSWERED:
+    case RETRY_EVENT_ANSWERED:
         return again(session, status, now_ns);
-    case SESSION_EVENT_LOST:
+    case RETRY_EVENT_LOST:
         return lost(session, now_ns);
-    case SESSION_EVENT_TIMED_OUT:
+    case RETRY_EVENT_TIMED_OUT:
         session->connected = false;
         return finish(session, STATUS_UNKNOWN);
-    case SESSION_EVENT_WAITED:
-        return session->connected ? SESSION_ACTION_SEND : SESSION_ACTION_CONNECT;
+    case RETRY_EVENT_WAITED:
+        return session->connected ? RETRY_ACTION_SEND : RETRY_ACTION_CONNECT;
     }
     CHECK(false);
-    return SESSION_ACTION_FINISH;
+    return RETRY_ACTION_FINISH;
 }
 
-bool session_retryable(enum status status)
+bool retry_retryable(enum status status)
 {
     if (status_class(status) != STATUS_CLASS_NOT_DONE) {
         return false;
@@ -68,32 +67,32 @@ bool session_retryable(enum status status)
            status != STATUS_HINDERED && status != STATUS_NODE_ENDED && status != STATUS_NODE_FAILED;
 }
 
-static enum session_action finish(struct session *session, enum status status)
+static enum retry_action finish(struct retry *session, enum status status)
 {
     session->status = status;
-    return SESSION_ACTION_FINISH;
+    return RETRY_ACTION_FINISH;
 }
 
 /* Once more after a pause, if that can help and fits. */
-static enum session_action again(struct session *session, enum status status, uint64_t now_ns)
+static enum retry_action again(struct retry *session, enum status status, uint64_t now_ns)
 {
     session->status = status;
-    if (!session_retryable(status)) {
-        return SESSION_ACTION_FINISH;
+    if (!retry_retryable(status)) {
+        return RETRY_ACTION_FINISH;
     }
     uint64_t left_ns = sub_or_zero_u64(session->deadline_ns, now_ns);
-    if (left_ns <= SESSION_PAUSE_NS_MIN) {
-        return SESSION_ACTION_FINISH;
+    if (left_ns <= RETRY_PAUSE_NS_MIN) {
+        return RETRY_ACTION_FINISH;
     }
     uint64_t pause_ns = session->pause_ns / 2 + rng_below(&session->rng, session->pause_ns / 2 + 1);
     /* The last attempt is made just before the end. */
-    pause_ns = min_u64(pause_ns, left_ns - SESSION_PAUSE_NS_MIN);
-    session->pause_ns = min_u64(session->pause_ns * 2, SESSION_PAUSE_NS_MAX);
+    pause_ns = min_u64(pause_ns, left_ns - RETRY_PAUSE_NS_MIN);
+    session->pause_ns = min_u64(session->pause_ns * 2, RETRY_PAUSE_NS_MAX);
     session->wait_until_ns = now_ns + pause_ns;
-    return SESSION_ACTION_WAIT;
+    return RETRY_ACTION_WAIT;
 }
 
-static enum session_action lost(struct session *session, uint64_t now_ns)
+static enum retry_action lost(struct retry *session, uint64_t now_ns)
 {
     session->connected = false;
     if (now_ns >= session->deadline_ns) {

@@ -3,7 +3,7 @@
  * Pure: it is told what happened and what time it is, and answers with what to do next. Retry looks
  * at the class of a status and at nothing else:
  *
- *   NOT_DONE  sent again inside the deadline, after a pause that doubles up to SESSION_PAUSE_NS_MAX
+ *   NOT_DONE  sent again inside the deadline, after a pause that doubles up to RETRY_PAUSE_NS_MAX
  *   MAYBE     final (UNKNOWN): only the node may repeat a request under its own number; reads
  *             change nothing and are asked again
  *   NEVER     final
@@ -25,34 +25,35 @@
 #include "fsm/base/status.h"
 #include "fsm/base/units.h"
 
-#define SESSION_PAUSE_NS_MIN (5 * NS_PER_MS)   /* a restarting node is back in tens of ms */
-#define SESSION_PAUSE_NS_MAX (500 * NS_PER_MS) /* an election fits several times into a deadline   \
-                                                */
+#define RETRY_PAUSE_NS_MIN (5 * NS_PER_MS) /* a restarting node is back in tens of ms */
+#define RETRY_PAUSE_NS_MAX                                                                         \
+    (500 * NS_PER_MS) /* an election fits several times into a deadline                            \
+                       */
 
 /* What to do next. */
-enum session_action {
-    SESSION_ACTION_CONNECT, /* get a connection: a pooled one or, if `fresh`, a new one */
-    SESSION_ACTION_SEND,    /* send the request, all of it */
-    SESSION_ACTION_RECEIVE, /* wait for the reply with its id until the deadline */
-    SESSION_ACTION_WAIT,    /* do nothing until `wait_until_ns` */
-    SESSION_ACTION_FINISH,  /* `status` has how it ended */
+enum retry_action {
+    RETRY_ACTION_CONNECT, /* get a connection: a pooled one or, if `fresh`, a new one */
+    RETRY_ACTION_SEND,    /* send the request, all of it */
+    RETRY_ACTION_RECEIVE, /* wait for the reply with its id until the deadline */
+    RETRY_ACTION_WAIT,    /* do nothing until `wait_until_ns` */
+    RETRY_ACTION_FINISH,  /* `status` has how it ended */
 };
 
 /* What happened. */
-enum session_event {
-    SESSION_EVENT_CONNECTED,      /* a new connection */
-    SESSION_EVENT_REUSED,         /* a pooled connection */
-    SESSION_EVENT_CONNECT_FAILED, /* with its status */
-    SESSION_EVENT_SENT,           /* the last byte was handed over */
-    SESSION_EVENT_SEND_FAILED,    /* it was not: the node cannot have it whole; with status */
-    SESSION_EVENT_ANSWERED,       /* with the status of the reply; the connection is good */
-    SESSION_EVENT_LOST,           /* the connection broke, or what came is no reply */
-    SESSION_EVENT_REFUSED,   /* the node spoke of the connection: nothing is done; with status */
-    SESSION_EVENT_TIMED_OUT, /* no answer until the deadline */
-    SESSION_EVENT_WAITED,
+enum retry_event {
+    RETRY_EVENT_CONNECTED,      /* a new connection */
+    RETRY_EVENT_REUSED,         /* a pooled connection */
+    RETRY_EVENT_CONNECT_FAILED, /* with its status */
+    RETRY_EVENT_SENT,           /* the last byte was handed over */
+    RETRY_EVENT_SEND_FAILED,    /* it was not: the node cannot have it whole; with status */
+    RETRY_EVENT_ANSWERED,       /* with the status of the reply; the connection is good */
+    RETRY_EVENT_LOST,           /* the connection broke, or what came is no reply */
+    RETRY_EVENT_REFUSED,        /* the node spoke of the connection: nothing is done; with status */
+    RETRY_EVENT_TIMED_OUT,      /* no answer until the deadline */
+    RETRY_EVENT_WAITED,
 };
 
-struct session {
+struct retry {
     uint64_t deadline_ns;
     uint64_t pause_ns; /* of the next wait, before chance */
     uint64_t wait_until_ns;
@@ -65,14 +66,14 @@ struct session {
 };
 
 /* `seed` spreads the pauses of callers that failed together. */
-enum session_action session_start(struct session *session, uint64_t deadline_ns, bool read_only,
-                                  uint64_t seed);
+enum retry_action retry_start(struct retry *session, uint64_t deadline_ns, bool read_only,
+                              uint64_t seed);
 
 /* `status` counts for CONNECT_FAILED, SEND_FAILED, ANSWERED and REFUSED. */
-enum session_action session_step(struct session *session, enum session_event event,
-                                 enum status status, uint64_t now_ns);
+enum retry_action retry_step(struct retry *session, enum retry_event event, enum status status,
+                             uint64_t now_ns);
 
 /* True when trying again inside a deadline can help. */
-bool session_retryable(enum status status);
+bool retry_retryable(enum status status);
 
 #endif

@@ -28,15 +28,15 @@ struct tenure_watch {
     char *prefix;
     char *owner;
     int cancel_fd;
-    struct watching watching;
+    struct watch_stream watching;
     struct buf request;
     int conn;          /* -1: none */
     uint64_t process;  /* that opened it */
     uint64_t shown_ns; /* until when changes were shown, as far as is known; 0: never */
     uint64_t heard_ns; /* when the node said something, in an open stream */
     uint64_t asked_ns; /* since when it has not said whether it is there; 0: it was not asked */
-    struct session session;
-    enum session_action action;    /* the next one of the session */
+    struct retry session;
+    enum retry_action action;      /* the next one of the session */
     struct tenure_failure failure; /* why nothing can be seen, while that is so */
     struct tenure_change change;
     struct buf names;  /* of the change */
@@ -53,8 +53,8 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns);
 static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns);
 static uint64_t silent_ns(const struct tenure_watch *watch);
 static void look_after(struct tenure_watch *watch);
-static void step(struct tenure_watch *watch, enum session_event event, enum status status);
-static void fail(struct tenure_watch *watch, enum session_event event, enum status status);
+static void step(struct tenure_watch *watch, enum retry_event event, enum status status);
+static void fail(struct tenure_watch *watch, enum retry_event event, enum status status);
 static void disconnect(struct tenure_watch *watch);
 
 const char *tenure_change_name(enum tenure_change_kind kind)
@@ -100,7 +100,7 @@ enum tenure_error tenure_watch_create(struct tenure_client *client,
         .prefix = keep_text(&watch->prefix, given->prefix),
         .from = buf_slice(&from),
     };
-    watching_init(&watch->watching, &request, keep_text(&watch->key, given->key));
+    watch_stream_init(&watch->watching, &request, keep_text(&watch->key, given->key));
     buf_deinit(&from);
     (void)failure_set(&watch->failure, STATUS_DEADLINE, (struct slice){0}, NULL);
     begin(watch);
@@ -130,7 +130,7 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
             *out_change = &watch->change;
         }
     } while (*out_change == NULL && act(watch, deadline_ns));
-    if (watch->action == SESSION_ACTION_FINISH) {
+    if (watch->action == RETRY_ACTION_FINISH) {
         failure = watch->failure;
         begin(watch);
     } else if (!watch->watching.open &&
@@ -162,7 +162,7 @@ void tenure_watch_destroy(struct tenure_watch *watch)
         return;
     }
     disconnect(watch);
-    watching_deinit(&watch->watching);
+    watch_stream_deinit(&watch->watching);
     buf_deinit(&watch->request);
     buf_deinit(&watch->names);
     buf_deinit(&watch->resume);
@@ -205,27 +205,27 @@ static bool read_resume(const char *text, struct buf *out_bytes)
 /* True: there is another change. */
 static bool take(struct tenure_watch *watch)
 {
-    struct watching *watching = &watch->watching;
+    struct watch_stream *watching = &watch->watching;
     struct change change;
-    switch (watching_next(watching, &change)) {
-    case WATCHING_STEP_READ:
+    switch (watch_stream_next(watching, &change)) {
+    case WATCH_STREAM_STEP_READ:
         return false;
-    case WATCHING_STEP_CHANGE:
+    case WATCH_STREAM_STEP_CHANGE:
         show(watch, &change);
         return true;
-    case WATCHING_STEP_LIST_AGAIN:
+    case WATCH_STREAM_STEP_LIST_AGAIN:
         watch->change = (struct tenure_change){.kind = TENURE_CHANGE_LIST_AGAIN};
         return true;
-    case WATCHING_STEP_ASK:
-        watch->action = SESSION_ACTION_SEND;
+    case WATCH_STREAM_STEP_ASK:
+        watch->action = RETRY_ACTION_SEND;
         return false;
-    case WATCHING_STEP_REFUSED:
+    case WATCH_STREAM_STEP_REFUSED:
         (void)failure_set(&watch->failure, watching->reply.status, watching->reply.detail,
                           &watching->reply.violation);
-        fail(watch, SESSION_EVENT_REFUSED, watching->reply.status);
+        fail(watch, RETRY_EVENT_REFUSED, watching->reply.status);
         return false;
-    case WATCHING_STEP_BROKEN:
-        fail(watch, SESSION_EVENT_LOST, STATUS_NOT_CONNECTED);
+    case WATCH_STREAM_STEP_BROKEN:
+        fail(watch, RETRY_EVENT_LOST, STATUS_NOT_CONNECTED);
         return false;
     }
     CHECK(false);
@@ -268,7 +268,7 @@ static const char *copy_name(struct buf *names, struct slice name)
 static void begin(struct tenure_watch *watch)
 {
     const struct io *io = watch->client->io;
-    watch->action = session_start(&watch->session, UINT64_MAX, true, io->now(io->ctx));
+    watch->action = retry_start(&watch->session, UINT64_MAX, true, io->now(io->ctx));
 }
 
 /* False: nothing more is to be done in this call. */
@@ -277,29 +277,29 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
     const struct io *io = watch->client->io;
     enum status st = STATUS_OK;
     switch (watch->action) {
-    case SESSION_ACTION_CONNECT:
+    case RETRY_ACTION_CONNECT:
         st = io->connect(io->ctx, watch->client->socket, &watch->conn);
         if (st != STATUS_OK) {
             watch->conn = -1;
-            fail(watch, SESSION_EVENT_CONNECT_FAILED, st);
+            fail(watch, RETRY_EVENT_CONNECT_FAILED, st);
             return true;
         }
         watch->process = process_stamp();
-        step(watch, SESSION_EVENT_CONNECTED, st);
+        step(watch, RETRY_EVENT_CONNECTED, st);
         return true;
-    case SESSION_ACTION_SEND:
-        watching_ask(&watch->watching, &watch->request);
+    case RETRY_ACTION_SEND:
+        watch_stream_ask(&watch->watching, &watch->request);
         st = io->send(io->ctx, watch->conn, buf_slice(&watch->request), deadline_ns, 0);
         if (st != STATUS_OK) {
-            fail(watch, SESSION_EVENT_SEND_FAILED, st);
+            fail(watch, RETRY_EVENT_SEND_FAILED, st);
             return true;
         }
-        step(watch, SESSION_EVENT_SENT, st);
+        step(watch, RETRY_EVENT_SENT, st);
         return true;
-    case SESSION_ACTION_RECEIVE:
-    case SESSION_ACTION_WAIT:
+    case RETRY_ACTION_RECEIVE:
+    case RETRY_ACTION_WAIT:
         return wait_for_more(watch, deadline_ns);
-    case SESSION_ACTION_FINISH:
+    case RETRY_ACTION_FINISH:
         return false;
     }
     CHECK(false);
@@ -310,7 +310,7 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
 static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
 {
     const struct io *io = watch->client->io;
-    bool pauses = watch->action == SESSION_ACTION_WAIT;
+    bool pauses = watch->action == RETRY_ACTION_WAIT;
     uint64_t until_ns = pauses ? watch->session.wait_until_ns : silent_ns(watch);
     enum io_event event =
         io->await(io->ctx, watch->conn, watch->cancel_fd, min_u64(deadline_ns, until_ns));
@@ -321,13 +321,13 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
         return false;
     }
     if (pauses) {
-        step(watch, SESSION_EVENT_WAITED, STATUS_OK);
+        step(watch, RETRY_EVENT_WAITED, STATUS_OK);
     } else if (event == IO_EVENT_TIME) {
         look_after(watch);
     } else if (io->receive(io->ctx, watch->conn, &watch->watching.in, 0) == STATUS_NOT_CONNECTED) {
         (void)failure_set(&watch->failure, STATUS_NOT_CONNECTED, slice_text(watch->client->socket),
                           NULL);
-        fail(watch, SESSION_EVENT_LOST, STATUS_NOT_CONNECTED);
+        fail(watch, RETRY_EVENT_LOST, STATUS_NOT_CONNECTED);
     } else {
         watch->heard_ns = io->now(io->ctx);
         watch->asked_ns = 0;
@@ -352,26 +352,26 @@ static void look_after(struct tenure_watch *watch)
     uint64_t now_ns = io->now(io->ctx);
     if (watch->asked_ns == 0) {
         watch->asked_ns = now_ns;
-        watching_probe(&watch->request);
+        watch_stream_probe(&watch->request);
         if (io->send(io->ctx, watch->conn, buf_slice(&watch->request), now_ns, 0) == STATUS_OK) {
             return;
         }
     }
     watch->shown_ns = watch->heard_ns;
-    fail(watch, SESSION_EVENT_LOST, STATUS_DEADLINE);
+    fail(watch, RETRY_EVENT_LOST, STATUS_DEADLINE);
 }
 
-static void step(struct tenure_watch *watch, enum session_event event, enum status status)
+static void step(struct tenure_watch *watch, enum retry_event event, enum status status)
 {
     const struct io *io = watch->client->io;
-    watch->action = session_step(&watch->session, event, status, io->now(io->ctx));
+    watch->action = retry_step(&watch->session, event, status, io->now(io->ctx));
 }
 
 /* The connection is of no use, or there is none. After a stream that was open the pauses are short
  * again. */
-static void fail(struct tenure_watch *watch, enum session_event event, enum status status)
+static void fail(struct tenure_watch *watch, enum retry_event event, enum status status)
 {
-    if (event != SESSION_EVENT_REFUSED) {
+    if (event != RETRY_EVENT_REFUSED) {
         (void)failure_set(&watch->failure, status, slice_text(watch->client->socket), NULL);
     }
     if (watch->watching.open) {
@@ -393,5 +393,5 @@ static void disconnect(struct tenure_watch *watch)
         watch->conn = -1;
     }
     watch->asked_ns = 0;
-    watching_lost(&watch->watching);
+    watch_stream_lost(&watch->watching);
 }

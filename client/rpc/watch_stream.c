@@ -4,17 +4,18 @@
 
 #define PROBE_ID UINT32_MAX /* streams are counted from 1 */
 
-static void begin_scan(struct watching *watching);
-static void keep_resume(struct watching *watching, struct slice resume);
+static void begin_scan(struct watch_stream *watching);
+static void keep_resume(struct watch_stream *watching, struct slice resume);
 static bool is_later(struct position a, struct position b);
-static bool is_repeated(struct watching *watching, struct position position);
-static bool next_of_part(struct watching *watching, struct change *out_change);
-static enum watching_step read_message(struct watching *watching, struct slice message);
-static enum watching_step read_reply(struct watching *watching, struct slice message);
+static bool is_repeated(struct watch_stream *watching, struct position position);
+static bool next_of_part(struct watch_stream *watching, struct change *out_change);
+static enum watch_stream_step read_message(struct watch_stream *watching, struct slice message);
+static enum watch_stream_step read_reply(struct watch_stream *watching, struct slice message);
 
-void watching_init(struct watching *watching, const struct proto_request *request, struct slice key)
+void watch_stream_init(struct watch_stream *watching, const struct proto_request *request,
+                       struct slice key)
 {
-    *watching = (struct watching){.request = *request, .key = key};
+    *watching = (struct watch_stream){.request = *request, .key = key};
     watching->request.method = PROTO_METHOD_WATCH;
     if (key.base != NULL) {
         watching->request.prefix = key;
@@ -26,14 +27,14 @@ void watching_init(struct watching *watching, const struct proto_request *reques
     begin_scan(watching);
 }
 
-void watching_deinit(struct watching *watching)
+void watch_stream_deinit(struct watch_stream *watching)
 {
     buf_deinit(&watching->in);
     buf_deinit(&watching->resume);
     proto_decoder_destroy(watching->decoder);
 }
 
-void watching_ask(struct watching *watching, struct buf *out)
+void watch_stream_ask(struct watch_stream *watching, struct buf *out)
 {
     watching->begins = watching->resume.len == 0;
     watching->repeats = watching->seen_count;
@@ -43,14 +44,14 @@ void watching_ask(struct watching *watching, struct buf *out)
     proto_encode_request(&watching->request, out);
 }
 
-void watching_probe(struct buf *out)
+void watch_stream_probe(struct buf *out)
 {
     buf_clear(out);
     proto_encode_request(&(struct proto_request){.id = PROBE_ID, .method = PROTO_METHOD_HELLO},
                          out);
 }
 
-void watching_lost(struct watching *watching)
+void watch_stream_lost(struct watch_stream *watching)
 {
     watching->open = false;
     watching->part = (struct proto_changes){0};
@@ -60,7 +61,7 @@ void watching_lost(struct watching *watching)
     begin_scan(watching);
 }
 
-enum watching_step watching_next(struct watching *watching, struct change *out_change)
+enum watch_stream_step watch_stream_next(struct watch_stream *watching, struct change *out_change)
 {
     for (;;) {
         if (watching->open && watching->begins) {
@@ -68,26 +69,26 @@ enum watching_step watching_next(struct watching *watching, struct change *out_c
             watching->seen = (struct position){0};
             watching->seen_count = 0;
             watching->repeats = 0;
-            return WATCHING_STEP_LIST_AGAIN;
+            return WATCH_STREAM_STEP_LIST_AGAIN;
         }
         if (next_of_part(watching, out_change)) {
-            return WATCHING_STEP_CHANGE;
+            return WATCH_STREAM_STEP_CHANGE;
         }
         buf_consume(&watching->in, watching->part_len);
         watching->part_len = 0;
         size_t len = 0;
         switch (mp_scanner_look(&watching->scanner, buf_slice(&watching->in), &len)) {
         case MP_SCAN_MORE:
-            return WATCHING_STEP_READ;
+            return WATCH_STREAM_STEP_READ;
         case MP_SCAN_REFUSED:
-            return WATCHING_STEP_BROKEN;
+            return WATCH_STREAM_STEP_BROKEN;
         case MP_SCAN_WHOLE:
             break;
         }
         begin_scan(watching);
         watching->part_len = len;
-        enum watching_step step = read_message(watching, slice_from(watching->in.base, len));
-        if (step != WATCHING_STEP_CHANGE) {
+        enum watch_stream_step step = read_message(watching, slice_from(watching->in.base, len));
+        if (step != WATCH_STREAM_STEP_CHANGE) {
             return step;
         }
     }
@@ -95,14 +96,14 @@ enum watching_step watching_next(struct watching *watching, struct change *out_c
 
 /* Notifications are no messages to proto_scan. How many objects there may be is for the decoder to
  * say; here the length bounds them. */
-static void begin_scan(struct watching *watching)
+static void begin_scan(struct watch_stream *watching)
 {
     const struct mp_scan_limits limits = {
         .depth = PROTOCOL_DEPTH_MAX, .items = MESSAGE_LEN_MAX, .len = MESSAGE_LEN_MAX};
     mp_scanner_init(&watching->scanner, &limits);
 }
 
-static void keep_resume(struct watching *watching, struct slice resume)
+static void keep_resume(struct watch_stream *watching, struct slice resume)
 {
     buf_clear(&watching->resume);
     buf_append(&watching->resume, resume.base, resume.len);
@@ -114,7 +115,7 @@ static bool is_later(struct position a, struct position b)
 }
 
 /* A stream may begin with what the one before has shown; after that all is new. */
-static bool is_repeated(struct watching *watching, struct position position)
+static bool is_repeated(struct watch_stream *watching, struct position position)
 {
     if (watching->repeats > 0 && !is_later(position, watching->seen)) {
         watching->repeats -= is_later(watching->seen, position) ? 0 : 1;
@@ -126,7 +127,7 @@ static bool is_repeated(struct watching *watching, struct position position)
     return false;
 }
 
-static bool next_of_part(struct watching *watching, struct change *out_change)
+static bool next_of_part(struct watch_stream *watching, struct change *out_change)
 {
     while (watching->next < watching->part.change_count) {
         const struct change *change = &watching->part.changes[watching->next++];
@@ -143,7 +144,7 @@ static bool next_of_part(struct watching *watching, struct change *out_change)
 }
 
 /* CHANGE: it may have some. */
-static enum watching_step read_message(struct watching *watching, struct slice message)
+static enum watch_stream_step read_message(struct watch_stream *watching, struct slice message)
 {
     if (proto_decode_changes(watching->decoder, message, &watching->part) != STATUS_OK) {
         watching->part = (struct proto_changes){0};
@@ -154,26 +155,26 @@ static enum watching_step read_message(struct watching *watching, struct slice m
     if (watching->part.change_count == 0) {
         keep_resume(watching, watching->part.resume);
     }
-    return WATCHING_STEP_CHANGE;
+    return WATCH_STREAM_STEP_CHANGE;
 }
 
-static enum watching_step read_reply(struct watching *watching, struct slice message)
+static enum watch_stream_step read_reply(struct watch_stream *watching, struct slice message)
 {
     uint32_t id = 0;
     if (proto_reply_id(message, &id) == STATUS_OK && id == PROBE_ID) {
-        return WATCHING_STEP_CHANGE;
+        return WATCH_STREAM_STEP_CHANGE;
     }
     if (proto_decode_reply(watching->decoder, message, PROTO_METHOD_WATCH, &watching->reply) !=
         STATUS_OK) {
-        return WATCHING_STEP_BROKEN;
+        return WATCH_STREAM_STEP_BROKEN;
     }
     if (watching->reply.status != STATUS_OK) {
-        return WATCHING_STEP_REFUSED;
+        return WATCH_STREAM_STEP_REFUSED;
     }
     if (!watching->reply.list_again) {
-        return WATCHING_STEP_BROKEN;
+        return WATCH_STREAM_STEP_BROKEN;
     }
     buf_clear(&watching->resume);
     watching->open = false;
-    return WATCHING_STEP_ASK;
+    return WATCH_STREAM_STEP_ASK;
 }

@@ -1,7 +1,7 @@
 /* What a node says to whoever watches, as one run of changes: each once, in the order of the log,
  * however many connections it takes.
  *
- *   watching_ask ──► connection ──► bytes into `in` ──► watching_next: change by change
+ *   watch_stream_ask ──► connection ──► bytes into `in` ──► watch_stream_next: change by change
  *        ▲                                                  │
  *        └─────────────── BROKEN, REFUSED, ASK ◄────────────┘
  *
@@ -16,16 +16,16 @@
 
 #include "client/protocol/protocol.h"
 
-enum watching_step {
-    WATCHING_STEP_READ,       /* all that has come is dealt with */
-    WATCHING_STEP_CHANGE,     /* there is the next change */
-    WATCHING_STEP_LIST_AGAIN, /* what was before the next change is to be listed */
-    WATCHING_STEP_ASK,        /* the stream has ended: ask again, on the same connection */
-    WATCHING_STEP_REFUSED,    /* `reply` says why there is none */
-    WATCHING_STEP_BROKEN,     /* what came is no message of a node */
+enum watch_stream_step {
+    WATCH_STREAM_STEP_READ,       /* all that has come is dealt with */
+    WATCH_STREAM_STEP_CHANGE,     /* there is the next change */
+    WATCH_STREAM_STEP_LIST_AGAIN, /* what was before the next change is to be listed */
+    WATCH_STREAM_STEP_ASK,        /* the stream has ended: ask again, on the same connection */
+    WATCH_STREAM_STEP_REFUSED,    /* `reply` says why there is none */
+    WATCH_STREAM_STEP_BROKEN,     /* what came is no message of a node */
 };
 
-struct watching {
+struct watch_stream {
     struct proto_request request;
     struct slice key;
     struct buf in;
@@ -46,21 +46,21 @@ struct watching {
 
 /* `request` has the filters, whose texts are borrowed, and `from`, which is copied. `key` is the
  * only one to be seen, and its prefix; absent: all. */
-void watching_init(struct watching *watching, const struct proto_request *request,
-                   struct slice key);
-void watching_deinit(struct watching *watching);
+void watch_stream_init(struct watch_stream *watching, const struct proto_request *request,
+                       struct slice key);
+void watch_stream_deinit(struct watch_stream *watching);
 
 /* Write the request that is to be sent next. */
-void watching_ask(struct watching *watching, struct buf *out);
+void watch_stream_ask(struct watch_stream *watching, struct buf *out);
 
 /* Write a small request that any node answers at once, of whom nothing was heard for long. The
  * answer is no step. */
-void watching_probe(struct buf *out);
+void watch_stream_probe(struct buf *out);
 
 /* The connection is gone. What had come and was not given away comes again. */
-void watching_lost(struct watching *watching);
+void watch_stream_lost(struct watch_stream *watching);
 
 /* *out_change is written for CHANGE and valid until the next step. */
-enum watching_step watching_next(struct watching *watching, struct change *out_change);
+enum watch_stream_step watch_stream_next(struct watch_stream *watching, struct change *out_change);
 
 #endif

@@ -286,7 +286,7 @@ void api_close(struct api *api, void (*cb)(void *ctx), void *ctx)
     loop_timer_destroy(api->socket_timer);
     api->timer = NULL;
     api->unread_timer = NULL;
-    own_files_close_handle((uv_handle_t *)api->server, on_server_closed);
+    close_on_fork_close_handle((uv_handle_t *)api->server, on_server_closed);
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &api->conns)
@@ -304,7 +304,7 @@ static void open_server(struct api *api)
     api->server_open = true;
     api->accept_waits = false;
     CHECK(uv_pipe_open(api->server, api->socket.fd) == 0);
-    own_files_add(api->socket.fd);
+    close_on_fork_add(api->socket.fd);
     int error = uv_listen((uv_stream_t *)api->server, 1024, on_connection);
     CHECK(error == 0); /* the socket is bound, and listens already */
     if (api->socket.exposed && api->log != NULL) {
@@ -338,7 +338,7 @@ static void restore_socket(struct api *api)
     }
     memcpy(api->why_unreachable, why, sizeof why);
     if (restored) {
-        own_files_close_handle((uv_handle_t *)api->server, on_old_server_closed);
+        close_on_fork_close_handle((uv_handle_t *)api->server, on_old_server_closed);
         open_server(api);
     }
 }

@@ -42,7 +42,7 @@
 /* Beside the last message, which may be as long as any; see watchers.h. */
 #define UNREAD_LEN_MAX (1024u * 1024u)
 
-struct direct {
+struct inproc {
     struct io io;
     struct loop *loop;
     struct api *api;
@@ -56,11 +56,11 @@ struct direct {
     struct list waiting; /* that the API had no room for */
     bool awake;          /* the loop will look before it sleeps */
     enum status end;     /* why the node answers nobody any more; OK: it does */
-    struct direct_conn *conns[DIRECT_CONNS_MAX];
+    struct direct_conn *conns[INPROC_CONNS_MAX];
 };
 
 struct direct_conn {
-    struct direct *direct;
+    struct inproc *direct;
     struct api_conn *api; /* the loop's; NULL: none yet, or none any more */
     struct list link;     /* in rung or waiting */
     sem_t heard;          /* costs the kernel less than a condition variable */
@@ -93,18 +93,18 @@ static void ring(struct direct_conn *conn);
 static void wake(struct direct_conn *conn, int heard_fd);
 static void on_bell(uv_async_t *bell);
 static void on_turn_end(void *ctx, uint64_t now_ns);
-static bool look_at(struct direct *direct, struct list *conns);
+static bool look_at(struct inproc *direct, struct list *conns);
 static void serve(struct direct_conn *conn);
 static bool on_reply(void *ctx, struct slice reply);
 static void on_end(void *ctx);
-static struct direct_conn *conn_create(struct direct *direct);
+static struct direct_conn *conn_create(struct inproc *direct);
 static void conn_destroy(struct direct_conn *conn);
 static void swap(struct buf *a, struct buf *b);
 static void shrink(struct buf *buf);
 
-struct direct *direct_create(struct loop *loop, struct api *api)
+struct inproc *inproc_create(struct loop *loop, struct api *api)
 {
-    struct direct *direct = calloc(1, sizeof *direct);
+    struct inproc *direct = calloc(1, sizeof *direct);
     CHECK(direct != NULL);
     direct->io = *io_system(); /* the clock */
     direct->io.ctx = direct;
@@ -128,12 +128,12 @@ struct direct *direct_create(struct loop *loop, struct api *api)
     return direct;
 }
 
-void direct_end(struct direct *direct, enum status why)
+void inproc_end(struct inproc *direct, enum status why)
 {
     (void)pthread_mutex_lock(&direct->mutex);
     bool again = direct->end != STATUS_OK;
     direct->end = why;
-    for (unsigned i = 0; i < DIRECT_CONNS_MAX && !again; i++) {
+    for (unsigned i = 0; i < INPROC_CONNS_MAX && !again; i++) {
         if (direct->conns[i] != NULL) {
             direct->conns[i]->ended = true;
             wake(direct->conns[i], direct->conns[i]->heard_fd);
@@ -150,17 +150,17 @@ void direct_end(struct direct *direct, enum status why)
     (void)pthread_mutex_unlock(&direct->mutex);
 }
 
-void direct_detach(struct direct *direct)
+void inproc_detach(struct inproc *direct)
 {
     uv_close((uv_handle_t *)&direct->bell, NULL);
 }
 
-void direct_destroy(struct direct *direct)
+void inproc_destroy(struct inproc *direct)
 {
     direct_count(direct, -1);
 }
 
-const struct io *direct_io(const struct direct *direct)
+const struct io *inproc_io(const struct inproc *direct)
 {
     return &direct->io;
 }
@@ -169,24 +169,24 @@ const struct io *direct_io(const struct direct *direct)
 
 static enum status direct_connect(void *ctx, const char *path, int *out_conn)
 {
-    struct direct *direct = ctx;
+    struct inproc *direct = ctx;
     if (process_stamp() != direct->process) {
         return io_system()->connect(NULL, path, out_conn);
     }
     (void)pthread_mutex_lock(&direct->mutex);
     unsigned number = 0;
-    while (number < DIRECT_CONNS_MAX && direct->conns[number] != NULL) {
+    while (number < INPROC_CONNS_MAX && direct->conns[number] != NULL) {
         number++;
     }
     enum status end = direct->end;
-    if (end == STATUS_OK && number < DIRECT_CONNS_MAX) {
+    if (end == STATUS_OK && number < INPROC_CONNS_MAX) {
         direct->conns[number] = conn_create(direct);
     }
     (void)pthread_mutex_unlock(&direct->mutex);
     if (end != STATUS_OK) {
         return end;
     }
-    if (number == DIRECT_CONNS_MAX) {
+    if (number == INPROC_CONNS_MAX) {
         return io_system()->connect(NULL, path, out_conn);
     }
     *out_conn = CONN_BASE + (int)number;
@@ -199,7 +199,7 @@ static enum status direct_send(void *ctx, int number, struct slice bytes, uint64
     if (number < CONN_BASE) {
         return io_system()->send(NULL, number, bytes, deadline_ns, cancel_fd);
     }
-    struct direct *direct = ctx;
+    struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
     (void)pthread_mutex_lock(&direct->mutex);
     bool ended = conn->ended;
@@ -219,7 +219,7 @@ static enum status direct_receive(void *ctx, int number, struct buf *in, uint64_
     if (number < CONN_BASE) {
         return io_system()->receive(NULL, number, in, deadline_ns);
     }
-    struct direct *direct = ctx;
+    struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
     (void)pthread_mutex_lock(&direct->mutex);
     if (deadline_ns != 0) {
@@ -248,7 +248,7 @@ static void direct_close(void *ctx, int number, bool ours)
     if (!ours) {
         return;
     }
-    struct direct *direct = ctx;
+    struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
     (void)pthread_mutex_lock(&direct->mutex);
     direct->conns[number - CONN_BASE] = NULL;
@@ -266,7 +266,7 @@ static enum io_event direct_await(void *ctx, int number, int cancel_fd, uint64_t
     if (number < CONN_BASE) {
         return io_system()->await(NULL, number, cancel_fd, until_ns);
     }
-    struct direct *direct = ctx;
+    struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
     bool cancelled = false;
     (void)pthread_mutex_lock(&direct->mutex);
@@ -282,7 +282,7 @@ static enum io_event direct_await(void *ctx, int number, int cancel_fd, uint64_t
 
 static void direct_count(void *ctx, int change)
 {
-    struct direct *direct = ctx;
+    struct inproc *direct = ctx;
     if (atomic_fetch_add(&direct->users, change) + change == 0) {
         (void)pthread_mutex_destroy(&direct->mutex);
         buf_deinit(&direct->taken);
@@ -294,7 +294,7 @@ static void direct_count(void *ctx, int change)
  */
 static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns)
 {
-    struct direct *direct = conn->direct;
+    struct inproc *direct = conn->direct;
     enum io_event event = IO_EVENT_READABLE;
     if (conn->heard_fd < 0) {
         conn->heard_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -323,7 +323,7 @@ static bool has_news(const struct direct_conn *conn)
 /* With the mutex, until there is an answer or none will come. */
 static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns)
 {
-    struct direct *direct = conn->direct;
+    struct inproc *direct = conn->direct;
     while (!has_news(conn)) {
         uint64_t now_ns = loop_clock_ns();
         if (now_ns >= deadline_ns) {
@@ -358,7 +358,7 @@ static bool spin(struct direct_conn *conn, uint64_t until_ns)
 /* With the mutex. */
 static void ring(struct direct_conn *conn)
 {
-    struct direct *direct = conn->direct;
+    struct inproc *direct = conn->direct;
     if (!list_linked(&conn->link)) {
         list_append(&direct->rung, &conn->link);
     }
@@ -382,7 +382,7 @@ static void wake(struct direct_conn *conn, int heard_fd)
 
 static void on_bell(uv_async_t *bell)
 {
-    struct direct *direct = bell->data;
+    struct inproc *direct = bell->data;
     (void)look_at(direct, &direct->rung);
 }
 
@@ -390,7 +390,7 @@ static void on_bell(uv_async_t *bell)
 static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     (void)now_ns;
-    struct direct *direct = ctx;
+    struct inproc *direct = ctx;
     if (!list_empty(&direct->waiting)) {
         (void)look_at(direct, &direct->waiting);
     }
@@ -401,7 +401,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
 
 /* True if there was anybody, or somebody is expected: then the loop looks again before it sleeps,
  * and nobody needs to ring. */
-static bool look_at(struct direct *direct, struct list *conns)
+static bool look_at(struct inproc *direct, struct list *conns)
 {
     struct list now;
     struct list *link;
@@ -442,7 +442,7 @@ static bool hand_over(struct direct_conn *conn, struct buf *taken)
 /* With the mutex, which is released meanwhile. */
 static void serve(struct direct_conn *conn)
 {
-    struct direct *direct = conn->direct;
+    struct inproc *direct = conn->direct;
     if (conn->left) {
         (void)pthread_mutex_unlock(&direct->mutex);
         if (conn->api != NULL) {
@@ -480,7 +480,7 @@ static void serve(struct direct_conn *conn)
 static bool on_reply(void *ctx, struct slice reply)
 {
     struct direct_conn *conn = ctx;
-    struct direct *direct = conn->direct;
+    struct inproc *direct = conn->direct;
     (void)pthread_mutex_lock(&direct->mutex);
     conn->ended = conn->ended || conn->in.len > UNREAD_LEN_MAX;
     bool heard = !conn->deaf && !conn->left && !conn->ended;
@@ -502,7 +502,7 @@ static bool on_reply(void *ctx, struct slice reply)
 static void on_end(void *ctx)
 {
     struct direct_conn *conn = ctx;
-    struct direct *direct = conn->direct;
+    struct inproc *direct = conn->direct;
     conn->api = NULL;
     (void)pthread_mutex_lock(&direct->mutex);
     conn->ended = true;
@@ -516,7 +516,7 @@ static void on_end(void *ctx)
 
 /* --- connections */
 
-static struct direct_conn *conn_create(struct direct *direct)
+static struct direct_conn *conn_create(struct inproc *direct)
 {
     struct direct_conn *conn = calloc(1, sizeof *conn);
     CHECK(conn != NULL);

@@ -13,25 +13,25 @@
 #include "node/api/api.h"
 #include "node/os/loop.h"
 
-#define DIRECT_CONNS_MAX 1024u
+#define INPROC_CONNS_MAX 1024u
 
-struct direct;
+struct inproc;
 
 /* On the thread of the loop, as are the next two. */
-struct direct *direct_create(struct loop *loop, struct api *api);
+struct inproc *inproc_create(struct loop *loop, struct api *api);
 
 /* The node answers nobody any more: its API is closed (NODE_ENDED), or it has failed and its loop
  * stands still (NODE_FAILED). Who waits learns it; whoever comes later is told `why`, since no
  * other node ever takes this one's place here. */
-void direct_end(struct direct *direct, enum status why);
+void inproc_end(struct inproc *direct, enum status why);
 
 /* Let go of the loop, which then has to run until its handles are closed. Not after a failure. */
-void direct_detach(struct direct *direct);
+void inproc_detach(struct inproc *direct);
 
 /* The node needs it no longer; it is freed with the last of its clients. */
-void direct_destroy(struct direct *direct);
+void inproc_destroy(struct inproc *direct);
 
 /* For client_create_with(). */
-const struct io *direct_io(const struct direct *direct);
+const struct io *inproc_io(const struct inproc *direct);
 
 #endif

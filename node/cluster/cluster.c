@@ -46,13 +46,13 @@ void node_read_peers(struct node *node)
 {
     char path[NODE_PATH_LEN];
     node_path(node, "peers", path);
-    node->peers_file = small_file_create(node->loop, path, on_peers_written, node);
+    node->peers_file = atomic_file_create(node->loop, path, on_peers_written, node);
     struct buf text;
-    buf_init(&text, PEERS_FILE_LEN_MAX);
+    buf_init(&text, PEER_TABLE_FILE_LEN_MAX);
     bool absent = false;
-    enum status st = small_file_read(path, &text, &absent);
+    enum status st = atomic_file_read(path, &text, &absent);
     if (st == STATUS_OK) {
-        st = peers_decode(&node->peers, buf_slice(&text));
+        st = peer_table_decode(&node->peers, buf_slice(&text));
     }
     if (st != STATUS_OK && !absent) {
         LOG_EVENT(node->log, LOG_LEVEL_WARN, "peers_file_unread", log_text("path", path),
@@ -73,9 +73,9 @@ void node_count_start(struct node *node)
     (void)clock_gettime(CLOCK_REALTIME, &t);
     uint64_t wall = t.tv_sec > 0 ? (uint64_t)t.tv_sec * STARTS_PER_S : 0;
     wall += (uint64_t)t.tv_nsec * STARTS_PER_S / NS_PER_S;
-    bool usable = wall < PEERS_LIFE_MAX; /* else no later start could have a larger number */
+    bool usable = wall < PEER_TABLE_LIFE_MAX; /* else no later start could have a larger number */
     uint64_t life = node->peers.life + 1;
-    node->peers.life = min_u64(usable && wall > life ? wall : life, PEERS_LIFE_MAX);
+    node->peers.life = min_u64(usable && wall > life ? wall : life, PEER_TABLE_LIFE_MAX);
     save_peers_now(node);
 }
 
@@ -86,7 +86,7 @@ static void save_peers_now(struct node *node)
     node_path(node, "peers", path);
     struct buf text;
     write_peers(node, &text);
-    int error = small_file_replace(path, buf_slice(&text));
+    int error = atomic_file_replace(path, buf_slice(&text));
     buf_deinit(&text);
     if (error != 0) {
         on_peers_written(node, error);
@@ -98,7 +98,7 @@ void node_save_peers(struct node *node)
     node_gossip_describe(node);
     struct buf text;
     write_peers(node, &text);
-    small_file_write(node->peers_file, buf_slice(&text));
+    atomic_file_write(node->peers_file, buf_slice(&text));
     buf_deinit(&text);
     node->peers_unsaved = false;
     node->peers_saved_ns = loop_now_ns(node->loop);
@@ -111,8 +111,8 @@ static void write_peers(struct node *node, struct buf *out)
         (void)snprintf(node->peers.self_address, sizeof node->peers.self_address, "%s",
                        links_address(node->links));
     }
-    buf_init(out, PEERS_FILE_LEN_MAX);
-    peers_encode(&node->peers, out);
+    buf_init(out, PEER_TABLE_FILE_LEN_MAX);
+    peer_table_encode(&node->peers, out);
 }
 
 static void on_peers_written(void *ctx, int error)
@@ -314,7 +314,7 @@ void node_learn_peer(struct node *node, uint64_t peer_id, const char *address, b
     struct replica_view view;
     replica_view(node->replica, &view);
     if (peer_id == view.node_id ||
-        !peers_learn(&node->peers, peer_id, slice_text(address), itself)) {
+        !peer_table_learn(&node->peers, peer_id, slice_text(address), itself)) {
         return;
     }
     links_add_peer(node->links, peer_id, address);
@@ -335,7 +335,7 @@ void node_tell_peers_to(struct node *node, uint64_t peer_id)
     }
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned member_count = replica_members(node->replica, members);
-    struct frame_peer *known = calloc(PEERS_MAX + 1, sizeof *known);
+    struct frame_peer *known = calloc(PEER_TABLE_MAX + 1, sizeof *known);
     CHECK(known != NULL);
     uint32_t count = 0;
     known[count++] = (struct frame_peer){
@@ -399,10 +399,10 @@ static void learn_roles(struct node *node, const struct frame_peer *told, uint32
 
 static void on_peers_frame(struct node *node, struct slice payload)
 {
-    struct frame_peer *told = calloc(PEERS_MAX, sizeof *told);
+    struct frame_peer *told = calloc(PEER_TABLE_MAX, sizeof *told);
     CHECK(told != NULL);
     uint32_t count = 0;
-    if (frame_peers_decode(payload, PEERS_MAX, told, &count) != STATUS_OK) {
+    if (frame_peers_decode(payload, PEER_TABLE_MAX, told, &count) != STATUS_OK) {
         count = 0;
     }
     learn_roles(node, told, count);
@@ -489,7 +489,7 @@ static void admit_reply(struct node *node, uint64_t peer_id, enum status status)
 {
     struct replica_view view;
     replica_view(node->replica, &view);
-    const struct peer *leader = peers_find(&node->peers, view.leader_id);
+    const struct peer *leader = peer_table_find(&node->peers, view.leader_id);
     struct frame_admit_reply reply = {
         .status = status,
         .leader_id = view.leader_id,

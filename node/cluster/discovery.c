@@ -287,7 +287,7 @@ static void on_changed(void *ctx, const struct swim_member *member)
     }
     gossip_link(node->gossip, member->id, up ? SWIM_LINK_UP : member->link);
     log_change(node, member);
-    const struct peer *peer = peers_find(&node->peers, member->id);
+    const struct peer *peer = peer_table_find(&node->peers, member->id);
     bool new_format = peer != NULL && peer->format_max != member->about.format_max;
     describe(node, member);
     node->peers_unsaved = true;
@@ -300,7 +300,7 @@ static void on_changed(void *ctx, const struct swim_member *member)
 
 static void log_change(struct node *node, const struct swim_member *member)
 {
-    const struct peer *peer = peers_find(&node->peers, member->id);
+    const struct peer *peer = peer_table_find(&node->peers, member->id);
     bool dead = member->state == MEMBER_STATE_DEAD;
     if (peer != NULL && dead != (peer->gone_s > 0)) {
         bool missed = dead && has_role(node, member->id);
@@ -316,8 +316,8 @@ static void describe(struct node *node, const struct swim_member *member)
     if (member->state == MEMBER_STATE_DEAD) {
         gone_s = 1 + (loop_now_ns(node->loop) - member->since_ns) / NS_PER_S;
     }
-    peers_describe(&node->peers, member->id, &member->about,
-                   (uint32_t)min_u64(gone_s, SWIM_FORGET_S));
+    peer_table_describe(&node->peers, member->id, &member->about,
+                        (uint32_t)min_u64(gone_s, SWIM_FORGET_S));
 }
 
 void node_gossip_describe(struct node *node)
@@ -414,7 +414,7 @@ static void forget_lost(struct node *node)
             introduce(node, peer, SWIM_FORGET_S - 2 * (uint32_t)(REMEMBER_NS / NS_PER_S));
         } else {
             links_remove_peer(node->links, id);
-            peers_forget(&node->peers, id);
+            peer_table_forget(&node->peers, id);
         }
     }
 }
@@ -514,7 +514,7 @@ static void judge_name(struct node *node, uint64_t peer_id, uint64_t uptime_ms)
                             .votes = votes(node, view.node_id)};
     struct namesake peer = {
         .id = other->id, .uptime_ms = uptime_ms, .votes = votes(node, other->id)};
-    if (now_ns < node->name_settled_ns && namesakes_yields(&self, &peer)) {
+    if (now_ns < node->name_settled_ns && name_conflict_yields(&self, &peer)) {
         give_way(node, other);
     } else if (node->namesake_id != other->id) {
         node->namesake_id = other->id;

@@ -18,7 +18,7 @@ void node_tell(struct node *node, uint64_t peer_id, enum frame_type type, bool b
 {
     struct transport transport = links_transport(node->links);
     if (!transport.send(transport.ctx, peer_id, type, bulk, payload)) {
-        peers_note_missed(&node->peers, peer_id);
+        peer_table_note_missed(&node->peers, peer_id);
     }
 }
 

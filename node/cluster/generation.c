@@ -72,15 +72,15 @@ static void stop_superseded(struct node *node, const struct cluster_identity *th
 {
     struct replica_view view;
     replica_view(node->replica, &view);
-    enum left_behind how = theirs->generation > view.identity.generation ? LEFT_BEHIND_OLDER
-                                                                         : LEFT_BEHIND_TWICE;
+    enum superseded how =
+        theirs->generation > view.identity.generation ? SUPERSEDED_OLDER : SUPERSEDED_TWICE;
     LOG_EVENT(node->log, LOG_LEVEL_ERROR, "superseded",
               log_u64("generation", view.identity.generation), log_u64("met", theirs->generation),
-              log_text("why", left_behind_why(how)));
+              log_text("why", superseded_why(how)));
     node->superseded = true;
     node->exit = NODE_EXIT_REFUSED;
-    left_behind_mark(node->config.data, how, theirs->generation);
-    if (how == LEFT_BEHIND_TWICE) {
+    superseded_mark(node->config.data, how, theirs->generation);
+    if (how == SUPERSEDED_TWICE) {
         node->loss.unsaid = true;
         node_note_loss(node, loop_now_ns(node->loop));
         node->loss.keeps = node->loss.asked;

@@ -195,7 +195,7 @@ static enum status read_token(struct node *node, char *out_why, size_t why_len)
     if (node->config.join_token[0] != '\0') {
         buf_append(&file, node->config.join_token, strlen(node->config.join_token));
     } else if (node->config.join_file[0] != '\0') {
-        st = small_file_read(node->config.join_file, &file, &absent);
+        st = atomic_file_read(node->config.join_file, &file, &absent);
     }
     int error = errno;
     config_text_decode(buf_slice(&file), &text);
@@ -450,7 +450,7 @@ static void write_addresses(const struct node *node, const struct replica_view *
         append_address(node->config.advertise, &len, out_text);
     }
     append_address(links_address(node->links), &len, out_text);
-    const struct peer *leader = peers_find(&node->peers, view->leader_id);
+    const struct peer *leader = peer_table_find(&node->peers, view->leader_id);
     if (leader != NULL) {
         append_address(leader->address, &len, out_text);
     }
@@ -634,7 +634,7 @@ static void answer(const struct guest *guest, struct frame_join_reply *reply)
     struct replica_view view;
     struct buf payload;
     replica_view(node->replica, &view);
-    const struct peer *leader = peers_find(&node->peers, view.leader_id);
+    const struct peer *leader = peer_table_find(&node->peers, view.leader_id);
     const char *address = view.leader        ? links_address(node->links)
                           : leader != NULL ? leader->address
                                            : "";

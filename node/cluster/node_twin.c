@@ -87,7 +87,7 @@ void node_on_yield(void *ctx, const char *address, const char *why)
     node->exit = NODE_EXIT_REFUSED;
     char path[NODE_PATH_LEN];
     node_path(node, FILE_NAME, path);
-    int error = small_file_replace(path, slice_text(address));
+    int error = atomic_file_replace(path, slice_text(address));
     if (error != 0) {
         LOG_EVENT(node->log, LOG_LEVEL_WARN, "twin_file_unwritten",
                   log_text("why", strerror(error)));
@@ -115,7 +115,7 @@ static bool read_mark(const char *path, char out_address[PEER_ADDRESS_LEN_MAX])
     struct buf text;
     buf_init(&text, PEER_ADDRESS_LEN_MAX - 1);
     bool absent = false;
-    if (small_file_read(path, &text, &absent) == STATUS_OK && text.len > 0) {
+    if (atomic_file_read(path, &text, &absent) == STATUS_OK && text.len > 0) {
         memcpy(out_address, text.base, text.len);
         out_address[text.len] = '\0';
     }

@@ -54,14 +54,14 @@ void node_read_membership(struct node *node)
 {
     char path[PATH_LEN];
     (void)snprintf(path, sizeof path, "%s/member", node->config.data);
-    node->member_file = small_file_create(node->loop, path, on_member_written, node);
+    node->member_file = atomic_file_create(node->loop, path, on_member_written, node);
     struct buf text;
     struct buf expected;
     buf_init(&text, MEMBER_FILE_LEN_MAX);
     buf_init(&expected, MEMBER_FILE_LEN_MAX);
     membership_text(node, &expected);
     bool absent = false;
-    node->admitted = small_file_read(path, &text, &absent) == STATUS_OK &&
+    node->admitted = atomic_file_read(path, &text, &absent) == STATUS_OK &&
                      slice_equal(buf_slice(&text), buf_slice(&expected));
     buf_deinit(&text);
     buf_deinit(&expected);
@@ -72,7 +72,7 @@ void node_save_membership(struct node *node)
     struct buf text;
     buf_init(&text, MEMBER_FILE_LEN_MAX);
     membership_text(node, &text);
-    small_file_write(node->member_file, buf_slice(&text));
+    atomic_file_write(node->member_file, buf_slice(&text));
     buf_deinit(&text);
 }
 

@@ -25,46 +25,46 @@ static bool sync_folder(const char *dir)
     return synced;
 }
 
-void left_behind_mark(const char *dir, enum left_behind how, uint64_t generation)
+void superseded_mark(const char *dir, enum superseded how, uint64_t generation)
 {
     char path[PATH_LEN];
     path_of(dir, path);
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd >= 0) {
-        (void)dprintf(fd, "%" PRIu64 "%s\n", generation, how == LEFT_BEHIND_TWICE ? " twice" : "");
+        (void)dprintf(fd, "%" PRIu64 "%s\n", generation, how == SUPERSEDED_TWICE ? " twice" : "");
         (void)fsync(fd);
         (void)close(fd);
         (void)sync_folder(dir);
     }
 }
 
-enum left_behind left_behind_read(const char *dir, uint64_t *out_generation)
+enum superseded superseded_read(const char *dir, uint64_t *out_generation)
 {
     char path[PATH_LEN];
     char word[8] = "";
     path_of(dir, path);
     *out_generation = 0;
     if (access(path, F_OK) != 0) {
-        return LEFT_BEHIND_NOT;
+        return SUPERSEDED_NOT;
     }
     FILE *file = fopen(path, "re");
     if (file != NULL) {
         (void)!fscanf(file, "%" SCNu64 " %7s", out_generation, word);
         (void)fclose(file);
     }
-    return strcmp(word, "twice") == 0 ? LEFT_BEHIND_TWICE : LEFT_BEHIND_OLDER;
+    return strcmp(word, "twice") == 0 ? SUPERSEDED_TWICE : SUPERSEDED_OLDER;
 }
 
-const char *left_behind_why(enum left_behind how)
+const char *superseded_why(enum superseded how)
 {
-    return how == LEFT_BEHIND_TWICE
+    return how == SUPERSEDED_TWICE
                ? "the cluster was recovered twice, here and elsewhere: choose one of the two and "
                  "recover that once more; empty the directories of all others and let them join"
                : "the cluster was recovered without this node, whose data must not be used again: "
                  "empty its directory and let it join";
 }
 
-bool left_behind_forget(const char *dir)
+bool superseded_forget(const char *dir)
 {
     char path[PATH_LEN];
     path_of(dir, path);

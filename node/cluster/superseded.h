@@ -9,22 +9,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum left_behind {
-    LEFT_BEHIND_NOT,   /* there is no mark */
-    LEFT_BEHIND_OLDER, /* the cluster goes on elsewhere */
-    LEFT_BEHIND_TWICE, /* it was recovered elsewhere too; a person has to choose */
+enum superseded {
+    SUPERSEDED_NOT,   /* there is no mark */
+    SUPERSEDED_OLDER, /* the cluster goes on elsewhere */
+    SUPERSEDED_TWICE, /* it was recovered elsewhere too; a person has to choose */
 };
 
 /* `generation` is the one that was met. As best as can be: the node stops in any case. Blocks. */
-void left_behind_mark(const char *dir, enum left_behind how, uint64_t generation);
+void superseded_mark(const char *dir, enum superseded how, uint64_t generation);
 
 /* *out_generation is 0 where there is no mark or it says nothing. */
-enum left_behind left_behind_read(const char *dir, uint64_t *out_generation);
+enum superseded superseded_read(const char *dir, uint64_t *out_generation);
 
 /* That very node was recovered, and is its cluster now. False where the mark stays. */
-bool left_behind_forget(const char *dir);
+bool superseded_forget(const char *dir);
 
 /* What people are told, and what they can do. */
-const char *left_behind_why(enum left_behind how);
+const char *superseded_why(enum superseded how);
 
 #endif

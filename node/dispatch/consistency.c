@@ -6,21 +6,21 @@
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
 
 /* Several tries before a peer that waits for this node's word gives up and stops serving. */
-#define TELL_AGAIN_NS (AGREEMENT_PATIENCE_NS / 5)
+#define TELL_AGAIN_NS (DIGEST_VOTE_PATIENCE_NS / 5)
 
-_Static_assert(REPLICA_MEMBERS_MAX <= AGREEMENT_VOTERS_MAX, "every voter is heard");
+_Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter is heard");
 
 static void say(struct dispatch *dispatch);
-static void tell(struct dispatch *dispatch, uint64_t peer_id, const struct agreement_word *word);
-static void tell_members(struct dispatch *dispatch, const struct agreement_word *word);
+static void tell(struct dispatch *dispatch, uint64_t peer_id, const struct digest_vote_word *word);
+static void tell_members(struct dispatch *dispatch, const struct digest_vote_word *word);
 static void tell_again(struct dispatch *dispatch);
-static enum replica_standing standing_of(enum agreement_verdict verdict);
+static enum replica_standing standing_of(enum digest_vote_verdict verdict);
 static void hand_over(struct dispatch *dispatch);
 static void on_handed_over(void *ctx, enum status status);
 
 bool dispatch_is_sound(const struct dispatch *dispatch)
 {
-    return dispatch->agreement.finding.verdict == AGREEMENT_VERDICT_EQUAL;
+    return dispatch->agreement.finding.verdict == DIGEST_VOTE_VERDICT_EQUAL;
 }
 
 void dispatch_agreement_voters(struct dispatch *dispatch)
@@ -34,38 +34,38 @@ void dispatch_agreement_voters(struct dispatch *dispatch)
             voters[voter_count++] = members[i].id;
         }
     }
-    agreement_set_voters(&dispatch->agreement, dispatch->view.node_id, voters, voter_count);
+    digest_vote_set_voters(&dispatch->agreement, dispatch->view.node_id, voters, voter_count);
 }
 
 void dispatch_agreement_applied(struct dispatch *dispatch, uint64_t index, bool restored)
 {
     if (restored) {
-        agreement_restored(&dispatch->agreement, index);
+        digest_vote_restored(&dispatch->agreement, index);
         dispatch->standing_changed = true;
-    } else if (agreement_applied(&dispatch->agreement, index)) {
+    } else if (digest_vote_applied(&dispatch->agreement, index)) {
         say(dispatch);
     }
 }
 
 void dispatch_agreement_turn(struct dispatch *dispatch)
 {
-    struct agreement *agreement = &dispatch->agreement;
-    if (agreement_quiet(agreement, dispatch->now_ns)) {
+    struct digest_vote *agreement = &dispatch->agreement;
+    if (digest_vote_quiet(agreement, dispatch->now_ns)) {
         say(dispatch);
     }
     if (dispatch->now_ns >= dispatch->digests_at_ns) {
         tell_again(dispatch);
     }
-    struct agreement_word word;
-    while (agreement_next_to_tell(agreement, &word)) {
+    struct digest_vote_word word;
+    while (digest_vote_next_to_tell(agreement, &word)) {
         tell_members(dispatch, &word);
     }
-    if (agreement_judge(agreement, dispatch->now_ns) || dispatch->standing_changed) {
+    if (digest_vote_judge(agreement, dispatch->now_ns) || dispatch->standing_changed) {
         dispatch->standing_changed = false;
         replica_set_standing(dispatch->replica, standing_of(agreement->finding.verdict));
         dispatch->view_changed = true;
     }
-    if (agreement->finding.verdict == AGREEMENT_VERDICT_DIFFERS) {
+    if (agreement->finding.verdict == DIGEST_VOTE_VERDICT_DIFFERS) {
         hand_over(dispatch);
     }
 }
@@ -73,17 +73,17 @@ void dispatch_agreement_turn(struct dispatch *dispatch)
 uint64_t dispatch_agreement_timer_ns(const struct dispatch *dispatch)
 {
     uint64_t next_ns =
-        min_u64(agreement_next_timer_ns(&dispatch->agreement), dispatch->digests_at_ns);
+        min_u64(digest_vote_next_timer_ns(&dispatch->agreement), dispatch->digests_at_ns);
     bool leads_wrongly = dispatch->view.leader && !dispatch->view.transferring &&
-                         dispatch->agreement.finding.verdict == AGREEMENT_VERDICT_DIFFERS;
+                         dispatch->agreement.finding.verdict == DIGEST_VOTE_VERDICT_DIFFERS;
     return leads_wrongly ? min_u64(next_ns, dispatch->hand_over_at_ns) : next_ns;
 }
 
 /* Either of the two may have been away when the other one said it. */
 void dispatch_agreement_meet(struct dispatch *dispatch, uint64_t peer_id)
 {
-    struct agreement_word words[AGREEMENT_WORDS_MAX];
-    uint32_t word_count = agreement_words(&dispatch->agreement, words);
+    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    uint32_t word_count = digest_vote_words(&dispatch->agreement, words);
     for (uint32_t i = 0; i < word_count; i++) {
         tell(dispatch, peer_id, &words[i]);
     }
@@ -93,8 +93,8 @@ void dispatch_receive_digest(struct dispatch *dispatch, uint64_t peer_id, struct
 {
     struct frame_digest frame;
     if (frame_digest_decode(payload, &frame) == STATUS_OK) {
-        struct agreement_word word = {.index = frame.index, .digest = frame.digest};
-        agreement_heard(&dispatch->agreement, peer_id, &word);
+        struct digest_vote_word word = {.index = frame.index, .digest = frame.digest};
+        digest_vote_heard(&dispatch->agreement, peer_id, &word);
     }
 }
 
@@ -102,11 +102,11 @@ static void say(struct dispatch *dispatch)
 {
     const struct fsm *fsm = replica_fsm(dispatch->replica);
     if (fsm != NULL) {
-        agreement_say(&dispatch->agreement, fsm_digest(fsm));
+        digest_vote_say(&dispatch->agreement, fsm_digest(fsm));
     }
 }
 
-static void tell(struct dispatch *dispatch, uint64_t peer_id, const struct agreement_word *word)
+static void tell(struct dispatch *dispatch, uint64_t peer_id, const struct digest_vote_word *word)
 {
     struct frame_digest frame = {.index = word->index, .digest = word->digest};
     buf_clear(&dispatch->frame);
@@ -119,7 +119,7 @@ static void tell(struct dispatch *dispatch, uint64_t peer_id, const struct agree
 }
 
 /* Whoever keeps the log compares, whether it votes or not. */
-static void tell_members(struct dispatch *dispatch, const struct agreement_word *word)
+static void tell_members(struct dispatch *dispatch, const struct digest_vote_word *word)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned member_count = replica_members(dispatch->replica, members);
@@ -135,21 +135,21 @@ static void tell_members(struct dispatch *dispatch, const struct agreement_word 
 static void tell_again(struct dispatch *dispatch)
 {
     dispatch->digests_at_ns = UINT64_MAX;
-    struct agreement_word words[AGREEMENT_WORDS_MAX];
-    uint32_t word_count = agreement_words(&dispatch->agreement, words);
+    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    uint32_t word_count = digest_vote_words(&dispatch->agreement, words);
     for (uint32_t i = 0; i < word_count; i++) {
         tell_members(dispatch, &words[i]);
     }
 }
 
-static enum replica_standing standing_of(enum agreement_verdict verdict)
+static enum replica_standing standing_of(enum digest_vote_verdict verdict)
 {
     switch (verdict) {
-    case AGREEMENT_VERDICT_EQUAL:
+    case DIGEST_VOTE_VERDICT_EQUAL:
         return REPLICA_STANDING_SOUND;
-    case AGREEMENT_VERDICT_DIFFERS:
+    case DIGEST_VOTE_VERDICT_DIFFERS:
         return REPLICA_STANDING_WRONG;
-    case AGREEMENT_VERDICT_SPLIT:
+    case DIGEST_VOTE_VERDICT_SPLIT:
         return REPLICA_STANDING_DOUBTED;
     }
     CHECK(false);
@@ -167,7 +167,7 @@ static void hand_over(struct dispatch *dispatch)
         return;
     }
     dispatch->hand_over_at_ns = dispatch->now_ns + HAND_OVER_AGAIN_NS;
-    uint64_t heir_id = agreement_sound_voter(&dispatch->agreement, dispatch->hand_overs++);
+    uint64_t heir_id = digest_vote_sound_voter(&dispatch->agreement, dispatch->hand_overs++);
     enum status st = replica_transfer(dispatch->replica, heir_id, on_handed_over, dispatch);
     dispatch->view_changed = dispatch->view_changed || st == STATUS_OK;
 }

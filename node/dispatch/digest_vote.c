@@ -25,26 +25,26 @@ struct tally {
     uint64_t differing_id; /* a voter that differs from this node; 0: none */
 };
 
-static void keep(struct agreement_speaker *speaker, const struct agreement_word *word);
-static const struct agreement_word *word_at(const struct agreement_speaker *speaker,
-                                            uint64_t index);
-static struct tally count(const struct agreement *agreement, const struct agreement_word *own);
-static enum weight weigh(const struct agreement *agreement, const struct tally *tally);
-static bool replaces(const struct agreement_finding *finding, const struct tally *tally);
-static void conclude(struct agreement *agreement, const struct tally *tally, uint64_t now_ns);
-static void absolve(struct agreement *agreement);
-static bool speaks(const struct agreement *agreement);
+static void keep(struct digest_vote_speaker *speaker, const struct digest_vote_word *word);
+static const struct digest_vote_word *word_at(const struct digest_vote_speaker *speaker,
+                                              uint64_t index);
+static struct tally count(const struct digest_vote *agreement, const struct digest_vote_word *own);
+static enum weight weigh(const struct digest_vote *agreement, const struct tally *tally);
+static bool replaces(const struct digest_vote_finding *finding, const struct tally *tally);
+static void conclude(struct digest_vote *agreement, const struct tally *tally, uint64_t now_ns);
+static void absolve(struct digest_vote *agreement);
+static bool speaks(const struct digest_vote *agreement);
 
-void agreement_init(struct agreement *agreement, uint64_t applied_index)
+void digest_vote_init(struct digest_vote *agreement, uint64_t applied_index)
 {
-    *agreement = (struct agreement){.applied_index = applied_index, .moved = true};
+    *agreement = (struct digest_vote){.applied_index = applied_index, .moved = true};
 }
 
-void agreement_set_voters(struct agreement *agreement, uint64_t self_id, const uint64_t *ids,
-                          uint32_t count_now)
+void digest_vote_set_voters(struct digest_vote *agreement, uint64_t self_id, const uint64_t *ids,
+                            uint32_t count_now)
 {
-    CHECK(count_now <= AGREEMENT_VOTERS_MAX);
-    struct agreement_speaker voters[AGREEMENT_VOTERS_MAX];
+    CHECK(count_now <= DIGEST_VOTE_VOTERS_MAX);
+    struct digest_vote_speaker voters[DIGEST_VOTE_VOTERS_MAX];
     uint32_t voter_count = 0;
     uint32_t known = 0;
     bool self_votes = false;
@@ -53,8 +53,8 @@ void agreement_set_voters(struct agreement *agreement, uint64_t self_id, const u
             self_votes = true;
             continue;
         }
-        struct agreement_speaker *voter = &voters[voter_count++];
-        *voter = (struct agreement_speaker){.id = ids[i]};
+        struct digest_vote_speaker *voter = &voters[voter_count++];
+        *voter = (struct digest_vote_speaker){.id = ids[i]};
         for (uint32_t j = 0; j < agreement->voter_count; j++) {
             if (agreement->voters[j].id == ids[i]) {
                 *voter = agreement->voters[j];
@@ -73,21 +73,21 @@ void agreement_set_voters(struct agreement *agreement, uint64_t self_id, const u
     agreement->voter_count = voter_count;
     agreement->heard_news = true;
     agreement->finding.heard = 0;
-    if (agreement->finding.verdict == AGREEMENT_VERDICT_SPLIT) {
+    if (agreement->finding.verdict == DIGEST_VOTE_VERDICT_SPLIT) {
         /* It may have been one who votes no more; if not, it is found again. */
-        agreement->finding = (struct agreement_finding){0};
+        agreement->finding = (struct digest_vote_finding){0};
     }
 }
 
-bool agreement_applied(struct agreement *agreement, uint64_t index)
+bool digest_vote_applied(struct digest_vote *agreement, uint64_t index)
 {
-    bool wanted = index / AGREEMENT_STEP > agreement->applied_index / AGREEMENT_STEP;
+    bool wanted = index / DIGEST_VOTE_STEP > agreement->applied_index / DIGEST_VOTE_STEP;
     agreement->applied_index = index;
     agreement->moved = true;
     return wanted;
 }
 
-void agreement_restored(struct agreement *agreement, uint64_t index)
+void digest_vote_restored(struct digest_vote *agreement, uint64_t index)
 {
     memset(agreement->self.words, 0, sizeof agreement->self.words);
     agreement->applied_index = index;
@@ -95,10 +95,10 @@ void agreement_restored(struct agreement *agreement, uint64_t index)
     agreement->told_index = 0;
     agreement->moved = true;
     agreement->doubt_since_ns = 0;
-    agreement->finding = (struct agreement_finding){0};
+    agreement->finding = (struct digest_vote_finding){0};
 }
 
-bool agreement_quiet(struct agreement *agreement, uint64_t now_ns)
+bool digest_vote_quiet(struct digest_vote *agreement, uint64_t now_ns)
 {
     if (agreement->moved) {
         agreement->moved = false;
@@ -106,25 +106,25 @@ bool agreement_quiet(struct agreement *agreement, uint64_t now_ns)
     }
     return agreement->said_index != agreement->applied_index && agreement->voter_count > 0 &&
            (agreement->asked_index == agreement->applied_index ||
-            now_ns >= agreement->quiet_since_ns + AGREEMENT_QUIET_NS);
+            now_ns >= agreement->quiet_since_ns + DIGEST_VOTE_QUIET_NS);
 }
 
-void agreement_say(struct agreement *agreement, uint64_t digest)
+void digest_vote_say(struct digest_vote *agreement, uint64_t digest)
 {
     CHECK(agreement->applied_index > agreement->said_index);
     agreement->said_index = agreement->applied_index;
     agreement->heard_news = true;
     keep(&agreement->self,
-         &(struct agreement_word){.index = agreement->said_index, .digest = digest});
+         &(struct digest_vote_word){.index = agreement->said_index, .digest = digest});
 }
 
-bool agreement_next_to_tell(struct agreement *agreement, struct agreement_word *out_word)
+bool digest_vote_next_to_tell(struct digest_vote *agreement, struct digest_vote_word *out_word)
 {
     if (agreement->told_index == agreement->said_index || !speaks(agreement)) {
         return false;
     }
-    struct agreement_word words[AGREEMENT_WORDS_MAX];
-    uint32_t word_count = agreement_words(agreement, words);
+    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    uint32_t word_count = digest_vote_words(agreement, words);
     for (uint32_t i = 0; i < word_count; i++) {
         if (words[i].index > agreement->told_index) {
             agreement->told_index = words[i].index;
@@ -136,11 +136,11 @@ bool agreement_next_to_tell(struct agreement *agreement, struct agreement_word *
     return false;
 }
 
-uint32_t agreement_words(const struct agreement *agreement, struct agreement_word *out_words)
+uint32_t digest_vote_words(const struct digest_vote *agreement, struct digest_vote_word *out_words)
 {
     uint32_t word_count = 0;
-    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
-        struct agreement_word word = agreement->self.words[i];
+    for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
+        struct digest_vote_word word = agreement->self.words[i];
         if (word.index == 0 || !agreement->self_votes || !speaks(agreement)) {
             continue;
         }
@@ -153,8 +153,8 @@ uint32_t agreement_words(const struct agreement *agreement, struct agreement_wor
     return word_count;
 }
 
-void agreement_heard(struct agreement *agreement, uint64_t peer_id,
-                     const struct agreement_word *word)
+void digest_vote_heard(struct digest_vote *agreement, uint64_t peer_id,
+                       const struct digest_vote_word *word)
 {
     for (uint32_t i = 0; i < agreement->voter_count; i++) {
         if (agreement->voters[i].id == peer_id && word->index != 0) {
@@ -165,17 +165,17 @@ void agreement_heard(struct agreement *agreement, uint64_t peer_id,
     }
 }
 
-bool agreement_judge(struct agreement *agreement, uint64_t now_ns)
+bool digest_vote_judge(struct digest_vote *agreement, uint64_t now_ns)
 {
     bool patience_ended = agreement->doubt_since_ns != 0 &&
-                          now_ns >= agreement->doubt_since_ns + AGREEMENT_PATIENCE_NS;
+                          now_ns >= agreement->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS;
     if (!agreement->heard_news && !patience_ended) {
         return false;
     }
     agreement->heard_news = false;
     struct tally latest[WEIGHT_NONE + 1] = {0};
-    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
-        const struct agreement_word *own = &agreement->self.words[i];
+    for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
+        const struct digest_vote_word *own = &agreement->self.words[i];
         if (own->index == 0) {
             continue;
         }
@@ -189,10 +189,10 @@ bool agreement_judge(struct agreement *agreement, uint64_t now_ns)
             agreement->differing_index = own->index;
         }
     }
-    enum agreement_verdict before = agreement->finding.verdict;
+    enum digest_vote_verdict before = agreement->finding.verdict;
     if (latest[WEIGHT_STRONG].index != 0) {
         conclude(agreement, &latest[WEIGHT_STRONG], now_ns);
-    } else if (before == AGREEMENT_VERDICT_DIFFERS) {
+    } else if (before == DIGEST_VOTE_VERDICT_DIFFERS) {
         /* What a majority has found takes another majority. */
         agreement->doubt_since_ns = 0;
     } else if (latest[WEIGHT_DOUBTFUL].index != 0) {
@@ -206,32 +206,32 @@ bool agreement_judge(struct agreement *agreement, uint64_t now_ns)
         const struct tally *weak = &latest[WEIGHT_WEAK];
         /* Few that agree don't outweigh more that did not. */
         if (weak->index != 0 &&
-            (before == AGREEMENT_VERDICT_EQUAL || weak->heard >= agreement->finding.heard)) {
+            (before == DIGEST_VOTE_VERDICT_EQUAL || weak->heard >= agreement->finding.heard)) {
             conclude(agreement, weak, now_ns);
         }
     }
     return agreement->finding.verdict != before;
 }
 
-uint64_t agreement_next_timer_ns(const struct agreement *agreement)
+uint64_t digest_vote_next_timer_ns(const struct digest_vote *agreement)
 {
     uint64_t next_ns = UINT64_MAX;
     if (agreement->said_index != agreement->applied_index && agreement->voter_count > 0 &&
         !agreement->moved) {
-        next_ns = agreement->quiet_since_ns + AGREEMENT_QUIET_NS;
+        next_ns = agreement->quiet_since_ns + DIGEST_VOTE_QUIET_NS;
     }
     if (agreement->doubt_since_ns != 0) {
-        next_ns = min_u64(next_ns, agreement->doubt_since_ns + AGREEMENT_PATIENCE_NS);
+        next_ns = min_u64(next_ns, agreement->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS);
     }
     return next_ns;
 }
 
-uint64_t agreement_sound_voter(const struct agreement *agreement, uint32_t turn)
+uint64_t digest_vote_sound_voter(const struct digest_vote *agreement, uint32_t turn)
 {
-    uint64_t ids[AGREEMENT_VOTERS_MAX];
+    uint64_t ids[DIGEST_VOTE_VOTERS_MAX];
     uint32_t sound = 0;
     for (uint32_t i = 0; i < agreement->voter_count; i++) {
-        const struct agreement_word *word =
+        const struct digest_vote_word *word =
             word_at(&agreement->voters[i], agreement->finding.index);
         if (word != NULL && word->digest == agreement->finding.digest) {
             ids[sound++] = agreement->voters[i].id;
@@ -241,11 +241,11 @@ uint64_t agreement_sound_voter(const struct agreement *agreement, uint32_t turn)
 }
 
 /* In the place of what was said of the same index, or else of the smallest. */
-static void keep(struct agreement_speaker *speaker, const struct agreement_word *word)
+static void keep(struct digest_vote_speaker *speaker, const struct digest_vote_word *word)
 {
-    struct agreement_word *place = &speaker->words[0];
-    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
-        struct agreement_word *other = &speaker->words[i];
+    struct digest_vote_word *place = &speaker->words[0];
+    for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
+        struct digest_vote_word *other = &speaker->words[i];
         if (other->index == word->index) {
             *other = *word;
             return;
@@ -257,9 +257,10 @@ static void keep(struct agreement_speaker *speaker, const struct agreement_word 
     }
 }
 
-static const struct agreement_word *word_at(const struct agreement_speaker *speaker, uint64_t index)
+static const struct digest_vote_word *word_at(const struct digest_vote_speaker *speaker,
+                                              uint64_t index)
 {
-    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+    for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
         if (speaker->words[i].index == index) {
             return &speaker->words[i];
         }
@@ -268,17 +269,17 @@ static const struct agreement_word *word_at(const struct agreement_speaker *spea
 }
 
 /* What the voters say of an index that this node has a digest of. */
-static struct tally count(const struct agreement *agreement, const struct agreement_word *own)
+static struct tally count(const struct digest_vote *agreement, const struct digest_vote_word *own)
 {
     struct tally tally = {.index = own->index, .own = own->digest};
-    uint64_t digests[AGREEMENT_VOTERS_MAX + 1];
+    uint64_t digests[DIGEST_VOTE_VOTERS_MAX + 1];
     tally.self_counts =
         agreement->self_votes && (speaks(agreement) || own->index <= agreement->told_index);
     if (tally.self_counts) {
         digests[tally.heard++] = own->digest;
     }
     for (uint32_t i = 0; i < agreement->voter_count; i++) {
-        const struct agreement_word *word = word_at(&agreement->voters[i], own->index);
+        const struct digest_vote_word *word = word_at(&agreement->voters[i], own->index);
         if (word != NULL) {
             digests[tally.heard++] = word->digest;
             if (word->digest != own->digest) {
@@ -299,7 +300,7 @@ static struct tally count(const struct agreement *agreement, const struct agreem
     return tally;
 }
 
-static enum weight weigh(const struct agreement *agreement, const struct tally *tally)
+static enum weight weigh(const struct digest_vote *agreement, const struct tally *tally)
 {
     uint32_t voters = agreement->voter_count + (agreement->self_votes ? 1 : 0);
     if (tally->heard == (tally->self_counts ? 1 : 0)) {
@@ -311,20 +312,20 @@ static enum weight weigh(const struct agreement *agreement, const struct tally *
     return tally->differing_id != 0 ? WEIGHT_DOUBTFUL : WEIGHT_WEAK;
 }
 
-static bool replaces(const struct agreement_finding *finding, const struct tally *tally)
+static bool replaces(const struct digest_vote_finding *finding, const struct tally *tally)
 {
     return tally->index > finding->index ||
            (tally->index == finding->index && tally->heard > finding->heard);
 }
 
-static void conclude(struct agreement *agreement, const struct tally *tally, uint64_t now_ns)
+static void conclude(struct digest_vote *agreement, const struct tally *tally, uint64_t now_ns)
 {
     bool majority = 2 * tally->digest_count > tally->heard;
-    enum agreement_verdict verdict = !majority                     ? AGREEMENT_VERDICT_SPLIT
-                                     : tally->digest == tally->own ? AGREEMENT_VERDICT_EQUAL
-                                                                   : AGREEMENT_VERDICT_DIFFERS;
+    enum digest_vote_verdict verdict = !majority                     ? DIGEST_VOTE_VERDICT_SPLIT
+                                       : tally->digest == tally->own ? DIGEST_VOTE_VERDICT_EQUAL
+                                                                     : DIGEST_VOTE_VERDICT_DIFFERS;
     bool was_wrong = !speaks(agreement);
-    agreement->finding = (struct agreement_finding){
+    agreement->finding = (struct digest_vote_finding){
         .verdict = verdict,
         .index = tally->index,
         .digest = tally->digest,
@@ -339,17 +340,17 @@ static void conclude(struct agreement *agreement, const struct tally *tally, uin
 }
 
 /* What this node had while it was wrong is of no interest to anybody. */
-static void absolve(struct agreement *agreement)
+static void absolve(struct digest_vote *agreement)
 {
-    for (uint32_t i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+    for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
         if (agreement->self.words[i].index < agreement->finding.index) {
-            agreement->self.words[i] = (struct agreement_word){0};
+            agreement->self.words[i] = (struct digest_vote_word){0};
         }
     }
 }
 
 /* Who was found wrong has nothing to say that counts. */
-static bool speaks(const struct agreement *agreement)
+static bool speaks(const struct digest_vote *agreement)
 {
-    return agreement->finding.verdict != AGREEMENT_VERDICT_DIFFERS;
+    return agreement->finding.verdict != DIGEST_VOTE_VERDICT_DIFFERS;
 }

@@ -2,8 +2,8 @@
  * one.
  *
  * Each node tells the others the digest of its whole state at the same indexes of the log: where a
- * multiple of AGREEMENT_STEP was reached and, when nothing was applied for AGREEMENT_QUIET_NS, at
- * the last one, where the others answer at once. Only the voters of the present configuration
+ * multiple of DIGEST_VOTE_STEP was reached and, when nothing was applied for DIGEST_VOTE_QUIET_NS,
+ * at the last one, where the others answer at once. Only the voters of the present configuration
  * count, and of them those that have a digest for the index. The finding is one of three:
  *
  *   EQUAL    this node has what most have, or nobody is known to have anything else
@@ -11,12 +11,12 @@
  *   SPLIT    voters differ and no majority agrees: nobody knows who is right
  *
  * More than half of all voters decide at once. As long as somebody differs and the silent ones
- * could still tip the scales, they have AGREEMENT_PATIENCE_NS; then those that spoke decide. A node
- * that was found wrong says nothing more, so it counts nowhere. It goes on comparing: once it has
- * what the majority has, by a snapshot or because what differed is gone, its whole state is right
- * again.
+ * could still tip the scales, they have DIGEST_VOTE_PATIENCE_NS; then those that spoke decide. A
+ * node that was found wrong says nothing more, so it counts nowhere. It goes on comparing: once it
+ * has what the majority has, by a snapshot or because what differed is gone, its whole state is
+ * right again.
  *
- * Pure; memory is bounded: of each voter the AGREEMENT_WORDS_MAX latest digests are kept, also
+ * Pure; memory is bounded: of each voter the DIGEST_VOTE_WORDS_MAX latest digests are kept, also
  * those of indexes that this node has not reached yet. */
 #ifndef NODE_DISPATCH_DIGEST_VOTE_H_
 #define NODE_DISPATCH_DIGEST_VOTE_H_
@@ -26,41 +26,41 @@
 
 #include "fsm/base/units.h"
 
-#define AGREEMENT_STEP        256u
-#define AGREEMENT_QUIET_NS    (60000ull * NS_PER_MS)
-#define AGREEMENT_PATIENCE_NS (1000ull * NS_PER_MS) /* two election time-outs */
-#define AGREEMENT_WORDS_MAX   16u
-#define AGREEMENT_VOTERS_MAX  64u
+#define DIGEST_VOTE_STEP        256u
+#define DIGEST_VOTE_QUIET_NS    (60000ull * NS_PER_MS)
+#define DIGEST_VOTE_PATIENCE_NS (1000ull * NS_PER_MS) /* two election time-outs */
+#define DIGEST_VOTE_WORDS_MAX   16u
+#define DIGEST_VOTE_VOTERS_MAX  64u
 
 /* What one node said: the digest of its state once `index` was applied. */
-struct agreement_word {
+struct digest_vote_word {
     uint64_t index; /* 0: nothing */
     uint64_t digest;
 };
 
-struct agreement_speaker {
+struct digest_vote_speaker {
     uint64_t id;
-    struct agreement_word words[AGREEMENT_WORDS_MAX]; /* in no order */
+    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX]; /* in no order */
 };
 
-enum agreement_verdict {
-    AGREEMENT_VERDICT_EQUAL,
-    AGREEMENT_VERDICT_DIFFERS,
-    AGREEMENT_VERDICT_SPLIT,
+enum digest_vote_verdict {
+    DIGEST_VOTE_VERDICT_EQUAL,
+    DIGEST_VOTE_VERDICT_DIFFERS,
+    DIGEST_VOTE_VERDICT_SPLIT,
 };
 
-struct agreement_finding {
-    enum agreement_verdict verdict;
+struct digest_vote_finding {
+    enum digest_vote_verdict verdict;
     uint64_t index;  /* where it was found; 0: nothing was compared yet */
     uint64_t digest; /* of the most voters there */
     uint32_t heard;  /* voters that had a digest there */
     uint64_t at_ns;
 };
 
-struct agreement {
-    struct agreement_speaker self;
+struct digest_vote {
+    struct digest_vote_speaker self;
     bool self_votes;
-    struct agreement_speaker voters[AGREEMENT_VOTERS_MAX]; /* without this node */
+    struct digest_vote_speaker voters[DIGEST_VOTE_VOTERS_MAX]; /* without this node */
     uint32_t voter_count;
 
     uint64_t applied_index; /* 0: none */
@@ -72,53 +72,54 @@ struct agreement {
 
     bool heard_news;
     uint64_t doubt_since_ns; /* somebody differs, and more voters may speak; 0: not so */
-    struct agreement_finding finding;
+    struct digest_vote_finding finding;
     uint64_t findings;     /* comparisons so far */
     uint64_t differing_id; /* the last voter that was seen to differ from this node; 0: none */
     uint64_t differing_index;
 };
 
 /* `applied_index`: what the state here holds already. */
-void agreement_init(struct agreement *agreement, uint64_t applied_index);
+void digest_vote_init(struct digest_vote *agreement, uint64_t applied_index);
 
-/* The voters of the present configuration, at most AGREEMENT_VOTERS_MAX, this node among them or
+/* The voters of the present configuration, at most DIGEST_VOTE_VOTERS_MAX, this node among them or
  * not. What others said is forgotten. */
-void agreement_set_voters(struct agreement *agreement, uint64_t self_id, const uint64_t *ids,
-                          uint32_t count);
+void digest_vote_set_voters(struct digest_vote *agreement, uint64_t self_id, const uint64_t *ids,
+                            uint32_t count);
 
-/* An entry was applied here. True: agreement_say() is wanted before the next one is. Where an entry
- * of the log that does not concern the state has the index that is divisible, it is the one after
- * it, on every node alike. */
-bool agreement_applied(struct agreement *agreement, uint64_t index);
+/* An entry was applied here. True: digest_vote_say() is wanted before the next one is. Where an
+ * entry of the log that does not concern the state has the index that is divisible, it is the one
+ * after it, on every node alike. */
+bool digest_vote_applied(struct digest_vote *agreement, uint64_t index);
 
 /* A snapshot has replaced the state: what this node said of the old one is void. */
-void agreement_restored(struct agreement *agreement, uint64_t index);
+void digest_vote_restored(struct digest_vote *agreement, uint64_t index);
 
 /* True: nothing was applied for a while, or a voter has spoken of the last index, and
- * agreement_say() is wanted. */
-bool agreement_quiet(struct agreement *agreement, uint64_t now_ns);
+ * digest_vote_say() is wanted. */
+bool digest_vote_quiet(struct digest_vote *agreement, uint64_t now_ns);
 
 /* The digest of the state as it is now. */
-void agreement_say(struct agreement *agreement, uint64_t digest);
+void digest_vote_say(struct digest_vote *agreement, uint64_t digest);
 
 /* The next word of this node that its peers are to be told; false: none. */
-bool agreement_next_to_tell(struct agreement *agreement, struct agreement_word *out_word);
+bool digest_vote_next_to_tell(struct digest_vote *agreement, struct digest_vote_word *out_word);
 
-/* All that this node says, for a peer that it has just met: at most AGREEMENT_WORDS_MAX, smallest
+/* All that this node says, for a peer that it has just met: at most DIGEST_VOTE_WORDS_MAX, smallest
  * index first; returns how many. */
-uint32_t agreement_words(const struct agreement *agreement, struct agreement_word *out_words);
+uint32_t digest_vote_words(const struct digest_vote *agreement, struct digest_vote_word *out_words);
 
-void agreement_heard(struct agreement *agreement, uint64_t peer_id,
-                     const struct agreement_word *word);
+void digest_vote_heard(struct digest_vote *agreement, uint64_t peer_id,
+                       const struct digest_vote_word *word);
 
 /* Compare what was said since the last time. True when the verdict is another than before. */
-bool agreement_judge(struct agreement *agreement, uint64_t now_ns);
+bool digest_vote_judge(struct digest_vote *agreement, uint64_t now_ns);
 
-/* When to call agreement_quiet() and agreement_judge() again; UINT64_MAX: only after an event. */
-uint64_t agreement_next_timer_ns(const struct agreement *agreement);
+/* When to call digest_vote_quiet() and digest_vote_judge() again; UINT64_MAX: only after an event.
+ */
+uint64_t digest_vote_next_timer_ns(const struct digest_vote *agreement);
 
 /* After DIFFERS, a voter that has the state of the majority, another one for each `turn` while
  * there are others; 0: none is known. */
-uint64_t agreement_sound_voter(const struct agreement *agreement, uint32_t turn);
+uint64_t digest_vote_sound_voter(const struct digest_vote *agreement, uint32_t turn);
 
 #endif

@@ -49,7 +49,7 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     dispatch->feed.entry = changes_create();
     dispatch->feed.ask_at_ns = UINT64_MAX;
     list_init(&dispatch->feedings);
-    dispatch->forwarder = forwarder_create();
+    dispatch->forwarder = forward_gate_create();
     leadership_init(&dispatch->leadership);
     dispatch->health = health_create();
     list_init(&dispatch->free_proposals);
@@ -57,7 +57,7 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     list_init(&dispatch->points);
     list_init(&dispatch->queries);
     list_init(&dispatch->orders);
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         dispatch->own_points[i].dispatch = dispatch;
         dispatch->own_points[i].round = i;
         list_init(&dispatch->own_points[i].read.link);
@@ -66,9 +66,9 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     buf_init(&dispatch->frame, FRAME_LEN_MAX);
     buf_init(&dispatch->message, FRAME_LEN_MAX - FRAME_OVERHEAD_MAX);
     dispatch->decoder = proto_decoder_create();
-    read_answer_init(&dispatch->answer);
+    read_reply_init(&dispatch->answer);
     const struct fsm *fsm = replica_fsm(config->replica);
-    agreement_init(&dispatch->agreement, fsm == NULL ? 0 : fsm_index(fsm));
+    digest_vote_init(&dispatch->agreement, fsm == NULL ? 0 : fsm_index(fsm));
     dispatch->digests_at_ns = UINT64_MAX;
     dispatch->view_changed = true;
     dispatch->format = FORMAT_VERSION;
@@ -202,7 +202,7 @@ void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_
     if (!dispatch_is_linked(dispatch, peer_id) && dispatch->peer_count < PEERS_UP_MAX) {
         dispatch->peers_up[dispatch->peer_count++] = peer_id;
     }
-    forwarder_peer_up(dispatch->forwarder, peer_id);
+    forward_gate_peer_up(dispatch->forwarder, peer_id);
     health_peer_up(dispatch->health);
     replica_link_up(dispatch->replica, peer_id);
     dispatch->look_at_ns = 0;
@@ -274,7 +274,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
     see_time(dispatch, now_ns);
     dispatch->unfinished = true;
     dispatch->reading_ns = 0;
-    reads_rest(router_reads(dispatch->router), false);
+    read_queue_rest(router_reads(dispatch->router), false);
     dispatch_agreement_turn(dispatch);
     for (unsigned pass = 0; pass < PASSES_MAX && dispatch->unfinished; pass++) {
         if (dispatch->view_changed) {
@@ -282,7 +282,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
         }
         if (dispatch->applied) {
             dispatch->applied = false;
-            reads_applied(router_reads(dispatch->router));
+            read_queue_applied(router_reads(dispatch->router));
         }
         router_tick(dispatch->router, dispatch->now_ns);
         if (dispatch->now_ns >= dispatch->tell_at_ns) {
@@ -299,7 +299,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
         }
     }
     dispatch->unfinished =
-        dispatch->unfinished || reads_kept_waiting(router_reads(dispatch->router));
+        dispatch->unfinished || read_queue_kept_waiting(router_reads(dispatch->router));
     dispatch_health_turn(dispatch);
     dispatch_feed_turn(dispatch);
     dispatch_watch_turn(dispatch);
@@ -332,7 +332,7 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
 void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now_ns)
 {
     see_time(dispatch, now_ns);
-    forwarder_stalled(dispatch->forwarder, stall_ns, dispatch->now_ns);
+    forward_gate_stalled(dispatch->forwarder, stall_ns, dispatch->now_ns);
     leadership_paused(&dispatch->leadership, stall_ns);
 }
 
@@ -350,7 +350,7 @@ void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_vi
     out_view->left = dispatch->left;
 }
 
-const struct agreement *dispatch_agreement(const struct dispatch *dispatch)
+const struct digest_vote *dispatch_agreement(const struct dispatch *dispatch)
 {
     return &dispatch->agreement;
 }
@@ -404,10 +404,10 @@ void dispatch_destroy(struct dispatch *dispatch)
     dispatch_feed_end(dispatch);
     router_destroy(dispatch->router);
     watchers_destroy(dispatch->watchers);
-    forwarder_destroy(dispatch->forwarder);
+    forward_gate_destroy(dispatch->forwarder);
     health_destroy(dispatch->health);
     proto_decoder_destroy(dispatch->decoder);
-    read_answer_deinit(&dispatch->answer);
+    read_reply_deinit(&dispatch->answer);
     buf_deinit(&dispatch->command);
     buf_deinit(&dispatch->frame);
     buf_deinit(&dispatch->message);
@@ -582,7 +582,7 @@ static void probe(struct dispatch *dispatch)
 {
     if (wants_probe(dispatch) && dispatch->now_ns >= dispatch->probe_at_ns) {
         dispatch->probe_at_ns = dispatch->now_ns + PROBE_NS;
-        reads_want_probe(router_reads(dispatch->router));
+        read_queue_want_probe(router_reads(dispatch->router));
     }
 }
 

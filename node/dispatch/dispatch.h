@@ -19,7 +19,7 @@
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
 
-struct agreement;
+struct digest_vote;
 struct dispatch;
 struct replica;
 struct swim;
@@ -206,7 +206,7 @@ uint64_t dispatch_transfer_target(struct dispatch *dispatch);
 unsigned dispatch_voters_up(struct dispatch *dispatch);
 
 /* How this node's state compares with that of the other voters. */
-const struct agreement *dispatch_agreement(const struct dispatch *dispatch);
+const struct digest_vote *dispatch_agreement(const struct dispatch *dispatch);
 
 struct dispatch_stats {
     uint64_t calls;

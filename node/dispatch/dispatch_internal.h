@@ -96,7 +96,7 @@ struct dispatch {
     uint64_t (*clock_ns)(void *ctx);
     void *clock_ctx;
     struct router *router;
-    struct forwarder *forwarder;
+    struct forward_gate *forwarder;
     struct leadership leadership;
     struct health *health; /* owned */
     struct replica_view view;
@@ -107,7 +107,7 @@ struct dispatch {
     uint64_t now_ns;
     uint64_t reading_ns; /* what reads of the table took in this turn */
 
-    struct agreement agreement;
+    struct digest_vote agreement;
     bool standing_changed; /* the state was replaced */
     uint64_t hand_over_at_ns;
     uint32_t hand_overs;
@@ -135,7 +135,7 @@ struct dispatch {
     struct feed feed;
     struct list feedings; /* peers without a table, for this leader to feed */
 
-    struct own_point own_points[READS_ROUNDS_MAX];
+    struct own_point own_points[READ_QUEUE_ROUNDS_MAX];
     struct list free_proposals;
     uint32_t free_proposal_count;
     uint32_t proposals; /* with the replica */
@@ -158,7 +158,7 @@ struct dispatch {
     struct buf frame;
     struct buf message;
     struct proto_decoder *decoder;
-    struct read_answer answer;
+    struct read_reply answer;
 
     void (*drain_cb)(void *ctx);
     void *drain_ctx;

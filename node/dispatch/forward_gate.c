@@ -12,28 +12,29 @@ struct forwarder_peer {
     uint32_t in_flight;
 };
 
-struct forwarder {
-    struct forwarder_peer peers[FORWARDER_PEERS_MAX];
+struct forward_gate {
+    struct forwarder_peer peers[FORWARD_GATE_PEERS_MAX];
     uint32_t peer_count;
     uint64_t suspect_until_ns;
     enum status why;
     struct command_decoder *decoder;
 };
 
-static struct forwarder_peer *find(struct forwarder *forwarder, uint64_t peer_id);
-static struct forwarder_peer *find_or_add(struct forwarder *forwarder, uint64_t peer_id);
-static uint32_t place_of(const struct forwarder *forwarder, uint64_t peer_id);
-static enum status judge_command(struct forwarder *forwarder, struct slice bytes, uint32_t format);
+static struct forwarder_peer *find(struct forward_gate *forwarder, uint64_t peer_id);
+static struct forwarder_peer *find_or_add(struct forward_gate *forwarder, uint64_t peer_id);
+static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id);
+static enum status judge_command(struct forward_gate *forwarder, struct slice bytes,
+                                 uint32_t format);
 
-struct forwarder *forwarder_create(void)
+struct forward_gate *forward_gate_create(void)
 {
-    struct forwarder *forwarder = calloc(1, sizeof *forwarder);
+    struct forward_gate *forwarder = calloc(1, sizeof *forwarder);
     CHECK(forwarder != NULL);
     forwarder->decoder = command_decoder_create();
     return forwarder;
 }
 
-void forwarder_destroy(struct forwarder *forwarder)
+void forward_gate_destroy(struct forward_gate *forwarder)
 {
     if (forwarder != NULL) {
         command_decoder_destroy(forwarder->decoder);
@@ -41,7 +42,7 @@ void forwarder_destroy(struct forwarder *forwarder)
     }
 }
 
-void forwarder_peer_up(struct forwarder *forwarder, uint64_t peer_id)
+void forward_gate_peer_up(struct forward_gate *forwarder, uint64_t peer_id)
 {
     struct forwarder_peer *peer = find_or_add(forwarder, peer_id);
     if (peer != NULL) {
@@ -49,21 +50,21 @@ void forwarder_peer_up(struct forwarder *forwarder, uint64_t peer_id)
     }
 }
 
-void forwarder_stalled(struct forwarder *forwarder, uint64_t stall_ns, uint64_t now_ns)
+void forward_gate_stalled(struct forward_gate *forwarder, uint64_t stall_ns, uint64_t now_ns)
 {
-    if (stall_ns > FORWARDER_STALL_NS) {
-        forwarder->suspect_until_ns = now_ns + FORWARDER_SUSPECT_NS;
+    if (stall_ns > FORWARD_GATE_STALL_NS) {
+        forwarder->suspect_until_ns = now_ns + FORWARD_GATE_SUSPECT_NS;
     }
 }
 
-bool forwarder_suspects(const struct forwarder *forwarder, uint64_t now_ns)
+bool forward_gate_suspects(const struct forward_gate *forwarder, uint64_t now_ns)
 {
     return now_ns < forwarder->suspect_until_ns;
 }
 
-enum forward_verdict forwarder_judge(struct forwarder *forwarder, uint64_t peer_id,
-                                     const struct frame_forward *frame,
-                                     const struct forwarder_self *self, uint64_t now_ns)
+enum forward_verdict forward_gate_judge(struct forward_gate *forwarder, uint64_t peer_id,
+                                        const struct frame_forward *frame,
+                                        const struct forward_gate_self *self, uint64_t now_ns)
 {
     struct forwarder_peer *peer = find_or_add(forwarder, peer_id);
     if (peer != NULL && frame->number <= peer->number) {
@@ -80,9 +81,9 @@ enum forward_verdict forwarder_judge(struct forwarder *forwarder, uint64_t peer_
         forwarder->why = STATUS_NOT_SERVING;
     } else if (frame->left_ms == 0) {
         forwarder->why = STATUS_DEADLINE;
-    } else if (forwarder_suspects(forwarder, now_ns)) {
+    } else if (forward_gate_suspects(forwarder, now_ns)) {
         forwarder->why = STATUS_OVERLOADED;
-    } else if (peer == NULL || peer->in_flight >= FORWARDER_IN_FLIGHT_MAX) {
+    } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {
         forwarder->why = STATUS_OVERLOADED;
     } else {
         forwarder->why = judge_command(forwarder, frame->command, self->format);
@@ -94,19 +95,19 @@ enum forward_verdict forwarder_judge(struct forwarder *forwarder, uint64_t peer_
     return FORWARD_VERDICT_ACCEPT;
 }
 
-enum status forwarder_why(const struct forwarder *forwarder)
+enum status forward_gate_why(const struct forward_gate *forwarder)
 {
     return forwarder->why;
 }
 
-void forwarder_done(struct forwarder *forwarder, uint64_t peer_id)
+void forward_gate_done(struct forward_gate *forwarder, uint64_t peer_id)
 {
     struct forwarder_peer *peer = find(forwarder, peer_id);
     CHECK(peer != NULL && peer->in_flight > 0);
     peer->in_flight--;
 }
 
-static struct forwarder_peer *find(struct forwarder *forwarder, uint64_t peer_id)
+static struct forwarder_peer *find(struct forward_gate *forwarder, uint64_t peer_id)
 {
     uint32_t at = place_of(forwarder, peer_id);
     bool found = at < forwarder->peer_count && forwarder->peers[at].id == peer_id;
@@ -114,14 +115,14 @@ static struct forwarder_peer *find(struct forwarder *forwarder, uint64_t peer_id
 }
 
 /* NULL when there is no room for another one. */
-static struct forwarder_peer *find_or_add(struct forwarder *forwarder, uint64_t peer_id)
+static struct forwarder_peer *find_or_add(struct forward_gate *forwarder, uint64_t peer_id)
 {
     uint32_t at = place_of(forwarder, peer_id);
     struct forwarder_peer *peer = &forwarder->peers[at];
     if (at < forwarder->peer_count && peer->id == peer_id) {
         return peer;
     }
-    if (forwarder->peer_count == FORWARDER_PEERS_MAX) {
+    if (forwarder->peer_count == FORWARD_GATE_PEERS_MAX) {
         return NULL;
     }
     memmove(peer + 1, peer, (forwarder->peer_count - at) * sizeof *peer);
@@ -130,8 +131,8 @@ static struct forwarder_peer *find_or_add(struct forwarder *forwarder, uint64_t 
     return peer;
 }
 
-/* Where the peer is, or would be: at most FORWARDER_PEERS_MAX. */
-static uint32_t place_of(const struct forwarder *forwarder, uint64_t peer_id)
+/* Where the peer is, or would be: at most FORWARD_GATE_PEERS_MAX. */
+static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id)
 {
     uint32_t low = 0;
     uint32_t high = forwarder->peer_count;
@@ -148,7 +149,8 @@ static uint32_t place_of(const struct forwarder *forwarder, uint64_t peer_id)
 
 /* Only what a router makes: numbered operations, the opening of an origin, settles. The cluster's
  * own commands (birth and the like) are never forwarded. */
-static enum status judge_command(struct forwarder *forwarder, struct slice bytes, uint32_t format)
+static enum status judge_command(struct forward_gate *forwarder, struct slice bytes,
+                                 uint32_t format)
 {
     struct command command;
     enum status st = command_decode(forwarder->decoder, bytes, &command);

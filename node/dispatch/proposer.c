@@ -92,19 +92,19 @@ void dispatch_receive_forward(struct dispatch *dispatch, uint64_t peer_id, struc
     if (dispatch->view_changed) {
         dispatch_see_view(dispatch);
     }
-    struct forwarder_self self = {
+    struct forward_gate_self self = {
         .leader = dispatch->view.leader,
         .serving = dispatch->view.serving,
         .term = dispatch->view.term,
         .format = dispatch_format(dispatch),
     };
     enum status st = STATUS_OK;
-    switch (forwarder_judge(dispatch->forwarder, peer_id, &frame, &self, dispatch->now_ns)) {
+    switch (forward_gate_judge(dispatch->forwarder, peer_id, &frame, &self, dispatch->now_ns)) {
     case FORWARD_VERDICT_DROP:
         dispatch->stats.forwards_refused++;
         return;
     case FORWARD_VERDICT_REFUSE:
-        st = forwarder_why(dispatch->forwarder);
+        st = forward_gate_why(dispatch->forwarder);
         break;
     case FORWARD_VERDICT_ACCEPT: {
         struct proposal *proposal = proposal_take(dispatch);
@@ -115,7 +115,7 @@ void dispatch_receive_forward(struct dispatch *dispatch, uint64_t peer_id, struc
         if (st == STATUS_OK) {
             return;
         }
-        forwarder_done(dispatch->forwarder, peer_id);
+        forward_gate_done(dispatch->forwarder, peer_id);
         break;
     }
     }
@@ -171,7 +171,7 @@ static void on_proposal(struct replica_proposal *replica, enum status status, st
         router_answered(dispatch->router, ticket, status, result, dispatch->now_ns);
         return;
     }
-    forwarder_done(dispatch->forwarder, peer_id);
+    forward_gate_done(dispatch->forwarder, peer_id);
     struct frame_forward_reply frame = {
         .ticket = ticket.id,
         .attempt = ticket.attempt,

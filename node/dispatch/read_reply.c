@@ -8,38 +8,38 @@
 #include "fsm/invites.h"
 
 struct page {
-    struct read_answer *answer;
+    struct read_reply *answer;
     uint32_t count;
     uint32_t limit;
     bool more;
 };
 
-static void make_owner(struct read_answer *answer, const struct fsm *fsm,
+static void make_owner(struct read_reply *answer, const struct fsm *fsm,
                        const struct proto_request *asked, struct proto_reply *out_reply);
-static void make_list(struct read_answer *answer, const struct fsm *fsm,
+static void make_list(struct read_reply *answer, const struct fsm *fsm,
                       const struct proto_request *asked, struct proto_reply *out_reply);
-static void make_settings(struct read_answer *answer, const struct fsm *fsm,
+static void make_settings(struct read_reply *answer, const struct fsm *fsm,
                           struct proto_reply *out_reply);
-static void make_invites(struct read_answer *answer, const struct fsm *fsm,
+static void make_invites(struct read_reply *answer, const struct fsm *fsm,
                          struct proto_reply *out_reply);
 static struct proto_field number_field(const char *name, uint64_t number);
 static bool on_lease(void *ctx, const struct lease_view *view);
 static struct fsm_filter filter_of(const struct proto_request *asked);
-static void make_room(struct read_answer *answer, uint32_t count);
+static void make_room(struct read_reply *answer, uint32_t count);
 
-void read_answer_init(struct read_answer *answer)
+void read_reply_init(struct read_reply *answer)
 {
-    *answer = (struct read_answer){0};
+    *answer = (struct read_reply){0};
 }
 
-void read_answer_deinit(struct read_answer *answer)
+void read_reply_deinit(struct read_reply *answer)
 {
     free(answer->leases);
-    *answer = (struct read_answer){0};
+    *answer = (struct read_reply){0};
 }
 
-bool read_answer_shows_due(const struct fsm *fsm, const struct proto_request *asked,
-                           uint64_t clock_ms)
+bool read_reply_shows_due(const struct fsm *fsm, const struct proto_request *asked,
+                          uint64_t clock_ms)
 {
     if (asked->op.ns.base == NULL) {
         return false; /* it shows no lease */
@@ -55,9 +55,9 @@ bool read_answer_shows_due(const struct fsm *fsm, const struct proto_request *as
     return false;
 }
 
-void read_answer_make(struct read_answer *answer, const struct fsm *fsm,
-                      const struct proto_request *asked, uint64_t clock_ms,
-                      struct proto_reply *out_reply)
+void read_reply_make(struct read_reply *answer, const struct fsm *fsm,
+                     const struct proto_request *asked, uint64_t clock_ms,
+                     struct proto_reply *out_reply)
 {
     *out_reply = (struct proto_reply){
         .id = asked->id,
@@ -82,7 +82,7 @@ void read_answer_make(struct read_answer *answer, const struct fsm *fsm,
     }
 }
 
-static void make_owner(struct read_answer *answer, const struct fsm *fsm,
+static void make_owner(struct read_reply *answer, const struct fsm *fsm,
                        const struct proto_request *asked, struct proto_reply *out_reply)
 {
     make_room(answer, asked->op.key_count);
@@ -99,7 +99,7 @@ static void make_owner(struct read_answer *answer, const struct fsm *fsm,
     out_reply->lease_count = asked->op.key_count;
 }
 
-static void make_list(struct read_answer *answer, const struct fsm *fsm,
+static void make_list(struct read_reply *answer, const struct fsm *fsm,
                       const struct proto_request *asked, struct proto_reply *out_reply)
 {
     uint32_t limit = asked->limit == 0 || asked->limit > LIST_PAGE_MAX ? LIST_PAGE_MAX
@@ -113,7 +113,7 @@ static void make_list(struct read_answer *answer, const struct fsm *fsm,
     out_reply->more = page.more;
 }
 
-static void make_settings(struct read_answer *answer, const struct fsm *fsm,
+static void make_settings(struct read_reply *answer, const struct fsm *fsm,
                           struct proto_reply *out_reply)
 {
     struct settings settings = *fsm_settings(fsm);
@@ -125,7 +125,7 @@ static void make_settings(struct read_answer *answer, const struct fsm *fsm,
 }
 
 /* Those too whose time is over by now: it is not known here, and nobody is let in by them. */
-static void make_invites(struct read_answer *answer, const struct fsm *fsm,
+static void make_invites(struct read_reply *answer, const struct fsm *fsm,
                          struct proto_reply *out_reply)
 {
     const struct invites *invites = fsm_invites(fsm);
@@ -145,8 +145,8 @@ static void make_invites(struct read_answer *answer, const struct fsm *fsm,
         *field++ = number_field("used", invite->node_count);
     }
     out_reply->fields = answer->fields;
-    out_reply->field_count = invites->count * READ_ANSWER_INVITE_LEN;
-    out_reply->row_len = READ_ANSWER_INVITE_LEN;
+    out_reply->field_count = invites->count * READ_REPLY_INVITE_LEN;
+    out_reply->row_len = READ_REPLY_INVITE_LEN;
 }
 
 static struct proto_field number_field(const char *name, uint64_t number)
@@ -180,7 +180,7 @@ static struct fsm_filter filter_of(const struct proto_request *asked)
     };
 }
 
-static void make_room(struct read_answer *answer, uint32_t count)
+static void make_room(struct read_reply *answer, uint32_t count)
 {
     if (count > answer->cap) {
         struct lease_view *leases = realloc(answer->leases, count * sizeof *leases);

@@ -3,35 +3,35 @@
  * The table's own clock decides what is there, not the leader's: a lease that is due at the
  * leader's clock may still be renewed under the stamp of a next leader, so that calling it absent
  * before an entry has ended it would be a lie. The read waits for that instead
- * (read_answer_shows_due). What a lease has left is counted at the later of the two clocks. */
+ * (read_reply_shows_due). What a lease has left is counted at the later of the two clocks. */
 #ifndef NODE_DISPATCH_READ_REPLY_H_
 #define NODE_DISPATCH_READ_REPLY_H_
 
 #include "client/protocol/protocol.h"
 #include "fsm/fsm.h"
 
-#define READ_ANSWER_INVITE_LEN 4u /* fields that show an invitation */
-#define READ_ANSWER_FIELDS_MAX (INVITES_MAX * READ_ANSWER_INVITE_LEN)
+#define READ_REPLY_INVITE_LEN 4u /* fields that show an invitation */
+#define READ_REPLY_FIELDS_MAX (INVITES_MAX * READ_REPLY_INVITE_LEN)
 
 /* Scratch that replies point into; one at a time. */
-struct read_answer {
+struct read_reply {
     struct lease_view *leases; /* owned */
     uint32_t cap;
-    struct proto_field fields[READ_ANSWER_FIELDS_MAX];
+    struct proto_field fields[READ_REPLY_FIELDS_MAX];
     char ids[INVITES_MAX][2 * INVITE_ID_LEN + 1];
 };
 
-void read_answer_init(struct read_answer *answer);
-void read_answer_deinit(struct read_answer *answer);
+void read_reply_init(struct read_reply *answer);
+void read_reply_deinit(struct read_reply *answer);
 
 /* True when the answer would show a lease that is due at this clock. */
-bool read_answer_shows_due(const struct fsm *fsm, const struct proto_request *asked,
-                           uint64_t clock_ms);
+bool read_reply_shows_due(const struct fsm *fsm, const struct proto_request *asked,
+                          uint64_t clock_ms);
 
 /* `clock_ms` is the read point's; 0 for a stale read. The reply is valid until the next use of the
  * scratch and until the table changes. */
-void read_answer_make(struct read_answer *answer, const struct fsm *fsm,
-                      const struct proto_request *asked, uint64_t clock_ms,
-                      struct proto_reply *out_reply);
+void read_reply_make(struct read_reply *answer, const struct fsm *fsm,
+                     const struct proto_request *asked, uint64_t clock_ms,
+                     struct proto_reply *out_reply);
 
 #endif

@@ -35,8 +35,8 @@ void dispatch_read(struct dispatch *dispatch, const struct read_effect *effect)
                              ? replica_read_wait(dispatch->replica, read)
                              : replica_read_start(dispatch->replica, read);
         if (st != STATUS_OK) {
-            (void)reads_reached(router_reads(dispatch->router), effect->round, st, 0,
-                                dispatch->now_ns);
+            (void)read_queue_reached(router_reads(dispatch->router), effect->round, st, 0,
+                                     dispatch->now_ns);
         }
         return;
     }
@@ -53,7 +53,7 @@ void dispatch_read(struct dispatch *dispatch, const struct read_effect *effect)
         uint64_t start_ns = dispatch->clock_ns(dispatch->clock_ctx);
         answer_read(dispatch, effect);
         dispatch->reading_ns += dispatch->clock_ns(dispatch->clock_ctx) - start_ns;
-        reads_rest(router_reads(dispatch->router), dispatch->reading_ns >= READS_TURN_NS);
+        read_queue_rest(router_reads(dispatch->router), dispatch->reading_ns >= READS_TURN_NS);
         return;
     }
     case READ_EFFECT_KIND_FAIL:
@@ -101,13 +101,13 @@ void dispatch_receive_read_point_reply(struct dispatch *dispatch, struct slice p
 {
     struct frame_read_point_reply frame;
     if (frame_read_point_reply_decode(payload, &frame) == STATUS_OK) {
-        struct reads_point_reply content = {
+        struct read_queue_point_reply content = {
             .ticket = frame.ticket,
             .status = frame.status,
             .index = frame.index,
             .clock_ms = frame.clock_ms,
         };
-        reads_point(router_reads(dispatch->router), &content, dispatch->now_ns);
+        read_queue_point(router_reads(dispatch->router), &content, dispatch->now_ns);
     }
 }
 
@@ -134,8 +134,8 @@ void dispatch_receive_query_reply(struct dispatch *dispatch, struct slice payloa
         dispatch_feed_receive(dispatch, &frame);
         return;
     }
-    struct request *request = reads_query_answered(router_reads(dispatch->router), frame.ticket,
-                                                   frame.status, dispatch->now_ns);
+    struct request *request = read_queue_query_answered(
+        router_reads(dispatch->router), frame.ticket, frame.status, dispatch->now_ns);
     if (request == NULL) {
         return;
     }
@@ -170,11 +170,11 @@ static void ask_peer(struct dispatch *dispatch, const struct read_effect *effect
     buf_clear(&dispatch->frame);
     frame_read_point_encode(&frame, &dispatch->frame);
     if (!dispatch_send_frame(dispatch, effect->peer_id, FRAME_TYPE_READ_POINT, false)) {
-        struct reads_point_reply unsent = {
+        struct read_queue_point_reply unsent = {
             .ticket = effect->ticket,
             .status = STATUS_NOT_CONNECTED,
         };
-        reads_point(router_reads(dispatch->router), &unsent, dispatch->now_ns);
+        read_queue_point(router_reads(dispatch->router), &unsent, dispatch->now_ns);
     }
 }
 
@@ -195,8 +195,8 @@ static void query_peer(struct dispatch *dispatch, const struct read_effect *effe
     buf_clear(&dispatch->frame);
     frame_query_encode(&frame, &dispatch->frame);
     if (!dispatch_send_frame(dispatch, effect->peer_id, FRAME_TYPE_QUERY, false)) {
-        (void)reads_query_answered(router_reads(dispatch->router), effect->ticket,
-                                   STATUS_NOT_CONNECTED, dispatch->now_ns);
+        (void)read_queue_query_answered(router_reads(dispatch->router), effect->ticket,
+                                        STATUS_NOT_CONNECTED, dispatch->now_ns);
     }
 }
 
@@ -207,10 +207,10 @@ static void answer_read(struct dispatch *dispatch, const struct read_effect *eff
     struct proto_reply content;
     bool sound = dispatch_is_sound(dispatch);
     bool due = fsm != NULL && sound && !request->asked->stale &&
-               read_answer_shows_due(fsm, request->asked, request->read_clock_ms);
+               read_reply_shows_due(fsm, request->asked, request->read_clock_ms);
     if (due && !effect->final) {
         dispatch->stats.reads_waited_due += request->due_until_ns == 0 ? 1 : 0;
-        reads_due(router_reads(dispatch->router), request, dispatch->now_ns);
+        read_queue_due(router_reads(dispatch->router), request, dispatch->now_ns);
         return;
     }
     if (fsm == NULL) {
@@ -221,7 +221,7 @@ static void answer_read(struct dispatch *dispatch, const struct read_effect *eff
         /* Nothing was committed for so long: the cluster's clock stands still, and by the clock of
          * the table the lease is alive. */
         uint64_t clock_ms = due ? 0 : request->read_clock_ms;
-        read_answer_make(&dispatch->answer, fsm, request->asked, clock_ms, &content);
+        read_reply_make(&dispatch->answer, fsm, request->asked, clock_ms, &content);
     }
     dispatch->stats.reads++;
     router_read_done(dispatch->router, request);
@@ -232,8 +232,8 @@ static void on_own_point(struct replica_read *read, enum status status, struct r
 {
     struct own_point *own = CONTAINER_OF(read, struct own_point, read);
     struct dispatch *dispatch = own->dispatch;
-    uint64_t term = reads_reached(router_reads(dispatch->router), own->round, status,
-                                  point.clock_ms, dispatch->now_ns);
+    uint64_t term = read_queue_reached(router_reads(dispatch->router), own->round, status,
+                                       point.clock_ms, dispatch->now_ns);
     if (term != 0) {
         leadership_reached(&dispatch->leadership, term, dispatch->now_ns);
     }
@@ -340,8 +340,8 @@ static enum status leads(const struct dispatch *dispatch, uint64_t term)
     if (!view->serving) {
         return STATUS_NOT_SERVING;
     }
-    return forwarder_suspects(dispatch->forwarder, dispatch->now_ns) ? STATUS_OVERLOADED
-                                                                     : STATUS_OK;
+    return forward_gate_suspects(dispatch->forwarder, dispatch->now_ns) ? STATUS_OVERLOADED
+                                                                        : STATUS_OK;
 }
 
 static void send_point_reply(struct dispatch *dispatch, uint64_t peer_id,

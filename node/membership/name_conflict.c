@@ -8,7 +8,7 @@
 
 static bool has_given_name(const struct members_row *row);
 
-bool namesakes_yields(const struct namesake *own, const struct namesake *other)
+bool name_conflict_yields(const struct namesake *own, const struct namesake *other)
 {
     CHECK(own->id != other->id);
     if (own->votes != other->votes) {
@@ -18,7 +18,7 @@ bool namesakes_yields(const struct namesake *own, const struct namesake *other)
            (own->uptime_ms == other->uptime_ms && own->id > other->id);
 }
 
-const char *namesakes_find(const struct members_row *rows, unsigned count)
+const char *name_conflict_find(const struct members_row *rows, unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
         for (unsigned k = 0; k < i && has_given_name(&rows[i]); k++) {

@@ -19,9 +19,9 @@ struct namesake {
 
 /* True for the one that has to go, where it has only started: the other one votes and it does not,
  * or else the other one runs for longer. Never true for both. */
-bool namesakes_yields(const struct namesake *own, const struct namesake *other);
+bool name_conflict_yields(const struct namesake *own, const struct namesake *other);
 
 /* A name that people gave to two members which have a role and live, or "". Borrowed from a row. */
-const char *namesakes_find(const struct members_row *rows, unsigned count);
+const char *name_conflict_find(const struct members_row *rows, unsigned count);
 
 #endif

@@ -20,11 +20,11 @@
 #define ID_DIGITS      16u
 #define DIGITS_MAX     20u /* of any number */
 
-static uint32_t place_of(const struct peers *peers, uint64_t id, bool *out_found);
+static uint32_t place_of(const struct peer_table *peers, uint64_t id, bool *out_found);
 static struct slice line_take(struct slice *text);
-static bool line_decode(struct peers *peers, struct slice line, bool old);
-static bool self_decode(struct peers *peers, struct slice address);
-static bool peer_decode(struct peers *peers, struct slice line, bool old);
+static bool line_decode(struct peer_table *peers, struct slice line, bool old);
+static bool self_decode(struct peer_table *peers, struct slice address);
+static bool peer_decode(struct peer_table *peers, struct slice line, bool old);
 static struct slice word_take(struct slice *line);
 static bool text_take(struct slice *line, const char *name, size_t len_max, char *out_text);
 static bool number_take(struct slice *line, const char *name, uint64_t max, uint64_t *out_number);
@@ -32,20 +32,21 @@ static bool number_decode(struct slice digits, uint64_t max, uint64_t *out_numbe
 static bool id_decode(struct slice digits, uint64_t *out_id);
 static bool address_plain(struct slice address);
 
-void peers_init(struct peers *peers)
+void peer_table_init(struct peer_table *peers)
 {
-    *peers = (struct peers){0};
-    peers->items = calloc(PEERS_MAX, sizeof *peers->items);
+    *peers = (struct peer_table){0};
+    peers->items = calloc(PEER_TABLE_MAX, sizeof *peers->items);
     CHECK(peers->items != NULL);
 }
 
-void peers_deinit(struct peers *peers)
+void peer_table_deinit(struct peer_table *peers)
 {
     free(peers->items);
-    *peers = (struct peers){0};
+    *peers = (struct peer_table){0};
 }
 
-bool peers_learn(struct peers *peers, uint64_t id, struct slice address, bool told_by_itself)
+bool peer_table_learn(struct peer_table *peers, uint64_t id, struct slice address,
+                      bool told_by_itself)
 {
     if (id == 0 || address.len == 0 || address.len >= PEER_ADDRESS_LEN_MAX ||
         !address_plain(address)) {
@@ -64,7 +65,7 @@ bool peers_learn(struct peers *peers, uint64_t id, struct slice address, bool to
             return false;
         }
     } else {
-        if (peers->count == PEERS_MAX) {
+        if (peers->count == PEER_TABLE_MAX) {
             return false;
         }
         memmove(peer + 1, peer, (peers->count - at) * sizeof *peer);
@@ -79,15 +80,15 @@ bool peers_learn(struct peers *peers, uint64_t id, struct slice address, bool to
     return true;
 }
 
-const struct peer *peers_find(const struct peers *peers, uint64_t id)
+const struct peer *peer_table_find(const struct peer_table *peers, uint64_t id)
 {
     bool found = false;
     uint32_t at = place_of(peers, id, &found);
     return found ? &peers->items[at] : NULL;
 }
 
-void peers_describe(struct peers *peers, uint64_t id, const struct member_about *about,
-                    uint32_t gone_s)
+void peer_table_describe(struct peer_table *peers, uint64_t id, const struct member_about *about,
+                         uint32_t gone_s)
 {
     bool found = false;
     struct peer *peer = &peers->items[place_of(peers, id, &found)];
@@ -119,7 +120,7 @@ void peer_about(const struct peer *peer, struct member_about *out_about)
     memcpy(out_about->zone, peer->zone, sizeof out_about->zone);
 }
 
-void peers_note_missed(struct peers *peers, uint64_t id)
+void peer_table_note_missed(struct peer_table *peers, uint64_t id)
 {
     bool found = false;
     uint32_t at = place_of(peers, id, &found);
@@ -128,7 +129,7 @@ void peers_note_missed(struct peers *peers, uint64_t id)
     }
 }
 
-void peers_forget(struct peers *peers, uint64_t id)
+void peer_table_forget(struct peer_table *peers, uint64_t id)
 {
     bool found = false;
     uint32_t at = place_of(peers, id, &found);
@@ -139,7 +140,7 @@ void peers_forget(struct peers *peers, uint64_t id)
     }
 }
 
-void peers_encode(const struct peers *peers, struct buf *out)
+void peer_table_encode(const struct peer_table *peers, struct buf *out)
 {
     char line[sizeof(struct peer) + 128];
     int len = snprintf(line, sizeof line, FIRST_LINE "\nlife %" PRIu64 "\n", peers->life);
@@ -161,10 +162,10 @@ void peers_encode(const struct peers *peers, struct buf *out)
     CHECK(!buf_overflown(out));
 }
 
-enum status peers_decode(struct peers *peers, struct slice text)
+enum status peer_table_decode(struct peer_table *peers, struct slice text)
 {
-    struct peers fresh;
-    peers_init(&fresh);
+    struct peer_table fresh;
+    peer_table_init(&fresh);
     struct slice first = line_take(&text);
     bool old = slice_equal(first, slice_text(FIRST_LINE_OLD));
     bool well = old || slice_equal(first, slice_text(FIRST_LINE));
@@ -172,16 +173,16 @@ enum status peers_decode(struct peers *peers, struct slice text)
         well = line_decode(&fresh, line_take(&text), old);
     }
     if (!well) {
-        peers_deinit(&fresh);
+        peer_table_deinit(&fresh);
         return STATUS_MALFORMED;
     }
-    peers_deinit(peers);
+    peer_table_deinit(peers);
     *peers = fresh;
     return STATUS_OK;
 }
 
 /* Where the id is, or would be. */
-static uint32_t place_of(const struct peers *peers, uint64_t id, bool *out_found)
+static uint32_t place_of(const struct peer_table *peers, uint64_t id, bool *out_found)
 {
     uint32_t low = 0;
     uint32_t high = peers->count;
@@ -207,19 +208,19 @@ static struct slice line_take(struct slice *text)
     return line;
 }
 
-static bool line_decode(struct peers *peers, struct slice line, bool old)
+static bool line_decode(struct peer_table *peers, struct slice line, bool old)
 {
     struct slice kind = word_take(&line);
     if (slice_equal(kind, slice_text("self"))) {
         return self_decode(peers, line);
     }
     if (slice_equal(kind, slice_text("life")) && !old) {
-        return number_decode(line, PEERS_LIFE_MAX, &peers->life);
+        return number_decode(line, PEER_TABLE_LIFE_MAX, &peers->life);
     }
     return slice_equal(kind, slice_text("peer")) && peer_decode(peers, line, old);
 }
 
-static bool self_decode(struct peers *peers, struct slice address)
+static bool self_decode(struct peer_table *peers, struct slice address)
 {
     if (address.len >= PEER_ADDRESS_LEN_MAX || !address_plain(address)) {
         return false;
@@ -229,12 +230,12 @@ static bool self_decode(struct peers *peers, struct slice address)
     return true;
 }
 
-static bool peer_decode(struct peers *peers, struct slice line, bool old)
+static bool peer_decode(struct peer_table *peers, struct slice line, bool old)
 {
     struct slice digits = word_take(&line);
     uint64_t id = 0;
     if (digits.len != ID_DIGITS || !id_decode(digits, &id) ||
-        !peers_learn(peers, id, word_take(&line), false)) {
+        !peer_table_learn(peers, id, word_take(&line), false)) {
         return false;
     }
     if (old) {
@@ -257,7 +258,7 @@ static bool peer_decode(struct peers *peers, struct slice line, bool old)
     about.wish = (enum member_wish)wish;
     about.format_min = (uint16_t)format_min;
     about.format_max = (uint16_t)format_max;
-    peers_describe(peers, id, &about, (uint32_t)gone_s);
+    peer_table_describe(peers, id, &about, (uint32_t)gone_s);
     return true;
 }
 

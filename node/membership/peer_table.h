@@ -12,10 +12,10 @@
 #include "fsm/base/status.h"
 #include "node/net/gossip/packet.h"
 
-#define PEERS_MAX 1024u
+#define PEER_TABLE_MAX          1024u
 #define PEER_ADDRESS_LEN_MAX 128u /* with the NUL */
-#define PEERS_FILE_LEN_MAX   (512u * 1024u)
-#define PEERS_LIFE_MAX       (1ull << 40) /* the wall clock's 256ths of a second in 2106 */
+#define PEER_TABLE_FILE_LEN_MAX (512u * 1024u)
+#define PEER_TABLE_LIFE_MAX     (1ull << 40) /* the wall clock's 256ths of a second in 2106 */
 
 struct peer {
     uint64_t id;
@@ -34,40 +34,41 @@ struct peer {
     bool missed;            /* a frame to it was dropped that nobody will ask for */
 };
 
-struct peers {
+struct peer_table {
     uint64_t life;      /* number of the start that wrote this; 0: not known */
     struct peer *items; /* owned, in the order of ids */
     uint32_t count;
     char self_address[PEER_ADDRESS_LEN_MAX]; /* where this node listened last; "" at first */
 };
 
-void peers_init(struct peers *peers);
-void peers_deinit(struct peers *peers);
+void peer_table_init(struct peer_table *peers);
+void peer_table_deinit(struct peer_table *peers);
 
 /* Learn an address. True when something changed. Refused (false) for id 0, for an address that is
- * too long, and for a new peer beyond PEERS_MAX. */
-bool peers_learn(struct peers *peers, uint64_t id, struct slice address, bool told_by_itself);
+ * too long, and for a new peer beyond PEER_TABLE_MAX. */
+bool peer_table_learn(struct peer_table *peers, uint64_t id, struct slice address,
+                      bool told_by_itself);
 
-/* NULL when unknown. Valid until the next peers_learn or peers_forget. */
-const struct peer *peers_find(const struct peers *peers, uint64_t id);
+/* NULL when unknown. Valid until the next peer_table_learn or peer_table_forget. */
+const struct peer *peer_table_find(const struct peer_table *peers, uint64_t id);
 
 /* What gossip knows of a peer, beside its address. Nothing happens where the peer is unknown. */
-void peers_describe(struct peers *peers, uint64_t id, const struct member_about *about,
-                    uint32_t gone_s);
+void peer_table_describe(struct peer_table *peers, uint64_t id, const struct member_about *about,
+                         uint32_t gone_s);
 
 /* The other way round, for gossip to begin with. */
 void peer_about(const struct peer *peer, struct member_about *out_about);
 
 /* Sets `missed`. Nothing happens where the peer is unknown. */
-void peers_note_missed(struct peers *peers, uint64_t id);
+void peer_table_note_missed(struct peer_table *peers, uint64_t id);
 
-void peers_forget(struct peers *peers, uint64_t id);
+void peer_table_forget(struct peer_table *peers, uint64_t id);
 
 /* The file's text. */
-void peers_encode(const struct peers *peers, struct buf *out);
+void peer_table_encode(const struct peer_table *peers, struct buf *out);
 
 /* Take over what a file says, also one of the first version, which had nothing but addresses.
  * STATUS_MALFORMED leaves the peers as they were. */
-NODISCARD enum status peers_decode(struct peers *peers, struct slice text);
+NODISCARD enum status peer_table_decode(struct peer_table *peers, struct slice text);
 
 #endif

@@ -15,7 +15,7 @@
 #define SMALL_FILE_LEN_MAX (1024u * 1024u)
 #define PATH_LEN_MAX 4096u
 
-struct small_file {
+struct atomic_file {
     struct loop *loop;
     uv_work_t work;
     struct buf running;
@@ -31,15 +31,15 @@ struct small_file {
     char path[PATH_LEN_MAX];
 };
 
-static void start(struct small_file *file);
+static void start(struct atomic_file *file);
 static void write_in_pool(uv_work_t *work);
 static void on_work_done(uv_work_t *work, int st);
 static int write_all(int fd, struct slice bytes);
 static int sync_folder(const char *path);
-static void free_all(struct small_file *file);
+static void free_all(struct atomic_file *file);
 static void wipe(struct buf *buf);
 
-enum status small_file_read(const char *path, struct buf *out, bool *out_absent)
+enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent)
 {
     *out_absent = false;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -68,7 +68,7 @@ enum status small_file_read(const char *path, struct buf *out, bool *out_absent)
     return st;
 }
 
-int small_file_replace(const char *path, struct slice bytes)
+int atomic_file_replace(const char *path, struct slice bytes)
 {
     char temporary[PATH_LEN_MAX];
     (void)snprintf(temporary, sizeof temporary, "%s.tmp", path);
@@ -87,11 +87,11 @@ int small_file_replace(const char *path, struct slice bytes)
     return error != 0 ? error : sync_folder(path);
 }
 
-struct small_file *small_file_create(struct loop *loop, const char *path,
-                                     void (*on_written)(void *ctx, int error), void *ctx)
+struct atomic_file *atomic_file_create(struct loop *loop, const char *path,
+                                       void (*on_written)(void *ctx, int error), void *ctx)
 {
     CHECK(strlen(path) + sizeof ".tmp" <= PATH_LEN_MAX);
-    struct small_file *file = calloc(1, sizeof *file);
+    struct atomic_file *file = calloc(1, sizeof *file);
     CHECK(file != NULL);
     file->loop = loop;
     file->on_written = on_written;
@@ -103,7 +103,7 @@ struct small_file *small_file_create(struct loop *loop, const char *path,
     return file;
 }
 
-void small_file_write(struct small_file *file, struct slice bytes)
+void atomic_file_write(struct atomic_file *file, struct slice bytes)
 {
     CHECK(file->on_closed == NULL);
     buf_clear(&file->waiting);
@@ -115,17 +115,17 @@ void small_file_write(struct small_file *file, struct slice bytes)
     }
 }
 
-int small_file_error(const struct small_file *file)
+int atomic_file_error(const struct atomic_file *file)
 {
     return file->last_error;
 }
 
-const char *small_file_path(const struct small_file *file)
+const char *atomic_file_path(const struct atomic_file *file)
 {
     return file->path;
 }
 
-void small_file_close(struct small_file *file, void (*cb)(void *ctx), void *ctx)
+void atomic_file_close(struct atomic_file *file, void (*cb)(void *ctx), void *ctx)
 {
     file->on_closed = cb;
     file->closed_ctx = ctx;
@@ -134,7 +134,7 @@ void small_file_close(struct small_file *file, void (*cb)(void *ctx), void *ctx)
     }
 }
 
-static void start(struct small_file *file)
+static void start(struct atomic_file *file)
 {
     struct buf swap = file->running;
     file->running = file->waiting;
@@ -147,14 +147,14 @@ static void start(struct small_file *file)
 
 static void write_in_pool(uv_work_t *work)
 {
-    struct small_file *file = work->data;
-    file->error = small_file_replace(file->path, buf_slice(&file->running));
+    struct atomic_file *file = work->data;
+    file->error = atomic_file_replace(file->path, buf_slice(&file->running));
 }
 
 static void on_work_done(uv_work_t *work, int st)
 {
     (void)st; /* never cancelled: nothing here calls uv_cancel */
-    struct small_file *file = work->data;
+    struct atomic_file *file = work->data;
     wipe(&file->running);
     file->busy = false;
     file->last_error = file->error;
@@ -196,7 +196,7 @@ static int sync_folder(const char *path)
     return error;
 }
 
-static void free_all(struct small_file *file)
+static void free_all(struct atomic_file *file)
 {
     void (*cb)(void *ctx) = file->on_closed;
     void *ctx = file->closed_ctx;

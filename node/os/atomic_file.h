@@ -12,25 +12,25 @@
 
 /* Read a whole file of at most out->len_max bytes, also one that a link points to; blocks, so only
  * at start. STATUS_IO; *out_absent tells a missing file apart. */
-NODISCARD enum status small_file_read(const char *path, struct buf *out, bool *out_absent);
+NODISCARD enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent);
 
 /* Write a whole file as below; blocks, so only at start and where an answer depends on it. 0, or an
  * errno value. */
-NODISCARD int small_file_replace(const char *path, struct slice bytes);
+NODISCARD int atomic_file_replace(const char *path, struct slice bytes);
 
-struct small_file;
+struct atomic_file;
 
 /* `on_written` hears of each write that failed, with the errno value, and, with 0, when all that
  * was asked for is on the disk. */
-struct small_file *small_file_create(struct loop *loop, const char *path,
-                                     void (*on_written)(void *ctx, int error), void *ctx);
-void small_file_write(struct small_file *file, struct slice bytes);
+struct atomic_file *atomic_file_create(struct loop *loop, const char *path,
+                                       void (*on_written)(void *ctx, int error), void *ctx);
+void atomic_file_write(struct atomic_file *file, struct slice bytes);
 
 /* The errno value of the last write that has ended, 0 if it succeeded or there was none. */
-int small_file_error(const struct small_file *file);
-const char *small_file_path(const struct small_file *file);
+int atomic_file_error(const struct atomic_file *file);
+const char *atomic_file_path(const struct atomic_file *file);
 
 /* Waits for what runs, then cb. Frees the file. */
-void small_file_close(struct small_file *file, void (*cb)(void *ctx), void *ctx);
+void atomic_file_close(struct atomic_file *file, void (*cb)(void *ctx), void *ctx);
 
 #endif

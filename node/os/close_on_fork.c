@@ -25,7 +25,7 @@ static void prepare(void)
     CHECK(pthread_atfork(NULL, NULL, close_copies) == 0);
 }
 
-void own_files_add(int fd)
+void close_on_fork_add(int fd)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     CHECK(fd >= 0 && pthread_once(&once, prepare) == 0);
@@ -34,15 +34,15 @@ void own_files_add(int fd)
     }
 }
 
-void own_files_add_handle(const uv_handle_t *handle)
+void close_on_fork_add_handle(const uv_handle_t *handle)
 {
     uv_os_fd_t fd = -1;
     if (uv_fileno(handle, &fd) == 0) {
-        own_files_add(fd);
+        close_on_fork_add(fd);
     }
 }
 
-void own_files_remove(int fd)
+void close_on_fork_remove(int fd)
 {
     if (fd >= 0 && (unsigned)fd < FD_COUNT) {
         atomic_fetch_and(&noted[(unsigned)fd / WORD_BITS],
@@ -50,11 +50,11 @@ void own_files_remove(int fd)
     }
 }
 
-void own_files_close_handle(uv_handle_t *handle, uv_close_cb cb)
+void close_on_fork_close_handle(uv_handle_t *handle, uv_close_cb cb)
 {
     uv_os_fd_t fd = -1;
     if (uv_fileno(handle, &fd) == 0) {
-        own_files_remove(fd);
+        close_on_fork_remove(fd);
         (void)shutdown(fd, SHUT_RDWR); /* for all copies; refused where nobody is connected */
     }
     uv_close(handle, cb);

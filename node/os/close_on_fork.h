@@ -12,13 +12,13 @@
 #include <uv.h>
 
 /* One that is open already; may be repeated. */
-void own_files_add(int fd);
-void own_files_add_handle(const uv_handle_t *handle);
+void close_on_fork_add(int fd);
+void close_on_fork_add_handle(const uv_handle_t *handle);
 
 /* Before it is closed, since the number may be anybody's then. -1 is harmless. */
-void own_files_remove(int fd);
+void close_on_fork_remove(int fd);
 
 /* As uv_close(), of a socket. */
-void own_files_close_handle(uv_handle_t *handle, uv_close_cb cb);
+void close_on_fork_close_handle(uv_handle_t *handle, uv_close_cb cb);
 
 #endif

@@ -245,7 +245,7 @@ void conn_close(struct conn *conn)
     conn->first = flying;
     end_overdraft(conn);
     list_remove(&conn->quiet);
-    own_files_close_handle(&conn->uv.handle, on_close);
+    close_on_fork_close_handle(&conn->uv.handle, on_close);
 }
 
 bool conn_closing(const struct conn *conn)
@@ -346,7 +346,7 @@ static void start_reading(struct conn *conn)
 {
     conn->starved = false;
     list_remove(&conn->quiet);
-    own_files_add_handle(&conn->uv.handle);
+    close_on_fork_add_handle(&conn->uv.handle);
     /* It fails only for streams that are closing, not connected, or at their end. */
     CHECK(uv_read_start(&conn->uv.stream, on_alloc, on_read) == 0);
 }

@@ -29,14 +29,14 @@ static void prepare(void)
     CHECK(OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL) == 1);
 }
 
-void host_exit_begin(void)
+void exit_hook_begin(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     CHECK(pthread_once(&once, prepare) == 0);
     atomic_fetch_add(&nodes, 1);
 }
 
-void host_exit_end(void)
+void exit_hook_end(void)
 {
     atomic_fetch_sub(&nodes, 1);
 }

@@ -8,7 +8,7 @@
 #define NODE_OS_EXIT_HOOK_H_
 
 /* Around the life of each node; one that has failed lives for ever. */
-void host_exit_begin(void);
-void host_exit_end(void);
+void exit_hook_begin(void);
+void exit_hook_end(void);
 
 #endif

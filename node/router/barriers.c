@@ -31,15 +31,15 @@ static bool set_has(const struct hold_set *set, uint64_t hash);
 static void set_grow(struct hold_set *set);
 static struct hold_slot *slot_of(const struct hold_set *set, uint64_t hash);
 
-void holds_init(struct holds *holds)
+void barriers_init(struct barriers *holds)
 {
-    *holds = (struct holds){0};
+    *holds = (struct barriers){0};
 }
 
-void holds_deinit(struct holds *holds)
+void barriers_deinit(struct barriers *holds)
 {
     free(holds->set.slots);
-    *holds = (struct holds){0};
+    *holds = (struct barriers){0};
 }
 
 void hold_make(struct hold *hold, const struct op *op)
@@ -69,30 +69,30 @@ void hold_clear(struct hold *hold)
     *hold = (struct hold){0};
 }
 
-void holds_add(struct holds *holds, const struct hold *hold)
+void barriers_add(struct barriers *holds, const struct hold *hold)
 {
     CHECK(hold->made);
     each_name(&holds->set, hold, set_add);
     holds->active++;
 }
 
-void holds_remove(struct holds *holds, const struct hold *hold)
+void barriers_remove(struct barriers *holds, const struct hold *hold)
 {
     CHECK(hold->made && holds->active > 0);
     each_name(&holds->set, hold, set_remove);
     holds->active--;
     if (holds->active == 0) {
-        holds_deinit(holds);
+        barriers_deinit(holds);
     }
 }
 
-bool holds_block_owner(const struct holds *holds, struct slice ns, struct slice owner)
+bool barriers_block_owner(const struct barriers *holds, struct slice ns, struct slice owner)
 {
     return holds->active > 0 && set_has(&holds->set, name_hash(NAME_KIND_OWNER, ns, owner));
 }
 
-bool holds_block_read(const struct holds *holds, struct slice ns, const struct key_item *keys,
-                      uint32_t key_count)
+bool barriers_block_read(const struct barriers *holds, struct slice ns, const struct key_item *keys,
+                         uint32_t key_count)
 {
     static const struct slice none = {0};
     if (holds->active == 0) {

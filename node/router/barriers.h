@@ -16,7 +16,7 @@ struct hold_set {
     uint32_t used;           /* slots that hold a hash, also those counted down to 0 */
 };
 
-struct holds {
+struct barriers {
     struct hold_set set;
     uint32_t active; /* holds that are in force */
 };
@@ -33,8 +33,8 @@ struct hold {
     bool made;
 };
 
-void holds_init(struct holds *holds);
-void holds_deinit(struct holds *holds);
+void barriers_init(struct barriers *holds);
+void barriers_deinit(struct barriers *holds);
 
 /* Remember the names of an operation; nothing is held back yet. */
 void hold_make(struct hold *hold, const struct op *op);
@@ -42,15 +42,15 @@ void hold_make(struct hold *hold, const struct op *op);
 /* Forget them; it must not be in force. Harmless for one that was not made. */
 void hold_clear(struct hold *hold);
 
-/* In force from now on, until holds_remove. */
-void holds_add(struct holds *holds, const struct hold *hold);
-void holds_remove(struct holds *holds, const struct hold *hold);
+/* In force from now on, until barriers_remove. */
+void barriers_add(struct barriers *holds, const struct hold *hold);
+void barriers_remove(struct barriers *holds, const struct hold *hold);
 
 /* True when an operation of this namespace and owner has to wait. */
-bool holds_block_owner(const struct holds *holds, struct slice ns, struct slice owner);
+bool barriers_block_owner(const struct barriers *holds, struct slice ns, struct slice owner);
 
 /* True when a read of these keys has to wait; without keys: pages and counts of the namespace. */
-bool holds_block_read(const struct holds *holds, struct slice ns, const struct key_item *keys,
-                      uint32_t key_count);
+bool barriers_block_read(const struct barriers *holds, struct slice ns, const struct key_item *keys,
+                         uint32_t key_count);
 
 #endif

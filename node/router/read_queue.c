@@ -7,36 +7,36 @@
 #define PAUSE_NS_MIN (5u * NS_PER_MS)
 #define PAUSE_NS_MAX (100u * NS_PER_MS)
 
-static bool next_round_effect(struct reads *reads, struct read_effect *out_effect);
-static bool ask(struct reads *reads, uint64_t now_ns, struct read_effect *out_effect);
-static bool query(struct reads *reads, uint64_t now_ns, struct read_effect *out_effect);
-static struct read_round *round_free(struct reads *reads);
-static struct read_round *round_asked_peer(struct reads *reads);
-static void round_begin(struct reads *reads, struct read_round *round);
-static void round_answer(struct reads *reads, struct read_round *round);
-static void round_fail(struct reads *reads, struct read_round *round, enum status status);
+static bool next_round_effect(struct read_queue *reads, struct read_effect *out_effect);
+static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect);
+static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect);
+static struct read_round *round_free(struct read_queue *reads);
+static struct read_round *round_asked_peer(struct read_queue *reads);
+static void round_begin(struct read_queue *reads, struct read_round *round);
+static void round_answer(struct read_queue *reads, struct read_round *round);
+static void round_fail(struct read_queue *reads, struct read_round *round, enum status status);
 static void round_end(struct read_round *round);
-static void query_end(struct reads *reads, struct request *request);
-static void give_back(struct reads *reads, struct list *list, enum status status);
-static void pause_before_retry(struct reads *reads, uint64_t now_ns);
-static void see_answered(struct reads *reads, uint64_t took_ns);
-static void see_unanswered(struct reads *reads, uint64_t silence_ns);
-static void answer(struct reads *reads, struct request *request);
+static void query_end(struct read_queue *reads, struct request *request);
+static void give_back(struct read_queue *reads, struct list *list, enum status status);
+static void pause_before_retry(struct read_queue *reads, uint64_t now_ns);
+static void see_answered(struct read_queue *reads, uint64_t took_ns);
+static void see_unanswered(struct read_queue *reads, uint64_t silence_ns);
+static void answer(struct read_queue *reads, struct request *request);
 
-void reads_init(struct reads *reads, uint64_t seed)
+void read_queue_init(struct read_queue *reads, uint64_t seed)
 {
-    *reads = (struct reads){.ticket_last = seed, .silence_ns = READS_SILENCE_NS_MIN};
+    *reads = (struct read_queue){.ticket_last = seed, .silence_ns = READ_QUEUE_SILENCE_NS_MIN};
     list_init(&reads->wanting);
     list_init(&reads->due);
     list_init(&reads->querying);
     list_init(&reads->answering);
     list_init(&reads->failing);
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         list_init(&reads->rounds[i].requests);
     }
 }
 
-void reads_set_route(struct reads *reads, const struct route *route)
+void read_queue_set_route(struct read_queue *reads, const struct route *route)
 {
     bool same = reads->route.kind == route->kind && reads->route.peer_id == route->peer_id &&
                 reads->route.term == route->term && reads->route.has_table == route->has_table;
@@ -46,7 +46,7 @@ void reads_set_route(struct reads *reads, const struct route *route)
     }
     reads->retry_at_ns = 0;
     reads->pause_ns = 0;
-    reads->silence_ns = READS_SILENCE_NS_MIN;
+    reads->silence_ns = READ_QUEUE_SILENCE_NS_MIN;
     struct read_round *asked = round_asked_peer(reads);
     if (asked != NULL) {
         round_fail(reads, asked, STATUS_WRONG_TERM);
@@ -69,7 +69,7 @@ void reads_set_route(struct reads *reads, const struct route *route)
     }
 }
 
-void reads_add(struct reads *reads, struct request *request)
+void read_queue_add(struct read_queue *reads, struct request *request)
 {
     request->state = REQUEST_STATE_READING;
     request->query_ticket = 0;
@@ -85,7 +85,7 @@ void reads_add(struct reads *reads, struct request *request)
     }
 }
 
-void reads_remove(struct reads *reads, struct request *request)
+void read_queue_remove(struct read_queue *reads, struct request *request)
 {
     CHECK(request->state == REQUEST_STATE_READING);
     if (request->query_ticket != 0) {
@@ -93,7 +93,7 @@ void reads_remove(struct reads *reads, struct request *request)
         reads->query_count--;
     }
     list_remove(&request->link);
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         struct read_round *round = &reads->rounds[i];
         if (round->state == READ_ROUND_STATE_FREE || !list_empty(&round->requests) ||
             round->probe) {
@@ -110,9 +110,9 @@ void reads_remove(struct reads *reads, struct request *request)
     }
 }
 
-void reads_want_probe(struct reads *reads)
+void read_queue_want_probe(struct read_queue *reads)
 {
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         if (reads->rounds[i].probe) {
             return;
         }
@@ -120,17 +120,18 @@ void reads_want_probe(struct reads *reads)
     reads->probe = true;
 }
 
-void reads_rest(struct reads *reads, bool resting)
+void read_queue_rest(struct read_queue *reads, bool resting)
 {
     reads->resting = resting;
 }
 
-bool reads_kept_waiting(const struct reads *reads)
+bool read_queue_kept_waiting(const struct read_queue *reads)
 {
     return reads->resting && !list_empty(&reads->answering);
 }
 
-bool reads_next_effect(struct reads *reads, uint64_t now_ns, struct read_effect *out_effect)
+bool read_queue_next_effect(struct read_queue *reads, uint64_t now_ns,
+                            struct read_effect *out_effect)
 {
     *out_effect = (struct read_effect){0};
     struct list *link = reads->resting ? NULL : list_pop(&reads->answering);
@@ -166,10 +167,10 @@ bool reads_next_effect(struct reads *reads, uint64_t now_ns, struct read_effect 
     return false;
 }
 
-uint64_t reads_reached(struct reads *reads, uint32_t round_idx, enum status status,
-                       uint64_t clock_ms, uint64_t now_ns)
+uint64_t read_queue_reached(struct read_queue *reads, uint32_t round_idx, enum status status,
+                            uint64_t clock_ms, uint64_t now_ns)
 {
-    CHECK(round_idx < READS_ROUNDS_MAX);
+    CHECK(round_idx < READ_QUEUE_ROUNDS_MAX);
     struct read_round *round = &reads->rounds[round_idx];
     CHECK(round->state == READ_ROUND_STATE_ASKED_HERE || round->state == READ_ROUND_STATE_WAITING ||
           round->state == READ_ROUND_STATE_UNWANTED);
@@ -190,7 +191,8 @@ uint64_t reads_reached(struct reads *reads, uint32_t round_idx, enum status stat
     return round->term;
 }
 
-void reads_point(struct reads *reads, const struct reads_point_reply *reply, uint64_t now_ns)
+void read_queue_point(struct read_queue *reads, const struct read_queue_point_reply *reply,
+                      uint64_t now_ns)
 {
     struct read_round *round = round_asked_peer(reads);
     if (round == NULL || round->ticket != reply->ticket) {
@@ -207,8 +209,8 @@ void reads_point(struct reads *reads, const struct reads_point_reply *reply, uin
     round->state = READ_ROUND_STATE_POINT_KNOWN;
 }
 
-struct request *reads_query_answered(struct reads *reads, uint64_t ticket, enum status status,
-                                     uint64_t now_ns)
+struct request *read_queue_query_answered(struct read_queue *reads, uint64_t ticket,
+                                          enum status status, uint64_t now_ns)
 {
     struct list *link;
     struct list *after;
@@ -234,16 +236,16 @@ struct request *reads_query_answered(struct reads *reads, uint64_t ticket, enum 
     return NULL;
 }
 
-void reads_due(struct reads *reads, struct request *request, uint64_t now_ns)
+void read_queue_due(struct read_queue *reads, struct request *request, uint64_t now_ns)
 {
     if (request->due_until_ns == 0) {
-        request->due_until_ns = now_ns + READS_DUE_NS;
+        request->due_until_ns = now_ns + READ_QUEUE_DUE_NS;
     }
     request->last_status = STATUS_OK;
     list_append(&reads->due, &request->link);
 }
 
-void reads_applied(struct reads *reads)
+void read_queue_applied(struct read_queue *reads)
 {
     struct list *link;
     while ((link = list_pop(&reads->due)) != NULL) {
@@ -251,7 +253,7 @@ void reads_applied(struct reads *reads)
     }
 }
 
-void reads_peer_down(struct reads *reads, uint64_t peer_id)
+void read_queue_peer_down(struct read_queue *reads, uint64_t peer_id)
 {
     struct read_round *asked = round_asked_peer(reads);
     if (asked != NULL && asked->peer_id == peer_id) {
@@ -260,13 +262,13 @@ void reads_peer_down(struct reads *reads, uint64_t peer_id)
     if (reads->route.peer_id != peer_id) {
         return;
     }
-    reads->silence_ns = READS_SILENCE_NS_MIN;
+    reads->silence_ns = READ_QUEUE_SILENCE_NS_MIN;
     while (!list_empty(&reads->querying)) {
         query_end(reads, CONTAINER_OF(reads->querying.prev, struct request, link));
     }
 }
 
-void reads_tick(struct reads *reads, uint64_t now_ns)
+void read_queue_tick(struct read_queue *reads, uint64_t now_ns)
 {
     struct list *link;
     struct list *after;
@@ -280,7 +282,7 @@ void reads_tick(struct reads *reads, uint64_t now_ns)
     LIST_FOR_EACH(link, after, &reads->querying) {
         struct request *request = CONTAINER_OF(link, struct request, link);
         if (now_ns >= request->query_ns + request->query_wait_ns) {
-            see_unanswered(reads, request->query_wait_ns - READS_DUE_NS);
+            see_unanswered(reads, request->query_wait_ns - READ_QUEUE_DUE_NS);
             query_end(reads, request);
         }
     }
@@ -291,7 +293,7 @@ void reads_tick(struct reads *reads, uint64_t now_ns)
     }
 }
 
-uint64_t reads_next_timer_ns(const struct reads *reads)
+uint64_t read_queue_next_timer_ns(const struct read_queue *reads)
 {
     uint64_t next_ns = UINT64_MAX;
     for (struct list *link = reads->due.next; link != &reads->due; link = link->next) {
@@ -301,7 +303,7 @@ uint64_t reads_next_timer_ns(const struct reads *reads)
         const struct request *request = CONTAINER_OF(link, struct request, link);
         next_ns = min_u64(next_ns, request->query_ns + request->query_wait_ns);
     }
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         const struct read_round *round = &reads->rounds[i];
         if (round->state == READ_ROUND_STATE_ASKED_PEER) {
             next_ns = min_u64(next_ns, round->asked_ns + round->silence_ns);
@@ -315,9 +317,9 @@ uint64_t reads_next_timer_ns(const struct reads *reads)
 }
 
 /* What the replica here has to be told of a round. */
-static bool next_round_effect(struct reads *reads, struct read_effect *out_effect)
+static bool next_round_effect(struct read_queue *reads, struct read_effect *out_effect)
 {
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         struct read_round *round = &reads->rounds[i];
         if (round->state == READ_ROUND_STATE_UNWANTED) {
             round_end(round);
@@ -337,7 +339,7 @@ static bool next_round_effect(struct reads *reads, struct read_effect *out_effec
 }
 
 /* Begin a round for all that want one. */
-static bool ask(struct reads *reads, uint64_t now_ns, struct read_effect *out_effect)
+static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     bool here = reads->route.kind == ROUTE_KIND_SELF;
     struct read_round *round = round_free(reads);
@@ -359,16 +361,16 @@ static bool ask(struct reads *reads, uint64_t now_ns, struct read_effect *out_ef
 }
 
 /* Ask the leader for one whole read. */
-static bool query(struct reads *reads, uint64_t now_ns, struct read_effect *out_effect)
+static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     reads->probe = false;
-    if (list_empty(&reads->wanting) || reads->query_count == READS_QUERIES_MAX) {
+    if (list_empty(&reads->wanting) || reads->query_count == READ_QUEUE_QUERIES_MAX) {
         return false;
     }
     struct request *request = CONTAINER_OF(list_pop(&reads->wanting), struct request, link);
     request->query_ticket = ++reads->ticket_last;
     request->query_ns = now_ns;
-    request->query_wait_ns = reads->silence_ns + READS_DUE_NS; /* the leader may wait too */
+    request->query_wait_ns = reads->silence_ns + READ_QUEUE_DUE_NS; /* the leader may wait too */
     list_append(&reads->querying, &request->link);
     reads->query_count++;
     *out_effect = (struct read_effect){
@@ -381,9 +383,9 @@ static bool query(struct reads *reads, uint64_t now_ns, struct read_effect *out_
     return true;
 }
 
-static struct read_round *round_free(struct reads *reads)
+static struct read_round *round_free(struct read_queue *reads)
 {
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         if (reads->rounds[i].state == READ_ROUND_STATE_FREE) {
             return &reads->rounds[i];
         }
@@ -391,9 +393,9 @@ static struct read_round *round_free(struct reads *reads)
     return NULL;
 }
 
-static struct read_round *round_asked_peer(struct reads *reads)
+static struct read_round *round_asked_peer(struct read_queue *reads)
 {
-    for (uint32_t i = 0; i < READS_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         if (reads->rounds[i].state == READ_ROUND_STATE_ASKED_PEER) {
             return &reads->rounds[i];
         }
@@ -401,7 +403,7 @@ static struct read_round *round_asked_peer(struct reads *reads)
     return NULL;
 }
 
-static void round_begin(struct reads *reads, struct read_round *round)
+static void round_begin(struct read_queue *reads, struct read_round *round)
 {
     CHECK(list_empty(&round->requests));
     struct list *link;
@@ -415,7 +417,7 @@ static void round_begin(struct reads *reads, struct read_round *round)
     reads->probe = false;
 }
 
-static void round_answer(struct reads *reads, struct read_round *round)
+static void round_answer(struct read_queue *reads, struct read_round *round)
 {
     struct list *link;
     while ((link = list_pop(&round->requests)) != NULL) {
@@ -426,7 +428,7 @@ static void round_answer(struct reads *reads, struct read_round *round)
     round_end(round);
 }
 
-static void round_fail(struct reads *reads, struct read_round *round, enum status status)
+static void round_fail(struct read_queue *reads, struct read_round *round, enum status status)
 {
     give_back(reads, &round->requests, status);
     round_end(round);
@@ -439,7 +441,7 @@ static void round_end(struct read_round *round)
     round->probe = false;
 }
 
-static void query_end(struct reads *reads, struct request *request)
+static void query_end(struct read_queue *reads, struct request *request)
 {
     request->query_ticket = 0;
     reads->query_count--;
@@ -448,7 +450,7 @@ static void query_end(struct reads *reads, struct request *request)
 }
 
 /* Back to where they began, before those that came later. */
-static void give_back(struct reads *reads, struct list *list, enum status status)
+static void give_back(struct read_queue *reads, struct list *list, enum status status)
 {
     while (!list_empty(list)) {
         struct request *request = CONTAINER_OF(list->prev, struct request, link);
@@ -462,26 +464,28 @@ static void give_back(struct reads *reads, struct list *list, enum status status
     }
 }
 
-static void pause_before_retry(struct reads *reads, uint64_t now_ns)
+static void pause_before_retry(struct read_queue *reads, uint64_t now_ns)
 {
     reads->pause_ns = reads->pause_ns == 0 ? PAUSE_NS_MIN
                                            : min_u64(2 * reads->pause_ns, PAUSE_NS_MAX);
     reads->retry_at_ns = now_ns + reads->pause_ns;
 }
 
-static void see_answered(struct reads *reads, uint64_t took_ns)
+static void see_answered(struct read_queue *reads, uint64_t took_ns)
 {
-    reads->silence_ns = min_u64(max_u64(2 * took_ns, READS_SILENCE_NS_MIN), READS_SILENCE_NS_MAX);
+    reads->silence_ns =
+        min_u64(max_u64(2 * took_ns, READ_QUEUE_SILENCE_NS_MIN), READ_QUEUE_SILENCE_NS_MAX);
 }
 
 /* Many may be lost at once, and count as one: they were all given as long. */
-static void see_unanswered(struct reads *reads, uint64_t silence_ns)
+static void see_unanswered(struct read_queue *reads, uint64_t silence_ns)
 {
-    reads->silence_ns = max_u64(reads->silence_ns, min_u64(2 * silence_ns, READS_SILENCE_NS_MAX));
+    reads->silence_ns =
+        max_u64(reads->silence_ns, min_u64(2 * silence_ns, READ_QUEUE_SILENCE_NS_MAX));
 }
 
 /* If its deadline comes first, then because too many others are answered before it. */
-static void answer(struct reads *reads, struct request *request)
+static void answer(struct read_queue *reads, struct request *request)
 {
     request->last_status = STATUS_OVERLOADED;
     list_append(&reads->answering, &request->link);

@@ -18,16 +18,16 @@
 #include "node/router/leadership.h"
 #include "node/router/request.h"
 
-#define READS_ROUNDS_MAX 16u
-#define READS_QUERIES_MAX 256u          /* of a node without a table, at its leader */
-#define READS_DUE_NS (500u * NS_PER_MS) /* a read waits so long for a due lease to go */
+#define READ_QUEUE_ROUNDS_MAX  16u
+#define READ_QUEUE_QUERIES_MAX 256u               /* of a node without a table, at its leader */
+#define READ_QUEUE_DUE_NS      (500u * NS_PER_MS) /* a read waits so long for a due lease to go */
 
 /* An unanswered question is taken for lost after 250 ms, then 500 ms, 1, 2, 4 s: each has a ticket
  * of its own, and of a leader that is farther away no answer would ever count. One that is answered
  * says how long the next may take: twice as long, within the same bounds. Another leader or link
  * ends what was learned. */
-#define READS_SILENCE_NS_MIN (250u * NS_PER_MS)
-#define READS_SILENCE_NS_MAX (4000u * NS_PER_MS)
+#define READ_QUEUE_SILENCE_NS_MIN (250u * NS_PER_MS)
+#define READ_QUEUE_SILENCE_NS_MAX (4000u * NS_PER_MS)
 
 enum read_round_state {
     READ_ROUND_STATE_FREE,
@@ -52,18 +52,18 @@ struct read_round {
 };
 
 enum read_effect_kind {
-    READ_EFFECT_KIND_ASK_HERE,  /* replica_read_start for the round */
-    READ_EFFECT_KIND_ASK_PEER,  /* READ_POINT to the peer */
-    READ_EFFECT_KIND_WAIT,      /* replica_read_wait for the round's index */
-    READ_EFFECT_KIND_CANCEL,    /* replica_read_cancel */
-    READ_EFFECT_KIND_QUERY,     /* QUERY to the peer */
-    READ_EFFECT_KIND_ANSWER,    /* read the table, or call reads_due */
-    READ_EFFECT_KIND_FAIL,      /* answer the request with its last_status */
+    READ_EFFECT_KIND_ASK_HERE, /* replica_read_start for the round */
+    READ_EFFECT_KIND_ASK_PEER, /* READ_POINT to the peer */
+    READ_EFFECT_KIND_WAIT,     /* replica_read_wait for the round's index */
+    READ_EFFECT_KIND_CANCEL,   /* replica_read_cancel */
+    READ_EFFECT_KIND_QUERY,    /* QUERY to the peer */
+    READ_EFFECT_KIND_ANSWER,   /* read the table, or call read_queue_due */
+    READ_EFFECT_KIND_FAIL,     /* answer the request with its last_status */
 };
 
 struct read_effect {
     enum read_effect_kind kind;
-    uint32_t round; /* 0..READS_ROUNDS_MAX - 1 */
+    uint32_t round; /* 0..READ_QUEUE_ROUNDS_MAX - 1 */
     uint64_t peer_id;
     uint64_t ticket;
     uint64_t term;
@@ -72,68 +72,70 @@ struct read_effect {
     bool final;              /* ANSWER: also where a due lease would show */
 };
 
-struct reads {
+struct read_queue {
     struct route route;
     struct list wanting;
     struct list due;
     struct list querying;
     struct list answering;
     struct list failing;
-    struct read_round rounds[READS_ROUNDS_MAX];
+    struct read_round rounds[READ_QUEUE_ROUNDS_MAX];
     uint32_t query_count;
     uint64_t ticket_last;
     uint64_t retry_at_ns;
     uint64_t pause_ns;
     uint64_t silence_ns; /* for the next question */
     bool probe;
-    bool resting; /* reads that may be answered wait for reads_rest to be taken back */
+    bool resting; /* reads that may be answered wait for read_queue_rest to be taken back */
 };
 
-void reads_init(struct reads *reads, uint64_t seed);
-void reads_set_route(struct reads *reads, const struct route *route);
+void read_queue_init(struct read_queue *reads, uint64_t seed);
+void read_queue_set_route(struct read_queue *reads, const struct route *route);
 
 /* The request must be in no list; its state is READING from now on. */
-void reads_add(struct reads *reads, struct request *request);
+void read_queue_add(struct read_queue *reads, struct request *request);
 
 /* Forget it, wherever it is (READING only). */
-void reads_remove(struct reads *reads, struct request *request);
+void read_queue_remove(struct read_queue *reads, struct request *request);
 
 /* A point is wanted even if nobody reads: is this node up to date? */
-void reads_want_probe(struct reads *reads);
+void read_queue_want_probe(struct read_queue *reads);
 
 /* No ANSWER while true: the table was read for long enough in this turn. All else goes on. */
-void reads_rest(struct reads *reads, bool resting);
+void read_queue_rest(struct read_queue *reads, bool resting);
 
 /* True when a read only waits for that. */
-bool reads_kept_waiting(const struct reads *reads);
+bool read_queue_kept_waiting(const struct read_queue *reads);
 
-bool reads_next_effect(struct reads *reads, uint64_t now_ns, struct read_effect *out_effect);
+bool read_queue_next_effect(struct read_queue *reads, uint64_t now_ns,
+                            struct read_effect *out_effect);
 
 /* The replica's completion for a round: OK once its point is applied here. Returns the term of the
  * leader that gave the point; 0 when none was reached. */
-uint64_t reads_reached(struct reads *reads, uint32_t round, enum status status, uint64_t clock_ms,
-                       uint64_t now_ns);
+uint64_t read_queue_reached(struct read_queue *reads, uint32_t round, enum status status,
+                            uint64_t clock_ms, uint64_t now_ns);
 
 /* A READ_POINT_REPLY, or why the frame was not sent. */
-struct reads_point_reply {
+struct read_queue_point_reply {
     uint64_t ticket;
     enum status status;
     uint64_t index; /* OK only */
     uint64_t clock_ms;
 };
-void reads_point(struct reads *reads, const struct reads_point_reply *reply, uint64_t now_ns);
+void read_queue_point(struct read_queue *reads, const struct read_queue_point_reply *reply,
+                      uint64_t now_ns);
 
 /* A QUERY_REPLY came: the request that it is for, which is given back; NULL when nobody waits for
  * it. With a status that is not OK the request stays here to ask again, and the result is NULL. */
-struct request *reads_query_answered(struct reads *reads, uint64_t ticket, enum status status,
-                                     uint64_t now_ns);
+struct request *read_queue_query_answered(struct read_queue *reads, uint64_t ticket,
+                                          enum status status, uint64_t now_ns);
 
 /* The answer would show a lease that is due: look again when something was applied. */
-void reads_due(struct reads *reads, struct request *request, uint64_t now_ns);
-void reads_applied(struct reads *reads);
+void read_queue_due(struct read_queue *reads, struct request *request, uint64_t now_ns);
+void read_queue_applied(struct read_queue *reads);
 
-void reads_peer_down(struct reads *reads, uint64_t peer_id);
-void reads_tick(struct reads *reads, uint64_t now_ns);
-uint64_t reads_next_timer_ns(const struct reads *reads);
+void read_queue_peer_down(struct read_queue *reads, uint64_t peer_id);
+void read_queue_tick(struct read_queue *reads, uint64_t now_ns);
+uint64_t read_queue_next_timer_ns(const struct read_queue *reads);
 
 #endif

@@ -48,9 +48,9 @@ struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *c
     list_init(&router->pool);
     heap_init(&router->deadlines, deadline_before);
     rng_init(&router->rng, seed);
-    reads_init(&router->reads, rng_next(&router->rng));
+    read_queue_init(&router->reads, rng_next(&router->rng));
     router->waiters = waiters_create();
-    holds_init(&router->holds);
+    barriers_init(&router->holds);
     router->decoder = result_decoder_create();
     jobs_init(router);
     return router;
@@ -79,7 +79,7 @@ void router_destroy(struct router *router)
     }
     waiters_destroy(router->waiters);
     heap_deinit(&router->deadlines);
-    holds_deinit(&router->holds);
+    barriers_deinit(&router->holds);
     result_decoder_destroy(router->decoder);
     free(router);
 }
@@ -157,13 +157,13 @@ void router_set_route(struct router *router, const struct route *route, uint64_t
     bool same = router->route.kind == route->kind && router->route.peer_id == route->peer_id &&
                 router->route.term == route->term;
     router->route = *route;
-    reads_set_route(&router->reads, route);
+    read_queue_set_route(&router->reads, route);
     if (!same && route->kind != ROUTE_KIND_NONE) {
         jobs_set_route(router);
     }
 }
 
-struct reads *router_reads(struct router *router)
+struct read_queue *router_reads(struct router *router)
 {
     return &router->reads;
 }
@@ -199,12 +199,12 @@ void router_tick(struct router *router, uint64_t now_ns)
         router_expire(router, request, false);
     }
     jobs_tick(router, now_ns);
-    reads_tick(&router->reads, now_ns);
+    read_queue_tick(&router->reads, now_ns);
 }
 
 uint64_t router_next_timer_ns(const struct router *router)
 {
-    uint64_t next_ns = reads_next_timer_ns(&router->reads);
+    uint64_t next_ns = read_queue_next_timer_ns(&router->reads);
     next_ns = min_u64(next_ns, waiters_next_timer_ns(router->waiters));
     const struct request *request = first_deadline(router);
     if (request != NULL) {
@@ -275,7 +275,7 @@ void router_expire(struct router *router, struct request *request, bool closing)
                                                                         : STATUS_DEADLINE;
     if (request->read) {
         if (request->state == REQUEST_STATE_READING) {
-            reads_remove(&router->reads, request);
+            read_queue_remove(&router->reads, request);
         } else {
             list_remove(&request->link);
         }
@@ -364,7 +364,7 @@ static void start(struct router *router, struct request *request)
         request->state = REQUEST_STATE_HELD;
         list_append(&router->held, &request->link);
     } else {
-        reads_add(&router->reads, request);
+        read_queue_add(&router->reads, request);
     }
 }
 
@@ -373,10 +373,10 @@ static bool is_held(const struct router *router, const struct request *request)
 {
     const struct op *op = &request->asked->op;
     if (!request->read) {
-        return holds_block_owner(&router->holds, op->ns, op->owner);
+        return barriers_block_owner(&router->holds, op->ns, op->owner);
     }
     return !request->asked->stale &&
-           holds_block_read(&router->holds, op->ns, op->keys, op->key_count);
+           barriers_block_read(&router->holds, op->ns, op->keys, op->key_count);
 }
 
 /* Some number was settled: whatever does not wait for another one goes on, in its old order and
@@ -396,7 +396,7 @@ static void release_held(struct router *router)
         list_remove(link);
         request->state = REQUEST_STATE_QUEUED;
         if (request->read) {
-            reads_add(&router->reads, request);
+            read_queue_add(&router->reads, request);
         } else {
             list_append(&free_now, link);
         }
@@ -561,7 +561,7 @@ static void make_holds(struct request *request)
 
 static bool next_read(struct router *router, uint64_t now_ns, struct router_effect *out_effect)
 {
-    if (!reads_next_effect(&router->reads, now_ns, &out_effect->read)) {
+    if (!read_queue_next_effect(&router->reads, now_ns, &out_effect->read)) {
         return false;
     }
     if (out_effect->read.kind == READ_EFFECT_KIND_FAIL) {

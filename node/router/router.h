@@ -133,7 +133,7 @@ void router_answered(struct router *router, struct router_ticket ticket, enum st
 void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns);
 
 /* Reads: events as in read_queue.h. */
-struct reads *router_reads(struct router *router);
+struct read_queue *router_reads(struct router *router);
 
 /* Waiting: events as in waiters.h, of what was applied here. */
 struct waiters *router_waiters(struct router *router);

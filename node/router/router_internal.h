@@ -98,13 +98,13 @@ struct router {
     uint64_t origin; /* 0: none yet */
     struct job *opening;
     struct window window;
-    struct holds holds;
+    struct barriers holds;
     bool holds_shrunk; /* what is held may go on */
 
     struct route route;
     bool forwards_held;
     bool cuts_finely;
-    struct reads reads;
+    struct read_queue reads;
     struct waiters *waiters; /* owned */
     struct rng rng;
     struct result_decoder *decoder;

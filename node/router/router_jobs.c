@@ -259,7 +259,7 @@ void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns)
             sending_failed(router, job, job->attempts - 1, STATUS_LINK_LOST, now_ns);
         }
     }
-    reads_peer_down(&router->reads, peer_id);
+    read_queue_peer_down(&router->reads, peer_id);
 }
 
 /* One sending ended without the state machine's answer. */
@@ -417,7 +417,7 @@ static void job_settle(struct router *router, struct job *job)
     forget_sendings(job);
     job_renew_id(router, job);
     job_move(router, job, JOB_STATE_READY);
-    holds_add(&router->holds, &job->hold);
+    barriers_add(&router->holds, &job->hold);
     router->stats.settles++;
     router->stats.settling++;
 }
@@ -425,7 +425,7 @@ static void job_settle(struct router *router, struct job *job)
 static void settle_done(struct router *router, struct job *job)
 {
     CHECK(job->kind == JOB_KIND_SETTLE);
-    holds_remove(&router->holds, &job->hold);
+    barriers_remove(&router->holds, &job->hold);
     router->holds_shrunk = true;
     router->stats.settling--;
     job_confirm(router, job);

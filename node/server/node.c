@@ -83,7 +83,7 @@ enum node_exit node_create(const struct config *config, const struct node_callba
         .sink = callbacks->on_log,
         .ctx = callbacks->ctx,
     });
-    peers_init(&node->peers);
+    peer_table_init(&node->peers);
     credentials_init(&node->credentials);
     list_init(&node->founders);
     list_init(&node->guests);
@@ -147,7 +147,7 @@ void node_destroy(struct node *node)
         loop_close(node->loop);
         loop_destroy(node->loop);
     }
-    peers_deinit(&node->peers);
+    peer_table_deinit(&node->peers);
     credentials_deinit(&node->credentials);
     explicit_bzero(node->gossip_keys, sizeof node->gossip_keys);
     buf_deinit(&node->snapshot.bytes);
@@ -277,11 +277,11 @@ static enum node_exit check_directory(struct node *node)
         return refuse(node, "no_data_directory", STATUS_IO, strerror(error));
     }
     uint64_t generation = 0;
-    enum left_behind how = left_behind_read(node->config.data, &generation);
-    if (how != LEFT_BEHIND_NOT) {
+    enum superseded how = superseded_read(node->config.data, &generation);
+    if (how != SUPERSEDED_NOT) {
         char why[WHY_LEN];
         (void)snprintf(why, sizeof why, "superseded by generation %" PRIu64 ": %s", generation,
-                       left_behind_why(how));
+                       superseded_why(how));
         return refuse(node, "superseded", STATUS_INCOMPATIBLE, why);
     }
     return NODE_EXIT_STOPPED;
@@ -322,7 +322,7 @@ static enum node_exit open_replica(struct node *node)
     if (st != STATUS_OK) {
         return refuse(node, "data_refused", st, why);
     }
-    own_files_add(replica_lock_fd(node->replica));
+    close_on_fork_add(replica_lock_fd(node->replica));
     /* Only now: the lock says that nobody else writes here. */
     node_read_peers(node);
     node_read_membership(node);
@@ -612,19 +612,19 @@ static void close_all(struct node *node)
     }
     if (node->peers_file != NULL) {
         node->parts_open++;
-        small_file_close(node->peers_file, on_part_closed, node);
+        atomic_file_close(node->peers_file, on_part_closed, node);
     }
     if (node->credentials_file != NULL) {
         node->parts_open++;
-        small_file_close(node->credentials_file, on_part_closed, node);
+        atomic_file_close(node->credentials_file, on_part_closed, node);
     }
     if (node->member_file != NULL) {
         node->parts_open++;
-        small_file_close(node->member_file, on_part_closed, node);
+        atomic_file_close(node->member_file, on_part_closed, node);
     }
     if (node->replica != NULL) {
         node->parts_open++;
-        own_files_remove(replica_lock_fd(node->replica));
+        close_on_fork_remove(replica_lock_fd(node->replica));
         replica_close(node->replica, on_part_closed, node);
     }
     on_part_closed(node);

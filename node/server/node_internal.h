@@ -138,12 +138,12 @@ struct node {
     uint32_t guest_count;
     uint64_t newcomer_ns; /* when somebody may have got a certificate last, here or elsewhere */
     struct node_names names;
-    struct peers peers;
-    struct small_file *peers_file;
+    struct peer_table peers;
+    struct atomic_file *peers_file;
     uint64_t peers_saved_ns;
     uint64_t told_again_ns; /* when peers that missed something were looked for last */
     struct credentials credentials;
-    struct small_file *credentials_file;
+    struct atomic_file *credentials_file;
     bool credentials_unsaved;
     bool credentials_kept;  /* they are on the disk as they are here */
     uint64_t trust_settled; /* the version that this node has there, and uses; 0: none */
@@ -151,7 +151,7 @@ struct node {
     bool wall_jumped;     /* since then */
     struct certificate_why ca_refused; /* the last authority that people gave */
     struct rotation rotations[ROTATION_KIND_COUNT];
-    struct small_file *member_file;
+    struct atomic_file *member_file;
     enum node_phase phase;
     enum node_exit exit;
     bool failed;        /* fail-stop happened */
@@ -168,7 +168,7 @@ struct node {
     unsigned parts_open; /* that close_all waits for */
     uint64_t start_ns;
     struct replica_view view; /* as of the last on_view, to log what changed */
-    enum agreement_verdict verdict; /* as it was logged last; likewise the next */
+    enum digest_vote_verdict verdict; /* as it was logged last; likewise the next */
     uint64_t differing_index;
     uint64_t connectivity_transfers; /* that the log has told of */
 };

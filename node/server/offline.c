@@ -99,14 +99,15 @@ static enum status read_words(int argc, char **argv, struct asked *asked,
                               struct disk_detail *detail);
 static enum status judge(struct asked *asked, struct disk_detail *detail);
 static bool read_number(const char *text, uint64_t *out_number);
-static enum status run(const struct asked *asked, struct findings *findings,
+static enum status run(const struct asked *asked, struct offline_report *findings,
                        struct disk_detail *detail);
-static enum status inspect(const char *path, struct findings *findings, struct disk_detail *detail);
-static enum status recover(const struct asked *asked, struct findings *findings,
+static enum status inspect(const char *path, struct offline_report *findings,
+                           struct disk_detail *detail);
+static enum status recover(const struct asked *asked, struct offline_report *findings,
                            struct disk_detail *detail);
 static enum status expect_quorum_lost(const char *dir, struct disk_detail *detail);
 static unsigned count_running(const char *dir, const struct recovery_found *found);
-static enum status restore(const struct asked *asked, struct findings *findings,
+static enum status restore(const struct asked *asked, struct offline_report *findings,
                            struct disk_detail *detail);
 static enum status have_trust(const char *dir, const struct cluster_identity *cluster,
                               struct disk_detail *detail);
@@ -117,13 +118,13 @@ static enum status options_draw(const struct asked *asked, struct recovery_optio
 static enum status become_owner(const char *dir, struct disk_detail *detail);
 static enum status read_snapshot(const char *path, struct buf *out, struct disk_detail *detail);
 static bool await_input(int fd);
-static enum status inspect_snapshot(const char *path, struct findings *findings,
+static enum status inspect_snapshot(const char *path, struct offline_report *findings,
                                     struct disk_detail *detail);
-static void tell_directory(const struct recovery_found *found, struct findings *findings);
-static void tell_cluster(const struct cluster_identity *cluster, struct findings *findings);
+static void tell_directory(const struct recovery_found *found, struct offline_report *findings);
+static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *findings);
 static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
-                        struct findings *findings);
-static void read_peers(const char *dir, struct peers *peers);
+                        struct offline_report *findings);
+static void read_peers(const char *dir, struct peer_table *peers);
 static enum status failed(struct disk_detail *detail, const char *what);
 static enum node_exit exit_of(enum status status);
 
@@ -147,15 +148,15 @@ enum node_exit offline_run(int argc, char **argv)
     for (int i = 1; i < argc; i++) {
         json = json || strcmp(argv[i], words[WORD_JSON].name) == 0;
     }
-    struct findings findings;
-    findings_init(&findings, json);
+    struct offline_report findings;
+    offline_report_init(&findings, json);
     if (status == STATUS_OK) {
         status = run(&asked, &findings, &detail);
     }
     config_text_redact(detail.text); /* it may quote the command line */
-    bool told = status == STATUS_OK ? findings_print(&findings)
-                                    : findings_refuse(json, status, detail.text);
-    findings_deinit(&findings);
+    bool told = status == STATUS_OK ? offline_report_print(&findings)
+                                    : offline_report_refuse(json, status, detail.text);
+    offline_report_deinit(&findings);
     if (status == STATUS_OK && !json && asked.mode == WORD_RECOVER) {
         (void)fputs(asked.values[WORD_DRY_RUN] != NULL ? ADVICE_COMPARE : ADVICE_LEFT, stderr);
     }
@@ -240,7 +241,7 @@ static bool read_number(const char *text, uint64_t *out_number)
 
 /* --- what is done */
 
-static enum status run(const struct asked *asked, struct findings *findings,
+static enum status run(const struct asked *asked, struct offline_report *findings,
                        struct disk_detail *detail)
 {
     _Static_assert(sizeof detail->text >= SELF_TEST_WHY_LEN, "the reason fits");
@@ -257,7 +258,8 @@ static enum status run(const struct asked *asked, struct findings *findings,
     return inspect(asked->values[WORD_INSPECT], findings, detail);
 }
 
-static enum status inspect(const char *path, struct findings *findings, struct disk_detail *detail)
+static enum status inspect(const char *path, struct offline_report *findings,
+                           struct disk_detail *detail)
 {
     struct stat about = {0};
     if (strcmp(path, STANDARD_INPUT) != 0 && stat(path, &about) != 0) {
@@ -278,7 +280,7 @@ static enum status inspect(const char *path, struct findings *findings, struct d
     return status;
 }
 
-static enum status recover(const struct asked *asked, struct findings *findings,
+static enum status recover(const struct asked *asked, struct offline_report *findings,
                            struct disk_detail *detail)
 {
     const char *dir = asked->values[WORD_RECOVER];
@@ -294,8 +296,7 @@ static enum status recover(const struct asked *asked, struct findings *findings,
     if (status == STATUS_OK) {
         status = become_owner(dir, detail);
     }
-    if (status == STATUS_OK && !dry &&
-        left_behind_read(dir, &generation) == LEFT_BEHIND_OLDER) {
+    if (status == STATUS_OK && !dry && superseded_read(dir, &generation) == SUPERSEDED_OLDER) {
         (void)snprintf(detail->text, sizeof detail->text, WHY_GOES_ON, generation);
         return STATUS_BUSY;
     }
@@ -310,7 +311,7 @@ static enum status recover(const struct asked *asked, struct findings *findings,
         return status;
     }
     tell_others("left_behind", dir, &found, findings);
-    if (!dry && !left_behind_forget(dir)) {
+    if (!dry && !superseded_forget(dir)) {
         return failed(detail, MARK_STAYS);
     }
     if (!dry) { /* what is there now, as a start will find it */
@@ -353,20 +354,20 @@ static enum status expect_quorum_lost(const char *dir, struct disk_detail *detai
 /* Of the other voters; takes a second for each that does not answer at all. */
 static unsigned count_running(const char *dir, const struct recovery_found *found)
 {
-    struct peers peers;
+    struct peer_table peers;
     unsigned running = 0;
-    peers_init(&peers);
+    peer_table_init(&peers);
     read_peers(dir, &peers);
     for (unsigned i = 0; i < found->voter_count; i++) {
-        const struct peer *peer = peers_find(&peers, found->voters[i]);
+        const struct peer *peer = peer_table_find(&peers, found->voters[i]);
         bool other = found->voters[i] != found->node_id && peer != NULL;
-        running += other && knock(peer->address, KNOCK_MS) ? 1 : 0;
+        running += other && port_probe(peer->address, KNOCK_MS) ? 1 : 0;
     }
-    peers_deinit(&peers);
+    peer_table_deinit(&peers);
     return running;
 }
 
-static enum status restore(const struct asked *asked, struct findings *findings,
+static enum status restore(const struct asked *asked, struct offline_report *findings,
                            struct disk_detail *detail)
 {
     const char *dir = asked->values[WORD_DATA];
@@ -394,7 +395,7 @@ static enum status restore(const struct asked *asked, struct findings *findings,
     if (status == STATUS_OK) {
         status = save_trust(dir, &credentials, options.random, detail);
     }
-    if (status == STATUS_OK && !left_behind_forget(dir)) { /* all else was emptied by hand */
+    if (status == STATUS_OK && !superseded_forget(dir)) { /* all else was emptied by hand */
         status = failed(detail, MARK_STAYS);
     }
     credentials_deinit(&credentials);
@@ -422,7 +423,7 @@ static enum status have_trust(const char *dir, const struct cluster_identity *cl
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     CHECK(buf_reserve(&text, CREDENTIALS_TEXT_LEN_MAX) != NULL); /* one copy, to be wiped */
     (void)snprintf(path, sizeof path, "%s/credentials", dir);
-    enum status status = small_file_read(path, &text, &absent);
+    enum status status = atomic_file_read(path, &text, &absent);
     if (status == STATUS_OK) {
         status = credentials_read(buf_slice(&text), &credentials);
     }
@@ -449,7 +450,7 @@ static enum status save_trust(const char *dir, struct credentials *credentials,
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     credentials_write(credentials, CREDENTIALS_PART_ALL, &text);
     (void)snprintf(path, sizeof path, "%s/credentials", dir);
-    errno = small_file_replace(path, buf_slice(&text));
+    errno = atomic_file_replace(path, buf_slice(&text));
     credentials_wipe(&text);
     return errno == 0 ? STATUS_OK : failed(detail, path);
 }
@@ -525,7 +526,7 @@ static bool await_input(int fd)
     return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, -1) >= 0 || errno == EINTR;
 }
 
-static enum status inspect_snapshot(const char *path, struct findings *findings,
+static enum status inspect_snapshot(const char *path, struct offline_report *findings,
                                     struct disk_detail *detail)
 {
     struct buf bytes;
@@ -567,7 +568,7 @@ static enum status inspect_snapshot(const char *path, struct findings *findings,
 
 /* --- what people are told */
 
-static void tell_directory(const struct recovery_found *found, struct findings *findings)
+static void tell_directory(const struct recovery_found *found, struct offline_report *findings)
 {
     struct fields *out = &findings->fields;
     tell_cluster(&found->cluster, findings);
@@ -583,7 +584,7 @@ static void tell_directory(const struct recovery_found *found, struct findings *
 }
 
 /* Named as in the status of a node. */
-static void tell_cluster(const struct cluster_identity *cluster, struct findings *findings)
+static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *findings)
 {
     char id[2 * CLUSTER_ID_LEN + 1];
     for (size_t i = 0; i < CLUSTER_ID_LEN; i++) {
@@ -596,14 +597,14 @@ static void tell_cluster(const struct cluster_identity *cluster, struct findings
 /* The other voters. Where there are none, as after a recovery, whoever was known here: what was
  * left behind is among them. */
 static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
-                        struct findings *findings)
+                        struct offline_report *findings)
 {
-    struct peers peers;
-    peers_init(&peers);
+    struct peer_table peers;
+    peer_table_init(&peers);
     read_peers(dir, &peers);
     findings->nodes_name = name;
     for (unsigned i = 0; i < found->voter_count; i++) {
-        const struct peer *peer = peers_find(&peers, found->voters[i]);
+        const struct peer *peer = peer_table_find(&peers, found->voters[i]);
         if (found->voters[i] != found->node_id) {
             fields_add_id(&findings->nodes, "node_id", found->voters[i]);
             fields_add_text(&findings->nodes, "address", peer == NULL ? "" : peer->address);
@@ -613,19 +614,19 @@ static void tell_others(const char *name, const char *dir, const struct recovery
         fields_add_id(&findings->nodes, "node_id", peers.items[i].id);
         fields_add_text(&findings->nodes, "address", peers.items[i].address);
     }
-    peers_deinit(&peers);
+    peer_table_deinit(&peers);
 }
 
 /* A hint and no more: without it addresses are missing. */
-static void read_peers(const char *dir, struct peers *peers)
+static void read_peers(const char *dir, struct peer_table *peers)
 {
     char path[PATH_LEN];
     struct buf text;
     bool absent = false;
-    buf_init(&text, PEERS_FILE_LEN_MAX);
+    buf_init(&text, PEER_TABLE_FILE_LEN_MAX);
     (void)snprintf(path, sizeof path, "%s/peers", dir);
-    if (small_file_read(path, &text, &absent) == STATUS_OK) {
-        (void)!peers_decode(peers, buf_slice(&text));
+    if (atomic_file_read(path, &text, &absent) == STATUS_OK) {
+        (void)!peer_table_decode(peers, buf_slice(&text));
     }
     buf_deinit(&text);
 }

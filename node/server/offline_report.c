@@ -13,23 +13,23 @@
 #define JSON_EXACT_MAX (1ull << 53) /* the integers that a double holds exactly */
 
 static void print_value(const struct proto_field *field, bool json);
-static void print_nodes(const struct findings *findings);
+static void print_nodes(const struct offline_report *findings);
 static void print_text(FILE *out, struct slice text, bool json);
 
-void findings_init(struct findings *findings, bool json)
+void offline_report_init(struct offline_report *findings, bool json)
 {
-    *findings = (struct findings){.json = json};
+    *findings = (struct offline_report){.json = json};
     fields_init(&findings->fields);
     fields_init(&findings->nodes);
 }
 
-void findings_deinit(struct findings *findings)
+void offline_report_deinit(struct offline_report *findings)
 {
     fields_deinit(&findings->fields);
     fields_deinit(&findings->nodes);
 }
 
-bool findings_print(const struct findings *findings)
+bool offline_report_print(const struct offline_report *findings)
 {
     const struct fields *fields = &findings->fields;
     for (uint32_t i = 0; i < fields->count; i++) {
@@ -50,7 +50,7 @@ bool findings_print(const struct findings *findings)
     return fflush(stdout) == 0;
 }
 
-bool findings_refuse(bool json, enum status status, const char *why)
+bool offline_report_refuse(bool json, enum status status, const char *why)
 {
     /* A reason repeats the wrong argument, which may be a join token. */
     const char *token = strstr(why, CONFIG_TOKEN_START);
@@ -92,7 +92,7 @@ static void print_value(const struct proto_field *field, bool json)
     CHECK(false);
 }
 
-static void print_nodes(const struct findings *findings)
+static void print_nodes(const struct offline_report *findings)
 {
     const struct fields *nodes = &findings->nodes;
     CHECK(nodes->count % NODE_ROW_LEN == 0);

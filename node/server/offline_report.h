@@ -7,20 +7,20 @@
 #include "fsm/base/status.h"
 #include "node/api/fields.h"
 
-struct findings {
+struct offline_report {
     bool json;
     struct fields fields;
     struct fields nodes; /* rows of two: an id, and an address that may be empty */
     const char *nodes_name;
 };
 
-void findings_init(struct findings *findings, bool json);
-void findings_deinit(struct findings *findings);
+void offline_report_init(struct offline_report *findings, bool json);
+void offline_report_deinit(struct offline_report *findings);
 
 /* False where standard output did not take it. */
-NODISCARD bool findings_print(const struct findings *findings);
+NODISCARD bool offline_report_print(const struct offline_report *findings);
 
 /* The reason on standard error and, for who reads JSON, an object with `error`. */
-NODISCARD bool findings_refuse(bool json, enum status status, const char *why);
+NODISCARD bool offline_report_refuse(bool json, enum status status, const char *why);
 
 #endif

@@ -20,7 +20,7 @@ static int begin(const struct address *address, int fd)
                        : connect(fd, (const struct sockaddr *)&v4, sizeof v4);
 }
 
-bool knock(const char *text, int wait_ms)
+bool port_probe(const char *text, int wait_ms)
 {
     struct address address;
     if (address_parse(slice_text(text), &address) != STATUS_OK) {

@@ -5,6 +5,6 @@
 #include <stdbool.h>
 
 /* ADDRESS as in address.h; false also for what is none, and for silence of `wait_ms`. */
-bool knock(const char *address, int wait_ms);
+bool port_probe(const char *address, int wait_ms);
 
 #endif

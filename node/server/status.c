@@ -44,7 +44,7 @@ static unsigned redundancy_left(const struct census *census);
 static bool is_degraded(const struct node *node, const struct census *census);
 static void add_table(const struct node *node, struct fields *out);
 static void add_agreement(const struct node *node, struct fields *out);
-static enum agreement_verdict verdict_of(const struct node *node);
+static enum digest_vote_verdict verdict_of(const struct node *node);
 static const char *state_name(const struct node *node, const struct replica_view *view);
 static const char *why_not_sound(const struct node *node);
 static const char *why_outside(const struct node *node);
@@ -117,11 +117,11 @@ void node_report_metrics(void *ctx, struct fields *out_fields)
 
 void node_log_agreement(struct node *node)
 {
-    const struct agreement *agreement = dispatch_agreement(node->dispatch);
-    const struct agreement_finding *finding = &agreement->finding;
+    const struct digest_vote *agreement = dispatch_agreement(node->dispatch);
+    const struct digest_vote_finding *finding = &agreement->finding;
     if (finding->verdict != node->verdict) {
         node->verdict = finding->verdict;
-        bool sound = finding->verdict == AGREEMENT_VERDICT_EQUAL;
+        bool sound = finding->verdict == DIGEST_VOTE_VERDICT_EQUAL;
         LOG_EVENT(node->log, sound ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
                   sound ? "state_agrees" : "quarantined", log_u64("index", finding->index),
                   log_id("digest_of_most", finding->digest), log_u64("heard", finding->heard),
@@ -246,7 +246,7 @@ static void add_raft_metrics(const struct node *node, struct fields *out)
         {"tenure_raft_messages_refused_total", raft.messages_refused},
         {"tenure_raft_guard_cures_total", raft.guard_cures},
         {"tenure_digest_comparisons_total", dispatch_agreement(node->dispatch)->findings},
-        {"tenure_digest_differs", verdict_of(node) == AGREEMENT_VERDICT_EQUAL ? 0 : 1},
+        {"tenure_digest_differs", verdict_of(node) == DIGEST_VOTE_VERDICT_EQUAL ? 0 : 1},
         {"tenure_raft_batch_commands_max", raft.batch_len_max},
         {"tenure_disk_write_last_us", raft.disk_write_last_us},
         {"tenure_disk_write_max_us", raft.disk_write_max_us},
@@ -437,14 +437,14 @@ static void add_table(const struct node *node, struct fields *out)
 /* Index 0: nothing was compared yet. */
 static void add_agreement(const struct node *node, struct fields *out)
 {
-    const struct agreement_finding *finding = &dispatch_agreement(node->dispatch)->finding;
+    const struct digest_vote_finding *finding = &dispatch_agreement(node->dispatch)->finding;
     uint64_t ago_ns = sub_or_zero_u64(loop_now_ns(node->loop), finding->at_ns);
-    fields_add_bool(out, "digest_equal", finding->verdict == AGREEMENT_VERDICT_EQUAL);
+    fields_add_bool(out, "digest_equal", finding->verdict == DIGEST_VOTE_VERDICT_EQUAL);
     fields_add_u64(out, "digest_compared_index", finding->index);
     fields_add_u64(out, "digest_compared_ago_ms", finding->index == 0 ? 0 : ns_to_ms_floor(ago_ns));
 }
 
-static enum agreement_verdict verdict_of(const struct node *node)
+static enum digest_vote_verdict verdict_of(const struct node *node)
 {
     return dispatch_agreement(node->dispatch)->finding.verdict;
 }
@@ -455,7 +455,7 @@ static const char *state_name(const struct node *node, const struct replica_view
     case REPLICA_STATE_EMPTY:
         return "empty";
     case REPLICA_STATE_RUNNING:
-        if (verdict_of(node) == AGREEMENT_VERDICT_DIFFERS) {
+        if (verdict_of(node) == DIGEST_VOTE_VERDICT_DIFFERS) {
             return "quarantined";
         }
         return view->leader ? "leader" : "follower";
@@ -471,11 +471,11 @@ static const char *state_name(const struct node *node, const struct replica_view
 static const char *why_not_sound(const struct node *node)
 {
     switch (verdict_of(node)) {
-    case AGREEMENT_VERDICT_EQUAL:
+    case DIGEST_VOTE_VERDICT_EQUAL:
         return NULL;
-    case AGREEMENT_VERDICT_DIFFERS:
+    case DIGEST_VOTE_VERDICT_DIFFERS:
         return "this node's state differs from the majority's";
-    case AGREEMENT_VERDICT_SPLIT:
+    case DIGEST_VOTE_VERDICT_SPLIT:
         return "the voters' states differ and no majority agrees";
     }
     return NULL;

@@ -64,7 +64,7 @@ void node_report_members_status(const struct node *node, struct fields *out)
     fields_add_u64(out, "members_one_way", count_of(&roll, MEMBERS_REACH_ONE_WAY));
     fields_add_u64(out, "members_tcp_only", count_of(&roll, MEMBERS_REACH_TCP_ONLY));
     fields_add_u64(out, "members_udp_only", count_of(&roll, MEMBERS_REACH_UDP_ONLY));
-    fields_add_text(out, "name_shared", namesakes_find(roll.rows, roll.count));
+    fields_add_text(out, "name_shared", name_conflict_find(roll.rows, roll.count));
     fields_add_u64(out, "wall_clocks_differ_ms", differs_ms);
     fields_add_bool(out, "wall_clocks_agree", differs_ms <= WALL_DIFFERS_MS);
     if (node_config_sealed(&node->config)) {
@@ -215,7 +215,7 @@ static uint64_t newest_trust(const struct node *node)
 static bool has_old_keys(const struct node *node, const struct roll *roll,
                          const struct members_row *row)
 {
-    const struct peer *peer = peers_find(&node->peers, row->id);
+    const struct peer *peer = peer_table_find(&node->peers, row->id);
     uint64_t version = row->id == roll->view.node_id ? node->trust_settled
                        : peer != NULL                ? peer->trust_version
                                                      : 0;

@@ -167,12 +167,12 @@ static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN
 
 static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LEN])
 {
-    const struct small_file *files[] = {node->credentials_file, node->member_file,
-                                        node->peers_file};
+    const struct atomic_file *files[] = {node->credentials_file, node->member_file,
+                                         node->peers_file};
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
-        if (files[i] != NULL && small_file_error(files[i]) != 0) {
+        if (files[i] != NULL && atomic_file_error(files[i]) != 0) {
             (void)snprintf(out_what, WHAT_LEN, "%.400s can't be written: %s.",
-                           small_file_path(files[i]), strerror(small_file_error(files[i])));
+                           atomic_file_path(files[i]), strerror(atomic_file_error(files[i])));
             return true;
         }
     }

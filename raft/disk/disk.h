@@ -97,9 +97,9 @@ NODISCARD enum status disk_identity_load(struct disk *disk, struct disk_identity
 NODISCARD enum status disk_identity_store(struct disk *disk, const struct disk_identity *identity,
                                           struct disk_detail *out_detail);
 
-/* disk_check() on the log, with the stored watermark in place of options->watermark. Before
+/* fsck() on the log, with the stored watermark in place of options->watermark. Before
  * disk_start(). Marks the log as incomplete before it cuts anything. */
-NODISCARD enum status disk_verify(struct disk *disk, const struct disk_check_options *options,
+NODISCARD enum status disk_verify(struct disk *disk, const struct fsck_options *options,
                                   struct disk_state *out_state, struct disk_detail *out_detail);
 
 /* Up to which index the file says that the log is durable and committed. */

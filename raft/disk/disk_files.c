@@ -553,17 +553,17 @@ void disk_raft_path(const struct disk *disk, char out_path[PATH_LEN_MAX + 8])
     (void)snprintf(out_path, PATH_LEN_MAX + 8, "%s/raft", disk->dir);
 }
 
-enum status disk_verify(struct disk *disk, const struct disk_check_options *options,
+enum status disk_verify(struct disk *disk, const struct fsck_options *options,
                         struct disk_state *out_state, struct disk_detail *out_detail)
 {
     CHECK(!disk->started);
     char path[PATH_LEN_MAX + 8];
     disk_raft_path(disk, path);
-    struct disk_check_options own = *options;
+    struct fsck_options own = *options;
     own.watermark = disk->watermark.index;
     own.closed = disk->watermark.closed;
     own.segment_len = SEGMENT_LEN;
     own.before_loss = on_loss;
     own.loss_ctx = disk;
-    return disk_check(path, &own, out_state, out_detail);
+    return fsck(path, &own, out_state, out_detail);
 }

@@ -430,8 +430,8 @@ static void wait_for_writes(const struct check *check)
     }
 }
 
-enum status disk_check(const char *dir, const struct disk_check_options *options,
-                       struct disk_state *out_state, struct disk_detail *out_detail)
+enum status fsck(const char *dir, const struct fsck_options *options, struct disk_state *out_state,
+                 struct disk_detail *out_detail)
 {
     struct check *check = calloc(1, sizeof(*check));
     CHECK(check != NULL);

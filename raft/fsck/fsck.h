@@ -36,7 +36,7 @@ struct disk_detail {
  * of 64 KiB) with headers, rounded up to blocks. */
 #define DISK_WRITE_LEN_MAX (4u * 1024u * 1024u + 64u * 1024u)
 
-struct disk_check_options {
+struct fsck_options {
     /* The content of a command entry, or a whole snapshot. STATUS_OK; STATUS_INCOMPATIBLE when its
      * format version is not ours; anything else is corruption. The callee writes a sentence to
      * out_why on failure. NULL: not checked. */
@@ -68,7 +68,7 @@ struct disk_state {
 /* Check and repair `dir`, which must exist and be nobody's at the moment. STATUS_OK;
  * STATUS_CORRUPT; STATUS_INCOMPATIBLE; STATUS_IO (could not be read or written), each with
  * *out_detail. Except for STATUS_OK and an error while repairing the directory is as it was. */
-NODISCARD enum status disk_check(const char *dir, const struct disk_check_options *options,
-                                 struct disk_state *out_state, struct disk_detail *out_detail);
+NODISCARD enum status fsck(const char *dir, const struct fsck_options *options,
+                           struct disk_state *out_state, struct disk_detail *out_detail);
 
 #endif

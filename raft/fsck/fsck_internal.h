@@ -51,7 +51,7 @@ struct content {
 };
 
 struct check {
-    const struct disk_check_options *options;
+    const struct fsck_options *options;
     struct disk_detail *detail;
     int dir;
     size_t write_len_max;

@@ -240,7 +240,7 @@ static enum status load(struct shelf *shelf, uint64_t node_id, struct recovery_f
 {
     struct disk_state state;
     struct looking looking = {.found = found, .decoder = command_decoder_create()};
-    const struct disk_check_options check = {
+    const struct fsck_options check = {
         .verify_entry = verify_entry,
         .verify_snapshot = verify_snapshot,
         .on_report = on_repair,
@@ -595,7 +595,7 @@ static enum status clean(struct shelf *shelf, const char *dir)
 {
     char path[PATH_LEN + 16];
     struct disk_state state;
-    const struct disk_check_options check = {0};
+    const struct fsck_options check = {0};
     enum status status = disk_verify(shelf->disk, &check, &state, shelf->detail);
     if (status != STATUS_OK) {
         return status;

@@ -389,7 +389,7 @@ static enum status start_disk(struct replica *replica, bool *bootstrap, struct r
     struct disk_detail detail = {""};
     struct disk_state state = {0};
     struct command_decoder *decoder = command_decoder_create();
-    struct disk_check_options check = {
+    struct fsck_options check = {
         .verify_entry = verify_entry,
         .verify_snapshot = verify_snapshot,
         .on_report = on_disk_report,

@@ -55,7 +55,7 @@ void caller_follow_key(struct caller *caller, struct held *held, const char *key
     end_belief(caller, held, caller_now());
     *held = (struct held){.owner = owner};
     (void)snprintf(held->key, sizeof held->key, "%s", key);
-    holding_init(&held->holding);
+    held_lease_init(&held->holding);
 }
 
 void call_add_key(struct call *call, struct held *held)
@@ -130,9 +130,9 @@ static void tell_holding(struct caller *caller, struct call *call)
         struct held *held = call->held[i];
         follow(caller, held, call->sent_ns);
         if (call->method == PROTO_METHOD_RELEASE) {
-            holding_let_go(&held->holding);
+            held_lease_let_go(&held->holding);
         } else if (call->method != PROTO_METHOD_OWNER) {
-            call->numbers[i] = holding_ask(&held->holding, call->sent_ns, call->op.ttl_ms);
+            call->numbers[i] = held_lease_ask(&held->holding, call->sent_ns, call->op.ttl_ms);
         }
         follow(caller, held, call->sent_ns);
     }
@@ -263,7 +263,7 @@ static void conclude_outcome(struct caller *caller, const struct call *call, uin
     if (call->method == PROTO_METHOD_RELEASE) {
         return;
     }
-    struct holding_answer answer = {
+    struct held_lease_answer answer = {
         .number = call->numbers[idx],
         .sent_ns = call->sent_ns,
         .ttl_ms = call->op.ttl_ms,
@@ -272,8 +272,8 @@ static void conclude_outcome(struct caller *caller, const struct call *call, uin
         .owner = slice_text(held->owner),
     };
     uint64_t token = held->belief.until_ns > call->returned_ns ? held->belief.token : 0;
-    holding_answered(&held->holding, &answer);
-    if (token != 0 && held->holding.state == HOLDING_STATE_LOST) {
+    held_lease_answered(&held->holding, &answer);
+    if (token != 0 && held->holding.state == HELD_LEASE_STATE_LOST) {
         (void)fprintf(history,
                       "{\"kind\":\"told\",\"owner\":\"%s\",\"key\":\"%s\",\"token\":%" PRIu64
                       ",\"at_ns\":%" PRIu64 "}\n",
@@ -295,11 +295,11 @@ static void conclude_error(struct caller *caller, const struct call *call, uint3
     if (call->method == PROTO_METHOD_OWNER || call->method == PROTO_METHOD_RELEASE) {
         return;
     }
-    struct holding *holding = &call->held[idx]->holding;
+    struct held_lease *holding = &call->held[idx]->holding;
     if (error == API_ERROR_UNKNOWN) {
-        holding_unknown(holding, call->numbers[idx]);
+        held_lease_unknown(holding, call->numbers[idx]);
     } else {
-        holding_not_done(holding, call->numbers[idx]);
+        held_lease_not_done(holding, call->numbers[idx]);
     }
 }
 
@@ -307,9 +307,9 @@ static void conclude_error(struct caller *caller, const struct call *call, uint3
 static void follow(struct caller *caller, struct held *held, uint64_t now_ns)
 {
     struct belief *belief = &held->belief;
-    enum holding_state news;
-    (void)holding_news(&held->holding, now_ns, &news);
-    uint64_t until_ns = holding_until_ns(&held->holding);
+    enum held_lease_state news;
+    (void)held_lease_news(&held->holding, now_ns, &news);
+    uint64_t until_ns = held_lease_until_ns(&held->holding);
     bool goes_on =
         until_ns > now_ns && belief->until_ns > now_ns && belief->token == held->holding.token;
     if (!goes_on) {

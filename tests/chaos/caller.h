@@ -25,7 +25,7 @@ struct belief {
 struct held {
     char key[CALLER_TEXT_LEN];
     const char *owner; /* borrowed */
-    struct holding holding;
+    struct held_lease holding;
     struct belief belief;
     uint64_t token_seen; /* the last one that an answer named, whoever has it */
 };

@@ -113,7 +113,7 @@ static void *hold(void *argument)
     struct life life = {0};
     while (!atomic_load(host->stopping)) {
         uint64_t now_ns = caller_now();
-        if (life.held == NULL || !holding_believes(&life.held->holding, now_ns)) {
+        if (life.held == NULL || !held_lease_believes(&life.held->holding, now_ns)) {
             life_begin(host, &life);
         } else if (now_ns >= life.until_ns) {
             life_end(host, &life);
@@ -140,10 +140,11 @@ static void life_begin(struct host_caller *host, struct life *life)
 /* Waits until a renewal is due, in jeopardy not for long, and renews. */
 static void life_go_on(struct host_caller *host, const struct life *life)
 {
-    const struct holding *holding = &life->held->holding;
+    const struct held_lease *holding = &life->held->holding;
     uint64_t now_ns = caller_now();
-    uint64_t due_ns = holding->state == HOLDING_STATE_JEOPARDY ? now_ns + 50 * NS_PER_MS
-                                                               : holding_renew_ns(holding, now_ns);
+    uint64_t due_ns = holding->state == HELD_LEASE_STATE_JEOPARDY
+                          ? now_ns + 50 * NS_PER_MS
+                          : held_lease_renew_ns(holding, now_ns);
     caller_pause(sub_or_zero_u64(min_u64(due_ns, life->until_ns), now_ns));
     struct call call = {.method = PROTO_METHOD_RENEW, .deadline_ms = 1000};
     if (life->is_teardown) {

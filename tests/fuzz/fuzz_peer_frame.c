@@ -28,13 +28,13 @@ static void try_forward(struct slice payload, struct buf *again)
     }
     frame_forward_encode(&frame, again);
     compare(again, payload, true);
-    struct forwarder *forwarder = forwarder_create();
-    struct forwarder_self self = {.leader = true, .serving = true, .term = frame.term};
+    struct forward_gate *forwarder = forward_gate_create();
+    struct forward_gate_self self = {.leader = true, .serving = true, .term = frame.term};
     frame.left_ms |= 1;
-    if (forwarder_judge(forwarder, 2, &frame, &self, 1) == FORWARD_VERDICT_ACCEPT) {
-        forwarder_done(forwarder, 2);
+    if (forward_gate_judge(forwarder, 2, &frame, &self, 1) == FORWARD_VERDICT_ACCEPT) {
+        forward_gate_done(forwarder, 2);
     }
-    forwarder_destroy(forwarder);
+    forward_gate_destroy(forwarder);
 }
 
 static void try_reads(uint8_t type, struct slice payload, struct buf *again)

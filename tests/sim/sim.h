@@ -43,7 +43,7 @@
 #define SIM_FAILURE_LEN 512u
 
 struct node;
-struct small_file;
+struct atomic_file;
 struct tls;
 struct uv_udp_s;
 
@@ -109,7 +109,7 @@ struct sim_node {
 
     /* Among others: sim_glue.h. */
     struct node *self;        /* what the product keeps for that; NULL: not running */
-    struct small_file *files; /* on its disk */
+    struct atomic_file *files; /* on its disk */
     struct uv_udp_s *socket;  /* borrowed: of gossip */
     struct tls *tls;          /* owned: what it greets with; NULL: nothing yet */
     struct buf question;      /* of a newcomer, to whom it greets */

@@ -37,7 +37,7 @@
 
 /* What one owner believes of one key, and since when, for the history. */
 struct belief {
-    struct holding holding;
+    struct held_lease holding;
     uint64_t token; /* 0: nothing is believed */
     uint64_t from_ns;
     uint64_t until_ns;
@@ -62,7 +62,7 @@ struct sim_client {
     struct key_item items[KEYS_OF_CALL_MAX];
     char names[KEYS_OF_CALL_MAX][8];
     unsigned keys[KEYS_OF_CALL_MAX];
-    uint64_t numbers[KEYS_OF_CALL_MAX]; /* of holding_ask */
+    uint64_t numbers[KEYS_OF_CALL_MAX]; /* of held_lease_ask */
     uint64_t called_ns;                 /* of the simulator's clock */
     uint64_t sent_ns;                   /* of the host's clock */
     uint64_t floor;
@@ -107,7 +107,7 @@ void sim_clients_create(struct sim *sim)
         client->beliefs = calloc(beliefs, sizeof *client->beliefs);
         CHECK(client->beliefs != NULL);
         for (size_t at = 0; at < beliefs; at++) {
-            holding_init(&client->beliefs[at].holding);
+            held_lease_init(&client->beliefs[at].holding);
         }
         name_owners(client);
     }
@@ -154,7 +154,7 @@ void sim_clients_end(struct sim *sim)
     for (unsigned i = 0; i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         for (unsigned at = 0; at < OWNERS_OF_CLIENT * sim->config.keys; at++) {
-            holding_let_go(&client->beliefs[at].holding);
+            held_lease_let_go(&client->beliefs[at].holding);
             note_belief(client, at / sim->config.keys, at % sim->config.keys);
         }
     }
@@ -176,9 +176,9 @@ uint64_t sim_clients_believe(const struct sim *sim, struct slice owner, unsigned
     for (unsigned i = 0; i < sim->client_count; i++) {
         const struct sim_client *client = &sim->clients[i];
         for (unsigned k = 0; k < OWNERS_OF_CLIENT; k++) {
-            const struct holding *holding = &belief_of(client, k, key)->holding;
+            const struct held_lease *holding = &belief_of(client, k, key)->holding;
             if (slice_equal(owner, slice_text(client->owners[k])) && holding->token == token) {
-                uint64_t until_ns = holding_until_ns(holding);
+                uint64_t until_ns = held_lease_until_ns(holding);
                 return until_ns == 0 ? 0 : sim_when_ns(client->node, until_ns);
             }
         }
@@ -332,8 +332,8 @@ static void choose_wait(struct sim_client *client)
     unsigned key = (unsigned)((first + rng_below(rng, WAIT_KEYS)) % client->sim->config.keys);
     add_key(client, key);
     op->owner = slice_text(client->owners[client->owner]);
-    const struct holding *holding = &belief_of(client, client->owner, key)->holding;
-    if (holding_believes(holding, sim_local_ns(client->node))) {
+    const struct held_lease *holding = &belief_of(client, client->owner, key)->holding;
+    if (held_lease_believes(holding, sim_local_ns(client->node))) {
         client->request.method = PROTO_METHOD_RELEASE;
         op->kind = OP_KIND_RELEASE;
         return;
@@ -368,7 +368,8 @@ static void choose_guard(struct sim_client *client)
     bool guarded = op->kind == OP_KIND_RENEW || op->kind == OP_KIND_HEARTBEAT ||
                    op->kind == OP_KIND_RELEASE || (op->kind == OP_KIND_CLAIM && op->destroy);
     for (unsigned i = 0; guarded && i < op->key_count; i++) {
-        const struct holding *holding = &belief_of(client, client->owner, client->keys[i])->holding;
+        const struct held_lease *holding =
+            &belief_of(client, client->owner, client->keys[i])->holding;
         if (holding->token != 0 && rng_chance(&client->sim->rng, 500)) {
             client->items[i].has_if_token = true;
             client->items[i].if_token = holding->token;
@@ -400,16 +401,16 @@ static void announce(struct sim_client *client)
     const struct op *op = &client->request.op;
     if (op->kind == OP_KIND_RELEASE_ALL) {
         for (unsigned key = 0; key < client->sim->config.keys; key++) {
-            holding_let_go(&belief_of(client, client->owner, key)->holding);
+            held_lease_let_go(&belief_of(client, client->owner, key)->holding);
             note_belief(client, client->owner, key);
         }
     }
     for (unsigned i = 0; client->request.method != PROTO_METHOD_OWNER && i < op->key_count; i++) {
-        struct holding *holding = &belief_of(client, client->owner, client->keys[i])->holding;
+        struct held_lease *holding = &belief_of(client, client->owner, client->keys[i])->holding;
         if (op->kind == OP_KIND_RELEASE) {
-            holding_let_go(holding);
+            held_lease_let_go(holding);
         } else {
-            client->numbers[i] = holding_ask(holding, client->sent_ns, op->ttl_ms);
+            client->numbers[i] = held_lease_ask(holding, client->sent_ns, op->ttl_ms);
         }
         note_belief(client, client->owner, client->keys[i]);
     }
@@ -532,7 +533,7 @@ static void learn_outcome(struct sim_client *client, unsigned i, const struct pr
         sim_history_said(client->sim, &said);
     }
     if (client->request.op.kind != OP_KIND_RELEASE) {
-        struct holding_answer answer = {
+        struct held_lease_answer answer = {
             .number = client->numbers[i],
             .sent_ns = client->sent_ns,
             .waited_ms = reply->waited_ms,
@@ -541,7 +542,7 @@ static void learn_outcome(struct sim_client *client, unsigned i, const struct pr
             .position = keyed->position,
             .owner = slice_text(client->owners[client->owner]),
         };
-        holding_answered(&belief_of(client, client->owner, client->keys[i])->holding, &answer);
+        held_lease_answered(&belief_of(client, client->owner, client->keys[i])->holding, &answer);
         check_belief(client, client->keys[i], &keyed->outcome);
         note_belief(client, client->owner, client->keys[i]);
     }
@@ -555,13 +556,13 @@ static void learn_outcome(struct sim_client *client, unsigned i, const struct pr
 static void check_belief(const struct sim_client *client, unsigned key, const struct outcome *told)
 {
     const char *owner = client->owners[client->owner];
-    const struct holding *holding = &belief_of(client, client->owner, key)->holding;
+    const struct held_lease *holding = &belief_of(client, client->owner, key)->holding;
     bool definite = told->kind != OUTCOME_KIND_UNKNOWN && told->kind != OUTCOME_KIND_UNAVAILABLE;
     bool granted = told->kind == OUTCOME_KIND_GRANTED || told->kind == OUTCOME_KIND_RENEWED ||
                    told->kind == OUTCOME_KIND_REESTABLISHED;
     bool own = told->holder.owner.len > 0 && slice_equal(told->holder.owner, slice_text(owner));
     uint64_t token = granted ? told->token : own ? told->holder.token : 0;
-    if (definite && holding_until_ns(holding) != 0 && holding->token != token) {
+    if (definite && held_lease_until_ns(holding) != 0 && holding->token != token) {
         sim_fail(client->sim, "%s believes in token %llu of k%u, but was told of %llu", owner,
                  (unsigned long long)holding->token, key, (unsigned long long)token);
     }
@@ -591,11 +592,11 @@ static void learn_nothing(struct sim_client *client, enum api_error error, bool 
         if (op->key_count == 0 || op->kind == OP_KIND_RELEASE) {
             continue;
         }
-        struct holding *holding = &belief_of(client, client->owner, client->keys[i])->holding;
+        struct held_lease *holding = &belief_of(client, client->owner, client->keys[i])->holding;
         if (error == API_ERROR_UNKNOWN) {
-            holding_unknown(holding, client->numbers[i]);
+            held_lease_unknown(holding, client->numbers[i]);
         } else {
-            holding_not_done(holding, client->numbers[i]);
+            held_lease_not_done(holding, client->numbers[i]);
         }
         note_belief(client, client->owner, client->keys[i]);
     }
@@ -616,9 +617,9 @@ static void deliver(void *arg)
 static void die(struct sim_client *client)
 {
     for (unsigned at = 0; at < OWNERS_OF_CLIENT * client->sim->config.keys; at++) {
-        holding_let_go(&client->beliefs[at].holding);
+        held_lease_let_go(&client->beliefs[at].holding);
         note_belief(client, at / client->sim->config.keys, at % client->sim->config.keys);
-        holding_init(&client->beliefs[at].holding);
+        held_lease_init(&client->beliefs[at].holding);
     }
     client->life++;
     name_owners(client);
@@ -642,7 +643,7 @@ static void note_belief(struct sim_client *client, unsigned owner, unsigned key)
 {
     struct belief *belief = belief_of(client, owner, key);
     uint64_t now_ns = client->sim->clock.now_ns;
-    uint64_t local_ns = holding_until_ns(&belief->holding);
+    uint64_t local_ns = held_lease_until_ns(&belief->holding);
     uint64_t until_ns = local_ns == 0 ? 0 : sim_when_ns(client->node, local_ns);
     bool same = belief->token == belief->holding.token && belief->until_ns > now_ns;
     if (belief->token != 0 && (!same || until_ns <= now_ns)) {

@@ -50,7 +50,7 @@ void sim_glue_open(struct sim_node *sim_node)
     }
     list_init(&node->founders);
     list_init(&node->guests);
-    peers_init(&node->peers);
+    peer_table_init(&node->peers);
     node->upkeep = loop_timer_create(node->loop, on_upkeep, node);
     node->names.timer = loop_timer_create(node->loop, on_names, node);
     node_read_peers(node);
@@ -104,7 +104,7 @@ void sim_glue_close(struct sim_node *sim_node)
     struct node *node = sim_node->self;
     loop_timer_destroy(node->upkeep);
     loop_timer_destroy(node->names.timer);
-    peers_deinit(&node->peers);
+    peer_table_deinit(&node->peers);
     credentials_deinit(&node->credentials);
     tls_destroy(sim_node->tls);
     sim_node->tls = NULL;

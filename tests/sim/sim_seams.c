@@ -17,7 +17,7 @@
 #include "tests/sim/sim_twin.h"
 
 #define PORT            7420
-#define FILE_LEN_MAX    PEERS_FILE_LEN_MAX
+#define FILE_LEN_MAX    PEER_TABLE_FILE_LEN_MAX
 #define WRITE_NS_MIN    SIM_MS
 #define WRITE_NS_SPREAD (10 * SIM_MS)
 
@@ -29,7 +29,7 @@ enum file_kind {
     FILE_COUNT,
 };
 
-struct small_file {
+struct atomic_file {
     struct buf bytes;
     bool there;
     struct buf next; /* on its way to the disk; lost if the process ends before */
@@ -258,7 +258,7 @@ struct transport links_transport(struct links *links)
 
 /* --- files */
 
-static struct small_file *files_of(struct sim_node *node)
+static struct atomic_file *files_of(struct sim_node *node)
 {
     if (node->files == NULL) {
         node->files = calloc(FILE_COUNT, sizeof *node->files);
@@ -285,7 +285,7 @@ static struct sim_node *owner_of(const char *path)
     return node;
 }
 
-static struct small_file *file_at(const char *path)
+static struct atomic_file *file_at(const char *path)
 {
     static const char *const names[FILE_COUNT] = {"/peers", "/member", "/credentials"};
     const char *name = strrchr(path, '/');
@@ -311,13 +311,13 @@ void sim_seams_copy(struct sim_node *node, struct sim_node *from)
 {
     sim_seams_wipe(node);
     for (unsigned i = 0; i < FILE_COUNT; i++) {
-        const struct small_file *file = &files_of(from)[i];
+        const struct atomic_file *file = &files_of(from)[i];
         buf_append(&files_of(node)[i].bytes, file->bytes.base, file->bytes.len);
         files_of(node)[i].there = file->there;
     }
 }
 
-enum status small_file_read(const char *path, struct buf *out, bool *out_absent)
+enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent)
 {
     const char *name = strrchr(path, '/');
     if (name != NULL && strcmp(name, SIM_SEAMS_TOKEN) == 0) {
@@ -326,37 +326,37 @@ enum status small_file_read(const char *path, struct buf *out, bool *out_absent)
         buf_append(out, token.base, token.len);
         return token.len == 0 ? STATUS_IO : STATUS_OK;
     }
-    const struct small_file *file = file_at(path);
+    const struct atomic_file *file = file_at(path);
     *out_absent = !file->there;
     buf_append(out, file->bytes.base, file->bytes.len);
     return file->there ? STATUS_OK : STATUS_IO;
 }
 
-static void put(struct small_file *file, struct slice bytes)
+static void put(struct atomic_file *file, struct slice bytes)
 {
     buf_clear(&file->bytes);
     buf_append(&file->bytes, bytes.base, bytes.len);
     file->there = true;
 }
 
-int small_file_replace(const char *path, struct slice bytes)
+int atomic_file_replace(const char *path, struct slice bytes)
 {
     put(file_at(path), bytes);
     return 0;
 }
 
-struct small_file *small_file_create(struct loop *loop, const char *path,
-                                     void (*on_written)(void *ctx, int error), void *ctx)
+struct atomic_file *atomic_file_create(struct loop *loop, const char *path,
+                                       void (*on_written)(void *ctx, int error), void *ctx)
 {
     (void)loop;
-    struct small_file *file = file_at(path);
+    struct atomic_file *file = file_at(path);
     file->writes = false; /* what the last process wrote last is lost */
     file->on_written = on_written;
     file->ctx = ctx;
     return file;
 }
 
-void small_file_write(struct small_file *file, struct slice bytes)
+void atomic_file_write(struct atomic_file *file, struct slice bytes)
 {
     buf_clear(&file->next);
     buf_append(&file->next, bytes.base, bytes.len);
@@ -370,7 +370,7 @@ void small_file_write(struct small_file *file, struct slice bytes)
 
 static void on_landed(void *arg)
 {
-    struct small_file *file = arg;
+    struct atomic_file *file = arg;
     file->writes = false;
     put(file, buf_slice(&file->next));
     file->on_written(file->ctx, 0);
@@ -426,12 +426,12 @@ int uv_udp_try_send(uv_udp_t *socket, const uv_buf_t *bytes, unsigned count,
     return (int)bytes->len;
 }
 
-void own_files_add_handle(const uv_handle_t *handle)
+void close_on_fork_add_handle(const uv_handle_t *handle)
 {
     (void)handle; /* no child uses a simulated node */
 }
 
-void own_files_close_handle(uv_handle_t *handle, uv_close_cb on_closed)
+void close_on_fork_close_handle(uv_handle_t *handle, uv_close_cb on_closed)
 {
     node_of(handle->loop)->socket = NULL;
     on_closed(handle);

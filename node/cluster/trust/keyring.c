@@ -105,12 +105,12 @@ static enum status read_file(struct node *node, char *out_why, size_t why_len)
 {
     char path[NODE_PATH_LEN];
     node_path(node, FILE_NAME, path);
-    node->credentials_file = small_file_create(node->loop, path, on_written, node);
+    node->credentials_file = atomic_file_create(node->loop, path, on_written, node);
     struct buf text;
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     CHECK(buf_reserve(&text, CREDENTIALS_TEXT_LEN_MAX) != NULL); /* one copy, to be wiped */
     bool absent = false;
-    enum status st = small_file_read(path, &text, &absent);
+    enum status st = atomic_file_read(path, &text, &absent);
     int error = errno;
     if (st == STATUS_OK) {
         st = credentials_read(buf_slice(&text), &node->credentials);
@@ -190,7 +190,7 @@ bool node_save_trust_now(struct node *node)
     struct buf text;
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     credentials_write(&node->credentials, CREDENTIALS_PART_ALL, &text);
-    int error = small_file_replace(path, buf_slice(&text));
+    int error = atomic_file_replace(path, buf_slice(&text));
     credentials_wipe(&text);
     on_written(node, error);
     return error == 0;
@@ -374,7 +374,7 @@ static void save(struct node *node)
     struct buf text;
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     credentials_write(&node->credentials, CREDENTIALS_PART_ALL, &text);
-    small_file_write(node->credentials_file, buf_slice(&text));
+    atomic_file_write(node->credentials_file, buf_slice(&text));
     credentials_wipe(&text);
     node->credentials_unsaved = false;
     node->credentials_kept = false; /* until on_written() */
@@ -432,10 +432,10 @@ static uint64_t on_time(void *ctx)
 /* Seconds since 1970; 0: not known. */
 static uint64_t time_s(const struct node *node)
 {
-    uint64_t clocks_s[COMMON_TIME_CLOCKS_MAX] = {node_wall_s()};
+    uint64_t clocks_s[MAJORITY_CLOCK_CLOCKS_MAX] = {node_wall_s()};
     uint64_t up_s = loop_now_ns(node->loop) / NS_PER_S;
     unsigned count = 1;
-    for (uint32_t i = 0; i < node->peers.count && count < COMMON_TIME_CLOCKS_MAX; i++) {
+    for (uint32_t i = 0; i < node->peers.count && count < MAJORITY_CLOCK_CLOCKS_MAX; i++) {
         if (node->peers.items[i].wall_at_0_s != 0) {
             clocks_s[count++] = node->peers.items[i].wall_at_0_s + up_s;
         }
@@ -443,7 +443,7 @@ static uint64_t time_s(const struct node *node)
     bool fresh = loop_now_ns(node->loop) - node->start_ns < ALONE_NS;
     bool never_set = node_wall_known_s() == 0;
     bool doubtful = never_set || (fresh && !is_valid(node, clocks_s[0]));
-    return count == 1 && doubtful ? 0 : common_time_s(clocks_s, count);
+    return count == 1 && doubtful ? 0 : majority_clock_s(clocks_s, count);
 }
 
 bool node_knows_time(const struct node *node)
@@ -457,7 +457,7 @@ static void watch_clock(struct node *node)
     uint64_t at_0_s = sub_or_zero_u64(node_wall_s(), loop_now_ns(node->loop) / NS_PER_S);
     uint64_t before_s = node->wall_at_0_s;
     uint64_t by_s = at_0_s > before_s ? at_0_s - before_s : before_s - at_0_s;
-    node->wall_jumped = before_s != 0 && by_s > COMMON_TIME_SKEW_S;
+    node->wall_jumped = before_s != 0 && by_s > MAJORITY_CLOCK_SKEW_S;
     node->wall_at_0_s = at_0_s;
     if (node->wall_jumped) {
         LOG_EVENT(node->log, LOG_LEVEL_WARN, "wall_clock_jumped", log_u64("by_s", by_s));

@@ -7,11 +7,11 @@
 
 #include <stdint.h>
 
-#define COMMON_TIME_CLOCKS_MAX 64u
-#define COMMON_TIME_SKEW_S     300u /* so far apart clocks still agree */
+#define MAJORITY_CLOCK_CLOCKS_MAX 64u
+#define MAJORITY_CLOCK_SKEW_S     300u /* so far apart clocks still agree */
 
 /* The first of these clocks, in seconds since 1970, that more than half of them agree with, itself
  * included; 0: there is none. */
-uint64_t common_time_s(const uint64_t *clocks_s, unsigned count);
+uint64_t majority_clock_s(const uint64_t *clocks_s, unsigned count);
 
 #endif

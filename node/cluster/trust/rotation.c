@@ -193,7 +193,7 @@ static bool all_have(const struct node *node, const struct replica_view *view, b
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(node->replica, members);
     for (unsigned i = 0; i < count; i++) {
-        const struct peer *peer = peers_find(&node->peers, members[i].id);
+        const struct peer *peer = peer_table_find(&node->peers, members[i].id);
         bool has = members[i].id == view->node_id ? node->trust_settled == version
                                                   : peer != NULL && peer->trust_version == version;
         if (!has && (absent_too || members[i].id == view->node_id ||

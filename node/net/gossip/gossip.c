@@ -104,7 +104,7 @@ static enum status open_socket(struct gossip *gossip, const char *listen, char *
         (void)snprintf(out_why, GOSSIP_WHY_LEN, "%.80s, UDP: %s", listen, uv_strerror(code));
         return code == UV_EADDRINUSE ? STATUS_IN_USE : STATUS_IO;
     }
-    own_files_add_handle((const uv_handle_t *)&gossip->socket);
+    close_on_fork_add_handle((const uv_handle_t *)&gossip->socket);
     return STATUS_OK;
 }
 
@@ -162,7 +162,7 @@ void gossip_close(struct gossip *gossip, void (*cb)(void *ctx), void *ctx)
     gossip->on_closed = cb;
     gossip->closed_ctx = ctx;
     loop_timer_destroy(gossip->timer);
-    own_files_close_handle((uv_handle_t *)&gossip->socket, on_socket_closed);
+    close_on_fork_close_handle((uv_handle_t *)&gossip->socket, on_socket_closed);
 }
 
 /* --- packets ---------------------------------------------------------------------------------- */

@@ -79,7 +79,7 @@ enum status links_bind_server(struct links *links, const struct address *address
         return refuse_open(out_why, st == UV_EADDRINUSE ? STATUS_IN_USE : STATUS_IO, text,
                            uv_strerror(st));
     }
-    own_files_add_handle((const uv_handle_t *)&links->server);
+    close_on_fork_add_handle((const uv_handle_t *)&links->server);
     /* The port that the system chose, where any was fine. */
     struct address known;
     if (address_parse(slice_text(links->address), &known) == STATUS_OK && known.port == 0) {

@@ -332,7 +332,7 @@ void links_close(struct links *links, void (*cb)(void *ctx), void *ctx)
         link_close(CONTAINER_OF(link, struct link, link), false);
     }
     CHECK(links->server_open);
-    own_files_close_handle((uv_handle_t *)&links->server, on_server_closed);
+    close_on_fork_close_handle((uv_handle_t *)&links->server, on_server_closed);
 }
 
 void link_move(struct link *link, enum link_state state)

@@ -5,11 +5,11 @@
 #include "client/lease/lease_set.h"
 
 /* A batch that is gathered in one go; returns how many are in it. */
-static inline unsigned gather_due(struct keeping *keeping, uint64_t now_ns, struct kept **out_kept,
-                                  unsigned kept_max, bool *out_reestablish)
+static inline unsigned gather_due(struct lease_set *keeping, uint64_t now_ns,
+                                  struct kept **out_kept, unsigned kept_max, bool *out_reestablish)
 {
-    struct keeping_batch batch = {.kept = out_kept};
-    unsigned count = keeping_due(keeping, now_ns, kept_max, &batch);
+    struct lease_set_batch batch = {.kept = out_kept};
+    unsigned count = lease_set_due(keeping, now_ns, kept_max, &batch);
     *out_reestablish = batch.reestablish;
     return count;
 }

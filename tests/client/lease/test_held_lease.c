@@ -17,10 +17,10 @@
 static uint64_t last_index;
 
 /* Answers `number`, which was sent at `sent_ns`, at the next place of the log. */
-static void answer_at(struct holding *holding, uint64_t number, uint64_t sent_ns,
+static void answer_at(struct held_lease *holding, uint64_t number, uint64_t sent_ns,
                       const struct outcome *outcome, uint64_t index)
 {
-    struct holding_answer answer = {
+    struct held_lease_answer answer = {
         .number = number,
         .sent_ns = sent_ns,
         .ttl_ms = TTL_MS,
@@ -28,11 +28,11 @@ static void answer_at(struct holding *holding, uint64_t number, uint64_t sent_ns
         .position = {.index = index},
         .owner = slice_text("me"),
     };
-    holding_answered(holding, &answer);
+    held_lease_answered(holding, &answer);
     last_index = index > last_index ? index : last_index;
 }
 
-static void answer(struct holding *holding, uint64_t number, uint64_t sent_ns,
+static void answer(struct held_lease *holding, uint64_t number, uint64_t sent_ns,
                    const struct outcome *outcome)
 {
     answer_at(holding, number, sent_ns, outcome, last_index + 1);
@@ -42,15 +42,15 @@ static const struct outcome granted_5 = {.kind = OUTCOME_KIND_GRANTED, .token = 
 static const struct outcome renewed_5 = {.kind = OUTCOME_KIND_RENEWED, .token = 5};
 
 /* Held with token 5 since second 1. */
-static struct holding held(void)
+static struct held_lease held(void)
 {
-    struct holding holding;
-    holding_init(&holding);
+    struct held_lease holding;
+    held_lease_init(&holding);
     last_index = 0;
-    answer(&holding, holding_ask(&holding, S(1), TTL_MS), S(1), &granted_5);
-    enum holding_state state;
-    assert_true(holding_news(&holding, S(1), &state));
-    assert_int_equal(state, HOLDING_STATE_SAFE);
+    answer(&holding, held_lease_ask(&holding, S(1), TTL_MS), S(1), &granted_5);
+    enum held_lease_state state;
+    assert_true(held_lease_news(&holding, S(1), &state));
+    assert_int_equal(state, HELD_LEASE_STATE_SAFE);
     return holding;
 }
 
@@ -63,114 +63,114 @@ static struct outcome refusal(enum outcome_kind kind, const char *owner, uint64_
     return outcome;
 }
 
-static void test_holding__counts_from_before_it_asked_and_ends_early_T12(void **state)
+static void test_held_lease__counts_from_before_it_asked_and_ends_early_T12(void **state)
 {
     (void)state;
-    struct holding holding = held();
-    assert_true(holding_believes(&holding, S(1) + HELD_NS - 1));
-    assert_false(holding_believes(&holding, S(1) + HELD_NS));
-    enum holding_state now;
-    assert_false(holding_news(&holding, S(1) + HELD_NS - 1, &now));
-    assert_true(holding_news(&holding, S(1) + HELD_NS, &now));
-    assert_int_equal(now, HOLDING_STATE_LOST);
-    assert_false(holding_news(&holding, S(100), &now));
+    struct held_lease holding = held();
+    assert_true(held_lease_believes(&holding, S(1) + HELD_NS - 1));
+    assert_false(held_lease_believes(&holding, S(1) + HELD_NS));
+    enum held_lease_state now;
+    assert_false(held_lease_news(&holding, S(1) + HELD_NS - 1, &now));
+    assert_true(held_lease_news(&holding, S(1) + HELD_NS, &now));
+    assert_int_equal(now, HELD_LEASE_STATE_LOST);
+    assert_false(held_lease_news(&holding, S(100), &now));
 }
 
-static void test_holding__nothing_is_believed_before_an_answer(void **state)
+static void test_held_lease__nothing_is_believed_before_an_answer(void **state)
 {
     (void)state;
-    struct holding holding;
-    holding_init(&holding);
-    uint64_t number = holding_ask(&holding, S(1), TTL_MS);
-    assert_false(holding_believes(&holding, S(1)));
-    holding_unknown(&holding, number);
-    assert_false(holding_believes(&holding, S(1)));
-    assert_true(holding_renew_ns(&holding, S(1)) == UINT64_MAX);
+    struct held_lease holding;
+    held_lease_init(&holding);
+    uint64_t number = held_lease_ask(&holding, S(1), TTL_MS);
+    assert_false(held_lease_believes(&holding, S(1)));
+    held_lease_unknown(&holding, number);
+    assert_false(held_lease_believes(&holding, S(1)));
+    assert_true(held_lease_renew_ns(&holding, S(1)) == UINT64_MAX);
 }
 
-static void test_holding__the_higher_position_counts_whatever_came_first(void **state)
+static void test_held_lease__the_higher_position_counts_whatever_came_first(void **state)
 {
     (void)state;
-    struct holding holding = held();
-    uint64_t first = holding_ask(&holding, S(2), TTL_MS);
-    uint64_t second = holding_ask(&holding, S(3), TTL_MS);
+    struct held_lease holding = held();
+    uint64_t first = held_lease_ask(&holding, S(2), TTL_MS);
+    uint64_t second = held_lease_ask(&holding, S(3), TTL_MS);
     answer_at(&holding, second, S(3), &renewed_5, 12);
     answer_at(&holding, first, S(2), &renewed_5, 11);
-    assert_true(holding_until_ns(&holding) == S(3) + HELD_NS);
+    assert_true(held_lease_until_ns(&holding) == S(3) + HELD_NS);
 
     /* A peer took it at 14, we renewed at 13: told in the other order. */
-    uint64_t renewal = holding_ask(&holding, S(4), TTL_MS);
-    uint64_t claim = holding_ask(&holding, S(4), TTL_MS);
+    uint64_t renewal = held_lease_ask(&holding, S(4), TTL_MS);
+    uint64_t claim = held_lease_ask(&holding, S(4), TTL_MS);
     struct outcome lost = refusal(OUTCOME_KIND_HELD, "peer", 9);
     answer_at(&holding, claim, S(4), &lost, 14);
     answer_at(&holding, renewal, S(4), &renewed_5, 13);
-    assert_false(holding_believes(&holding, S(5)));
+    assert_false(held_lease_believes(&holding, S(5)));
 }
 
 /* A restore, a recovery and a new cluster begin the log at a lower index. */
-static void test_holding__what_is_asked_later_counts_in_a_log_that_began_anew(void **state)
+static void test_held_lease__what_is_asked_later_counts_in_a_log_that_began_anew(void **state)
 {
     (void)state;
-    struct holding holding = held();
-    answer_at(&holding, holding_ask(&holding, S(2), TTL_MS), S(2), &renewed_5, 5000);
-    uint64_t earlier = holding_ask(&holding, S(3), TTL_MS);
-    answer_at(&holding, holding_ask(&holding, S(4), TTL_MS), S(4), &renewed_5, 11);
+    struct held_lease holding = held();
+    answer_at(&holding, held_lease_ask(&holding, S(2), TTL_MS), S(2), &renewed_5, 5000);
+    uint64_t earlier = held_lease_ask(&holding, S(3), TTL_MS);
+    answer_at(&holding, held_lease_ask(&holding, S(4), TTL_MS), S(4), &renewed_5, 11);
     /* There the order is settled by the position again. */
     answer_at(&holding, earlier, S(3), &renewed_5, 10);
-    assert_true(holding_until_ns(&holding) == S(4) + HELD_NS);
+    assert_true(held_lease_until_ns(&holding) == S(4) + HELD_NS);
 
     struct outcome lost = refusal(OUTCOME_KIND_LOST, "peer", 900);
-    answer_at(&holding, holding_ask(&holding, S(5), TTL_MS), S(5), &lost, 3);
-    assert_false(holding_believes(&holding, S(5)));
+    answer_at(&holding, held_lease_ask(&holding, S(5), TTL_MS), S(5), &lost, 3);
+    assert_false(held_lease_believes(&holding, S(5)));
     assert_true(holding.is_final);
 }
 
-static void test_holding__an_open_write_may_have_shortened_it(void **state)
+static void test_held_lease__an_open_write_may_have_shortened_it(void **state)
 {
     (void)state;
-    struct holding holding = held();
-    uint64_t number = holding_ask(&holding, S(2), 1000);
-    assert_true(holding_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
-    holding_not_done(&holding, number);
-    assert_true(holding_until_ns(&holding) == S(1) + HELD_NS);
+    struct held_lease holding = held();
+    uint64_t number = held_lease_ask(&holding, S(2), 1000);
+    assert_true(held_lease_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
+    held_lease_not_done(&holding, number);
+    assert_true(held_lease_until_ns(&holding) == S(1) + HELD_NS);
 
-    number = holding_ask(&holding, S(2), 1000);
-    holding_unknown(&holding, number);
-    assert_true(holding_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
+    number = held_lease_ask(&holding, S(2), 1000);
+    held_lease_unknown(&holding, number);
+    assert_true(held_lease_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
     /* Whatever is answered that was sent after it has seen it. */
-    answer(&holding, holding_ask(&holding, S(2) + 1, TTL_MS), S(2) + 1, &renewed_5);
-    assert_true(holding_until_ns(&holding) == S(2) + 1 + HELD_NS);
+    answer(&holding, held_lease_ask(&holding, S(2) + 1, TTL_MS), S(2) + 1, &renewed_5);
+    assert_true(held_lease_until_ns(&holding) == S(2) + 1 + HELD_NS);
 }
 
-static void test_holding__what_was_asked_before_a_write_failed_has_not_seen_it(void **state)
+static void test_held_lease__what_was_asked_before_a_write_failed_has_not_seen_it(void **state)
 {
     (void)state;
-    struct holding holding = held();
-    uint64_t heartbeat = holding_ask(&holding, S(2), 1000);
-    uint64_t renewal = holding_ask(&holding, S(2), TTL_MS);
-    holding_unknown(&holding, heartbeat);
+    struct held_lease holding = held();
+    uint64_t heartbeat = held_lease_ask(&holding, S(2), 1000);
+    uint64_t renewal = held_lease_ask(&holding, S(2), TTL_MS);
+    held_lease_unknown(&holding, heartbeat);
     answer(&holding, renewal, S(2), &renewed_5);
-    assert_true(holding_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
-    answer(&holding, holding_ask(&holding, S(2), TTL_MS), S(2), &renewed_5);
-    assert_true(holding_until_ns(&holding) == S(2) + HELD_NS);
+    assert_true(held_lease_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
+    answer(&holding, held_lease_ask(&holding, S(2), TTL_MS), S(2), &renewed_5);
+    assert_true(held_lease_until_ns(&holding) == S(2) + HELD_NS);
 }
 
-static void test_holding__many_open_writes_are_taken_together(void **state)
+static void test_held_lease__many_open_writes_are_taken_together(void **state)
 {
     (void)state;
-    struct holding holding = held();
-    uint64_t numbers[2 * HOLDING_OPEN_MAX];
-    for (unsigned i = 0; i < 2 * HOLDING_OPEN_MAX; i++) {
-        numbers[i] = holding_ask(&holding, S(2) + i, i == 0 ? 1000 : 2000);
+    struct held_lease holding = held();
+    uint64_t numbers[2 * HELD_LEASE_OPEN_MAX];
+    for (unsigned i = 0; i < 2 * HELD_LEASE_OPEN_MAX; i++) {
+        numbers[i] = held_lease_ask(&holding, S(2) + i, i == 0 ? 1000 : 2000);
     }
-    assert_true(holding_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
-    for (unsigned i = 0; i < 2 * HOLDING_OPEN_MAX; i++) {
-        holding_not_done(&holding, numbers[i]);
+    assert_true(held_lease_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
+    for (unsigned i = 0; i < 2 * HELD_LEASE_OPEN_MAX; i++) {
+        held_lease_not_done(&holding, numbers[i]);
     }
-    assert_true(holding_until_ns(&holding) == S(1) + HELD_NS);
+    assert_true(held_lease_until_ns(&holding) == S(1) + HELD_NS);
 }
 
-static void test_holding__verdicts_end_it_for_good(void **state)
+static void test_held_lease__verdicts_end_it_for_good(void **state)
 {
     (void)state;
     struct outcome verdicts[] = {
@@ -179,165 +179,165 @@ static void test_holding__verdicts_end_it_for_good(void **state)
         refusal(OUTCOME_KIND_GRACE, NULL, 0),
     };
     for (size_t i = 0; i < sizeof verdicts / sizeof verdicts[0]; i++) {
-        struct holding holding = held();
-        answer(&holding, holding_ask(&holding, S(2), TTL_MS), S(2), &verdicts[i]);
-        enum holding_state now;
-        assert_true(holding_news(&holding, S(2), &now));
-        assert_int_equal(now, HOLDING_STATE_LOST);
-        assert_true(holding_renew_ns(&holding, S(2)) == UINT64_MAX);
-        answer(&holding, holding_ask(&holding, S(3), TTL_MS), S(3), &renewed_5);
-        assert_false(holding_news(&holding, S(3), &now));
+        struct held_lease holding = held();
+        answer(&holding, held_lease_ask(&holding, S(2), TTL_MS), S(2), &verdicts[i]);
+        enum held_lease_state now;
+        assert_true(held_lease_news(&holding, S(2), &now));
+        assert_int_equal(now, HELD_LEASE_STATE_LOST);
+        assert_true(held_lease_renew_ns(&holding, S(2)) == UINT64_MAX);
+        answer(&holding, held_lease_ask(&holding, S(3), TTL_MS), S(3), &renewed_5);
+        assert_false(held_lease_news(&holding, S(3), &now));
     }
 }
 
-static void test_holding__a_refusal_that_names_this_lease_leaves_it_D5(void **state)
+static void test_held_lease__a_refusal_that_names_this_lease_leaves_it_D5(void **state)
 {
     (void)state;
-    struct holding holding = held();
+    struct held_lease holding = held();
     struct outcome own = refusal(OUTCOME_KIND_TEARDOWN, "me", 5);
     own.holder.ms_left = TTL_MS - 1000;
-    answer(&holding, holding_ask(&holding, S(2), TTL_MS), S(2), &own);
-    assert_true(holding_until_ns(&holding) == S(1) + HELD_NS);
+    answer(&holding, held_lease_ask(&holding, S(2), TTL_MS), S(2), &own);
+    assert_true(held_lease_until_ns(&holding) == S(1) + HELD_NS);
 }
 
-static void test_holding__a_refusal_tells_what_an_unknown_write_has_left(void **state)
+static void test_held_lease__a_refusal_tells_what_an_unknown_write_has_left(void **state)
 {
     (void)state;
-    struct holding holding = held();
+    struct held_lease holding = held();
     /* A heartbeat with a short TTL was done, and nobody heard so. */
-    holding_unknown(&holding, holding_ask(&holding, S(2), 1000));
+    held_lease_unknown(&holding, held_lease_ask(&holding, S(2), 1000));
     struct outcome own = refusal(OUTCOME_KIND_LOST, "me", 5);
     own.holder.ms_left = 500;
-    answer(&holding, holding_ask(&holding, S(2) + 1, TTL_MS), S(2) + 1, &own);
-    assert_true(holding_until_ns(&holding) == S(2) + 1 + 495 * NS_PER_MS);
+    answer(&holding, held_lease_ask(&holding, S(2) + 1, TTL_MS), S(2) + 1, &own);
+    assert_true(held_lease_until_ns(&holding) == S(2) + 1 + 495 * NS_PER_MS);
 }
 
-static void test_holding__after_the_deadline_only_the_same_token_brings_it_back(void **state)
+static void test_held_lease__after_the_deadline_only_the_same_token_brings_it_back(void **state)
 {
     (void)state;
-    enum holding_state now;
-    struct holding holding = held();
-    assert_true(holding_news(&holding, S(20), &now));
-    answer(&holding, holding_ask(&holding, S(20), TTL_MS), S(20), &renewed_5);
-    assert_true(holding_news(&holding, S(20), &now));
-    assert_int_equal(now, HOLDING_STATE_SAFE);
+    enum held_lease_state now;
+    struct held_lease holding = held();
+    assert_true(held_lease_news(&holding, S(20), &now));
+    answer(&holding, held_lease_ask(&holding, S(20), TTL_MS), S(20), &renewed_5);
+    assert_true(held_lease_news(&holding, S(20), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_SAFE);
 
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
-    assert_true(holding_news(&holding, S(40), &now));
-    answer(&holding, holding_ask(&holding, S(40), TTL_MS), S(40), &again);
-    assert_false(holding_news(&holding, S(40), &now));
-    assert_false(holding_believes(&holding, S(40)));
+    assert_true(held_lease_news(&holding, S(40), &now));
+    answer(&holding, held_lease_ask(&holding, S(40), TTL_MS), S(40), &again);
+    assert_false(held_lease_news(&holding, S(40), &now));
+    assert_false(held_lease_believes(&holding, S(40)));
 }
 
-static void test_holding__a_loss_is_told_though_it_is_over(void **state)
+static void test_held_lease__a_loss_is_told_though_it_is_over(void **state)
 {
     (void)state;
-    enum holding_state now;
-    struct holding holding = held();
-    holding_expire(&holding, S(1) + HELD_NS);
-    answer(&holding, holding_ask(&holding, S(20), TTL_MS), S(20), &renewed_5);
-    assert_true(holding_news(&holding, S(20), &now));
-    assert_int_equal(now, HOLDING_STATE_LOST);
+    enum held_lease_state now;
+    struct held_lease holding = held();
+    held_lease_expire(&holding, S(1) + HELD_NS);
+    answer(&holding, held_lease_ask(&holding, S(20), TTL_MS), S(20), &renewed_5);
+    assert_true(held_lease_news(&holding, S(20), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_LOST);
     assert_int_equal(holding.told_token, 5);
-    assert_true(holding_news(&holding, S(20), &now));
-    assert_int_equal(now, HOLDING_STATE_SAFE);
-    assert_false(holding_news(&holding, S(20), &now));
+    assert_true(held_lease_news(&holding, S(20), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_SAFE);
+    assert_false(held_lease_news(&holding, S(20), &now));
 }
 
 /* Whoever is granted it hears so; a peer took it, as another acquire has heard. */
-static void test_holding__a_grant_that_is_over_when_it_is_heard_of_is_lost(void **state)
+static void test_held_lease__a_grant_that_is_over_when_it_is_heard_of_is_lost(void **state)
 {
     (void)state;
-    struct holding holding;
-    holding_init(&holding);
-    uint64_t first = holding_ask(&holding, S(1), TTL_MS);
-    uint64_t second = holding_ask(&holding, S(1), TTL_MS);
+    struct held_lease holding;
+    held_lease_init(&holding);
+    uint64_t first = held_lease_ask(&holding, S(1), TTL_MS);
+    uint64_t second = held_lease_ask(&holding, S(1), TTL_MS);
     const struct outcome held_by_peer = refusal(OUTCOME_KIND_HELD, "peer", 6);
     answer_at(&holding, second, S(1), &held_by_peer, 11);
-    assert_false(holding_has_news(&holding));
+    assert_false(held_lease_has_news(&holding));
     answer_at(&holding, first, S(1), &granted_5, 10);
-    enum holding_state now;
-    assert_true(holding_news(&holding, S(1), &now));
-    assert_int_equal(now, HOLDING_STATE_LOST);
+    enum held_lease_state now;
+    assert_true(held_lease_news(&holding, S(1), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_LOST);
     assert_int_equal(holding.told_token, 5);
     assert_true(holding.is_final);
 }
 
 /* Though nobody was told of that, for the process stood still. */
-static void test_holding__a_loss_is_told_behind_another_and_a_grant(void **state)
+static void test_held_lease__a_loss_is_told_behind_another_and_a_grant(void **state)
 {
     (void)state;
     static const struct outcome granted_8 = {.kind = OUTCOME_KIND_GRANTED, .token = 8};
     static const struct outcome renewed_8 = {.kind = OUTCOME_KIND_RENEWED, .token = 8};
-    struct holding holding = held();
-    enum holding_state now;
-    assert_true(holding_news(&holding, S(20), &now));
-    assert_int_equal(now, HOLDING_STATE_LOST);
-    answer(&holding, holding_ask(&holding, S(20), TTL_MS), S(20), &granted_8);
-    holding_expire(&holding, S(30));
-    answer(&holding, holding_ask(&holding, S(30), TTL_MS), S(30), &renewed_8);
-    assert_true(holding_news(&holding, S(30), &now));
-    assert_int_equal(now, HOLDING_STATE_LOST);
-    assert_true(holding_news(&holding, S(30), &now));
-    assert_int_equal(now, HOLDING_STATE_SAFE);
+    struct held_lease holding = held();
+    enum held_lease_state now;
+    assert_true(held_lease_news(&holding, S(20), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_LOST);
+    answer(&holding, held_lease_ask(&holding, S(20), TTL_MS), S(20), &granted_8);
+    held_lease_expire(&holding, S(30));
+    answer(&holding, held_lease_ask(&holding, S(30), TTL_MS), S(30), &renewed_8);
+    assert_true(held_lease_news(&holding, S(30), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_LOST);
+    assert_true(held_lease_news(&holding, S(30), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_SAFE);
 }
 
 /* Likewise, where that grant was an older one than what is held. */
-static void test_holding__a_loss_is_told_behind_a_grant_that_was_overtaken(void **state)
+static void test_held_lease__a_loss_is_told_behind_a_grant_that_was_overtaken(void **state)
 {
     (void)state;
     static const struct outcome granted_4 = {.kind = OUTCOME_KIND_GRANTED, .token = 4};
-    struct holding holding = held();
-    enum holding_state now;
-    uint64_t older = holding_ask(&holding, S(2), TTL_MS);
-    assert_true(holding_news(&holding, S(20), &now));
-    answer(&holding, holding_ask(&holding, S(20), TTL_MS), S(20), &renewed_5);
+    struct held_lease holding = held();
+    enum held_lease_state now;
+    uint64_t older = held_lease_ask(&holding, S(2), TTL_MS);
+    assert_true(held_lease_news(&holding, S(20), &now));
+    answer(&holding, held_lease_ask(&holding, S(20), TTL_MS), S(20), &renewed_5);
     answer_at(&holding, older, S(2), &granted_4, 0);
-    holding_expire(&holding, S(30));
-    answer(&holding, holding_ask(&holding, S(30), TTL_MS), S(30), &renewed_5);
-    assert_true(holding_news(&holding, S(30), &now));
-    assert_int_equal(now, HOLDING_STATE_LOST);
+    held_lease_expire(&holding, S(30));
+    answer(&holding, held_lease_ask(&holding, S(30), TTL_MS), S(30), &renewed_5);
+    assert_true(held_lease_news(&holding, S(30), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_LOST);
 }
 
-static void test_holding__a_failed_renewal_is_jeopardy_D14(void **state)
+static void test_held_lease__a_failed_renewal_is_jeopardy_D14(void **state)
 {
     (void)state;
-    enum holding_state now;
-    struct holding holding = held();
-    holding_unknown(&holding, holding_ask(&holding, S(2), TTL_MS));
-    assert_true(holding_news(&holding, S(2), &now));
-    assert_int_equal(now, HOLDING_STATE_JEOPARDY);
-    assert_true(holding_believes(&holding, S(2)));
-    answer(&holding, holding_ask(&holding, S(3), TTL_MS), S(3), &renewed_5);
-    assert_true(holding_news(&holding, S(3), &now));
-    assert_int_equal(now, HOLDING_STATE_SAFE);
+    enum held_lease_state now;
+    struct held_lease holding = held();
+    held_lease_unknown(&holding, held_lease_ask(&holding, S(2), TTL_MS));
+    assert_true(held_lease_news(&holding, S(2), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_JEOPARDY);
+    assert_true(held_lease_believes(&holding, S(2)));
+    answer(&holding, held_lease_ask(&holding, S(3), TTL_MS), S(3), &renewed_5);
+    assert_true(held_lease_news(&holding, S(3), &now));
+    assert_int_equal(now, HELD_LEASE_STATE_SAFE);
 }
 
-static void test_holding__what_was_let_go_does_not_come_back_D12(void **state)
+static void test_held_lease__what_was_let_go_does_not_come_back_D12(void **state)
 {
     (void)state;
-    struct holding holding = held();
-    uint64_t renewal = holding_ask(&holding, S(2), TTL_MS);
-    holding_let_go(&holding);
-    assert_false(holding_believes(&holding, S(2)));
+    struct held_lease holding = held();
+    uint64_t renewal = held_lease_ask(&holding, S(2), TTL_MS);
+    held_lease_let_go(&holding);
+    assert_false(held_lease_believes(&holding, S(2)));
     answer(&holding, renewal, S(2), &renewed_5);
-    assert_false(holding_believes(&holding, S(2)));
+    assert_false(held_lease_believes(&holding, S(2)));
     static const struct outcome anew = {.kind = OUTCOME_KIND_GRANTED, .token = 9};
-    answer(&holding, holding_ask(&holding, S(3), TTL_MS), S(3), &anew);
-    assert_true(holding_believes(&holding, S(3)));
+    answer(&holding, held_lease_ask(&holding, S(3), TTL_MS), S(3), &anew);
+    assert_true(held_lease_believes(&holding, S(3)));
 }
 
 /* However late its answer comes, it is not believed in any longer for that. */
-static void test_holding__a_grant_that_waited_counts_from_its_submission_C4(void **state)
+static void test_held_lease__a_grant_that_waited_counts_from_its_submission_C4(void **state)
 {
     (void)state;
     const uint64_t delays_ns[] = {0, HELD_NS / 5, HELD_NS - 1, HELD_NS, 2 * HELD_NS};
     for (unsigned i = 0; i < sizeof delays_ns / sizeof delays_ns[0]; i++) {
-        enum holding_state now;
-        struct holding holding;
-        holding_init(&holding);
-        struct holding_answer waited = {
-            .number = holding_ask(&holding, S(1), TTL_MS),
+        enum held_lease_state now;
+        struct held_lease holding;
+        held_lease_init(&holding);
+        struct held_lease_answer waited = {
+            .number = held_lease_ask(&holding, S(1), TTL_MS),
             .sent_ns = S(1),
             .waited_ms = 30000,
             .ttl_ms = TTL_MS,
@@ -345,51 +345,52 @@ static void test_holding__a_grant_that_waited_counts_from_its_submission_C4(void
             .position = {.index = 1},
             .owner = slice_text("me"),
         };
-        holding_answered(&holding, &waited);
-        assert_true(holding_until_ns(&holding) == S(31) + HELD_NS);
+        held_lease_answered(&holding, &waited);
+        assert_true(held_lease_until_ns(&holding) == S(31) + HELD_NS);
         uint64_t now_ns = S(31) + delays_ns[i];
-        assert_int_equal(holding_believes(&holding, now_ns), delays_ns[i] < HELD_NS);
-        assert_true(holding_news(&holding, now_ns, &now));
-        assert_int_equal(now, delays_ns[i] < HELD_NS ? HOLDING_STATE_SAFE : HOLDING_STATE_LOST);
+        assert_int_equal(held_lease_believes(&holding, now_ns), delays_ns[i] < HELD_NS);
+        assert_true(held_lease_news(&holding, now_ns, &now));
+        assert_int_equal(now,
+                         delays_ns[i] < HELD_NS ? HELD_LEASE_STATE_SAFE : HELD_LEASE_STATE_LOST);
     }
 }
 
-static void test_holding__renewals_keep_their_schedule(void **state)
+static void test_held_lease__renewals_keep_their_schedule(void **state)
 {
     (void)state;
-    struct holding holding = held();
+    struct held_lease holding = held();
     uint64_t period_ns = ms_to_ns(TTL_MS) / 3;
     uint64_t due_ns = S(1) + period_ns;
-    assert_true(holding_renew_ns(&holding, S(1)) == due_ns);
+    assert_true(held_lease_renew_ns(&holding, S(1)) == due_ns);
     /* It leaves a little late: the next one does not. */
-    answer(&holding, holding_ask(&holding, due_ns + 7, TTL_MS), due_ns + 7, &renewed_5);
-    assert_true(holding_renew_ns(&holding, due_ns + 7) == S(1) + 2 * period_ns);
+    answer(&holding, held_lease_ask(&holding, due_ns + 7, TTL_MS), due_ns + 7, &renewed_5);
+    assert_true(held_lease_renew_ns(&holding, due_ns + 7) == S(1) + 2 * period_ns);
     /* Behind a pause it is the next one that can be kept. */
-    assert_true(holding_renew_ns(&holding, S(1) + 4 * period_ns) == S(1) + 5 * period_ns);
+    assert_true(held_lease_renew_ns(&holding, S(1) + 4 * period_ns) == S(1) + 5 * period_ns);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_holding__counts_from_before_it_asked_and_ends_early_T12),
-        cmocka_unit_test(test_holding__nothing_is_believed_before_an_answer),
-        cmocka_unit_test(test_holding__the_higher_position_counts_whatever_came_first),
-        cmocka_unit_test(test_holding__what_is_asked_later_counts_in_a_log_that_began_anew),
-        cmocka_unit_test(test_holding__an_open_write_may_have_shortened_it),
-        cmocka_unit_test(test_holding__what_was_asked_before_a_write_failed_has_not_seen_it),
-        cmocka_unit_test(test_holding__many_open_writes_are_taken_together),
-        cmocka_unit_test(test_holding__verdicts_end_it_for_good),
-        cmocka_unit_test(test_holding__a_refusal_that_names_this_lease_leaves_it_D5),
-        cmocka_unit_test(test_holding__a_refusal_tells_what_an_unknown_write_has_left),
-        cmocka_unit_test(test_holding__after_the_deadline_only_the_same_token_brings_it_back),
-        cmocka_unit_test(test_holding__a_loss_is_told_though_it_is_over),
-        cmocka_unit_test(test_holding__a_grant_that_is_over_when_it_is_heard_of_is_lost),
-        cmocka_unit_test(test_holding__a_loss_is_told_behind_another_and_a_grant),
-        cmocka_unit_test(test_holding__a_loss_is_told_behind_a_grant_that_was_overtaken),
-        cmocka_unit_test(test_holding__a_failed_renewal_is_jeopardy_D14),
-        cmocka_unit_test(test_holding__what_was_let_go_does_not_come_back_D12),
-        cmocka_unit_test(test_holding__a_grant_that_waited_counts_from_its_submission_C4),
-        cmocka_unit_test(test_holding__renewals_keep_their_schedule),
+        cmocka_unit_test(test_held_lease__counts_from_before_it_asked_and_ends_early_T12),
+        cmocka_unit_test(test_held_lease__nothing_is_believed_before_an_answer),
+        cmocka_unit_test(test_held_lease__the_higher_position_counts_whatever_came_first),
+        cmocka_unit_test(test_held_lease__what_is_asked_later_counts_in_a_log_that_began_anew),
+        cmocka_unit_test(test_held_lease__an_open_write_may_have_shortened_it),
+        cmocka_unit_test(test_held_lease__what_was_asked_before_a_write_failed_has_not_seen_it),
+        cmocka_unit_test(test_held_lease__many_open_writes_are_taken_together),
+        cmocka_unit_test(test_held_lease__verdicts_end_it_for_good),
+        cmocka_unit_test(test_held_lease__a_refusal_that_names_this_lease_leaves_it_D5),
+        cmocka_unit_test(test_held_lease__a_refusal_tells_what_an_unknown_write_has_left),
+        cmocka_unit_test(test_held_lease__after_the_deadline_only_the_same_token_brings_it_back),
+        cmocka_unit_test(test_held_lease__a_loss_is_told_though_it_is_over),
+        cmocka_unit_test(test_held_lease__a_grant_that_is_over_when_it_is_heard_of_is_lost),
+        cmocka_unit_test(test_held_lease__a_loss_is_told_behind_another_and_a_grant),
+        cmocka_unit_test(test_held_lease__a_loss_is_told_behind_a_grant_that_was_overtaken),
+        cmocka_unit_test(test_held_lease__a_failed_renewal_is_jeopardy_D14),
+        cmocka_unit_test(test_held_lease__what_was_let_go_does_not_come_back_D12),
+        cmocka_unit_test(test_held_lease__a_grant_that_waited_counts_from_its_submission_C4),
+        cmocka_unit_test(test_held_lease__renewals_keep_their_schedule),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -15,33 +15,33 @@
 
 static const struct outcome renewed_5 = {.kind = OUTCOME_KIND_RENEWED, .token = 5};
 
-static struct holding_answer answer_of(uint64_t number, uint64_t sent_ns,
-                                       const struct outcome *outcome, uint64_t index)
+static struct held_lease_answer answer_of(uint64_t number, uint64_t sent_ns,
+                                          const struct outcome *outcome, uint64_t index)
 {
-    return (struct holding_answer){.number = number,
-                                   .sent_ns = sent_ns,
-                                   .ttl_ms = TTL_MS,
-                                   .outcome = outcome,
-                                   .position = {.index = index},
-                                   .owner = slice_text("me")};
+    return (struct held_lease_answer){.number = number,
+                                      .sent_ns = sent_ns,
+                                      .ttl_ms = TTL_MS,
+                                      .outcome = outcome,
+                                      .position = {.index = index},
+                                      .owner = slice_text("me")};
 }
 
 /* Granted at that index. */
-static struct kept *acquire(struct keeping *keeping, uint64_t token, uint64_t now_ns,
+static struct kept *acquire(struct lease_set *keeping, uint64_t token, uint64_t now_ns,
                             uint64_t index, const char *meta)
 {
     uint64_t number = 0;
-    const struct keeping_wish wish = {
+    const struct lease_set_wish wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = now_ns, .ttl_ms = TTL_MS};
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
-    struct kept *kept = keeping_acquire(keeping, &wish, &number);
-    const struct holding_answer answer = answer_of(number, now_ns, &granted, index);
-    const struct keeping_attached attached = {.meta = slice_text(meta)};
-    keeping_acquired(keeping, kept, &answer, &attached, now_ns);
+    struct kept *kept = lease_set_acquire(keeping, &wish, &number);
+    const struct held_lease_answer answer = answer_of(number, now_ns, &granted, index);
+    const struct lease_set_attached attached = {.meta = slice_text(meta)};
+    lease_set_acquired(keeping, kept, &answer, &attached, now_ns);
     return kept;
 }
 
-static struct kept *begin_renewal(struct keeping *keeping, uint64_t now_ns)
+static struct kept *begin_renewal(struct lease_set *keeping, uint64_t now_ns)
 {
     struct kept *due = NULL;
     bool reestablish = false;
@@ -49,96 +49,96 @@ static struct kept *begin_renewal(struct keeping *keeping, uint64_t now_ns)
     return due;
 }
 
-static void renew(struct keeping *keeping, uint64_t now_ns, const struct outcome *outcome,
+static void renew(struct lease_set *keeping, uint64_t now_ns, const struct outcome *outcome,
                   uint64_t index)
 {
     struct kept *due = begin_renewal(keeping, now_ns);
-    const struct holding_answer answer = answer_of(due->renewal, now_ns, outcome, index);
-    keeping_renewed(keeping, due, &answer, now_ns);
+    const struct held_lease_answer answer = answer_of(due->renewal, now_ns, outcome, index);
+    lease_set_renewed(keeping, due, &answer, now_ns);
 }
 
 /* D13: of a new cluster everything begins again but the tokens. */
-static void test_keeping__a_cluster_made_anew_is_believed(void **state)
+static void test_lease_set__a_cluster_made_anew_is_believed(void **state)
 {
     (void)state;
     static const struct outcome lapsed = {.kind = OUTCOME_KIND_LAPSED};
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 900};
-    struct keeping keeping;
-    keeping_init(&keeping);
+    struct lease_set keeping;
+    lease_set_init(&keeping);
     const struct kept *kept = acquire(&keeping, 5, S(1), 5000, "url");
     renew(&keeping, S(5), &lapsed, 1);
     renew(&keeping, S(5), &again, 2);
-    assert_true(keeping_believes(kept, S(16)));
-    struct keeping_event event; /* it was back before anybody looked */
-    assert_true(keeping_news(&keeping, S(5), &event) && event.state == HOLDING_STATE_SAFE);
-    assert_false(keeping_news(&keeping, S(5), &event));
-    keeping_deinit(&keeping);
+    assert_true(lease_set_believes(kept, S(16)));
+    struct lease_set_event event; /* it was back before anybody looked */
+    assert_true(lease_set_news(&keeping, S(5), &event) && event.state == HELD_LEASE_STATE_SAFE);
+    assert_false(lease_set_news(&keeping, S(5), &event));
+    lease_set_deinit(&keeping);
 }
 
 /* A recovery keeps the leases. */
-static void test_keeping__a_grant_after_a_recovery_counts_whole(void **state)
+static void test_lease_set__a_grant_after_a_recovery_counts_whole(void **state)
 {
     (void)state;
-    struct keeping keeping;
-    keeping_init(&keeping);
+    struct lease_set keeping;
+    lease_set_init(&keeping);
     const struct kept *kept = acquire(&keeping, 5, S(1), 5000, "url");
     renew(&keeping, S(5), &renewed_5, 1);
-    assert_true(keeping_believes(kept, S(16)));
+    assert_true(lease_set_believes(kept, S(16)));
     (void)acquire(&keeping, 900, S(6), 2, "new");
     assert_true(slice_equal(buf_slice(&kept->meta), slice_text("new")));
-    keeping_deinit(&keeping);
+    lease_set_deinit(&keeping);
 }
 
 /* Somebody takes it behind the renewal, and that is heard of first. */
-static void test_keeping__a_doubt_outlasts_a_renewal(void **state)
+static void test_lease_set__a_doubt_outlasts_a_renewal(void **state)
 {
     (void)state;
-    struct keeping keeping;
-    keeping_init(&keeping);
+    struct lease_set keeping;
+    lease_set_init(&keeping);
     (void)acquire(&keeping, 5, S(1), 5000, "url");
     struct kept *due = begin_renewal(&keeping, S(5));
-    keeping_doubt(&keeping, due->ns, due->key, (struct position){.index = 2}, S(6));
-    const struct holding_answer answer = answer_of(due->renewal, S(5), &renewed_5, 1);
-    keeping_renewed(&keeping, due, &answer, S(6));
-    assert_int_equal(keeping_due_ns(&keeping), S(6));
-    keeping_deinit(&keeping);
+    lease_set_doubt(&keeping, due->ns, due->key, (struct position){.index = 2}, S(6));
+    const struct held_lease_answer answer = answer_of(due->renewal, S(5), &renewed_5, 1);
+    lease_set_renewed(&keeping, due, &answer, S(6));
+    assert_int_equal(lease_set_due_ns(&keeping), S(6));
+    lease_set_deinit(&keeping);
 }
 
 /* An acquire was granted it, or refused it, before a restore, which begins at a lower index; that
  * is heard of behind an answer from after it. */
-static void test_keeping__what_the_old_log_says_is_overtaken(void **state)
+static void test_lease_set__what_the_old_log_says_is_overtaken(void **state)
 {
     (void)state;
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 8};
     static const struct outcome held = {.kind = OUTCOME_KIND_HELD, .holder = {.token = 9}};
     static const struct outcome taken = {.kind = OUTCOME_KIND_LOST, .holder = {.token = 900}};
-    struct keeping keeping;
-    keeping_init(&keeping);
+    struct lease_set keeping;
+    lease_set_init(&keeping);
     struct kept *kept = acquire(&keeping, 5, S(1), 5000, "url");
     uint64_t numbers[2];
     for (int i = 0; i < 2; i++) {
-        const struct keeping_wish wish = {
+        const struct lease_set_wish wish = {
             .ns = kept->ns, .key = kept->key, .sent_ns = S(5), .ttl_ms = TTL_MS};
-        (void)keeping_acquire(&keeping, &wish, &numbers[i]);
+        (void)lease_set_acquire(&keeping, &wish, &numbers[i]);
     }
     renew(&keeping, S(5), &taken, 40);
-    const struct holding_answer first = answer_of(numbers[0], S(5), &granted, 5001);
-    keeping_acquired(&keeping, kept, &first, NULL, S(5));
-    assert_false(keeping_believes(kept, S(5)));
+    const struct held_lease_answer first = answer_of(numbers[0], S(5), &granted, 5001);
+    lease_set_acquired(&keeping, kept, &first, NULL, S(5));
+    assert_false(lease_set_believes(kept, S(5)));
     (void)acquire(&keeping, 901, S(6), 41, "url");
-    const struct holding_answer second = answer_of(numbers[1], S(5), &held, 5002);
-    keeping_acquired(&keeping, kept, &second, NULL, S(6));
-    assert_true(keeping_believes(kept, S(6)));
-    keeping_deinit(&keeping);
+    const struct held_lease_answer second = answer_of(numbers[1], S(5), &held, 5002);
+    lease_set_acquired(&keeping, kept, &second, NULL, S(6));
+    assert_true(lease_set_believes(kept, S(6)));
+    lease_set_deinit(&keeping);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_keeping__a_cluster_made_anew_is_believed),
-        cmocka_unit_test(test_keeping__a_grant_after_a_recovery_counts_whole),
-        cmocka_unit_test(test_keeping__a_doubt_outlasts_a_renewal),
-        cmocka_unit_test(test_keeping__what_the_old_log_says_is_overtaken),
+        cmocka_unit_test(test_lease_set__a_cluster_made_anew_is_believed),
+        cmocka_unit_test(test_lease_set__a_grant_after_a_recovery_counts_whole),
+        cmocka_unit_test(test_lease_set__a_doubt_outlasts_a_renewal),
+        cmocka_unit_test(test_lease_set__what_the_old_log_says_is_overtaken),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,15 +16,15 @@
 #define TTL_MS     12000u
 #define DUE_NS     (4 * NS_PER_S) /* of what was granted at 0 */
 
-static struct keeping keeping;
-static struct keeping_batch batch;
+static struct lease_set keeping;
+static struct lease_set_batch batch;
 
 static int set_up(void **state)
 {
     (void)state;
-    static struct kept *due[KEEPING_BATCH_MAX];
-    keeping_init(&keeping);
-    batch = (struct keeping_batch){.kept = due};
+    static struct kept *due[LEASE_SET_BATCH_MAX];
+    lease_set_init(&keeping);
+    batch = (struct lease_set_batch){.kept = due};
     return 0;
 }
 
@@ -32,9 +32,9 @@ static int tear_down(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < batch.count; i++) {
-        keeping_not_renewed(&keeping, batch.kept[i], false, DUE_NS);
+        lease_set_not_renewed(&keeping, batch.kept[i], false, DUE_NS);
     }
-    keeping_deinit(&keeping);
+    lease_set_deinit(&keeping);
     return 0;
 }
 
@@ -43,61 +43,61 @@ static void acquire(const char *ns, const char *key, uint64_t ttl_ms, enum outco
 {
     static uint64_t index;
     index++;
-    const struct keeping_wish wish = {
+    const struct lease_set_wish wish = {
         .ns = slice_text(ns), .key = slice_text(key), .ttl_ms = ttl_ms};
     const struct outcome outcome = {.kind = kind,
                                     .token = kind == OUTCOME_KIND_GRANTED ? index : 0};
-    struct holding_answer answer = {
+    struct held_lease_answer answer = {
         .ttl_ms = ttl_ms, .outcome = &outcome, .position = {.index = index}};
-    struct kept *kept = keeping_acquire(&keeping, &wish, &answer.number);
-    keeping_acquired(&keeping, kept, &answer, NULL, DUE_NS);
+    struct kept *kept = lease_set_acquire(&keeping, &wish, &answer.number);
+    lease_set_acquired(&keeping, kept, &answer, NULL, DUE_NS);
 }
 
-static void test_keeping_batch__keeps_to_its_namespace_and_ttl(void **state)
+static void test_lease_set_batch__keeps_to_its_namespace_and_ttl(void **state)
 {
     (void)state;
     acquire("one", "a", TTL_MS, OUTCOME_KIND_GRANTED);
-    assert_int_equal(keeping_due(&keeping, DUE_NS, 1, &batch), 1);
+    assert_int_equal(lease_set_due(&keeping, DUE_NS, 1, &batch), 1);
     acquire("one", "a", TTL_MS / 2, OUTCOME_KIND_GRANTED); /* its group ends with that */
     acquire("one", "b", TTL_MS / 2, OUTCOME_KIND_GRANTED);
     acquire("two", "c", TTL_MS, OUTCOME_KIND_GRANTED);
-    assert_int_equal(keeping_due(&keeping, DUE_NS, 9, &batch), 0);
+    assert_int_equal(lease_set_due(&keeping, DUE_NS, 9, &batch), 0);
     acquire("one", "d", TTL_MS, OUTCOME_KIND_GRANTED);
-    assert_int_equal(keeping_due(&keeping, DUE_NS, 9, &batch), 1);
+    assert_int_equal(lease_set_due(&keeping, DUE_NS, 9, &batch), 1);
     assert_true(slice_equal(batch.kept[1]->key, slice_text("d")));
     assert_int_equal(batch.ttl_ms, TTL_MS);
 }
 
-static void test_keeping_batch__takes_nothing_that_has_lapsed_meanwhile(void **state)
+static void test_lease_set_batch__takes_nothing_that_has_lapsed_meanwhile(void **state)
 {
     (void)state;
     acquire("one", "a", TTL_MS, OUTCOME_KIND_GRANTED);
-    assert_int_equal(keeping_due(&keeping, DUE_NS, 1, &batch), 1);
+    assert_int_equal(lease_set_due(&keeping, DUE_NS, 1, &batch), 1);
     acquire("one", "b", TTL_MS, OUTCOME_KIND_GRANTED);
     acquire("one", "b", TTL_MS, OUTCOME_KIND_GRACE);
-    assert_int_equal(keeping_due(&keeping, DUE_NS, 9, &batch), 0);
+    assert_int_equal(lease_set_due(&keeping, DUE_NS, 9, &batch), 0);
     assert_false(batch.reestablish);
 }
 
-static void test_keeping_batch__is_never_more_than_a_call(void **state)
+static void test_lease_set_batch__is_never_more_than_a_call(void **state)
 {
     (void)state;
-    for (unsigned i = 0; i <= KEEPING_BATCH_MAX; i++) {
+    for (unsigned i = 0; i <= LEASE_SET_BATCH_MAX; i++) {
         char key[16];
         (void)snprintf(key, sizeof key, "%u", i);
         acquire("one", key, TTL_MS, OUTCOME_KIND_GRANTED);
     }
-    assert_int_equal(keeping_due(&keeping, DUE_NS, KEEPING_BATCH_MAX - 1, &batch),
-                     KEEPING_BATCH_MAX - 1);
-    assert_int_equal(keeping_due(&keeping, DUE_NS, 9, &batch), 1);
+    assert_int_equal(lease_set_due(&keeping, DUE_NS, LEASE_SET_BATCH_MAX - 1, &batch),
+                     LEASE_SET_BATCH_MAX - 1);
+    assert_int_equal(lease_set_due(&keeping, DUE_NS, 9, &batch), 1);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(test_keeping_batch__keeps_to_its_namespace_and_ttl),
-        TEST(test_keeping_batch__takes_nothing_that_has_lapsed_meanwhile),
-        TEST(test_keeping_batch__is_never_more_than_a_call),
+        TEST(test_lease_set_batch__keeps_to_its_namespace_and_ttl),
+        TEST(test_lease_set_batch__takes_nothing_that_has_lapsed_meanwhile),
+        TEST(test_lease_set_batch__is_never_more_than_a_call),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -19,28 +19,28 @@ static const struct outcome renewed_5 = {.kind = OUTCOME_KIND_RENEWED, .token = 
 static const struct outcome grace = {.kind = OUTCOME_KIND_GRACE};
 static const struct outcome lapsed = {.kind = OUTCOME_KIND_LAPSED};
 
-static struct holding_answer answer_of(uint64_t number, uint64_t sent_ns,
-                                       const struct outcome *outcome, uint64_t index)
+static struct held_lease_answer answer_of(uint64_t number, uint64_t sent_ns,
+                                          const struct outcome *outcome, uint64_t index)
 {
-    return (struct holding_answer){.number = number,
-                                   .sent_ns = sent_ns,
-                                   .ttl_ms = TTL_MS,
-                                   .outcome = outcome,
-                                   .position = {.index = index},
-                                   .owner = slice_text("me")};
+    return (struct held_lease_answer){.number = number,
+                                      .sent_ns = sent_ns,
+                                      .ttl_ms = TTL_MS,
+                                      .outcome = outcome,
+                                      .position = {.index = index},
+                                      .owner = slice_text("me")};
 }
 
 struct table {
-    struct keeping keeping;
+    struct lease_set keeping;
     struct kept *kept; /* "a" */
 };
 
 static uint64_t begin_acquire_for(struct table *table, uint64_t now_ns, uint64_t ttl_ms)
 {
     uint64_t number = 0;
-    const struct keeping_wish wish = {
+    const struct lease_set_wish wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = now_ns, .ttl_ms = ttl_ms};
-    table->kept = keeping_acquire(&table->keeping, &wish, &number);
+    table->kept = lease_set_acquire(&table->keeping, &wish, &number);
     return number;
 }
 
@@ -52,8 +52,8 @@ static uint64_t begin_acquire(struct table *table, uint64_t now_ns)
 static void end_acquire(struct table *table, uint64_t number, uint64_t now_ns,
                         const struct outcome *outcome, uint64_t index)
 {
-    const struct holding_answer answer = answer_of(number, now_ns, outcome, index);
-    keeping_acquired(&table->keeping, table->kept, &answer, NULL, now_ns);
+    const struct held_lease_answer answer = answer_of(number, now_ns, outcome, index);
+    lease_set_acquired(&table->keeping, table->kept, &answer, NULL, now_ns);
 }
 
 static void renew(struct table *table, uint64_t now_ns, const struct outcome *outcome,
@@ -62,47 +62,47 @@ static void renew(struct table *table, uint64_t now_ns, const struct outcome *ou
     struct kept *due = NULL;
     bool reestablish = false;
     assert_int_equal(gather_due(&table->keeping, now_ns, &due, 1, &reestablish), 1);
-    const struct holding_answer answer = answer_of(due->renewal, now_ns, outcome, index);
-    keeping_renewed(&table->keeping, due, &answer, now_ns);
+    const struct held_lease_answer answer = answer_of(due->renewal, now_ns, outcome, index);
+    lease_set_renewed(&table->keeping, due, &answer, now_ns);
 }
 
 /* One thing, and nothing else. */
-static void expect_told(struct table *table, uint64_t now_ns, enum holding_state state,
+static void expect_told(struct table *table, uint64_t now_ns, enum held_lease_state state,
                         bool is_final)
 {
-    struct keeping_event event;
-    assert_true(keeping_news(&table->keeping, now_ns, &event));
+    struct lease_set_event event;
+    assert_true(lease_set_news(&table->keeping, now_ns, &event));
     assert_int_equal(event.state, state);
     assert_int_equal(event.is_final, is_final);
-    assert_false(keeping_news(&table->keeping, now_ns, &event));
+    assert_false(lease_set_news(&table->keeping, now_ns, &event));
 }
 
 /* The acquire was answered before somebody took the key, and is heard of after that. */
-static void test_keeping__a_grant_from_before_a_loss_is_not_believed(void **state)
+static void test_lease_set__a_grant_from_before_a_loss_is_not_believed(void **state)
 {
     static const struct outcome taken = {.kind = OUTCOME_KIND_LOST,
                                          .holder = {.token = 18, .state = LEASE_STATE_OWN}};
     struct table *table = *state;
     end_acquire(table, begin_acquire(table, S(1)), S(1), &granted_5, 50);
-    expect_told(table, S(1), HOLDING_STATE_SAFE, false);
+    expect_told(table, S(1), HELD_LEASE_STATE_SAFE, false);
     uint64_t number = begin_acquire(table, S(5));
     renew(table, S(5), &taken, 101);
-    expect_told(table, S(5), HOLDING_STATE_LOST, true);
+    expect_told(table, S(5), HELD_LEASE_STATE_LOST, true);
     end_acquire(table, number, S(5), &granted_17, 100);
-    assert_false(keeping_believes(table->kept, S(5)));
-    expect_told(table, S(5), HOLDING_STATE_LOST, true);
+    assert_false(lease_set_believes(table->kept, S(5)));
+    expect_told(table, S(5), HELD_LEASE_STATE_LOST, true);
 }
 
 /* A peer has taken it and released it between them. */
-static void test_keeping__a_grant_from_before_nobody_had_it_is_not_believed(void **state)
+static void test_lease_set__a_grant_from_before_nobody_had_it_is_not_believed(void **state)
 {
     struct table *table = *state;
     uint64_t first = begin_acquire(table, S(1));
     uint64_t second = begin_acquire(table, S(1));
     end_acquire(table, second, S(1), &grace, 105);
     end_acquire(table, first, S(1), &granted_17, 100);
-    assert_false(keeping_believes(table->kept, S(1)));
-    expect_told(table, S(1), HOLDING_STATE_LOST, true);
+    assert_false(lease_set_believes(table->kept, S(1)));
+    expect_told(table, S(1), HELD_LEASE_STATE_LOST, true);
 }
 
 /* The lease of before is believed until it is asked for again. */
@@ -116,18 +116,18 @@ static void grant_behind(struct table *table, const struct outcome *absent)
         renew(table, S(5), absent, 105);
     }
     end_acquire(table, number, S(5), &granted_17, 100);
-    assert_true(keeping_due_ns(&table->keeping) <= S(5));
+    assert_true(lease_set_due_ns(&table->keeping) <= S(5));
     renew(table, S(5), &lapsed, 106);
     renew(table, S(5), &lapsed, 107); /* nor can it be established again */
-    assert_false(keeping_believes(table->kept, S(5)));
+    assert_false(lease_set_believes(table->kept, S(5)));
 }
 
-static void test_keeping__a_grant_from_before_a_grace_is_in_doubt(void **state)
+static void test_lease_set__a_grant_from_before_a_grace_is_in_doubt(void **state)
 {
     grant_behind(*state, &grace);
 }
 
-static void test_keeping__a_grant_from_before_a_lapse_is_in_doubt(void **state)
+static void test_lease_set__a_grant_from_before_a_lapse_is_in_doubt(void **state)
 {
     grant_behind(*state, &lapsed);
 }
@@ -138,27 +138,27 @@ static void test_keeping__a_grant_from_before_a_lapse_is_in_doubt(void **state)
 static void stand_still(struct table *table, const struct outcome *refusal)
 {
     end_acquire(table, begin_acquire(table, S(1)), S(1), &granted_5, 50);
-    expect_told(table, S(1), HOLDING_STATE_SAFE, false);
+    expect_told(table, S(1), HELD_LEASE_STATE_SAFE, false);
     uint64_t number = begin_acquire_for(table, S(2), 1000);
-    assert_false(keeping_believes(table->kept, S(3)));
+    assert_false(lease_set_believes(table->kept, S(3)));
     if (refusal != NULL) {
-        const struct holding_answer answer = answer_of(number, S(2), refusal, 51);
-        keeping_acquired(&table->keeping, table->kept, &answer, NULL, S(4));
+        const struct held_lease_answer answer = answer_of(number, S(2), refusal, 51);
+        lease_set_acquired(&table->keeping, table->kept, &answer, NULL, S(4));
     } else {
-        keeping_not_acquired(&table->keeping, table->kept, number, false, S(4));
+        lease_set_not_acquired(&table->keeping, table->kept, number, false, S(4));
     }
-    assert_false(keeping_believes(table->kept, S(4)));
-    expect_told(table, S(4), HOLDING_STATE_LOST, false);
+    assert_false(lease_set_believes(table->kept, S(4)));
+    expect_told(table, S(4), HELD_LEASE_STATE_LOST, false);
     renew(table, S(5), &renewed_5, 52);
-    expect_told(table, S(5), HOLDING_STATE_SAFE, false);
+    expect_told(table, S(5), HELD_LEASE_STATE_SAFE, false);
 }
 
-static void test_keeping__what_ended_during_an_acquire_is_lost(void **state)
+static void test_lease_set__what_ended_during_an_acquire_is_lost(void **state)
 {
     stand_still(*state, NULL);
 }
 
-static void test_keeping__what_ended_before_a_refusal_is_lost(void **state)
+static void test_lease_set__what_ended_before_a_refusal_is_lost(void **state)
 {
     const struct outcome teardown = {
         .kind = OUTCOME_KIND_TEARDOWN,
@@ -169,7 +169,7 @@ static void test_keeping__what_ended_before_a_refusal_is_lost(void **state)
 static int set_up(void **state)
 {
     static struct table table;
-    keeping_init(&table.keeping);
+    lease_set_init(&table.keeping);
     *state = &table;
     return 0;
 }
@@ -177,7 +177,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     struct table *table = *state;
-    keeping_deinit(&table->keeping);
+    lease_set_deinit(&table->keeping);
     return 0;
 }
 
@@ -185,12 +185,12 @@ int main(void)
 {
 #define WITH_TABLE(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
     const struct CMUnitTest tests[] = {
-        WITH_TABLE(test_keeping__a_grant_from_before_a_loss_is_not_believed),
-        WITH_TABLE(test_keeping__a_grant_from_before_nobody_had_it_is_not_believed),
-        WITH_TABLE(test_keeping__a_grant_from_before_a_grace_is_in_doubt),
-        WITH_TABLE(test_keeping__a_grant_from_before_a_lapse_is_in_doubt),
-        WITH_TABLE(test_keeping__what_ended_during_an_acquire_is_lost),
-        WITH_TABLE(test_keeping__what_ended_before_a_refusal_is_lost),
+        WITH_TABLE(test_lease_set__a_grant_from_before_a_loss_is_not_believed),
+        WITH_TABLE(test_lease_set__a_grant_from_before_nobody_had_it_is_not_believed),
+        WITH_TABLE(test_lease_set__a_grant_from_before_a_grace_is_in_doubt),
+        WITH_TABLE(test_lease_set__a_grant_from_before_a_lapse_is_in_doubt),
+        WITH_TABLE(test_lease_set__what_ended_during_an_acquire_is_lost),
+        WITH_TABLE(test_lease_set__what_ended_before_a_refusal_is_lost),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -20,7 +20,7 @@
 
 struct race {
     struct rng rng;
-    struct keeping keeping;
+    struct lease_set keeping;
     uint64_t now_ns;
     uint64_t index;
     uint64_t token; /* of the lease that the node has; 0: none */
@@ -34,29 +34,29 @@ struct race {
     uint64_t restored;
 };
 
-static struct holding_answer answer_of(struct race *race, uint64_t number, uint64_t sent_ns,
-                                       const struct outcome *outcome)
+static struct held_lease_answer answer_of(struct race *race, uint64_t number, uint64_t sent_ns,
+                                          const struct outcome *outcome)
 {
-    return (struct holding_answer){.number = number,
-                                   .sent_ns = sent_ns,
-                                   .ttl_ms = TTL_MS,
-                                   .outcome = outcome,
-                                   .position = {.index = ++race->index},
-                                   .owner = slice_text("me")};
+    return (struct held_lease_answer){.number = number,
+                                      .sent_ns = sent_ns,
+                                      .ttl_ms = TTL_MS,
+                                      .outcome = outcome,
+                                      .position = {.index = ++race->index},
+                                      .owner = slice_text("me")};
 }
 
 static void acquire(struct race *race)
 {
     uint64_t number = 0;
-    const struct keeping_wish wish = {.ns = slice_text("default"),
-                                      .key = slice_text("a"),
-                                      .sent_ns = race->now_ns,
-                                      .ttl_ms = TTL_MS};
-    struct kept *kept = keeping_acquire(&race->keeping, &wish, &number);
+    const struct lease_set_wish wish = {.ns = slice_text("default"),
+                                        .key = slice_text("a"),
+                                        .sent_ns = race->now_ns,
+                                        .ttl_ms = TTL_MS};
+    struct kept *kept = lease_set_acquire(&race->keeping, &wish, &number);
     race->token = ++race->last_token;
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = race->token};
-    const struct holding_answer answer = answer_of(race, number, race->now_ns, &granted);
-    keeping_acquired(&race->keeping, kept, &answer, NULL, race->now_ns);
+    const struct held_lease_answer answer = answer_of(race, number, race->now_ns, &granted);
+    lease_set_acquired(&race->keeping, kept, &answer, NULL, race->now_ns);
 }
 
 static void send_renewal(struct race *race)
@@ -100,11 +100,11 @@ static void answer_renewal(struct race *race)
         return;
     }
     if (race->done && !rng_chance(&race->rng, 200)) {
-        const struct holding_answer answer =
+        const struct held_lease_answer answer =
             answer_of(race, kept->renewal, race->sent_ns, &race->outcome);
-        keeping_renewed(&race->keeping, kept, &answer, race->now_ns);
+        lease_set_renewed(&race->keeping, kept, &answer, race->now_ns);
     } else {
-        keeping_not_renewed(&race->keeping, kept, true, race->now_ns);
+        lease_set_not_renewed(&race->keeping, kept, true, race->now_ns);
     }
     race->renewed = NULL;
 }
@@ -132,10 +132,10 @@ static void release(struct race *race)
 {
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
-    while (keeping_busy(&race->keeping, ns, key)) {
+    while (lease_set_busy(&race->keeping, ns, key)) {
         step(race);
     }
-    struct kept *kept = keeping_release(&race->keeping, ns, key);
+    struct kept *kept = lease_set_release(&race->keeping, ns, key);
     for (uint64_t left = rng_below(&race->rng, STEPS_MAX); left > 0; left--) {
         step(race);
     }
@@ -143,15 +143,15 @@ static void release(struct race *race)
     for (uint64_t left = rng_below(&race->rng, STEPS_MAX); left > 0; left--) {
         step(race);
     }
-    keeping_released(&race->keeping, kept, false);
+    lease_set_released(&race->keeping, kept, false);
 }
 
-static void test_keeping__what_was_released_is_renewed_by_nobody_D12(void **state)
+static void test_lease_set__what_was_released_is_renewed_by_nobody_D12(void **state)
 {
     (void)state;
     struct race race = {.now_ns = NS_PER_S};
     rng_init(&race.rng, SEED);
-    keeping_init(&race.keeping);
+    lease_set_init(&race.keeping);
     for (unsigned round = 0; round < ROUNDS; round++) {
         acquire(&race);
         for (uint64_t left = rng_below(&race.rng, STEPS_MAX); left > 0; left--) {
@@ -165,16 +165,16 @@ static void test_keeping__what_was_released_is_renewed_by_nobody_D12(void **stat
         assert_int_equal(race.renewals, renewals);
         assert_int_equal(race.token, 0);
         assert_int_equal(race.keeping.all.count, 0);
-        assert_int_equal(keeping_due_ns(&race.keeping), UINT64_MAX);
+        assert_int_equal(lease_set_due_ns(&race.keeping), UINT64_MAX);
     }
     assert_true(race.renewals > ROUNDS / 10 && race.restored > ROUNDS / 1000);
-    keeping_deinit(&race.keeping);
+    lease_set_deinit(&race.keeping);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_keeping__what_was_released_is_renewed_by_nobody_D12),
+        cmocka_unit_test(test_lease_set__what_was_released_is_renewed_by_nobody_D12),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

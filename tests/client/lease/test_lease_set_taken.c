@@ -15,26 +15,26 @@
 
 /* "a", which is ours by token 5, granted at index 10. */
 struct table {
-    struct keeping keeping;
+    struct lease_set keeping;
     struct kept *kept;
 };
 
-static struct holding_answer answer_of(uint64_t number, const struct outcome *outcome,
-                                       uint64_t index)
+static struct held_lease_answer answer_of(uint64_t number, const struct outcome *outcome,
+                                          uint64_t index)
 {
-    return (struct holding_answer){.number = number,
-                                   .sent_ns = S(1),
-                                   .ttl_ms = TTL_MS,
-                                   .outcome = outcome,
-                                   .position = {.index = index},
-                                   .owner = slice_text("me")};
+    return (struct held_lease_answer){.number = number,
+                                      .sent_ns = S(1),
+                                      .ttl_ms = TTL_MS,
+                                      .outcome = outcome,
+                                      .position = {.index = index},
+                                      .owner = slice_text("me")};
 }
 
 static struct kept *begin_acquire(struct table *table, uint64_t *out_number)
 {
-    const struct keeping_wish wish = {
+    const struct lease_set_wish wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = S(1), .ttl_ms = TTL_MS};
-    return keeping_acquire(&table->keeping, &wish, out_number);
+    return lease_set_acquire(&table->keeping, &wish, out_number);
 }
 
 static void acquire(struct table *table, uint64_t token, uint64_t index)
@@ -42,47 +42,47 @@ static void acquire(struct table *table, uint64_t token, uint64_t index)
     uint64_t number = 0;
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
     table->kept = begin_acquire(table, &number);
-    const struct holding_answer answer = answer_of(number, &granted, index);
-    keeping_acquired(&table->keeping, table->kept, &answer, NULL, answer.sent_ns);
+    const struct held_lease_answer answer = answer_of(number, &granted, index);
+    lease_set_acquired(&table->keeping, table->kept, &answer, NULL, answer.sent_ns);
 }
 
 /* What is told next; NONE: nothing. */
-static enum holding_state told(struct table *table, bool *out_is_final)
+static enum held_lease_state told(struct table *table, bool *out_is_final)
 {
-    struct keeping_event event;
-    bool news = keeping_news(&table->keeping, S(1), &event);
+    struct lease_set_event event;
+    bool news = lease_set_news(&table->keeping, S(1), &event);
     *out_is_final = news && event.is_final;
-    return news ? event.state : HOLDING_STATE_NONE;
+    return news ? event.state : HELD_LEASE_STATE_NONE;
 }
 
-static void expect_told(struct table *table, enum holding_state state, bool is_final)
+static void expect_told(struct table *table, enum held_lease_state state, bool is_final)
 {
     bool told_final = false;
     assert_int_equal(told(table, &told_final), state);
     assert_int_equal(told_final, is_final);
-    assert_int_equal(told(table, &told_final), HOLDING_STATE_NONE);
+    assert_int_equal(told(table, &told_final), HELD_LEASE_STATE_NONE);
 }
 
 static void set_up(struct table *table)
 {
-    keeping_init(&table->keeping);
+    lease_set_init(&table->keeping);
     acquire(table, 5, 10);
-    expect_told(table, HOLDING_STATE_SAFE, false);
+    expect_told(table, HELD_LEASE_STATE_SAFE, false);
 }
 
 /* The peer has it by token 6, since that index. */
 static void hear_of_loss(struct table *table, uint64_t index)
 {
-    const struct keeping_loss loss = {.ns = slice_text("default"),
-                                      .key = slice_text("a"),
-                                      .owner = slice_text("peer"),
-                                      .token = 6,
-                                      .position = {.index = index}};
-    keeping_taken(&table->keeping, &loss, S(1));
+    const struct lease_set_loss loss = {.ns = slice_text("default"),
+                                        .key = slice_text("a"),
+                                        .owner = slice_text("peer"),
+                                        .token = 6,
+                                        .position = {.index = index}};
+    lease_set_taken(&table->keeping, &loss, S(1));
 }
 
 /* Also in a log that began anew, and whatever comes of a renewal that is under way. */
-static void test_keeping__who_is_taken_from_asks_nobody(void **state)
+static void test_lease_set__who_is_taken_from_asks_nobody(void **state)
 {
     (void)state;
     static const struct outcome answers[] = {
@@ -99,36 +99,36 @@ static void test_keeping__who_is_taken_from_asks_nobody(void **state)
         set_up(&table);
         assert_int_equal(gather_due(&table.keeping, S(5), &due, 1, &reestablish), 1);
         hear_of_loss(&table, indexes[i % 2]);
-        assert_false(keeping_believes(table.kept, S(1)));
-        expect_told(&table, HOLDING_STATE_LOST, true);
-        const struct holding_answer answer =
+        assert_false(lease_set_believes(table.kept, S(1)));
+        expect_told(&table, HELD_LEASE_STATE_LOST, true);
+        const struct held_lease_answer answer =
             answer_of(due->renewal, &answers[i / 2], indexes[i % 2] + 1 - (i / 2 == 0 ? 2 : 0));
-        keeping_renewed(&table.keeping, due, &answer, S(5));
-        expect_told(&table, HOLDING_STATE_NONE, false); /* once */
-        assert_false(keeping_believes(table.kept, S(1)));
-        keeping_deinit(&table.keeping);
+        lease_set_renewed(&table.keeping, due, &answer, S(5));
+        expect_told(&table, HELD_LEASE_STATE_NONE, false); /* once */
+        assert_false(lease_set_believes(table.kept, S(1)));
+        lease_set_deinit(&table.keeping);
     }
 }
 
 /* A watch may repeat what it has told. */
-static void test_keeping__a_later_grant_of_ours_is_not_taken(void **state)
+static void test_lease_set__a_later_grant_of_ours_is_not_taken(void **state)
 {
     (void)state;
     struct table table;
     set_up(&table);
     hear_of_loss(&table, 20);
-    expect_told(&table, HOLDING_STATE_LOST, true);
+    expect_told(&table, HELD_LEASE_STATE_LOST, true);
     acquire(&table, 7, 30);
-    expect_told(&table, HOLDING_STATE_SAFE, false);
-    uint64_t due_ns = keeping_due_ns(&table.keeping);
+    expect_told(&table, HELD_LEASE_STATE_SAFE, false);
+    uint64_t due_ns = lease_set_due_ns(&table.keeping);
     hear_of_loss(&table, 20);
-    expect_told(&table, HOLDING_STATE_NONE, false);
-    assert_int_equal(keeping_due_ns(&table.keeping), due_ns);
-    keeping_deinit(&table.keeping);
+    expect_told(&table, HELD_LEASE_STATE_NONE, false);
+    assert_int_equal(lease_set_due_ns(&table.keeping), due_ns);
+    lease_set_deinit(&table.keeping);
 }
 
 /* An acquire that is under way, or ended UNKNOWN, may have got it back: the node knows. */
-static void test_keeping__who_may_have_it_again_asks(void **state)
+static void test_lease_set__who_may_have_it_again_asks(void **state)
 {
     (void)state;
     for (unsigned round = 0; round < 2; round++) {
@@ -137,22 +137,22 @@ static void test_keeping__who_may_have_it_again_asks(void **state)
         set_up(&table);
         (void)begin_acquire(&table, &number);
         if (round == 1) {
-            keeping_not_acquired(&table.keeping, table.kept, number, true, S(1));
-            expect_told(&table, HOLDING_STATE_JEOPARDY, false);
+            lease_set_not_acquired(&table.keeping, table.kept, number, true, S(1));
+            expect_told(&table, HELD_LEASE_STATE_JEOPARDY, false);
         }
         hear_of_loss(&table, 20);
-        expect_told(&table, HOLDING_STATE_NONE, false);
-        assert_true(keeping_believes(table.kept, S(1)));
-        assert_int_equal(keeping_due_ns(&table.keeping), S(1));
+        expect_told(&table, HELD_LEASE_STATE_NONE, false);
+        assert_true(lease_set_believes(table.kept, S(1)));
+        assert_int_equal(lease_set_due_ns(&table.keeping), S(1));
         if (round == 0) {
-            keeping_not_acquired(&table.keeping, table.kept, number, false, S(1));
+            lease_set_not_acquired(&table.keeping, table.kept, number, false, S(1));
         }
-        keeping_deinit(&table.keeping);
+        lease_set_deinit(&table.keeping);
     }
 }
 
 /* Our lease goes on under a token that an acquire without an answer has drawn, behind the loss. */
-static void test_keeping__what_we_had_back_before_a_loss_was_heard_is_ours(void **state)
+static void test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours(void **state)
 {
     (void)state;
     static const struct outcome stale = {.kind = OUTCOME_KIND_STALE,
@@ -163,22 +163,22 @@ static void test_keeping__what_we_had_back_before_a_loss_was_heard_is_ours(void 
     uint64_t number = 0;
     set_up(&table);
     (void)begin_acquire(&table, &number);
-    keeping_not_acquired(&table.keeping, table.kept, number, true, S(1));
+    lease_set_not_acquired(&table.keeping, table.kept, number, true, S(1));
     assert_int_equal(gather_due(&table.keeping, S(1), &due, 1, &reestablish), 1);
-    const struct holding_answer answer = answer_of(due->renewal, &stale, 30);
-    keeping_renewed(&table.keeping, due, &answer, S(1));
+    const struct held_lease_answer answer = answer_of(due->renewal, &stale, 30);
+    lease_set_renewed(&table.keeping, due, &answer, S(1));
     hear_of_loss(&table, 20);
-    assert_true(keeping_believes(table.kept, S(1)));
-    keeping_deinit(&table.keeping);
+    assert_true(lease_set_believes(table.kept, S(1)));
+    lease_set_deinit(&table.keeping);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_keeping__who_is_taken_from_asks_nobody),
-        cmocka_unit_test(test_keeping__a_later_grant_of_ours_is_not_taken),
-        cmocka_unit_test(test_keeping__who_may_have_it_again_asks),
-        cmocka_unit_test(test_keeping__what_we_had_back_before_a_loss_was_heard_is_ours),
+        cmocka_unit_test(test_lease_set__who_is_taken_from_asks_nobody),
+        cmocka_unit_test(test_lease_set__a_later_grant_of_ours_is_not_taken),
+        cmocka_unit_test(test_lease_set__who_may_have_it_again_asks),
+        cmocka_unit_test(test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

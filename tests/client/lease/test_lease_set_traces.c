@@ -42,7 +42,7 @@ struct open_call {
     struct place place;
     char meta[LINE_LEN];
     struct kept *kept;
-    struct holding_answer answer;
+    struct held_lease_answer answer;
     struct release release;
 };
 
@@ -52,7 +52,7 @@ struct verdict {
 };
 
 struct player {
-    struct keeping keeping;
+    struct lease_set keeping;
     uint64_t now_ns;
     struct open_call calls[TABLE_LEN];
     struct verdict verdicts[TABLE_LEN];
@@ -172,19 +172,20 @@ static void play_at(struct player *player, const char *const *words, const struc
 
 static void play_acquire(struct player *player, const char *const *words, const struct place *place)
 {
-    enum keeping_admission admission = keeping_admission(&player->keeping, place->ns, place->key);
-    if (admission != KEEPING_ADMISSION_FREE) {
-        say(player, admission == KEEPING_ADMISSION_WAIT ? "wait" : "reserved");
+    enum lease_set_admission admission =
+        lease_set_admission(&player->keeping, place->ns, place->key);
+    if (admission != LEASE_SET_ADMISSION_FREE) {
+        say(player, admission == LEASE_SET_ADMISSION_WAIT ? "wait" : "reserved");
         return;
     }
     struct open_call *call = open_call(player, CALL_KIND_ACQUIRE, place->text, words[0]);
-    const struct keeping_wish wish = {.ns = place->ns,
-                                      .key = place->key,
-                                      .sent_ns = player->now_ns,
-                                      .ttl_ms = number_of(words[2])};
+    const struct lease_set_wish wish = {.ns = place->ns,
+                                        .key = place->key,
+                                        .sent_ns = player->now_ns,
+                                        .ttl_ms = number_of(words[2])};
     (void)snprintf(call->meta, sizeof call->meta, "%s", words[3]);
     call->answer.ttl_ms = wish.ttl_ms;
-    call->kept = keeping_acquire(&player->keeping, &wish, &call->answer.number);
+    call->kept = lease_set_acquire(&player->keeping, &wish, &call->answer.number);
 }
 
 static void play_answer(struct player *player, const char *const *words, const struct place *place)
@@ -193,18 +194,18 @@ static void play_answer(struct player *player, const char *const *words, const s
     struct open_call *call = find_call(player, words[0]);
     assert_non_null(call);
     const struct outcome outcome = outcome_of(words + 1);
-    const struct keeping_attached attached = {.meta = call->meta[0] != '\0' ? slice_text(call->meta)
-                                                                            : (struct slice){0}};
+    const struct lease_set_attached attached = {
+        .meta = call->meta[0] != '\0' ? slice_text(call->meta) : (struct slice){0}};
     call->answer.outcome = &outcome;
     call->answer.position = position_of(words[2]);
     if (call->kind == CALL_KIND_ACQUIRE) {
-        keeping_acquired(&player->keeping, call->kept, &call->answer, &attached, player->now_ns);
+        lease_set_acquired(&player->keeping, call->kept, &call->answer, &attached, player->now_ns);
     } else if (call->kind == CALL_KIND_RENEW) {
-        keeping_renewed(&player->keeping, call->kept, &call->answer, player->now_ns);
+        lease_set_renewed(&player->keeping, call->kept, &call->answer, player->now_ns);
     } else if (call->kind == CALL_KIND_LATE) {
-        keeping_late_ended(&player->keeping, call->kept);
+        lease_set_late_ended(&player->keeping, call->kept);
     } else if (call->kind == CALL_KIND_CLAIM) {
-        keeping_claimed(&player->keeping, call->kept, &call->answer, player->now_ns);
+        lease_set_claimed(&player->keeping, call->kept, &call->answer, player->now_ns);
     } else if (release_retarget(&call->release, &outcome)) {
         say_release(player, call);
         return;
@@ -214,7 +215,7 @@ static void play_answer(struct player *player, const char *const *words, const s
     *call = (struct open_call){0};
 }
 
-static void send_renewal(struct player *player, const struct keeping_batch *batch,
+static void send_renewal(struct player *player, const struct lease_set_batch *batch,
                          struct kept *kept)
 {
     struct place place;
@@ -238,14 +239,14 @@ static void play_due(struct player *player, const char *const *words, const stru
     (void)words;
     (void)place;
     struct kept *leases[TABLE_LEN];
-    struct keeping_batch batch = {.kept = leases};
-    while (keeping_due(&player->keeping, player->now_ns, TABLE_LEN, &batch) > 0) {
+    struct lease_set_batch batch = {.kept = leases};
+    while (lease_set_due(&player->keeping, player->now_ns, TABLE_LEN, &batch) > 0) {
         for (unsigned i = 0; i < batch.count; i++) {
             send_renewal(player, &batch, leases[i]);
         }
-        batch = (struct keeping_batch){.kept = leases, .joins = true};
+        batch = (struct lease_set_batch){.kept = leases, .joins = true};
     }
-    while (keeping_late(&player->keeping, leases, 1) > 0) {
+    while (lease_set_late(&player->keeping, leases, 1) > 0) {
         struct place late;
         open_call(player, CALL_KIND_LATE, place_of_kept(&late, leases[0])->text, NULL)->kept =
             leases[0];
@@ -257,7 +258,7 @@ static void play_next(struct player *player, const char *const *words, const str
 {
     (void)words;
     (void)place;
-    uint64_t due_ns = keeping_due_ns(&player->keeping);
+    uint64_t due_ns = lease_set_due_ns(&player->keeping);
     if (due_ns == UINT64_MAX || due_ns <= player->now_ns) {
         say(player, "renew %s", due_ns == UINT64_MAX ? "never" : "now");
     } else {
@@ -267,7 +268,7 @@ static void play_next(struct player *player, const char *const *words, const str
 
 static void play_release(struct player *player, const char *const *words, const struct place *place)
 {
-    if (keeping_busy(&player->keeping, place->ns, place->key)) {
+    if (lease_set_busy(&player->keeping, place->ns, place->key)) {
         say(player, "wait");
         return;
     }
@@ -287,9 +288,9 @@ static void play_release(struct player *player, const char *const *words, const 
 static void play_holds(struct player *player, const char *const *words, const struct place *place)
 {
     (void)words;
-    const struct kept *kept = keeping_find(&player->keeping, place->ns, place->key);
-    if (kept != NULL && keeping_believes(kept, player->now_ns)) {
-        say(player, "until %" PRIu64, ns_to_ms_floor(holding_until_ns(&kept->holding)));
+    const struct kept *kept = lease_set_find(&player->keeping, place->ns, place->key);
+    if (kept != NULL && lease_set_believes(kept, player->now_ns)) {
+        say(player, "until %" PRIu64, ns_to_ms_floor(held_lease_until_ns(&kept->holding)));
     } else {
         say(player, "no");
     }
@@ -307,17 +308,17 @@ static struct verdict *verdict_of(struct player *player, const struct place *pla
 
 static void play_news(struct player *player, const char *const *words, const struct place *place)
 {
-    static const char *const states[] = {[HOLDING_STATE_NONE] = "none",
-                                         [HOLDING_STATE_SAFE] = "safe",
-                                         [HOLDING_STATE_JEOPARDY] = "jeopardy",
-                                         [HOLDING_STATE_LOST] = "lost"};
+    static const char *const states[] = {[HELD_LEASE_STATE_NONE] = "none",
+                                         [HELD_LEASE_STATE_SAFE] = "safe",
+                                         [HELD_LEASE_STATE_JEOPARDY] = "jeopardy",
+                                         [HELD_LEASE_STATE_LOST] = "lost"};
     (void)words;
     (void)place;
-    struct keeping_event news;
-    while (keeping_news(&player->keeping, player->now_ns, &news)) {
+    struct lease_set_event news;
+    while (lease_set_news(&player->keeping, player->now_ns, &news)) {
         struct place told;
         verdict_of(player, place_of_kept(&told, news.kept))->epoch = news.epoch;
-        if (news.state == HOLDING_STATE_LOST && news.is_final) {
+        if (news.state == HELD_LEASE_STATE_LOST && news.is_final) {
             say(player, "final %s %" PRIu64 " %" PRIu64, told.text, news.token, news.present_token);
         } else {
             say(player, "%s %s %" PRIu64, states[news.state], told.text, news.token);
@@ -329,33 +330,33 @@ static void play_drop(struct player *player, const char *const *words, const str
 {
     (void)words;
     struct kept *kept =
-        keeping_drop(&player->keeping, place->ns, place->key, verdict_of(player, place)->epoch);
+        lease_set_drop(&player->keeping, place->ns, place->key, verdict_of(player, place)->epoch);
     say(player, kept != NULL ? "dropped" : "outdated");
     if (kept != NULL) {
-        keeping_dropped(&player->keeping, kept);
+        lease_set_dropped(&player->keeping, kept);
     }
 }
 
 static void play_taken(struct player *player, const char *const *words, const struct place *place)
 {
-    const struct keeping_loss loss = {.ns = place->ns,
-                                      .key = place->key,
-                                      .position = position_of(words[1]),
-                                      .token = number_of(words[2]),
-                                      .owner = slice_text(words[3])};
-    keeping_taken(&player->keeping, &loss, player->now_ns);
+    const struct lease_set_loss loss = {.ns = place->ns,
+                                        .key = place->key,
+                                        .position = position_of(words[1]),
+                                        .token = number_of(words[2]),
+                                        .owner = slice_text(words[3])};
+    lease_set_taken(&player->keeping, &loss, player->now_ns);
 }
 
 static void play_doubt(struct player *player, const char *const *words, const struct place *place)
 {
-    keeping_doubt(&player->keeping, place->ns, place->key, position_of(words[1]), player->now_ns);
+    lease_set_doubt(&player->keeping, place->ns, place->key, position_of(words[1]), player->now_ns);
 }
 
 static void play_regranted(struct player *player, const char *const *words,
                            const struct place *place)
 {
-    keeping_regranted(&player->keeping, place->ns, place->key, position_of(words[1]),
-                      player->now_ns);
+    lease_set_regranted(&player->keeping, place->ns, place->key, position_of(words[1]),
+                        player->now_ns);
 }
 
 static void play_doubt_all(struct player *player, const char *const *words,
@@ -363,15 +364,15 @@ static void play_doubt_all(struct player *player, const char *const *words,
 {
     (void)words;
     (void)place;
-    keeping_doubt_all(&player->keeping, player->now_ns);
+    lease_set_doubt_all(&player->keeping, player->now_ns);
 }
 
 static void play_reserve(struct player *player, const char *const *words, const struct place *place)
 {
     (void)words;
-    struct kept *kept = keeping_ask_idle(&player->keeping, place->ns, place->key);
+    struct kept *kept = lease_set_ask_idle(&player->keeping, place->ns, place->key);
     if (kept != NULL) {
-        keeping_reserve(&player->keeping, kept);
+        lease_set_reserve(&player->keeping, kept);
     } else {
         say(player, "busy");
     }
@@ -381,17 +382,17 @@ static void play_unreserve(struct player *player, const char *const *words,
                            const struct place *place)
 {
     (void)words;
-    keeping_unreserve(&player->keeping, keeping_find(&player->keeping, place->ns, place->key));
+    lease_set_unreserve(&player->keeping, lease_set_find(&player->keeping, place->ns, place->key));
 }
 
 static void play_claim(struct player *player, const char *const *words, const struct place *place)
 {
-    if (keeping_busy(&player->keeping, place->ns, place->key)) {
+    if (lease_set_busy(&player->keeping, place->ns, place->key)) {
         say(player, "wait");
         return;
     }
     struct open_call *call = open_call(player, CALL_KIND_CLAIM, place->text, NULL);
-    call->kept = keeping_release(&player->keeping, place->ns, place->key);
+    call->kept = lease_set_release(&player->keeping, place->ns, place->key);
     call->answer.ttl_ms = number_of(words[1]);
 }
 
@@ -410,8 +411,8 @@ static void play_trace(struct player *player, const char *const *words, const st
     for (unsigned i = 0; i < TABLE_LEN; i++) {
         assert_string_equal(player->calls[i].name, "");
     }
-    keeping_deinit(&player->keeping);
-    keeping_init(&player->keeping);
+    lease_set_deinit(&player->keeping);
+    lease_set_init(&player->keeping);
     memset(player->verdicts, 0, sizeof player->verdicts);
     player->now_ns = 1000 * NS_PER_MS;
 }
@@ -490,7 +491,7 @@ static void play_file(void **state)
     static struct player player;
     char line[LINE_LEN + 1];
     player = (struct player){.path = *state};
-    keeping_init(&player.keeping);
+    lease_set_init(&player.keeping);
     FILE *file = fopen(player.path, "re");
     assert_non_null(file);
     while (fgets(line, sizeof line, file) != NULL) {
@@ -506,7 +507,7 @@ static void play_file(void **state)
     assert_true(player.line > 0);
     expect_output(&player, "");
     play_trace(&player, NULL, NULL);
-    keeping_deinit(&player.keeping);
+    lease_set_deinit(&player.keeping);
 }
 
 int main(int argc, char **argv)
@@ -516,7 +517,7 @@ int main(int argc, char **argv)
         char name[LINE_LEN];
         const char *slash = strrchr(argv[i], '/');
         const char *file = slash != NULL ? slash + 1 : argv[i];
-        (void)snprintf(name, sizeof name, "test_keeping_traces__%.*s", (int)strcspn(file, "."),
+        (void)snprintf(name, sizeof name, "test_lease_set_traces__%.*s", (int)strcspn(file, "."),
                        file);
         const struct CMUnitTest tests[] = {
             {.name = name, .test_func = play_file, .initial_state = argv[i]}};

@@ -26,59 +26,60 @@ static struct outcome stale_of(uint64_t token)
 }
 
 struct bed {
-    struct keeping keeping;
+    struct lease_set keeping;
     struct kept *kept; /* "a", held with token 5 since second 1, which was told */
     uint64_t last_index;
 };
 
-static struct holding_answer answer_of(struct bed *bed, uint64_t number, uint64_t sent_ns,
-                                       const struct outcome *outcome)
+static struct held_lease_answer answer_of(struct bed *bed, uint64_t number, uint64_t sent_ns,
+                                          const struct outcome *outcome)
 {
-    return (struct holding_answer){.number = number,
-                                   .sent_ns = sent_ns,
-                                   .ttl_ms = TTL_MS,
-                                   .outcome = outcome,
-                                   .position = {.index = ++bed->last_index},
-                                   .owner = slice_text("me")};
+    return (struct held_lease_answer){.number = number,
+                                      .sent_ns = sent_ns,
+                                      .ttl_ms = TTL_MS,
+                                      .outcome = outcome,
+                                      .position = {.index = ++bed->last_index},
+                                      .owner = slice_text("me")};
 }
 
 static uint64_t begin_acquire(struct bed *bed, uint64_t now_ns, uint64_t ttl_ms)
 {
     uint64_t number = 0;
-    const struct keeping_wish wish = {
+    const struct lease_set_wish wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = now_ns, .ttl_ms = ttl_ms};
-    bed->kept = keeping_acquire(&bed->keeping, &wish, &number);
+    bed->kept = lease_set_acquire(&bed->keeping, &wish, &number);
     return number;
 }
 
 static void grant(struct bed *bed, uint64_t number, uint64_t now_ns, uint64_t token)
 {
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
-    const struct holding_answer answer = answer_of(bed, number, now_ns, &granted);
-    keeping_acquired(&bed->keeping, bed->kept, &answer, NULL, now_ns);
+    const struct held_lease_answer answer = answer_of(bed, number, now_ns, &granted);
+    lease_set_acquired(&bed->keeping, bed->kept, &answer, NULL, now_ns);
 }
 
-static void expect_news(struct bed *bed, uint64_t now_ns, enum holding_state state, uint64_t token)
+static void expect_news(struct bed *bed, uint64_t now_ns, enum held_lease_state state,
+                        uint64_t token)
 {
-    struct keeping_event event;
-    assert_true(keeping_news(&bed->keeping, now_ns, &event));
+    struct lease_set_event event;
+    assert_true(lease_set_news(&bed->keeping, now_ns, &event));
     assert_int_equal(event.state, state);
     assert_int_equal(event.token, token);
 }
 
 static void expect_silence(struct bed *bed, uint64_t now_ns)
 {
-    struct keeping_event event;
-    assert_false(keeping_news(&bed->keeping, now_ns, &event));
+    struct lease_set_event event;
+    assert_false(lease_set_news(&bed->keeping, now_ns, &event));
 }
 
 static int set_up(void **state)
 {
     static struct bed bed;
     bed = (struct bed){0};
-    keeping_init(&bed.keeping);
+    lease_set_init(&bed.keeping);
     grant(&bed, begin_acquire(&bed, S(1), TTL_MS), S(1), 5);
-    expect_news(&bed, S(1), HOLDING_STATE_SAFE, 5);
+    expect_news(&bed, S(1), HELD_LEASE_STATE_SAFE, 5);
     *state = &bed;
     return 0;
 }
@@ -86,7 +87,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     struct bed *bed = *state;
-    keeping_deinit(&bed->keeping);
+    lease_set_deinit(&bed->keeping);
     return 0;
 }
 
@@ -97,14 +98,14 @@ static void renew(struct bed *bed, uint64_t now_ns, bool reestablish, const stru
     bool reestablishes = !reestablish;
     assert_int_equal(gather_due(&bed->keeping, now_ns, &due, 1, &reestablishes), 1);
     assert_int_equal(reestablishes, reestablish);
-    const struct holding_answer answer = answer_of(bed, due->renewal, now_ns, outcome);
-    keeping_renewed(&bed->keeping, due, &answer, now_ns);
+    const struct held_lease_answer answer = answer_of(bed, due->renewal, now_ns, outcome);
+    lease_set_renewed(&bed->keeping, due, &answer, now_ns);
 }
 
 static void expect_late(struct bed *bed, uint64_t token)
 {
     struct kept *late[2] = {NULL};
-    assert_int_equal(keeping_late(&bed->keeping, late, 2), token != 0);
+    assert_int_equal(lease_set_late(&bed->keeping, late, 2), token != 0);
     if (token != 0) {
         assert_ptr_equal(late[0], bed->kept);
         assert_int_equal(bed->kept->leftover, token);
@@ -114,85 +115,85 @@ static void expect_late(struct bed *bed, uint64_t token)
 /* --- a busy listener, or a process that stood still ------------------------------------------- */
 
 /* It was not ours for a while, which whoever uses it has to hear. */
-static void test_keeping__a_loss_is_told_before_the_return(void **state)
+static void test_lease_set__a_loss_is_told_before_the_return(void **state)
 {
     struct bed *bed = *state;
     renew(bed, S(14), false, &renewed_5);
-    assert_true(keeping_believes(bed->kept, S(14)));
-    expect_news(bed, S(14), HOLDING_STATE_LOST, 5);
-    expect_news(bed, S(14), HOLDING_STATE_SAFE, 5);
+    assert_true(lease_set_believes(bed->kept, S(14)));
+    expect_news(bed, S(14), HELD_LEASE_STATE_LOST, 5);
+    expect_news(bed, S(14), HELD_LEASE_STATE_SAFE, 5);
     expect_silence(bed, S(14));
 }
 
 /* Its owner stopped at the deadline, whether he was told of it or not. */
-static void test_keeping__what_has_ended_unheard_is_not_established_again(void **state)
+static void test_lease_set__what_has_ended_unheard_is_not_established_again(void **state)
 {
     struct bed *bed = *state;
     renew(bed, S(14), false, &lapsed);
-    assert_int_equal(keeping_due_ns(&bed->keeping), UINT64_MAX);
-    expect_news(bed, S(14), HOLDING_STATE_LOST, 5);
+    assert_int_equal(lease_set_due_ns(&bed->keeping), UINT64_MAX);
+    expect_news(bed, S(14), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
     expect_silence(bed, S(14));
 }
 
 /* Likewise where only the second question would have come too late. */
-static void test_keeping__what_ends_before_it_is_asked_for_again_is_lost(void **state)
+static void test_lease_set__what_ends_before_it_is_asked_for_again_is_lost(void **state)
 {
     struct bed *bed = *state;
     renew(bed, S(12), false, &lapsed);
     renew(bed, S(17), false, &lapsed);
-    expect_news(bed, S(17), HOLDING_STATE_LOST, 5);
+    expect_news(bed, S(17), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
     expect_silence(bed, S(17));
 }
 
 /* It was told lost, but not for good; it was back, and taken, before its listener had time. */
-static void test_keeping__a_final_loss_is_told_behind_another(void **state)
+static void test_lease_set__a_final_loss_is_told_behind_another(void **state)
 {
     struct bed *bed = *state;
-    expect_news(bed, S(14), HOLDING_STATE_LOST, 5);
+    expect_news(bed, S(14), HELD_LEASE_STATE_LOST, 5);
     renew(bed, S(17), false, &renewed_5);
-    const struct keeping_loss loss = {.ns = bed->kept->ns,
-                                      .key = bed->kept->key,
-                                      .owner = slice_text("peer"),
-                                      .token = 8,
-                                      .position = {.index = ++bed->last_index}};
-    keeping_taken(&bed->keeping, &loss, S(17));
-    expect_news(bed, S(17), HOLDING_STATE_LOST, 5);
+    const struct lease_set_loss loss = {.ns = bed->kept->ns,
+                                        .key = bed->kept->key,
+                                        .owner = slice_text("peer"),
+                                        .token = 8,
+                                        .position = {.index = ++bed->last_index}};
+    lease_set_taken(&bed->keeping, &loss, S(17));
+    expect_news(bed, S(17), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
     expect_silence(bed, S(17));
 }
 
 /* Who acquires it hears by that what he has. */
-static void test_keeping__a_loss_of_before_an_acquire_is_not_told(void **state)
+static void test_lease_set__a_loss_of_before_an_acquire_is_not_told(void **state)
 {
     struct bed *bed = *state;
     renew(bed, S(14), false, &lapsed);
     grant(bed, begin_acquire(bed, S(15), TTL_MS), S(15), 9);
-    expect_news(bed, S(15), HOLDING_STATE_SAFE, 9);
+    expect_news(bed, S(15), HELD_LEASE_STATE_SAFE, 9);
     expect_silence(bed, S(15));
 }
 
 /* --- another token ---------------------------------------------------------------------------- */
 
 /* It was back before anybody looked, and whatever it guards refuses the token of before. */
-static void test_keeping__another_token_is_told(void **state)
+static void test_lease_set__another_token_is_told(void **state)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
     renew(bed, S(5), false, &lapsed);
     renew(bed, S(5), true, &again);
-    expect_news(bed, S(5), HOLDING_STATE_SAFE, 8);
+    expect_news(bed, S(5), HELD_LEASE_STATE_SAFE, 8);
     expect_silence(bed, S(5));
     grant(bed, begin_acquire(bed, S(6), TTL_MS), S(6), 9); /* for whoever else here uses it */
-    expect_news(bed, S(6), HOLDING_STATE_SAFE, 9);
+    expect_news(bed, S(6), HELD_LEASE_STATE_SAFE, 9);
     expect_silence(bed, S(6));
 }
 
 /* --- a lost answer ---------------------------------------------------------------------------- */
 
 /* The claim was done, and has left a second of the lease; the next renewal was due in two. */
-static void test_keeping__what_may_have_been_shortened_is_renewed_at_once(void **state)
+static void test_lease_set__what_may_have_been_shortened_is_renewed_at_once(void **state)
 {
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
@@ -200,18 +201,18 @@ static void test_keeping__what_may_have_been_shortened_is_renewed_at_once(void *
         .kind = OUTCOME_KIND_STALE,
         .holder = {.owner = slice_text("me"), .state = LEASE_STATE_OWN, .token = 9}};
     uint64_t number = begin_acquire(bed, S(3), 1000);
-    keeping_not_acquired(&bed->keeping, bed->kept, number, true, S(3));
-    assert_false(keeping_believes(bed->kept, S(4)));
+    lease_set_not_acquired(&bed->keeping, bed->kept, number, true, S(3));
+    assert_false(lease_set_believes(bed->kept, S(4)));
     renew(bed, S(3), false, &stale);
     renew(bed, S(3), false, &renewed_9);
-    assert_true(keeping_believes(bed->kept, S(14)));
-    expect_news(bed, S(4), HOLDING_STATE_SAFE, 9);
-    assert_int_equal(keeping_due_ns(&bed->keeping), S(5));
+    assert_true(lease_set_believes(bed->kept, S(14)));
+    expect_news(bed, S(4), HELD_LEASE_STATE_SAFE, 9);
+    assert_int_equal(lease_set_due_ns(&bed->keeping), S(5));
 }
 
 /* Our claim was done, and a later one of another process under our name: only the first may be
  * ours, also where the renewal by its token fails. */
-static void test_keeping__a_lost_acquire_excuses_one_token(void **state)
+static void test_lease_set__a_lost_acquire_excuses_one_token(void **state)
 {
     struct bed *bed = *state;
     struct kept *due = NULL;
@@ -219,27 +220,27 @@ static void test_keeping__a_lost_acquire_excuses_one_token(void **state)
     const struct outcome ours = stale_of(9);
     const struct outcome elsewhere = stale_of(12);
     uint64_t number = begin_acquire(bed, S(5), TTL_MS);
-    keeping_not_acquired(&bed->keeping, bed->kept, number, true, S(5));
+    lease_set_not_acquired(&bed->keeping, bed->kept, number, true, S(5));
     renew(bed, S(5), false, &ours);
     assert_int_equal(gather_due(&bed->keeping, S(5), &due, 1, &reestablish), 1);
     assert_int_equal(due->token, 9);
-    keeping_not_renewed(&bed->keeping, due, false, S(5));
+    lease_set_not_renewed(&bed->keeping, due, false, S(5));
     renew(bed, S(6), false, &elsewhere);
-    assert_false(keeping_believes(bed->kept, S(6)));
-    expect_news(bed, S(6), HOLDING_STATE_LOST, 5);
+    assert_false(lease_set_believes(bed->kept, S(6)));
+    expect_news(bed, S(6), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
     expect_late(bed, 0);
 }
 
 /* What is lost for good nobody asks for, however an acquire ends. */
-static void test_keeping__a_lost_acquire_renews_nothing_that_is_lost(void **state)
+static void test_lease_set__a_lost_acquire_renews_nothing_that_is_lost(void **state)
 {
     static const struct outcome lost = {.kind = OUTCOME_KIND_LOST, .holder = {.token = 6}};
     struct bed *bed = *state;
     renew(bed, S(5), false, &lost);
     uint64_t number = begin_acquire(bed, S(6), 1000);
-    keeping_not_acquired(&bed->keeping, bed->kept, number, true, S(6));
-    assert_int_equal(keeping_due_ns(&bed->keeping), UINT64_MAX);
+    lease_set_not_acquired(&bed->keeping, bed->kept, number, true, S(6));
+    assert_int_equal(lease_set_due_ns(&bed->keeping), UINT64_MAX);
 }
 
 /* --- another process under our name ----------------------------------------------------------- */
@@ -247,11 +248,11 @@ static void test_keeping__a_lost_acquire_renews_nothing_that_is_lost(void **stat
 static void hear_regrant(struct bed *bed, uint64_t index, uint64_t now_ns)
 {
     const struct position position = {.index = index};
-    keeping_regranted(&bed->keeping, bed->kept->ns, bed->kept->key, position, now_ns);
+    lease_set_regranted(&bed->keeping, bed->kept->ns, bed->kept->key, position, now_ns);
 }
 
 /* D18: it may let the key go long before our next renewal, and somebody else is granted it. */
-static void test_keeping__a_grant_to_our_name_from_elsewhere_is_a_doubt(void **state)
+static void test_lease_set__a_grant_to_our_name_from_elsewhere_is_a_doubt(void **state)
 {
     struct bed *bed = *state;
     const struct outcome stale = {
@@ -259,12 +260,12 @@ static void test_keeping__a_grant_to_our_name_from_elsewhere_is_a_doubt(void **s
         .holder = {.owner = slice_text("me"), .state = LEASE_STATE_OWN, .token = 9}};
     hear_regrant(bed, ++bed->last_index, S(2));
     renew(bed, S(2), false, &stale);
-    expect_news(bed, S(2), HOLDING_STATE_LOST, 5);
+    expect_news(bed, S(2), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
 }
 
 /* Whether it is heard of before the answer or behind it; else each acquire would cost a renewal. */
-static void test_keeping__a_grant_to_ourselves_is_no_doubt(void **state)
+static void test_lease_set__a_grant_to_ourselves_is_no_doubt(void **state)
 {
     struct bed *bed = *state;
     uint64_t numbers[] = {begin_acquire(bed, S(2), TTL_MS), begin_acquire(bed, S(2), TTL_MS)};
@@ -273,24 +274,24 @@ static void test_keeping__a_grant_to_ourselves_is_no_doubt(void **state)
     grant(bed, numbers[0], S(2), 6);
     grant(bed, numbers[1], S(2), 7);
     hear_regrant(bed, bed->last_index, S(2));
-    assert_int_equal(keeping_due_ns(&bed->keeping), S(6));
+    assert_int_equal(lease_set_due_ns(&bed->keeping), S(6));
 }
 
-static void test_keeping__a_grant_elsewhere_behind_our_own_is_a_doubt(void **state)
+static void test_lease_set__a_grant_elsewhere_behind_our_own_is_a_doubt(void **state)
 {
     struct bed *bed = *state;
     uint64_t number = begin_acquire(bed, S(2), TTL_MS);
     hear_regrant(bed, bed->last_index + 2, S(2));
-    assert_int_equal(keeping_due_ns(&bed->keeping), S(5));
+    assert_int_equal(lease_set_due_ns(&bed->keeping), S(5));
     grant(bed, number, S(2), 6);
-    assert_true(keeping_due_ns(&bed->keeping) <= S(2));
+    assert_true(lease_set_due_ns(&bed->keeping) <= S(2));
 }
 
 /* --- what comes too late ---------------------------------------------------------------------- */
 
 /* Established again before the deadline, and answered behind it: nobody believes in that one, and
  * it would keep everybody out. */
-static void test_keeping__what_comes_back_too_late_is_let_go(void **state)
+static void test_lease_set__what_comes_back_too_late_is_let_go(void **state)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
@@ -301,22 +302,22 @@ static void test_keeping__what_comes_back_too_late_is_let_go(void **state)
     renew(bed, S(12), false, &lapsed);
     assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
     expect_late(bed, 0);
-    const struct holding_answer answer = answer_of(bed, due->renewal, S(12), &again);
-    keeping_renewed(&bed->keeping, due, &answer, S(13));
-    expect_news(bed, S(13), HOLDING_STATE_LOST, 5);
+    const struct held_lease_answer answer = answer_of(bed, due->renewal, S(12), &again);
+    lease_set_renewed(&bed->keeping, due, &answer, S(13));
+    expect_news(bed, S(13), HELD_LEASE_STATE_LOST, 5);
     expect_late(bed, 8);
-    assert_int_equal(keeping_admission(&bed->keeping, ns, key), KEEPING_ADMISSION_WAIT);
-    struct kept *dropped = keeping_drop(&bed->keeping, ns, key, bed->kept->epoch);
+    assert_int_equal(lease_set_admission(&bed->keeping, ns, key), LEASE_SET_ADMISSION_WAIT);
+    struct kept *dropped = lease_set_drop(&bed->keeping, ns, key, bed->kept->epoch);
     assert_ptr_equal(dropped, bed->kept); /* which need not wait */
-    keeping_dropped(&bed->keeping, dropped);
+    lease_set_dropped(&bed->keeping, dropped);
     assert_int_equal(bed->keeping.all.count, 1);
     expect_late(bed, 0);
-    keeping_late_ended(&bed->keeping, bed->kept);
+    lease_set_late_ended(&bed->keeping, bed->kept);
     assert_int_equal(bed->keeping.all.count, 0);
 }
 
 /* Likewise where that answer was lost, and its token is heard of behind the deadline. */
-static void test_keeping__what_may_have_come_back_unheard_is_let_go(void **state)
+static void test_lease_set__what_may_have_come_back_unheard_is_let_go(void **state)
 {
     struct bed *bed = *state;
     struct kept *due = NULL;
@@ -326,16 +327,16 @@ static void test_keeping__what_may_have_come_back_unheard_is_let_go(void **state
         .holder = {.owner = slice_text("me"), .state = LEASE_STATE_OWN, .token = 8}};
     renew(bed, S(12), false, &lapsed);
     assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
-    keeping_not_renewed(&bed->keeping, due, true, S(13));
+    lease_set_not_renewed(&bed->keeping, due, true, S(13));
     renew(bed, S(14), false, &stale);
     assert_true(bed->kept->holding.is_final);
     expect_late(bed, 8);
-    keeping_late_ended(&bed->keeping, bed->kept);
+    lease_set_late_ended(&bed->keeping, bed->kept);
 }
 
 /* It was drawn by an acquire without an answer, heard of in time, and extended behind the deadline.
  */
-static void test_keeping__what_is_renewed_too_late_is_let_go(void **state)
+static void test_lease_set__what_is_renewed_too_late_is_let_go(void **state)
 {
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
@@ -343,19 +344,19 @@ static void test_keeping__what_is_renewed_too_late_is_let_go(void **state)
     bool reestablish = false;
     const struct outcome stale = stale_of(9);
     uint64_t number = begin_acquire(bed, S(5), TTL_MS);
-    keeping_not_acquired(&bed->keeping, bed->kept, number, true, S(5));
+    lease_set_not_acquired(&bed->keeping, bed->kept, number, true, S(5));
     renew(bed, S(12), false, &stale);
     assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
-    const struct holding_answer answer = answer_of(bed, due->renewal, S(12), &renewed_9);
-    keeping_renewed(&bed->keeping, due, &answer, S(13));
-    expect_news(bed, S(13), HOLDING_STATE_LOST, 5);
+    const struct held_lease_answer answer = answer_of(bed, due->renewal, S(12), &renewed_9);
+    lease_set_renewed(&bed->keeping, due, &answer, S(13));
+    expect_news(bed, S(13), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
     expect_late(bed, 9);
-    keeping_late_ended(&bed->keeping, bed->kept);
+    lease_set_late_ended(&bed->keeping, bed->kept);
 }
 
 /* The same, but that another acquire is answered at last: its caller has what was extended. */
-static void test_keeping__a_grant_is_heard_behind_its_own_renewal(void **state)
+static void test_lease_set__a_grant_is_heard_behind_its_own_renewal(void **state)
 {
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 9};
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
@@ -365,20 +366,20 @@ static void test_keeping__a_grant_is_heard_behind_its_own_renewal(void **state)
     const struct outcome stale = stale_of(9);
     uint64_t lost = begin_acquire(bed, S(11), TTL_MS);
     uint64_t number = begin_acquire(bed, S(11), TTL_MS);
-    keeping_not_acquired(&bed->keeping, bed->kept, lost, true, S(11));
-    const struct holding_answer first = answer_of(bed, number, S(11), &granted);
+    lease_set_not_acquired(&bed->keeping, bed->kept, lost, true, S(11));
+    const struct held_lease_answer first = answer_of(bed, number, S(11), &granted);
     renew(bed, S(11), false, &stale);
     assert_int_equal(gather_due(&bed->keeping, S(11), &due, 1, &reestablish), 1);
-    const struct holding_answer answer = answer_of(bed, due->renewal, S(11), &renewed_9);
-    keeping_renewed(&bed->keeping, due, &answer, S(13));
-    keeping_acquired(&bed->keeping, bed->kept, &first, NULL, first.sent_ns);
-    assert_true(keeping_believes(bed->kept, S(13)));
-    expect_news(bed, S(13), HOLDING_STATE_SAFE, 9);
+    const struct held_lease_answer answer = answer_of(bed, due->renewal, S(11), &renewed_9);
+    lease_set_renewed(&bed->keeping, due, &answer, S(13));
+    lease_set_acquired(&bed->keeping, bed->kept, &first, NULL, first.sent_ns);
+    assert_true(lease_set_believes(bed->kept, S(13)));
+    expect_news(bed, S(13), HELD_LEASE_STATE_SAFE, 9);
     expect_late(bed, 0);
 }
 
 /* Whoever acquires it meanwhile has it: there is nothing to let go any more. */
-static void test_keeping__what_is_acquired_again_is_not_let_go(void **state)
+static void test_lease_set__what_is_acquired_again_is_not_let_go(void **state)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
@@ -387,58 +388,58 @@ static void test_keeping__what_is_acquired_again_is_not_let_go(void **state)
     renew(bed, S(12), false, &lapsed);
     assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
     uint64_t number = begin_acquire(bed, S(13), TTL_MS);
-    const struct holding_answer answer = answer_of(bed, due->renewal, S(12), &again);
-    keeping_renewed(&bed->keeping, due, &answer, S(13));
+    const struct held_lease_answer answer = answer_of(bed, due->renewal, S(12), &again);
+    lease_set_renewed(&bed->keeping, due, &answer, S(13));
     expect_late(bed, 0);
     grant(bed, number, S(13), 9);
     expect_late(bed, 0);
-    assert_true(keeping_believes(bed->kept, S(14)));
+    assert_true(lease_set_believes(bed->kept, S(14)));
 }
 
 /* The acquire drew that token, and its answer is read behind the renewal's. */
-static void test_keeping__a_grant_is_heard_behind_a_renewal_of_before(void **state)
+static void test_lease_set__a_grant_is_heard_behind_a_renewal_of_before(void **state)
 {
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 9};
     struct bed *bed = *state;
     const struct outcome stale = stale_of(9);
-    expect_news(bed, S(14), HOLDING_STATE_LOST, 5);
+    expect_news(bed, S(14), HELD_LEASE_STATE_LOST, 5);
     uint64_t number = begin_acquire(bed, S(20), TTL_MS);
-    const struct holding_answer answer = answer_of(bed, number, S(20), &granted);
+    const struct held_lease_answer answer = answer_of(bed, number, S(20), &granted);
     renew(bed, S(20), false, &stale);
-    keeping_acquired(&bed->keeping, bed->kept, &answer, NULL, answer.sent_ns);
-    assert_true(keeping_believes(bed->kept, S(31)));
-    expect_news(bed, S(20), HOLDING_STATE_SAFE, 9);
-    assert_int_equal(keeping_due_ns(&bed->keeping), S(24));
+    lease_set_acquired(&bed->keeping, bed->kept, &answer, NULL, answer.sent_ns);
+    assert_true(lease_set_believes(bed->kept, S(31)));
+    expect_news(bed, S(20), HELD_LEASE_STATE_SAFE, 9);
+    assert_int_equal(lease_set_due_ns(&bed->keeping), S(24));
     expect_late(bed, 0);
 }
 
 /* It was another process under our name: an acquire that was not done has left nothing. */
-static void test_keeping__what_is_elsewhere_is_not_let_go(void **state)
+static void test_lease_set__what_is_elsewhere_is_not_let_go(void **state)
 {
     struct bed *bed = *state;
     const struct outcome stale = stale_of(9);
-    expect_news(bed, S(14), HOLDING_STATE_LOST, 5);
+    expect_news(bed, S(14), HELD_LEASE_STATE_LOST, 5);
     uint64_t number = begin_acquire(bed, S(20), TTL_MS);
     renew(bed, S(20), false, &stale);
-    keeping_not_acquired(&bed->keeping, bed->kept, number, false, S(20));
+    lease_set_not_acquired(&bed->keeping, bed->kept, number, false, S(20));
     expect_late(bed, 0);
     renew(bed, S(21), false, &stale);
     expect_late(bed, 0);
-    expect_news(bed, S(21), HOLDING_STATE_LOST, 5);
+    expect_news(bed, S(21), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
 }
 
 /* Nor is it renewed, where ours was still held. */
-static void test_keeping__what_is_elsewhere_is_not_taken_for_ours(void **state)
+static void test_lease_set__what_is_elsewhere_is_not_taken_for_ours(void **state)
 {
     struct bed *bed = *state;
     const struct outcome stale = stale_of(9);
     uint64_t number = begin_acquire(bed, S(5), TTL_MS);
     renew(bed, S(5), false, &stale);
-    keeping_not_acquired(&bed->keeping, bed->kept, number, false, S(5));
+    lease_set_not_acquired(&bed->keeping, bed->kept, number, false, S(5));
     assert_int_equal(bed->kept->token, 5);
     renew(bed, S(6), false, &stale);
-    expect_news(bed, S(6), HOLDING_STATE_LOST, 5);
+    expect_news(bed, S(6), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->holding.is_final);
     expect_late(bed, 0);
 }
@@ -447,26 +448,26 @@ int main(void)
 {
 #define WITH_BED(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
     const struct CMUnitTest tests[] = {
-        WITH_BED(test_keeping__a_loss_is_told_before_the_return),
-        WITH_BED(test_keeping__what_has_ended_unheard_is_not_established_again),
-        WITH_BED(test_keeping__what_ends_before_it_is_asked_for_again_is_lost),
-        WITH_BED(test_keeping__a_final_loss_is_told_behind_another),
-        WITH_BED(test_keeping__a_loss_of_before_an_acquire_is_not_told),
-        WITH_BED(test_keeping__another_token_is_told),
-        WITH_BED(test_keeping__what_may_have_been_shortened_is_renewed_at_once),
-        WITH_BED(test_keeping__a_lost_acquire_excuses_one_token),
-        WITH_BED(test_keeping__a_lost_acquire_renews_nothing_that_is_lost),
-        WITH_BED(test_keeping__a_grant_to_our_name_from_elsewhere_is_a_doubt),
-        WITH_BED(test_keeping__a_grant_to_ourselves_is_no_doubt),
-        WITH_BED(test_keeping__a_grant_elsewhere_behind_our_own_is_a_doubt),
-        WITH_BED(test_keeping__what_comes_back_too_late_is_let_go),
-        WITH_BED(test_keeping__what_may_have_come_back_unheard_is_let_go),
-        WITH_BED(test_keeping__what_is_renewed_too_late_is_let_go),
-        WITH_BED(test_keeping__a_grant_is_heard_behind_its_own_renewal),
-        WITH_BED(test_keeping__what_is_acquired_again_is_not_let_go),
-        WITH_BED(test_keeping__a_grant_is_heard_behind_a_renewal_of_before),
-        WITH_BED(test_keeping__what_is_elsewhere_is_not_let_go),
-        WITH_BED(test_keeping__what_is_elsewhere_is_not_taken_for_ours),
+        WITH_BED(test_lease_set__a_loss_is_told_before_the_return),
+        WITH_BED(test_lease_set__what_has_ended_unheard_is_not_established_again),
+        WITH_BED(test_lease_set__what_ends_before_it_is_asked_for_again_is_lost),
+        WITH_BED(test_lease_set__a_final_loss_is_told_behind_another),
+        WITH_BED(test_lease_set__a_loss_of_before_an_acquire_is_not_told),
+        WITH_BED(test_lease_set__another_token_is_told),
+        WITH_BED(test_lease_set__what_may_have_been_shortened_is_renewed_at_once),
+        WITH_BED(test_lease_set__a_lost_acquire_excuses_one_token),
+        WITH_BED(test_lease_set__a_lost_acquire_renews_nothing_that_is_lost),
+        WITH_BED(test_lease_set__a_grant_to_our_name_from_elsewhere_is_a_doubt),
+        WITH_BED(test_lease_set__a_grant_to_ourselves_is_no_doubt),
+        WITH_BED(test_lease_set__a_grant_elsewhere_behind_our_own_is_a_doubt),
+        WITH_BED(test_lease_set__what_comes_back_too_late_is_let_go),
+        WITH_BED(test_lease_set__what_may_have_come_back_unheard_is_let_go),
+        WITH_BED(test_lease_set__what_is_renewed_too_late_is_let_go),
+        WITH_BED(test_lease_set__a_grant_is_heard_behind_its_own_renewal),
+        WITH_BED(test_lease_set__what_is_acquired_again_is_not_let_go),
+        WITH_BED(test_lease_set__a_grant_is_heard_behind_a_renewal_of_before),
+        WITH_BED(test_lease_set__what_is_elsewhere_is_not_let_go),
+        WITH_BED(test_lease_set__what_is_elsewhere_is_not_taken_for_ours),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

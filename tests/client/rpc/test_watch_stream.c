@@ -20,7 +20,7 @@
     }
 
 struct bed {
-    struct watching watching;
+    struct watch_stream watching;
     struct buf request;
 };
 
@@ -29,7 +29,8 @@ static int set_up(void **state)
     struct bed *bed = calloc(1, sizeof *bed);
     CHECK(bed != NULL);
     buf_init(&bed->request, MESSAGE_LEN_MAX);
-    watching_init(&bed->watching, &(struct proto_request){.prefix = TEXT("k")}, (struct slice){0});
+    watch_stream_init(&bed->watching, &(struct proto_request){.prefix = TEXT("k")},
+                      (struct slice){0});
     *state = bed;
     return 0;
 }
@@ -37,7 +38,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     struct bed *bed = *state;
-    watching_deinit(&bed->watching);
+    watch_stream_deinit(&bed->watching);
     buf_deinit(&bed->request);
     free(bed);
     return 0;
@@ -50,7 +51,7 @@ static const char *ask(struct bed *bed)
     struct proto_decoder *decoder = proto_decoder_create();
     struct proto_request request;
     struct violation violation;
-    watching_ask(&bed->watching, &bed->request);
+    watch_stream_ask(&bed->watching, &bed->request);
     assert_int_equal(
         proto_decode_request(decoder, buf_slice(&bed->request), 1, &request, &violation),
         STATUS_OK);
@@ -82,41 +83,41 @@ static void hear_reply(struct bed *bed, struct proto_reply reply)
     proto_encode_reply(&reply, &bed->watching.in);
 }
 
-static void expect(struct bed *bed, enum watching_step step)
+static void expect(struct bed *bed, enum watch_stream_step step)
 {
     struct change change;
-    assert_int_equal(watching_next(&bed->watching, &change), step);
+    assert_int_equal(watch_stream_next(&bed->watching, &change), step);
 }
 
 static void expect_change(struct bed *bed, const char *key, uint64_t index)
 {
     struct change change;
-    assert_int_equal(watching_next(&bed->watching, &change), WATCHING_STEP_CHANGE);
+    assert_int_equal(watch_stream_next(&bed->watching, &change), WATCH_STREAM_STEP_CHANGE);
     assert_true(slice_equal(change.key, slice_text(key)));
     assert_int_equal(change.position.index, index);
 }
 
-static void test_watching__a_stream_begins_with_list(void **state)
+static void test_watch_stream__a_stream_begins_with_list(void **state)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 0), CHANGE("k2", 6, 0)};
     assert_string_equal(ask(bed), "");
-    expect(bed, WATCHING_STEP_READ);
+    expect(bed, WATCH_STREAM_STEP_READ);
     hear(bed, "at 7", changes, 2);
-    expect(bed, WATCHING_STEP_LIST_AGAIN);
+    expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     expect_change(bed, "k1", 5);
     expect_change(bed, "k2", 6);
-    expect(bed, WATCHING_STEP_READ);
+    expect(bed, WATCH_STREAM_STEP_READ);
 }
 
 /* Where to resume counts when nothing before it is left. */
-static void test_watching__it_resumes_behind_what_was_given_away(void **state)
+static void test_watch_stream__it_resumes_behind_what_was_given_away(void **state)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 0), CHANGE("k2", 6, 0)};
     (void)ask(bed);
     hear(bed, "at 4", NULL, 0);
-    expect(bed, WATCHING_STEP_LIST_AGAIN);
+    expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     hear(bed, "at 7", changes, 2);
     expect_change(bed, "k1", 5);
     assert_true(slice_equal(buf_slice(&bed->watching.resume), slice_text("at 4")));
@@ -124,100 +125,101 @@ static void test_watching__it_resumes_behind_what_was_given_away(void **state)
     assert_true(slice_equal(buf_slice(&bed->watching.resume), slice_text("at 7")));
 }
 
-static void test_watching__after_a_break_it_goes_on_without_repeats(void **state)
+static void test_watch_stream__after_a_break_it_goes_on_without_repeats(void **state)
 {
     struct bed *bed = *state;
     const struct change before[] = {CHANGE("k1", 5, 0), CHANGE("k2", 5, 1)};
     const struct change again[] = {CHANGE("k1", 5, 0), CHANGE("k2", 5, 1), CHANGE("k3", 5, 2)};
     (void)ask(bed);
     hear(bed, "at 5", before, 2);
-    expect(bed, WATCHING_STEP_LIST_AGAIN);
+    expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     expect_change(bed, "k1", 5);
     expect_change(bed, "k2", 5);
     buf_append(&bed->watching.in, "\x93\x02", 2); /* the beginning of a message */
-    expect(bed, WATCHING_STEP_READ);
-    watching_lost(&bed->watching);
+    expect(bed, WATCH_STREAM_STEP_READ);
+    watch_stream_lost(&bed->watching);
     assert_false(bed->watching.open);
     assert_string_equal(ask(bed), "at 5");
     hear(bed, "at 6", again, 3);
     expect_change(bed, "k3", 5);
-    expect(bed, WATCHING_STEP_READ);
+    expect(bed, WATCH_STREAM_STEP_READ);
 }
 
 /* So have all that one command does, and all that ends by itself in one entry. */
-static void test_watching__changes_may_have_one_position(void **state)
+static void test_watch_stream__changes_may_have_one_position(void **state)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 9), CHANGE("k2", 5, 9), CHANGE("k3", 5, 9)};
     (void)ask(bed);
     hear(bed, "at 5", NULL, 0);
-    expect(bed, WATCHING_STEP_LIST_AGAIN);
+    expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     hear(bed, "at 6", changes, 3);
     expect_change(bed, "k1", 5);
     expect_change(bed, "k2", 5);
-    watching_lost(&bed->watching);
+    watch_stream_lost(&bed->watching);
     assert_string_equal(ask(bed), "at 5");
     hear(bed, "at 5", changes, 1);
-    expect(bed, WATCHING_STEP_READ);
-    watching_lost(&bed->watching);
+    expect(bed, WATCH_STREAM_STEP_READ);
+    watch_stream_lost(&bed->watching);
     assert_string_equal(ask(bed), "at 5");
     hear(bed, "at 6", changes, 3);
     expect_change(bed, "k3", 5);
-    expect(bed, WATCHING_STEP_READ);
+    expect(bed, WATCH_STREAM_STEP_READ);
 }
 
 /* Also in a cluster that was restored, whose log begins anew. */
-static void test_watching__what_is_forgotten_is_to_be_listed(void **state)
+static void test_watch_stream__what_is_forgotten_is_to_be_listed(void **state)
 {
     struct bed *bed = *state;
     const struct change before[] = {CHANGE("k1", 50, 0)};
     const struct change after[] = {CHANGE("k1", 2, 0)};
     (void)ask(bed);
     hear(bed, "at 51", before, 1);
-    expect(bed, WATCHING_STEP_LIST_AGAIN);
+    expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     expect_change(bed, "k1", 50);
     hear_reply(bed, (struct proto_reply){.list_again = true});
-    expect(bed, WATCHING_STEP_ASK);
+    expect(bed, WATCH_STREAM_STEP_ASK);
     assert_string_equal(ask(bed), "");
     hear(bed, "at 3", after, 1);
-    expect(bed, WATCHING_STEP_LIST_AGAIN);
+    expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     expect_change(bed, "k1", 2);
 }
 
-static void test_watching__refusals_and_rubbish_are_told_apart(void **state)
+static void test_watch_stream__refusals_and_rubbish_are_told_apart(void **state)
 {
     struct bed *bed = *state;
     (void)ask(bed);
     hear_reply(bed, (struct proto_reply){.status = STATUS_NO_LEADER});
-    expect(bed, WATCHING_STEP_REFUSED);
+    expect(bed, WATCH_STREAM_STEP_REFUSED);
     assert_int_equal(bed->watching.reply.status, STATUS_NO_LEADER);
     static const char *const rubbish[] = {"\xc1", "\x91\x02", "\x93\x02\xa4true\x80"};
     for (size_t i = 0; i < sizeof rubbish / sizeof rubbish[0]; i++) {
-        watching_lost(&bed->watching);
+        watch_stream_lost(&bed->watching);
         (void)ask(bed);
         buf_append(&bed->watching.in, rubbish[i], strlen(rubbish[i]));
-        expect(bed, WATCHING_STEP_BROKEN);
+        expect(bed, WATCH_STREAM_STEP_BROKEN);
     }
-    watching_lost(&bed->watching);
+    watch_stream_lost(&bed->watching);
     (void)ask(bed);
     hear_reply(bed, (struct proto_reply){0}); /* an end without a reason */
-    expect(bed, WATCHING_STEP_BROKEN);
+    expect(bed, WATCH_STREAM_STEP_BROKEN);
 }
 
-static void test_watching__one_key_is_not_all_that_begin_so(void **state)
+static void test_watch_stream__one_key_is_not_all_that_begin_so(void **state)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k", 5, 0), CHANGE("k1", 6, 0)};
-    watching_deinit(&bed->watching);
-    watching_init(&bed->watching, &(struct proto_request){.from = TEXT("at 5")}, slice_text("k"));
+    watch_stream_deinit(&bed->watching);
+    watch_stream_init(&bed->watching, &(struct proto_request){.from = TEXT("at 5")},
+                      slice_text("k"));
     assert_string_equal(ask(bed), "at 5");
     hear(bed, "at 7", changes, 2);
     expect_change(bed, "k", 5);
-    expect(bed, WATCHING_STEP_READ);
+    expect(bed, WATCH_STREAM_STEP_READ);
     assert_true(slice_equal(buf_slice(&bed->watching.resume), slice_text("at 7")));
 }
 
-#define TEST(name) cmocka_unit_test_setup_teardown(test_watching__##name, set_up, tear_down)
+#define TEST(name) cmocka_unit_test_setup_teardown(test_watch_stream__##name, set_up, tear_down)
 
 int main(void)
 {

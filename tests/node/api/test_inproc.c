@@ -16,7 +16,7 @@
 #include "tests/node/api/api_bed.h"
 
 static struct api_bed bed;
-static struct direct *direct;
+static struct inproc *direct;
 static const struct io *io;
 static struct buf in;
 
@@ -28,21 +28,21 @@ static int setup(void **state)
     buf_init(&in, 2u * 1024u * 1024u);
     assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0600, .gid = -1}, why),
                      STATUS_OK);
-    direct = direct_create(bed.loop, bed.api);
-    io = direct_io(direct);
+    direct = inproc_create(bed.loop, bed.api);
+    io = inproc_io(direct);
     return 0;
 }
 
 static int teardown(void **state)
 {
     (void)state;
-    direct_end(direct, STATUS_NODE_ENDED);
+    inproc_end(direct, STATUS_NODE_ENDED);
     if (bed.api != NULL) {
         bed_close_api(&bed);
     }
-    direct_detach(direct);
+    inproc_detach(direct);
     bed_close(&bed);
-    direct_destroy(direct);
+    inproc_destroy(direct);
     buf_deinit(&in);
     return 0;
 }
@@ -85,7 +85,7 @@ static bool is_over(void *ctx)
     return bed.written + bed.unwritten + bed.lost > 0;
 }
 
-static void test_direct__answers_without_a_socket(void **state)
+static void test_inproc__answers_without_a_socket(void **state)
 {
     (void)state;
     int conn = join();
@@ -103,7 +103,7 @@ static void test_direct__answers_without_a_socket(void **state)
     assert_int_equal(stats.connections_accepted, 0);
 }
 
-static void test_direct__an_answer_after_the_deadline_was_not_heard(void **state)
+static void test_inproc__an_answer_after_the_deadline_was_not_heard(void **state)
 {
     (void)state;
     bed.hold = true;
@@ -117,7 +117,7 @@ static void test_direct__an_answer_after_the_deadline_was_not_heard(void **state
     io->close(io->ctx, conn, true);
 }
 
-static void test_direct__waits_for_an_answer_or_until_it_is_cancelled(void **state)
+static void test_inproc__waits_for_an_answer_or_until_it_is_cancelled(void **state)
 {
     (void)state;
     int conn = join();
@@ -136,7 +136,7 @@ static void test_direct__waits_for_an_answer_or_until_it_is_cancelled(void **sta
     io->close(io->ctx, conn, true);
 }
 
-static void test_direct__who_leaves_too_much_unread_has_to_come_again(void **state)
+static void test_inproc__who_leaves_too_much_unread_has_to_come_again(void **state)
 {
     (void)state;
     bed.reply_len = 600u * 1024u;
@@ -155,7 +155,7 @@ static void test_direct__who_leaves_too_much_unread_has_to_come_again(void **sta
 }
 
 /* As one who watches: what he has asked for is never answered, and there is always more. */
-static void test_direct__who_reads_nothing_loses_what_he_subscribed_to(void **state)
+static void test_inproc__who_reads_nothing_loses_what_he_subscribed_to(void **state)
 {
     (void)state;
     bed.hold = true;
@@ -177,7 +177,7 @@ static void test_direct__who_reads_nothing_loses_what_he_subscribed_to(void **st
     io->close(io->ctx, conn, true);
 }
 
-static void test_direct__who_leaves_loses_his_call(void **state)
+static void test_inproc__who_leaves_loses_his_call(void **state)
 {
     (void)state;
     bed.hold = true;
@@ -189,7 +189,7 @@ static void test_direct__who_leaves_loses_his_call(void **state)
     assert_int_equal(bed.lost, 1);
 }
 
-static void test_direct__who_is_refused_has_no_connection_any_more(void **state)
+static void test_inproc__who_is_refused_has_no_connection_any_more(void **state)
 {
     (void)state;
     bed.refuse = true;
@@ -201,7 +201,7 @@ static void test_direct__who_is_refused_has_no_connection_any_more(void **state)
     io->close(io->ctx, conn, true);
 }
 
-static void test_direct__a_message_waits_until_there_is_room(void **state)
+static void test_inproc__a_message_waits_until_there_is_room(void **state)
 {
     (void)state;
     bed.hold = true;
@@ -220,14 +220,14 @@ static void test_direct__a_message_waits_until_there_is_room(void **state)
     io->close(io->ctx, second, true);
 }
 
-static void test_direct__one_too_many_gets_a_socket(void **state)
+static void test_inproc__one_too_many_gets_a_socket(void **state)
 {
     (void)state;
-    static int conns[DIRECT_CONNS_MAX + 1];
-    for (unsigned i = 0; i <= DIRECT_CONNS_MAX; i++) {
+    static int conns[INPROC_CONNS_MAX + 1];
+    for (unsigned i = 0; i <= INPROC_CONNS_MAX; i++) {
         conns[i] = join();
     }
-    int last = conns[DIRECT_CONNS_MAX];
+    int last = conns[INPROC_CONNS_MAX];
     struct buf message;
     buf_init(&message, 1000);
     bed_message(1, 5, &message);
@@ -238,7 +238,7 @@ static void test_direct__one_too_many_gets_a_socket(void **state)
     struct api_stats stats;
     api_stats(bed.api, &stats);
     assert_int_equal(stats.connections_accepted, 1);
-    for (unsigned i = 0; i <= DIRECT_CONNS_MAX; i++) {
+    for (unsigned i = 0; i <= INPROC_CONNS_MAX; i++) {
         io->close(io->ctx, conns[i], true);
     }
 }
@@ -248,7 +248,7 @@ static void *wait_for_ever(void *ctx)
     return (void *)(uintptr_t)io->receive(io->ctx, *(int *)ctx, &in, UINT64_MAX / 2);
 }
 
-static void test_direct__who_waits_hears_that_the_node_has_ended(void **state)
+static void test_inproc__who_waits_hears_that_the_node_has_ended(void **state)
 {
     (void)state;
     bed.hold = true;
@@ -258,13 +258,13 @@ static void test_direct__who_waits_hears_that_the_node_has_ended(void **state)
     pthread_t thread;
     void *st = NULL;
     assert_int_equal(pthread_create(&thread, NULL, wait_for_ever, &conn), 0);
-    direct_end(direct, STATUS_NODE_ENDED);
+    inproc_end(direct, STATUS_NODE_ENDED);
     assert_int_equal(pthread_join(thread, &st), 0);
     assert_int_equal((uintptr_t)st, STATUS_NOT_CONNECTED);
     int other = -1;
     assert_int_equal(io->connect(io->ctx, bed.path, &other), STATUS_NODE_ENDED);
     assert_int_equal(say(conn, "again"), STATUS_NOT_CONNECTED);
-    direct_end(direct, STATUS_NODE_FAILED); /* while it ended */
+    inproc_end(direct, STATUS_NODE_FAILED); /* while it ended */
     assert_int_equal(io->connect(io->ctx, bed.path, &other), STATUS_NODE_FAILED);
     io->close(io->ctx, conn, true); /* the API still has it */
 }
@@ -274,16 +274,16 @@ static void test_direct__who_waits_hears_that_the_node_has_ended(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(test_direct__answers_without_a_socket),
-        TEST(test_direct__an_answer_after_the_deadline_was_not_heard),
-        TEST(test_direct__waits_for_an_answer_or_until_it_is_cancelled),
-        TEST(test_direct__who_leaves_too_much_unread_has_to_come_again),
-        TEST(test_direct__who_reads_nothing_loses_what_he_subscribed_to),
-        TEST(test_direct__who_leaves_loses_his_call),
-        TEST(test_direct__who_is_refused_has_no_connection_any_more),
-        TEST(test_direct__a_message_waits_until_there_is_room),
-        TEST(test_direct__one_too_many_gets_a_socket),
-        TEST(test_direct__who_waits_hears_that_the_node_has_ended),
+        TEST(test_inproc__answers_without_a_socket),
+        TEST(test_inproc__an_answer_after_the_deadline_was_not_heard),
+        TEST(test_inproc__waits_for_an_answer_or_until_it_is_cancelled),
+        TEST(test_inproc__who_leaves_too_much_unread_has_to_come_again),
+        TEST(test_inproc__who_reads_nothing_loses_what_he_subscribed_to),
+        TEST(test_inproc__who_leaves_loses_his_call),
+        TEST(test_inproc__who_is_refused_has_no_connection_any_more),
+        TEST(test_inproc__a_message_waits_until_there_is_room),
+        TEST(test_inproc__one_too_many_gets_a_socket),
+        TEST(test_inproc__who_waits_hears_that_the_node_has_ended),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,7 +28,7 @@ static struct proto_request set_one(const char *name, uint64_t value)
 }
 
 /* The state machine takes less, but nodes could not live with it. */
-static void test_request_rules__no_setting_ends_a_cluster(void **state)
+static void test_validate__no_setting_ends_a_cluster(void **state)
 {
     (void)state;
     const struct {
@@ -51,7 +51,7 @@ static void test_request_rules__no_setting_ends_a_cluster(void **state)
     }
 }
 
-static void test_request_rules__a_wait_ends_by_the_deadline(void **state)
+static void test_validate__a_wait_ends_by_the_deadline(void **state)
 {
     (void)state;
     static const struct key_item keys[] = {{.key = {(const uint8_t *)"k", 1}},
@@ -82,7 +82,7 @@ static void test_request_rules__a_wait_ends_by_the_deadline(void **state)
     assert_int_equal(request_validate(&request, &violation), STATUS_OK);
 }
 
-static void test_request_rules__watching_goes_on_where_a_node_said(void **state)
+static void test_validate__watching_goes_on_where_a_node_said(void **state)
 {
     (void)state;
     static const uint8_t resume[41];
@@ -98,7 +98,7 @@ static void test_request_rules__watching_goes_on_where_a_node_said(void **state)
     check_refused(&request, "namespace", RULE_NAMESPACE);
 }
 
-static void test_request_rules__reads_name_what_is_wrong(void **state)
+static void test_validate__reads_name_what_is_wrong(void **state)
 {
     (void)state;
     struct violation violation;
@@ -114,7 +114,7 @@ static void test_request_rules__reads_name_what_is_wrong(void **state)
     check_refused(&request, "prefix", RULE_KEY);
 }
 
-static void test_request_rules__a_cluster_is_founded_for_1_3_or_5(void **state)
+static void test_validate__a_cluster_is_founded_for_1_3_or_5(void **state)
 {
     (void)state;
     struct violation violation;
@@ -133,11 +133,11 @@ static void test_request_rules__a_cluster_is_founded_for_1_3_or_5(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_request_rules__no_setting_ends_a_cluster),
-        cmocka_unit_test(test_request_rules__a_wait_ends_by_the_deadline),
-        cmocka_unit_test(test_request_rules__watching_goes_on_where_a_node_said),
-        cmocka_unit_test(test_request_rules__reads_name_what_is_wrong),
-        cmocka_unit_test(test_request_rules__a_cluster_is_founded_for_1_3_or_5),
+        cmocka_unit_test(test_validate__no_setting_ends_a_cluster),
+        cmocka_unit_test(test_validate__a_wait_ends_by_the_deadline),
+        cmocka_unit_test(test_validate__watching_goes_on_where_a_node_said),
+        cmocka_unit_test(test_validate__reads_name_what_is_wrong),
+        cmocka_unit_test(test_validate__a_cluster_is_founded_for_1_3_or_5),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

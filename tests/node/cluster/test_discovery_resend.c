@@ -55,7 +55,7 @@ static void rotate(struct sim_node *node, enum rotation_kind kind, enum status *
 
 static uint64_t trust_of(const struct sim_node *node, const struct sim_node *as_seen_by)
 {
-    return peers_find(&as_seen_by->self->peers, node->node_id)->trust_version;
+    return peer_table_find(&as_seen_by->self->peers, node->node_id)->trust_version;
 }
 
 static void hear_table(struct sim_node *node, const struct sim_node *from, uint64_t trust_version)
@@ -111,7 +111,7 @@ static void test_node_again__clocks_are_compared_after_a_table_was_dropped(void 
     for (unsigned i = 0; i < NODES; i++) {
         struct sim_node *node = &sim->nodes[i];
         struct sim_node *other = &sim->nodes[(i + 1) % NODES];
-        const struct peer *seen = peers_find(&node->self->peers, other->node_id);
+        const struct peer *seen = peer_table_find(&node->self->peers, other->node_id);
         hear_table(node, other, other->self->trust_settled); /* by a clock that shows 1970 */
         assert_int_equal(seen->wall_at_0_s, 0);
         set_full(other, node, true);

@@ -34,7 +34,7 @@ static void run_differing(struct sim *sim, uint64_t ms)
     }
 }
 
-static enum agreement_verdict verdict_of(const struct sim_node *node)
+static enum digest_vote_verdict verdict_of(const struct sim_node *node)
 {
     return dispatch_agreement(node->dispatch)->finding.verdict;
 }
@@ -45,8 +45,8 @@ static enum status refusal_of(struct sim_node *node)
     return bed_try(&call, node, 1000);
 }
 
-/* A lease makes the leader commit a stamp each 250 ms at most: AGREEMENT_STEP of them. */
-#define STEP_MS (AGREEMENT_STEP * 250u)
+/* A lease makes the leader commit a stamp each 250 ms at most: DIGEST_VOTE_STEP of them. */
+#define STEP_MS (DIGEST_VOTE_STEP * 250u)
 
 static void test_dispatch__a_wrong_follower_serves_nobody(void **state)
 {
@@ -56,8 +56,8 @@ static void test_dispatch__a_wrong_follower_serves_nobody(void **state)
     (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
     bed_run(sim, STEP_MS);
     for (unsigned i = 0; i < 3; i++) {
-        assert_int_equal(verdict_of(&sim->nodes[i]), AGREEMENT_VERDICT_EQUAL);
-        assert_true(dispatch_agreement(sim->nodes[i].dispatch)->finding.index >= AGREEMENT_STEP);
+        assert_int_equal(verdict_of(&sim->nodes[i]), DIGEST_VOTE_VERDICT_EQUAL);
+        assert_true(dispatch_agreement(sim->nodes[i].dispatch)->finding.index >= DIGEST_VOTE_STEP);
     }
     (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
     tamper(wrong);
@@ -66,7 +66,7 @@ static void test_dispatch__a_wrong_follower_serves_nobody(void **state)
     for (unsigned i = 0; i < 3; i++) {
         struct sim_node *node = &sim->nodes[i];
         assert_int_equal(verdict_of(node),
-                         node == wrong ? AGREEMENT_VERDICT_DIFFERS : AGREEMENT_VERDICT_EQUAL);
+                         node == wrong ? DIGEST_VOTE_VERDICT_DIFFERS : DIGEST_VOTE_VERDICT_EQUAL);
         dispatch_view(node->dispatch, &view);
         assert_int_equal(view.ready, node != wrong);
     }
@@ -85,7 +85,7 @@ static void test_dispatch__whose_state_was_replaced_serves_again(void **state)
     (void)bed_ask(wrong, PROTO_METHOD_TAKE, "k", "me");
     (void)bed_ask(bed_leader(sim), PROTO_METHOD_CLAIM, "k", "you"); /* its origin is known to all */
     tamper(wrong);
-    while (verdict_of(wrong) == AGREEMENT_VERDICT_EQUAL) {
+    while (verdict_of(wrong) == DIGEST_VOTE_VERDICT_EQUAL) {
         /* Draws no token. */
         assert_int_equal(bed_ask(bed_leader(sim), PROTO_METHOD_CLAIM, "k", "you").outcome,
                          OUTCOME_KIND_HELD);
@@ -98,8 +98,8 @@ static void test_dispatch__whose_state_was_replaced_serves_again(void **state)
     bed_run(sim, 100);
     assert_string_equal(bed_ask(wrong, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "me");
     bed_run(sim, STEP_MS);
-    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_EQUAL);
-    assert_int_equal(dispatch_agreement(wrong->dispatch)->finding.index, 2 * AGREEMENT_STEP);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_EQUAL);
+    assert_int_equal(dispatch_agreement(wrong->dispatch)->finding.index, 2 * DIGEST_VOTE_STEP);
 }
 
 /* The calls of its peers are carried out all the same, by the next leader. Then that one is gone
@@ -112,16 +112,16 @@ static void test_dispatch__a_wrong_leader_hands_over(void **state)
     (void)bed_ask(follower, PROTO_METHOD_TAKE, "k", "me"); /* its origin is known to all */
     tamper(wrong);
     unsigned asked = 0;
-    while (verdict_of(wrong) == AGREEMENT_VERDICT_EQUAL) {
+    while (verdict_of(wrong) == DIGEST_VOTE_VERDICT_EQUAL) {
         struct bed_call call = bed_ask(follower, PROTO_METHOD_TAKE, "l", "me");
         assert_int_equal(call.outcome, OUTCOME_KIND_GRANTED);
-        assert_in_range(++asked, 1, AGREEMENT_STEP);
+        assert_in_range(++asked, 1, DIGEST_VOTE_STEP);
     }
     assert_int_equal(bed_ask(follower, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
     run_differing(sim, 100);
     struct sim_node *next = bed_leader(sim);
     assert_true(next != NULL && next != wrong);
-    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
     assert_int_equal(refusal_of(wrong), STATUS_QUARANTINED);
     sim_pause(next);
     run_differing(sim, 5000);
@@ -144,8 +144,8 @@ static void test_dispatch__without_a_majority_nobody_serves(void **state)
     sim_pause(away);
     tamper(wrong);
     run_differing(sim, STEP_MS + 2000);
-    assert_int_equal(verdict_of(leader), AGREEMENT_VERDICT_SPLIT);
-    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_SPLIT);
+    assert_int_equal(verdict_of(leader), DIGEST_VOTE_VERDICT_SPLIT);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_SPLIT);
     assert_int_equal(refusal_of(leader), STATUS_QUARANTINED);
     assert_int_equal(refusal_of(wrong), STATUS_QUARANTINED);
     uint64_t clock_ms = fsm_clock_ms(replica_fsm(leader->replica));
@@ -153,9 +153,9 @@ static void test_dispatch__without_a_majority_nobody_serves(void **state)
     assert_int_equal(fsm_clock_ms(replica_fsm(leader->replica)), clock_ms);
     sim_resume(away);
     run_differing(sim, 3000);
-    assert_int_equal(verdict_of(leader), AGREEMENT_VERDICT_EQUAL);
-    assert_int_equal(verdict_of(away), AGREEMENT_VERDICT_EQUAL);
-    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(verdict_of(leader), DIGEST_VOTE_VERDICT_EQUAL);
+    assert_int_equal(verdict_of(away), DIGEST_VOTE_VERDICT_EQUAL);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
     assert_int_equal(bed_ask(away, PROTO_METHOD_CLAIM, "k", "you").outcome, OUTCOME_KIND_HELD);
 }
 
@@ -169,7 +169,7 @@ static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
     struct sim_node *third = &sim->nodes[0 + 1 + 2 - leader->idx - wrong->idx];
     (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
     tamper(wrong);
-    while (fsm_index(replica_fsm(third->replica)) < AGREEMENT_STEP - 1) {
+    while (fsm_index(replica_fsm(third->replica)) < DIGEST_VOTE_STEP - 1) {
         run_differing(sim, 1);
     }
     sim->network.ways[third->idx][leader->idx].refuses = 1000;
@@ -179,9 +179,9 @@ static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
     sim->network.ways[third->idx][leader->idx].refuses = 0;
     for (unsigned ms = 0; ms < 3000; ms += 10) {
         run_differing(sim, 10);
-        assert_int_equal(verdict_of(leader), AGREEMENT_VERDICT_EQUAL);
+        assert_int_equal(verdict_of(leader), DIGEST_VOTE_VERDICT_EQUAL);
     }
-    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
     assert_int_equal(bed_ask(leader, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
 }
 
@@ -191,7 +191,7 @@ static void test_dispatch__an_idle_cluster_compares_once(void **state)
     bed_run(sim, 61000); /* nothing is held, so nothing is appended */
     uint64_t index = fsm_index(replica_fsm(bed_leader(sim)->replica));
     for (unsigned i = 0; i < 3; i++) {
-        const struct agreement *agreement = dispatch_agreement(sim->nodes[i].dispatch);
+        const struct digest_vote *agreement = dispatch_agreement(sim->nodes[i].dispatch);
         assert_int_equal(agreement->finding.index, index);
         assert_int_equal(agreement->finding.heard, 3);
     }
@@ -200,8 +200,8 @@ static void test_dispatch__an_idle_cluster_compares_once(void **state)
     struct sim_node *wrong = bed_follower(sim);
     tamper(wrong);
     run_differing(sim, 61000);
-    assert_int_equal(verdict_of(wrong), AGREEMENT_VERDICT_DIFFERS);
-    assert_int_equal(verdict_of(bed_leader(sim)), AGREEMENT_VERDICT_EQUAL);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
+    assert_int_equal(verdict_of(bed_leader(sim)), DIGEST_VOTE_VERDICT_EQUAL);
 }
 
 int main(void)

@@ -10,14 +10,14 @@
 #include <cmocka.h>
 
 #define SELF 1u
-#define STEP AGREEMENT_STEP
+#define STEP DIGEST_VOTE_STEP
 
-#define EQUAL   AGREEMENT_VERDICT_EQUAL
-#define DIFFERS AGREEMENT_VERDICT_DIFFERS
-#define SPLIT   AGREEMENT_VERDICT_SPLIT
+#define EQUAL   DIGEST_VOTE_VERDICT_EQUAL
+#define DIFFERS DIGEST_VOTE_VERDICT_DIFFERS
+#define SPLIT   DIGEST_VOTE_VERDICT_SPLIT
 
 struct bed {
-    struct agreement agreement;
+    struct digest_vote agreement;
     uint64_t now_ns;
 };
 
@@ -25,22 +25,22 @@ struct bed {
 static void bed_init(struct bed *bed, unsigned count, bool self_votes)
 {
     *bed = (struct bed){.now_ns = 1000 * NS_PER_MS};
-    agreement_init(&bed->agreement, 0);
-    uint64_t ids[AGREEMENT_VOTERS_MAX];
+    digest_vote_init(&bed->agreement, 0);
+    uint64_t ids[DIGEST_VOTE_VOTERS_MAX];
     for (unsigned i = 0; i < count; i++) {
         ids[i] = SELF + i + (self_votes ? 0 : 1);
     }
-    agreement_set_voters(&bed->agreement, SELF, ids, count);
+    digest_vote_set_voters(&bed->agreement, SELF, ids, count);
 }
 
 /* This node has applied that much, and tells its peers if they are to be told. */
 static unsigned say(struct bed *bed, uint64_t index, uint64_t digest)
 {
-    assert_true(agreement_applied(&bed->agreement, index));
-    agreement_say(&bed->agreement, digest);
-    struct agreement_word word;
+    assert_true(digest_vote_applied(&bed->agreement, index));
+    digest_vote_say(&bed->agreement, digest);
+    struct digest_vote_word word;
     unsigned told = 0;
-    while (agreement_next_to_tell(&bed->agreement, &word)) {
+    while (digest_vote_next_to_tell(&bed->agreement, &word)) {
         assert_true(word.index == index && word.digest == digest);
         told++;
     }
@@ -49,16 +49,16 @@ static unsigned say(struct bed *bed, uint64_t index, uint64_t digest)
 
 static void hear(struct bed *bed, uint64_t peer_id, uint64_t index, uint64_t digest)
 {
-    struct agreement_word word = {.index = index, .digest = digest};
-    agreement_heard(&bed->agreement, peer_id, &word);
+    struct digest_vote_word word = {.index = index, .digest = digest};
+    digest_vote_heard(&bed->agreement, peer_id, &word);
 }
 
-static enum agreement_verdict judge(struct bed *bed)
+static enum digest_vote_verdict judge(struct bed *bed)
 {
-    enum agreement_verdict before = bed->agreement.finding.verdict;
-    bool changed = agreement_judge(&bed->agreement, bed->now_ns);
+    enum digest_vote_verdict before = bed->agreement.finding.verdict;
+    bool changed = digest_vote_judge(&bed->agreement, bed->now_ns);
     assert_int_equal(changed, bed->agreement.finding.verdict != before);
-    assert_false(agreement_judge(&bed->agreement, bed->now_ns)); /* nothing new */
+    assert_false(digest_vote_judge(&bed->agreement, bed->now_ns)); /* nothing new */
     return bed->agreement.finding.verdict;
 }
 
@@ -73,13 +73,13 @@ static void speak(struct bed *bed, uint64_t index, const char *said)
     }
 }
 
-static void test_agreement__both_sides_of_every_majority(void **state)
+static void test_digest_vote__both_sides_of_every_majority(void **state)
 {
     (void)state;
     static const struct {
         const char *said;
-        enum agreement_verdict at_once;
-        enum agreement_verdict in_time; /* when nobody else has spoken meanwhile */
+        enum digest_vote_verdict at_once;
+        enum digest_vote_verdict in_time; /* when nobody else has spoken meanwhile */
     } cases[] = {
         {"a", EQUAL, EQUAL},         {"aa", EQUAL, EQUAL},      {"ab", SPLIT, SPLIT},
         {"a-", EQUAL, EQUAL},        {"aaa", EQUAL, EQUAL},     {"aab", EQUAL, EQUAL},
@@ -95,21 +95,21 @@ static void test_agreement__both_sides_of_every_majority(void **state)
         bed_init(&bed, (unsigned)strlen(cases[i].said), true);
         speak(&bed, STEP, cases[i].said);
         assert_int_equal(judge(&bed), cases[i].at_once);
-        bed.now_ns += AGREEMENT_PATIENCE_NS - 1;
+        bed.now_ns += DIGEST_VOTE_PATIENCE_NS - 1;
         assert_int_equal(judge(&bed), cases[i].at_once);
         bed.now_ns += 1;
         assert_int_equal(judge(&bed), cases[i].in_time);
-        assert_true(agreement_next_timer_ns(&bed.agreement) > bed.now_ns);
+        assert_true(digest_vote_next_timer_ns(&bed.agreement) > bed.now_ns);
     }
 }
 
 /* A standby has a state and no say. */
-static void test_agreement__who_does_not_vote_compares_too(void **state)
+static void test_digest_vote__who_does_not_vote_compares_too(void **state)
 {
     (void)state;
     static const struct {
         const char *said;
-        enum agreement_verdict in_time;
+        enum digest_vote_verdict in_time;
     } cases[] = {
         {"aaaa", EQUAL},   {"aaab", EQUAL}, {"aabb", DIFFERS}, {"abbb", DIFFERS},
         {"ab--", DIFFERS}, {"aab-", SPLIT}, {"abcd", SPLIT},   {"a---", EQUAL},
@@ -124,12 +124,12 @@ static void test_agreement__who_does_not_vote_compares_too(void **state)
             }
         }
         (void)judge(&bed);
-        bed.now_ns += AGREEMENT_PATIENCE_NS;
+        bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
         assert_int_equal(judge(&bed), cases[i].in_time);
     }
 }
 
-static void test_agreement__late_digests_count(void **state)
+static void test_digest_vote__late_digests_count(void **state)
 {
     (void)state;
     struct bed bed;
@@ -151,7 +151,7 @@ static void test_agreement__late_digests_count(void **state)
     bed_init(&bed, 5, true);
     speak(&bed, STEP, "abb--");
     (void)judge(&bed);
-    bed.now_ns += AGREEMENT_PATIENCE_NS;
+    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
     assert_int_equal(judge(&bed), DIFFERS);
     hear(&bed, 4, STEP, 'a');
     assert_int_equal(judge(&bed), DIFFERS);
@@ -160,12 +160,12 @@ static void test_agreement__late_digests_count(void **state)
 }
 
 /* Who is too far behind, or came by a snapshot, has nothing to compare, and it harms nobody. */
-static void test_agreement__missing_digests_do_not_count(void **state)
+static void test_digest_vote__missing_digests_do_not_count(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
-    uint64_t last = (AGREEMENT_WORDS_MAX + 4) * STEP;
+    uint64_t last = (DIGEST_VOTE_WORDS_MAX + 4) * STEP;
     for (uint64_t index = STEP; index <= last; index += STEP) {
         hear(&bed, 2, index, 'b');
         hear(&bed, 3, index, 'b');
@@ -188,7 +188,7 @@ static void test_agreement__missing_digests_do_not_count(void **state)
 }
 
 /* Entries come faster than patience ends, and no majority is there to decide. */
-static void test_agreement__a_doubt_does_not_begin_anew_with_each_index(void **state)
+static void test_digest_vote__a_doubt_does_not_begin_anew_with_each_index(void **state)
 {
     (void)state;
     struct bed bed;
@@ -206,14 +206,14 @@ static void test_agreement__a_doubt_does_not_begin_anew_with_each_index(void **s
     assert_in_range(steps, 99, 102);
 }
 
-static void test_agreement__a_voter_that_was_removed_has_no_say(void **state)
+static void test_digest_vote__a_voter_that_was_removed_has_no_say(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed, 2, true);
     speak(&bed, STEP, "ab");
     assert_int_equal(judge(&bed), SPLIT);
-    agreement_set_voters(&bed.agreement, SELF, (const uint64_t[]){SELF}, 1);
+    digest_vote_set_voters(&bed.agreement, SELF, (const uint64_t[]){SELF}, 1);
     (void)judge(&bed);
     assert_int_equal(bed.agreement.finding.verdict, EQUAL);
     hear(&bed, 2, 2 * STEP, 'b');
@@ -223,7 +223,7 @@ static void test_agreement__a_voter_that_was_removed_has_no_say(void **state)
     /* Of three against two the third is removed: nobody is outvoted any more. */
     bed_init(&bed, 5, true);
     speak(&bed, STEP, "aabb-");
-    agreement_set_voters(&bed.agreement, SELF, (const uint64_t[]){SELF, 2, 3}, 3);
+    digest_vote_set_voters(&bed.agreement, SELF, (const uint64_t[]){SELF, 2, 3}, 3);
     hear(&bed, 4, STEP, 'b');
     hear(&bed, 5, STEP, 'b');
     assert_int_equal(judge(&bed), EQUAL);
@@ -233,59 +233,60 @@ static void test_agreement__a_voter_that_was_removed_has_no_say(void **state)
     bed_init(&bed, 2, true);
     speak(&bed, STEP, "aa");
     hear(&bed, 3, STEP, 'b');
-    agreement_set_voters(&bed.agreement, SELF, (const uint64_t[]){3, 2, SELF}, 3);
+    digest_vote_set_voters(&bed.agreement, SELF, (const uint64_t[]){3, 2, SELF}, 3);
     assert_int_equal(judge(&bed), EQUAL);
     assert_int_equal(bed.agreement.finding.heard, 2);
 }
 
-static void test_agreement__a_wrong_node_says_nothing_until_it_is_right(void **state)
+static void test_digest_vote__a_wrong_node_says_nothing_until_it_is_right(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     speak(&bed, STEP, "abb");
     assert_int_equal(judge(&bed), DIFFERS);
-    struct agreement_word words[AGREEMENT_WORDS_MAX];
-    assert_int_equal(agreement_words(&bed.agreement, words), 0);
+    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    assert_int_equal(digest_vote_words(&bed.agreement, words), 0);
     /* One voice does not absolve it, nor does it condemn anybody. */
     assert_int_equal(say(&bed, 2 * STEP, 'c'), 0);
     hear(&bed, 2, 2 * STEP, 'c');
     (void)judge(&bed);
-    bed.now_ns += AGREEMENT_PATIENCE_NS;
+    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
     assert_int_equal(judge(&bed), DIFFERS);
     assert_int_equal(say(&bed, 3 * STEP, 'x'), 0);
     hear(&bed, 2, 3 * STEP, 'c');
     (void)judge(&bed);
-    bed.now_ns += AGREEMENT_PATIENCE_NS;
+    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
     assert_int_equal(judge(&bed), DIFFERS);
     /* The whole state is that of the majority again. */
     assert_int_equal(say(&bed, 4 * STEP, 'd'), 0);
     hear(&bed, 2, 4 * STEP, 'd');
     hear(&bed, 3, 4 * STEP, 'd');
     assert_int_equal(judge(&bed), EQUAL);
-    assert_int_equal(agreement_words(&bed.agreement, words), 1);
+    assert_int_equal(digest_vote_words(&bed.agreement, words), 1);
     assert_int_equal(words[0].index, 4 * STEP);
-    assert_true(agreement_next_to_tell(&bed.agreement, words));
+    assert_true(digest_vote_next_to_tell(&bed.agreement, words));
     assert_int_equal(words[0].index, 4 * STEP);
 
     /* Or was replaced. */
     speak(&bed, 5 * STEP, "abb");
     assert_int_equal(judge(&bed), DIFFERS);
-    agreement_restored(&bed.agreement, 5 * STEP + 7);
+    digest_vote_restored(&bed.agreement, 5 * STEP + 7);
     assert_int_equal(bed.agreement.finding.verdict, EQUAL);
-    assert_false(agreement_applied(&bed.agreement, 6 * STEP - 1));
+    assert_false(digest_vote_applied(&bed.agreement, 6 * STEP - 1));
     assert_int_equal(say(&bed, 6 * STEP, 'a'), 1);
 }
 
-static void test_agreement__a_split_ends_when_a_majority_is_found(void **state)
+static void test_digest_vote__a_split_ends_when_a_majority_is_found(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     speak(&bed, STEP, "ab-");
     (void)judge(&bed);
-    assert_int_equal(agreement_next_timer_ns(&bed.agreement), bed.now_ns + AGREEMENT_PATIENCE_NS);
-    bed.now_ns += AGREEMENT_PATIENCE_NS;
+    assert_int_equal(digest_vote_next_timer_ns(&bed.agreement),
+                     bed.now_ns + DIGEST_VOTE_PATIENCE_NS);
+    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
     assert_int_equal(judge(&bed), SPLIT);
     /* It goes on to speak; the third voter comes back. */
     assert_int_equal(say(&bed, 2 * STEP, 'c'), 1);
@@ -294,40 +295,40 @@ static void test_agreement__a_split_ends_when_a_majority_is_found(void **state)
     assert_int_equal(judge(&bed), EQUAL);
 }
 
-static void test_agreement__digests_are_wanted_at_the_same_indexes(void **state)
+static void test_digest_vote__digests_are_wanted_at_the_same_indexes(void **state)
 {
     (void)state;
-    struct agreement agreement;
-    agreement_init(&agreement, 0);
-    assert_false(agreement_applied(&agreement, 1));
-    assert_false(agreement_applied(&agreement, STEP - 1));
-    assert_true(agreement_applied(&agreement, STEP));
-    assert_false(agreement_applied(&agreement, STEP + 1));
-    assert_false(agreement_applied(&agreement, 2 * STEP - 1));
+    struct digest_vote agreement;
+    digest_vote_init(&agreement, 0);
+    assert_false(digest_vote_applied(&agreement, 1));
+    assert_false(digest_vote_applied(&agreement, STEP - 1));
+    assert_true(digest_vote_applied(&agreement, STEP));
+    assert_false(digest_vote_applied(&agreement, STEP + 1));
+    assert_false(digest_vote_applied(&agreement, 2 * STEP - 1));
     /* The entry at 2 * STEP was libraft's own. */
-    assert_true(agreement_applied(&agreement, 2 * STEP + 1));
-    assert_false(agreement_applied(&agreement, 2 * STEP + 2));
+    assert_true(digest_vote_applied(&agreement, 2 * STEP + 1));
+    assert_false(digest_vote_applied(&agreement, 2 * STEP + 2));
     /* Not the first entry after a start, wherever that was. */
-    agreement_init(&agreement, 5 * STEP);
-    assert_false(agreement_applied(&agreement, 5 * STEP + 1));
+    digest_vote_init(&agreement, 5 * STEP);
+    assert_false(digest_vote_applied(&agreement, 5 * STEP + 1));
 }
 
-static void test_agreement__the_last_index_is_compared_after_a_quiet_minute(void **state)
+static void test_digest_vote__the_last_index_is_compared_after_a_quiet_minute(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns)); /* nothing to compare */
-    assert_int_equal(agreement_next_timer_ns(&bed.agreement), UINT64_MAX);
-    assert_false(agreement_applied(&bed.agreement, 7));
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns));
-    uint64_t due_ns = bed.now_ns + AGREEMENT_QUIET_NS;
-    assert_int_equal(agreement_next_timer_ns(&bed.agreement), due_ns);
-    assert_false(agreement_quiet(&bed.agreement, due_ns - 1));
-    assert_true(agreement_quiet(&bed.agreement, due_ns));
-    agreement_say(&bed.agreement, 'a');
-    assert_false(agreement_quiet(&bed.agreement, due_ns)); /* once */
-    assert_int_equal(agreement_next_timer_ns(&bed.agreement), UINT64_MAX);
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns)); /* nothing to compare */
+    assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), UINT64_MAX);
+    assert_false(digest_vote_applied(&bed.agreement, 7));
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
+    uint64_t due_ns = bed.now_ns + DIGEST_VOTE_QUIET_NS;
+    assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), due_ns);
+    assert_false(digest_vote_quiet(&bed.agreement, due_ns - 1));
+    assert_true(digest_vote_quiet(&bed.agreement, due_ns));
+    digest_vote_say(&bed.agreement, 'a');
+    assert_false(digest_vote_quiet(&bed.agreement, due_ns)); /* once */
+    assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), UINT64_MAX);
     hear(&bed, 2, 7, 'b');
     hear(&bed, 3, 7, 'b');
     bed.now_ns = due_ns;
@@ -335,45 +336,45 @@ static void test_agreement__the_last_index_is_compared_after_a_quiet_minute(void
 
     /* Who is asked answers at once, when it is there. */
     bed_init(&bed, 3, true);
-    assert_false(agreement_applied(&bed.agreement, 7));
+    assert_false(digest_vote_applied(&bed.agreement, 7));
     hear(&bed, 2, 8, 'a');
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns));
-    assert_false(agreement_applied(&bed.agreement, 8));
-    assert_true(agreement_quiet(&bed.agreement, bed.now_ns));
-    agreement_say(&bed.agreement, 'a');
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns));
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
+    assert_false(digest_vote_applied(&bed.agreement, 8));
+    assert_true(digest_vote_quiet(&bed.agreement, bed.now_ns));
+    digest_vote_say(&bed.agreement, 'a');
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
 
     /* An entry in the last moment, and a cluster of one. */
     bed_init(&bed, 3, true);
-    assert_false(agreement_applied(&bed.agreement, 7));
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns));
-    assert_false(agreement_applied(&bed.agreement, 8));
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns + AGREEMENT_QUIET_NS));
-    assert_true(agreement_quiet(&bed.agreement, bed.now_ns + 2 * AGREEMENT_QUIET_NS));
+    assert_false(digest_vote_applied(&bed.agreement, 7));
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
+    assert_false(digest_vote_applied(&bed.agreement, 8));
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns + DIGEST_VOTE_QUIET_NS));
+    assert_true(digest_vote_quiet(&bed.agreement, bed.now_ns + 2 * DIGEST_VOTE_QUIET_NS));
     bed_init(&bed, 1, true);
-    assert_false(agreement_applied(&bed.agreement, 7));
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns));
-    assert_false(agreement_quiet(&bed.agreement, bed.now_ns + AGREEMENT_QUIET_NS));
-    assert_int_equal(agreement_next_timer_ns(&bed.agreement), UINT64_MAX);
+    assert_false(digest_vote_applied(&bed.agreement, 7));
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns + DIGEST_VOTE_QUIET_NS));
+    assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), UINT64_MAX);
 }
 
-static void test_agreement__a_peer_is_told_what_it_missed(void **state)
+static void test_digest_vote__a_peer_is_told_what_it_missed(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
-    struct agreement_word words[AGREEMENT_WORDS_MAX];
-    assert_int_equal(agreement_words(&bed.agreement, words), 0);
-    for (uint64_t i = 1; i <= AGREEMENT_WORDS_MAX + 3; i++) {
+    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    assert_int_equal(digest_vote_words(&bed.agreement, words), 0);
+    for (uint64_t i = 1; i <= DIGEST_VOTE_WORDS_MAX + 3; i++) {
         (void)say(&bed, i * STEP, i);
     }
-    assert_int_equal(agreement_words(&bed.agreement, words), AGREEMENT_WORDS_MAX);
-    for (unsigned i = 0; i < AGREEMENT_WORDS_MAX; i++) {
+    assert_int_equal(digest_vote_words(&bed.agreement, words), DIGEST_VOTE_WORDS_MAX);
+    for (unsigned i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
         assert_true(words[i].digest == i + 4 && words[i].index == (i + 4) * STEP);
     }
 }
 
-static void test_agreement__leadership_goes_to_who_is_right(void **state)
+static void test_digest_vote__leadership_goes_to_who_is_right(void **state)
 {
     (void)state;
     struct bed bed;
@@ -381,27 +382,27 @@ static void test_agreement__leadership_goes_to_who_is_right(void **state)
     speak(&bed, STEP, "aabbb");
     assert_int_equal(judge(&bed), DIFFERS);
     for (uint32_t turn = 0; turn < 6; turn++) {
-        assert_int_equal(agreement_sound_voter(&bed.agreement, turn), 3 + turn % 3);
+        assert_int_equal(digest_vote_sound_voter(&bed.agreement, turn), 3 + turn % 3);
     }
     assert_int_equal(bed.agreement.differing_index, STEP);
-    assert_int_equal(agreement_sound_voter(&(struct agreement){0}, 3), 0);
+    assert_int_equal(digest_vote_sound_voter(&(struct digest_vote){0}, 3), 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_agreement__both_sides_of_every_majority),
-        cmocka_unit_test(test_agreement__who_does_not_vote_compares_too),
-        cmocka_unit_test(test_agreement__late_digests_count),
-        cmocka_unit_test(test_agreement__missing_digests_do_not_count),
-        cmocka_unit_test(test_agreement__a_doubt_does_not_begin_anew_with_each_index),
-        cmocka_unit_test(test_agreement__a_voter_that_was_removed_has_no_say),
-        cmocka_unit_test(test_agreement__a_wrong_node_says_nothing_until_it_is_right),
-        cmocka_unit_test(test_agreement__a_split_ends_when_a_majority_is_found),
-        cmocka_unit_test(test_agreement__digests_are_wanted_at_the_same_indexes),
-        cmocka_unit_test(test_agreement__the_last_index_is_compared_after_a_quiet_minute),
-        cmocka_unit_test(test_agreement__a_peer_is_told_what_it_missed),
-        cmocka_unit_test(test_agreement__leadership_goes_to_who_is_right),
+        cmocka_unit_test(test_digest_vote__both_sides_of_every_majority),
+        cmocka_unit_test(test_digest_vote__who_does_not_vote_compares_too),
+        cmocka_unit_test(test_digest_vote__late_digests_count),
+        cmocka_unit_test(test_digest_vote__missing_digests_do_not_count),
+        cmocka_unit_test(test_digest_vote__a_doubt_does_not_begin_anew_with_each_index),
+        cmocka_unit_test(test_digest_vote__a_voter_that_was_removed_has_no_say),
+        cmocka_unit_test(test_digest_vote__a_wrong_node_says_nothing_until_it_is_right),
+        cmocka_unit_test(test_digest_vote__a_split_ends_when_a_majority_is_found),
+        cmocka_unit_test(test_digest_vote__digests_are_wanted_at_the_same_indexes),
+        cmocka_unit_test(test_digest_vote__the_last_index_is_compared_after_a_quiet_minute),
+        cmocka_unit_test(test_digest_vote__a_peer_is_told_what_it_missed),
+        cmocka_unit_test(test_digest_vote__leadership_goes_to_who_is_right),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -40,16 +40,16 @@ static struct buf command_bytes(enum op_kind kind)
 }
 
 struct bed {
-    struct forwarder *forwarder;
-    struct forwarder_self self;
+    struct forward_gate *forwarder;
+    struct forward_gate_self self;
     struct frame_forward frame;
     struct buf bytes;
 };
 
 static void bed_init(struct bed *bed)
 {
-    bed->forwarder = forwarder_create();
-    bed->self = (struct forwarder_self){
+    bed->forwarder = forward_gate_create();
+    bed->self = (struct forward_gate_self){
         .leader = true, .serving = true, .term = 5, .format = FORMAT_VERSION};
     bed->bytes = command_bytes(OP_KIND_TAKE);
     bed->frame = (struct frame_forward){
@@ -58,7 +58,7 @@ static void bed_init(struct bed *bed)
 
 static void bed_deinit(struct bed *bed)
 {
-    forwarder_destroy(bed->forwarder);
+    forward_gate_destroy(bed->forwarder);
     buf_deinit(&bed->bytes);
 }
 
@@ -67,12 +67,12 @@ static enum status judge(struct bed *bed, uint64_t now_ns)
 {
     bed->frame.number++;
     enum forward_verdict verdict =
-        forwarder_judge(bed->forwarder, 2, &bed->frame, &bed->self, now_ns);
+        forward_gate_judge(bed->forwarder, 2, &bed->frame, &bed->self, now_ns);
     assert_int_not_equal(verdict, FORWARD_VERDICT_DROP);
-    return verdict == FORWARD_VERDICT_ACCEPT ? STATUS_OK : forwarder_why(bed->forwarder);
+    return verdict == FORWARD_VERDICT_ACCEPT ? STATUS_OK : forward_gate_why(bed->forwarder);
 }
 
-static void test_forwarder__who_does_not_lead_that_term_refuses(void **state)
+static void test_forward_gate__who_does_not_lead_that_term_refuses(void **state)
 {
     (void)state;
     struct bed bed;
@@ -90,7 +90,7 @@ static void test_forwarder__who_does_not_lead_that_term_refuses(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forwarder__late_is_not_done(void **state)
+static void test_forward_gate__late_is_not_done(void **state)
 {
     (void)state;
     struct bed bed;
@@ -104,47 +104,47 @@ static void test_forwarder__late_is_not_done(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forwarder__what_waited_in_a_stall_is_not_done(void **state)
+static void test_forward_gate__what_waited_in_a_stall_is_not_done(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed);
-    forwarder_stalled(bed.forwarder, FORWARDER_STALL_NS, NOW);
+    forward_gate_stalled(bed.forwarder, FORWARD_GATE_STALL_NS, NOW);
     assert_int_equal(judge(&bed, NOW), STATUS_OK);
-    forwarder_stalled(bed.forwarder, FORWARDER_STALL_NS + 1, NOW);
+    forward_gate_stalled(bed.forwarder, FORWARD_GATE_STALL_NS + 1, NOW);
     assert_int_equal(judge(&bed, NOW), STATUS_OVERLOADED);
     assert_int_equal(status_class(STATUS_OVERLOADED), STATUS_CLASS_NOT_DONE);
-    assert_int_equal(judge(&bed, NOW + FORWARDER_SUSPECT_NS - 1), STATUS_OVERLOADED);
-    assert_int_equal(judge(&bed, NOW + FORWARDER_SUSPECT_NS), STATUS_OK);
+    assert_int_equal(judge(&bed, NOW + FORWARD_GATE_SUSPECT_NS - 1), STATUS_OVERLOADED);
+    assert_int_equal(judge(&bed, NOW + FORWARD_GATE_SUSPECT_NS), STATUS_OK);
     bed_deinit(&bed);
 }
 
-static void test_forwarder__a_copy_is_dropped_until_the_link_is_new(void **state)
+static void test_forward_gate__a_copy_is_dropped_until_the_link_is_new(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed);
     assert_int_equal(judge(&bed, NOW), STATUS_OK);
-    assert_int_equal(forwarder_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_DROP);
-    assert_int_equal(forwarder_judge(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_judge(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_ACCEPT);
     bed.frame.number = 7; /* the peer has started anew */
-    assert_int_equal(forwarder_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_DROP);
-    forwarder_peer_up(bed.forwarder, 2);
-    assert_int_equal(forwarder_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    forward_gate_peer_up(bed.forwarder, 2);
+    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_ACCEPT);
     /* One that was refused stays refused: its copy must not be done after all. */
     bed.self.leader = false;
     assert_int_equal(judge(&bed, NOW), STATUS_NOT_LEADER);
     bed.self.leader = true;
-    assert_int_equal(forwarder_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_DROP);
     bed_deinit(&bed);
 }
 
-static void test_forwarder__only_what_routers_make_is_proposed(void **state)
+static void test_forward_gate__only_what_routers_make_is_proposed(void **state)
 {
     (void)state;
     struct bed bed;
@@ -179,37 +179,37 @@ static void test_forwarder__only_what_routers_make_is_proposed(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forwarder__one_peer_has_only_so_much_in_flight(void **state)
+static void test_forward_gate__one_peer_has_only_so_much_in_flight(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed);
-    for (uint32_t i = 0; i < FORWARDER_IN_FLIGHT_MAX; i++) {
+    for (uint32_t i = 0; i < FORWARD_GATE_IN_FLIGHT_MAX; i++) {
         assert_int_equal(judge(&bed, NOW), STATUS_OK);
     }
     assert_int_equal(judge(&bed, NOW), STATUS_OVERLOADED);
-    forwarder_done(bed.forwarder, 2);
+    forward_gate_done(bed.forwarder, 2);
     assert_int_equal(judge(&bed, NOW), STATUS_OK);
     bed.frame.number++;
-    assert_int_equal(forwarder_judge(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_judge(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_ACCEPT);
     bed_deinit(&bed);
 }
 
-static void test_forwarder__more_peers_than_there_is_room_for_are_refused(void **state)
+static void test_forward_gate__more_peers_than_there_is_room_for_are_refused(void **state)
 {
     (void)state;
     struct bed bed;
     bed_init(&bed);
-    for (uint64_t peer = FORWARDER_PEERS_MAX; peer > 0; peer--) {
-        assert_int_equal(forwarder_judge(bed.forwarder, peer, &bed.frame, &bed.self, NOW),
+    for (uint64_t peer = FORWARD_GATE_PEERS_MAX; peer > 0; peer--) {
+        assert_int_equal(forward_gate_judge(bed.forwarder, peer, &bed.frame, &bed.self, NOW),
                          FORWARD_VERDICT_ACCEPT);
     }
-    assert_int_equal(forwarder_judge(bed.forwarder, 5000, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_judge(bed.forwarder, 5000, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_REFUSE);
-    assert_int_equal(forwarder_why(bed.forwarder), STATUS_OVERLOADED);
-    for (uint64_t peer = 1; peer <= FORWARDER_PEERS_MAX; peer++) {
-        forwarder_done(bed.forwarder, peer);
+    assert_int_equal(forward_gate_why(bed.forwarder), STATUS_OVERLOADED);
+    for (uint64_t peer = 1; peer <= FORWARD_GATE_PEERS_MAX; peer++) {
+        forward_gate_done(bed.forwarder, peer);
     }
     bed_deinit(&bed);
 }
@@ -217,13 +217,13 @@ static void test_forwarder__more_peers_than_there_is_room_for_are_refused(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_forwarder__who_does_not_lead_that_term_refuses),
-        cmocka_unit_test(test_forwarder__late_is_not_done),
-        cmocka_unit_test(test_forwarder__what_waited_in_a_stall_is_not_done),
-        cmocka_unit_test(test_forwarder__a_copy_is_dropped_until_the_link_is_new),
-        cmocka_unit_test(test_forwarder__only_what_routers_make_is_proposed),
-        cmocka_unit_test(test_forwarder__one_peer_has_only_so_much_in_flight),
-        cmocka_unit_test(test_forwarder__more_peers_than_there_is_room_for_are_refused),
+        cmocka_unit_test(test_forward_gate__who_does_not_lead_that_term_refuses),
+        cmocka_unit_test(test_forward_gate__late_is_not_done),
+        cmocka_unit_test(test_forward_gate__what_waited_in_a_stall_is_not_done),
+        cmocka_unit_test(test_forward_gate__a_copy_is_dropped_until_the_link_is_new),
+        cmocka_unit_test(test_forward_gate__only_what_routers_make_is_proposed),
+        cmocka_unit_test(test_forward_gate__one_peer_has_only_so_much_in_flight),
+        cmocka_unit_test(test_forward_gate__more_peers_than_there_is_room_for_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

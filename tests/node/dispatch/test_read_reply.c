@@ -10,7 +10,7 @@
 
 struct bed {
     struct fsm *fsm;
-    struct read_answer answer;
+    struct read_reply answer;
     uint64_t index;
     uint64_t sequence;
     uint64_t origin;
@@ -58,7 +58,7 @@ static int set_up(void **state)
     struct bed *bed = calloc(1, sizeof *bed);
     assert_non_null(bed);
     bed->fsm = fsm_create();
-    read_answer_init(&bed->answer);
+    read_reply_init(&bed->answer);
     struct command birth = {.op = {.kind = OP_KIND_BIRTH,
                                    .identity = {.id = {1}, .generation = 1},
                                    .settings = settings_default()}};
@@ -84,15 +84,15 @@ static int tear_down(void **state)
 {
     struct bed *bed = *state;
     fsm_destroy(bed->fsm);
-    read_answer_deinit(&bed->answer);
+    read_reply_deinit(&bed->answer);
     free(bed);
     return 0;
 }
 
-static void test_read_answer__owners_come_in_the_order_of_the_request(void **state)
+static void test_read_reply__owners_come_in_the_order_of_the_request(void **state)
 {
     struct bed *bed = *state;
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.status, STATUS_OK);
     assert_int_equal(bed->reply.id, 3);
     assert_int_equal(bed->reply.lease_count, 3);
@@ -105,60 +105,60 @@ static void test_read_answer__owners_come_in_the_order_of_the_request(void **sta
     assert_false(bed->reply.stale);
 
     bed->asked.op.owner = slice_text("one"); /* only what this owner has */
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_null(bed->reply.leases[0].key.base);
     assert_non_null(bed->reply.leases[2].key.base);
 }
 
-static void test_read_answer__the_tables_clock_decides_what_is_there(void **state)
+static void test_read_reply__the_tables_clock_decides_what_is_there(void **state)
 {
     struct bed *bed = *state;
     /* b is due at the leader's 2001, but no entry says so yet. */
-    assert_false(read_answer_shows_due(bed->fsm, &bed->asked, 2000));
-    assert_true(read_answer_shows_due(bed->fsm, &bed->asked, 2001));
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 2001, &bed->reply);
+    assert_false(read_reply_shows_due(bed->fsm, &bed->asked, 2000));
+    assert_true(read_reply_shows_due(bed->fsm, &bed->asked, 2001));
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 2001, &bed->reply);
     assert_non_null(bed->reply.leases[2].key.base);
     apply(bed, 2001, NULL);
-    assert_false(read_answer_shows_due(bed->fsm, &bed->asked, 2001));
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1900, &bed->reply);
+    assert_false(read_reply_shows_due(bed->fsm, &bed->asked, 2001));
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1900, &bed->reply);
     assert_null(bed->reply.leases[2].key.base);
     assert_int_equal(bed->reply.clock_ms, 2001);
 }
 
-static void test_read_answer__pages_follow_each_other(void **state)
+static void test_read_reply__pages_follow_each_other(void **state)
 {
     struct bed *bed = *state;
     bed->asked.method = PROTO_METHOD_LIST;
     bed->asked.op.keys = NULL;
     bed->asked.op.key_count = 0;
     bed->asked.limit = 2;
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.lease_count, 2);
     assert_true(bed->reply.more);
     assert_true(slice_equal(bed->reply.leases[0].key, slice_text("a")));
     assert_true(slice_equal(bed->reply.leases[1].key, slice_text("b")));
     bed->asked.after = slice_text("b");
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.lease_count, 1);
     assert_false(bed->reply.more);
     bed->asked.after = (struct slice){0};
     bed->asked.limit = 3; /* exactly all: no more */
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.lease_count, 3);
     assert_false(bed->reply.more);
     bed->asked.op.owner = slice_text("one");
     bed->asked.prefix = slice_text("b");
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.lease_count, 1);
     bed->asked.state = LEASE_STATE_DEL;
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.lease_count, 0);
-    assert_true(read_answer_shows_due(bed->fsm, &bed->asked, 2001));
+    assert_true(read_reply_shows_due(bed->fsm, &bed->asked, 2001));
     bed->asked.prefix = slice_text("x");
-    assert_false(read_answer_shows_due(bed->fsm, &bed->asked, 2001));
+    assert_false(read_reply_shows_due(bed->fsm, &bed->asked, 2001));
 }
 
-static void test_read_answer__a_page_has_at_most_1000(void **state)
+static void test_read_reply__a_page_has_at_most_1000(void **state)
 {
     struct bed *bed = *state;
     char key[16];
@@ -168,33 +168,33 @@ static void test_read_answer__a_page_has_at_most_1000(void **state)
     }
     bed->asked.method = PROTO_METHOD_LIST;
     bed->asked.op.key_count = 0;
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.lease_count, LIST_PAGE_MAX);
     assert_true(bed->reply.more);
     bed->asked.limit = UINT32_MAX;
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.lease_count, LIST_PAGE_MAX);
     bed->asked.method = PROTO_METHOD_COUNT;
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.count, LIST_PAGE_MAX + 3);
 }
 
-static void test_read_answer__stale_says_so(void **state)
+static void test_read_reply__stale_says_so(void **state)
 {
     struct bed *bed = *state;
     bed->asked.stale = true;
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 0, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 0, &bed->reply);
     assert_true(bed->reply.stale);
     assert_int_equal(bed->reply.clock_ms, 1000);
     assert_int_equal(bed->reply.position.index, bed->index);
 }
 
-static void test_read_answer__settings_have_their_names(void **state)
+static void test_read_reply__settings_have_their_names(void **state)
 {
     struct bed *bed = *state;
     bed->asked = (struct proto_request){.id = 4, .method = PROTO_METHOD_CLUSTER_SETTINGS};
-    assert_false(read_answer_shows_due(bed->fsm, &bed->asked, 1u << 30)); /* it shows no lease */
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    assert_false(read_reply_shows_due(bed->fsm, &bed->asked, 1u << 30)); /* it shows no lease */
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.field_count, SETTINGS_COUNT);
     struct settings settings = settings_default();
     for (unsigned i = 0; i < SETTINGS_COUNT; i++) {
@@ -203,11 +203,11 @@ static void test_read_answer__settings_have_their_names(void **state)
     }
 }
 
-static void test_read_answer__invitations_show_their_beginning_only(void **state)
+static void test_read_reply__invitations_show_their_beginning_only(void **state)
 {
     struct bed *bed = *state;
     bed->asked = (struct proto_request){.id = 4, .method = PROTO_METHOD_CLUSTER_INVITES};
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.field_count, 0);
 
     uint8_t hash[INVITE_HASH_LEN];
@@ -221,7 +221,7 @@ static void test_read_answer__invitations_show_their_beginning_only(void **state
                                  .uses = 2};
         apply(bed, 1000, &command);
     }
-    read_answer_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
+    read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
     assert_int_equal(bed->reply.field_count, INVITES_MAX * bed->reply.row_len);
     const struct proto_field *last = &bed->reply.fields[(INVITES_MAX - 1) * bed->reply.row_len];
     assert_true(slice_equal(last[0].text, slice_text("4040404040404040")));
@@ -230,8 +230,7 @@ static void test_read_answer__invitations_show_their_beginning_only(void **state
     assert_int_equal(last[3].number, 0);
 }
 
-#define READ_TEST(name) \
-    cmocka_unit_test_setup_teardown(test_read_answer__##name, set_up, tear_down)
+#define READ_TEST(name) cmocka_unit_test_setup_teardown(test_read_reply__##name, set_up, tear_down)
 
 int main(void)
 {

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-static void test_namesakes__one_of_two_has_to_go(void **state)
+static void test_name_conflict__one_of_two_has_to_go(void **state)
 {
     (void)state;
     static const struct {
@@ -24,12 +24,12 @@ static void test_namesakes__one_of_two_has_to_go(void **state)
         {{1, 9999, false}, {2, 10, true}, true},
     };
     for (unsigned i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        assert_int_equal(namesakes_yields(&rows[i].own, &rows[i].other), rows[i].yields);
-        assert_int_equal(namesakes_yields(&rows[i].other, &rows[i].own), !rows[i].yields);
+        assert_int_equal(name_conflict_yields(&rows[i].own, &rows[i].other), rows[i].yields);
+        assert_int_equal(name_conflict_yields(&rows[i].other, &rows[i].own), !rows[i].yields);
     }
 }
 
-static void test_namesakes__a_shared_name_is_found(void **state)
+static void test_name_conflict__a_shared_name_is_found(void **state)
 {
     (void)state;
     static const struct member_about a = {.name = "a", .address = "10.0.0.1:1"};
@@ -45,25 +45,25 @@ static void test_namesakes__a_shared_name_is_found(void **state)
     for (unsigned i = 0; i < 8; i++) {
         rows[i] = (struct members_row){.id = i + 1, .seated = true, .about = abouts[i]};
     }
-    assert_string_equal(namesakes_find(rows, 0), "");
-    assert_string_equal(namesakes_find(rows, 8), "");
+    assert_string_equal(name_conflict_find(rows, 0), "");
+    assert_string_equal(name_conflict_find(rows, 8), "");
     rows[7].about = &a_elsewhere;
-    assert_string_equal(namesakes_find(rows, 7), "");
-    assert_string_equal(namesakes_find(rows, 8), "a");
+    assert_string_equal(name_conflict_find(rows, 7), "");
+    assert_string_equal(name_conflict_find(rows, 8), "a");
     rows[0].reach = MEMBERS_REACH_TCP_ONLY;
-    assert_string_equal(namesakes_find(rows, 8), "a");
+    assert_string_equal(name_conflict_find(rows, 8), "a");
     rows[0].reach = MEMBERS_REACH_DOWN;
-    assert_string_equal(namesakes_find(rows, 8), "");
+    assert_string_equal(name_conflict_find(rows, 8), "");
     rows[0].reach = MEMBERS_REACH_UP;
     rows[7].seated = false; /* it was taken out, or has not been let in */
-    assert_string_equal(namesakes_find(rows, 8), "");
+    assert_string_equal(name_conflict_find(rows, 8), "");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_namesakes__one_of_two_has_to_go),
-        cmocka_unit_test(test_namesakes__a_shared_name_is_found),
+        cmocka_unit_test(test_name_conflict__one_of_two_has_to_go),
+        cmocka_unit_test(test_name_conflict__a_shared_name_is_found),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

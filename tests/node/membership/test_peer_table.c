@@ -6,40 +6,40 @@
 #include <stddef.h>
 #include <cmocka.h>
 
-static bool learn(struct peers *peers, uint64_t id, const char *address, bool itself)
+static bool learn(struct peer_table *peers, uint64_t id, const char *address, bool itself)
 {
-    return peers_learn(peers, id, slice_text(address), itself);
+    return peer_table_learn(peers, id, slice_text(address), itself);
 }
 
-static void test_peers__others_only_fill_a_gap(void **state)
+static void test_peer_table__others_only_fill_a_gap(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
+    struct peer_table peers;
+    peer_table_init(&peers);
     assert_true(learn(&peers, 7, "127.0.0.1:1", false));
     assert_false(learn(&peers, 7, "127.0.0.1:2", false));
-    assert_string_equal(peers_find(&peers, 7)->address, "127.0.0.1:1");
-    assert_null(peers_find(&peers, 8));
-    peers_deinit(&peers);
+    assert_string_equal(peer_table_find(&peers, 7)->address, "127.0.0.1:1");
+    assert_null(peer_table_find(&peers, 8));
+    peer_table_deinit(&peers);
 }
 
-static void test_peers__a_node_corrects_its_own_address(void **state)
+static void test_peer_table__a_node_corrects_its_own_address(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
+    struct peer_table peers;
+    peer_table_init(&peers);
     assert_true(learn(&peers, 7, "127.0.0.1:1", false));
     assert_true(learn(&peers, 7, "127.0.0.1:2", true));
     assert_false(learn(&peers, 7, "127.0.0.1:3", false));
-    assert_string_equal(peers_find(&peers, 7)->address, "127.0.0.1:2");
-    peers_deinit(&peers);
+    assert_string_equal(peer_table_find(&peers, 7)->address, "127.0.0.1:2");
+    peer_table_deinit(&peers);
 }
 
-static void test_peers__refuses_what_would_break_a_line(void **state)
+static void test_peer_table__refuses_what_would_break_a_line(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
+    struct peer_table peers;
+    peer_table_init(&peers);
     char address[PEER_ADDRESS_LEN_MAX + 1];
     memset(address, '1', sizeof address);
     address[PEER_ADDRESS_LEN_MAX] = '\0';
@@ -50,28 +50,28 @@ static void test_peers__refuses_what_would_break_a_line(void **state)
     assert_false(learn(&peers, 2, "", true));
     assert_false(learn(&peers, 2, "127.0.0.1 :1", true));
     assert_false(learn(&peers, 2, "127.0.0.1\n:1", true));
-    peers_deinit(&peers);
+    peer_table_deinit(&peers);
 }
 
-static void test_peers__takes_in_only_so_many(void **state)
+static void test_peer_table__takes_in_only_so_many(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
-    for (uint64_t id = PEERS_MAX; id > 0; id--) {
+    struct peer_table peers;
+    peer_table_init(&peers);
+    for (uint64_t id = PEER_TABLE_MAX; id > 0; id--) {
         assert_true(learn(&peers, id, "127.0.0.1:1", false));
     }
-    assert_false(learn(&peers, PEERS_MAX + 1, "127.0.0.1:1", true));
-    assert_true(learn(&peers, PEERS_MAX, "127.0.0.1:2", true));
+    assert_false(learn(&peers, PEER_TABLE_MAX + 1, "127.0.0.1:1", true));
+    assert_true(learn(&peers, PEER_TABLE_MAX, "127.0.0.1:2", true));
     assert_int_equal(peers.items[0].id, 1);
-    peers_deinit(&peers);
+    peer_table_deinit(&peers);
 }
 
-static void test_peers__text_goes_both_ways(void **state)
+static void test_peer_table__text_goes_both_ways(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
+    struct peer_table peers;
+    peer_table_init(&peers);
     peers.life = 17;
     (void)learn(&peers, 0xfedcba9876543210ull, "[::1]:7420", true);
     (void)learn(&peers, 3, "127.0.0.1:7421", false);
@@ -83,12 +83,12 @@ static void test_peers__text_goes_both_ways(void **state)
         .format_min = 1,
         .format_max = 2,
     };
-    peers_describe(&peers, 3, &about, UINT32_MAX);
-    peers_describe(&peers, 4, &about, 1); /* nobody */
+    peer_table_describe(&peers, 3, &about, UINT32_MAX);
+    peer_table_describe(&peers, 4, &about, 1); /* nobody */
     memcpy(peers.self_address, "127.0.0.1:9", sizeof "127.0.0.1:9");
     struct buf text;
-    buf_init(&text, PEERS_FILE_LEN_MAX);
-    peers_encode(&peers, &text);
+    buf_init(&text, PEER_TABLE_FILE_LEN_MAX);
+    peer_table_encode(&peers, &text);
     assert_true(slice_equal(
         buf_slice(&text),
         slice_text("tenure-peers 2\n"
@@ -98,14 +98,14 @@ static void test_peers__text_goes_both_ways(void **state)
                    "format_max=2 name=gw-3 version=0.1.0 zone=b\n"
                    "peer fedcba9876543210 [::1]:7420 gone=0 wish=0 format_min=0 format_max=0 name= "
                    "version= zone=\n")));
-    struct peers back;
-    peers_init(&back);
-    assert_int_equal(peers_decode(&back, buf_slice(&text)), STATUS_OK);
+    struct peer_table back;
+    peer_table_init(&back);
+    assert_int_equal(peer_table_decode(&back, buf_slice(&text)), STATUS_OK);
     assert_int_equal(back.count, 2);
     assert_int_equal(back.life, 17);
     assert_string_equal(back.self_address, "127.0.0.1:9");
-    assert_string_equal(peers_find(&back, 0xfedcba9876543210ull)->address, "[::1]:7420");
-    const struct peer *third = peers_find(&back, 3);
+    assert_string_equal(peer_table_find(&back, 0xfedcba9876543210ull)->address, "[::1]:7420");
+    const struct peer *third = peer_table_find(&back, 3);
     assert_string_equal(third->name, "gw-3");
     assert_string_equal(third->version, "0.1.0");
     assert_string_equal(third->zone, "b");
@@ -117,16 +117,16 @@ static void test_peers__text_goes_both_ways(void **state)
     assert_int_equal(again.format_min, 1);
     assert_int_equal(again.format_max, 2);
     buf_deinit(&text);
-    peers_deinit(&peers);
-    peers_deinit(&back);
+    peer_table_deinit(&peers);
+    peer_table_deinit(&back);
 }
 
-static void test_peers__as_many_as_there_may_be_fit_the_file(void **state)
+static void test_peer_table__as_many_as_there_may_be_fit_the_file(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
-    peers.life = PEERS_LIFE_MAX;
+    struct peer_table peers;
+    peer_table_init(&peers);
+    peers.life = PEER_TABLE_LIFE_MAX;
     char address[PEER_ADDRESS_LEN_MAX];
     memset(address, '1', sizeof address);
     address[PEER_ADDRESS_LEN_MAX - 1] = '\0';
@@ -135,52 +135,53 @@ static void test_peers__as_many_as_there_may_be_fit_the_file(void **state)
     memset(about.name, 'n', MEMBER_NAME_LEN_MAX);
     memset(about.version, 'v', MEMBER_VERSION_LEN_MAX);
     memset(about.zone, 'z', MEMBER_ZONE_LEN_MAX);
-    for (uint64_t id = 1; id <= PEERS_MAX; id++) {
+    for (uint64_t id = 1; id <= PEER_TABLE_MAX; id++) {
         assert_true(learn(&peers, id, address, false));
-        peers_describe(&peers, id, &about, UINT32_MAX);
+        peer_table_describe(&peers, id, &about, UINT32_MAX);
     }
     struct buf text;
-    buf_init(&text, PEERS_FILE_LEN_MAX);
-    peers_encode(&peers, &text);
-    assert_int_equal(peers_decode(&peers, buf_slice(&text)), STATUS_OK);
-    assert_int_equal(peers.count, PEERS_MAX);
+    buf_init(&text, PEER_TABLE_FILE_LEN_MAX);
+    peer_table_encode(&peers, &text);
+    assert_int_equal(peer_table_decode(&peers, buf_slice(&text)), STATUS_OK);
+    assert_int_equal(peers.count, PEER_TABLE_MAX);
     buf_deinit(&text);
-    peers_deinit(&peers);
+    peer_table_deinit(&peers);
 }
 
 /* The first version had addresses only. */
-static void test_peers__an_old_file_is_read(void **state)
+static void test_peer_table__an_old_file_is_read(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
-    assert_int_equal(peers_decode(&peers, slice_text("tenure-peers 1\n"
-                                                     "self 127.0.0.1:9\n"
-                                                     "peer 0000000000000003 127.0.0.1:7421\n")),
-                     STATUS_OK);
+    struct peer_table peers;
+    peer_table_init(&peers);
+    assert_int_equal(
+        peer_table_decode(&peers, slice_text("tenure-peers 1\n"
+                                             "self 127.0.0.1:9\n"
+                                             "peer 0000000000000003 127.0.0.1:7421\n")),
+        STATUS_OK);
     assert_int_equal(peers.life, 0);
-    assert_string_equal(peers_find(&peers, 3)->address, "127.0.0.1:7421");
-    assert_string_equal(peers_find(&peers, 3)->name, "");
-    peers_deinit(&peers);
+    assert_string_equal(peer_table_find(&peers, 3)->address, "127.0.0.1:7421");
+    assert_string_equal(peer_table_find(&peers, 3)->name, "");
+    peer_table_deinit(&peers);
 }
 
-static void test_peers__one_is_forgotten(void **state)
+static void test_peer_table__one_is_forgotten(void **state)
 {
     (void)state;
-    struct peers peers;
-    peers_init(&peers);
+    struct peer_table peers;
+    peer_table_init(&peers);
     for (uint64_t id = 1; id <= 3; id++) {
         assert_true(learn(&peers, id, "127.0.0.1:1", true));
     }
-    peers_forget(&peers, 2);
-    peers_forget(&peers, 2);
+    peer_table_forget(&peers, 2);
+    peer_table_forget(&peers, 2);
     assert_int_equal(peers.count, 2);
-    assert_null(peers_find(&peers, 2));
-    assert_non_null(peers_find(&peers, 3));
-    peers_deinit(&peers);
+    assert_null(peer_table_find(&peers, 2));
+    assert_non_null(peer_table_find(&peers, 3));
+    peer_table_deinit(&peers);
 }
 
-static void test_peers__damaged_text_changes_nothing(void **state)
+static void test_peer_table__damaged_text_changes_nothing(void **state)
 {
     (void)state;
     static const char *const damaged[] = {
@@ -220,29 +221,29 @@ static void test_peers__damaged_text_changes_nothing(void **state)
         "version= "
         "zone=zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz\n",
     };
-    struct peers peers;
-    peers_init(&peers);
+    struct peer_table peers;
+    peer_table_init(&peers);
     (void)learn(&peers, 5, "127.0.0.1:5", true);
     for (size_t i = 0; i < sizeof damaged / sizeof damaged[0]; i++) {
-        assert_int_equal(peers_decode(&peers, slice_text(damaged[i])), STATUS_MALFORMED);
+        assert_int_equal(peer_table_decode(&peers, slice_text(damaged[i])), STATUS_MALFORMED);
         assert_int_equal(peers.count, 1);
-        assert_string_equal(peers_find(&peers, 5)->address, "127.0.0.1:5");
+        assert_string_equal(peer_table_find(&peers, 5)->address, "127.0.0.1:5");
     }
-    peers_deinit(&peers);
+    peer_table_deinit(&peers);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_peers__others_only_fill_a_gap),
-        cmocka_unit_test(test_peers__a_node_corrects_its_own_address),
-        cmocka_unit_test(test_peers__refuses_what_would_break_a_line),
-        cmocka_unit_test(test_peers__takes_in_only_so_many),
-        cmocka_unit_test(test_peers__text_goes_both_ways),
-        cmocka_unit_test(test_peers__as_many_as_there_may_be_fit_the_file),
-        cmocka_unit_test(test_peers__an_old_file_is_read),
-        cmocka_unit_test(test_peers__one_is_forgotten),
-        cmocka_unit_test(test_peers__damaged_text_changes_nothing),
+        cmocka_unit_test(test_peer_table__others_only_fill_a_gap),
+        cmocka_unit_test(test_peer_table__a_node_corrects_its_own_address),
+        cmocka_unit_test(test_peer_table__refuses_what_would_break_a_line),
+        cmocka_unit_test(test_peer_table__takes_in_only_so_many),
+        cmocka_unit_test(test_peer_table__text_goes_both_ways),
+        cmocka_unit_test(test_peer_table__as_many_as_there_may_be_fit_the_file),
+        cmocka_unit_test(test_peer_table__an_old_file_is_read),
+        cmocka_unit_test(test_peer_table__one_is_forgotten),
+        cmocka_unit_test(test_peer_table__damaged_text_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

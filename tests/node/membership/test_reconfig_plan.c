@@ -83,7 +83,7 @@ static void judge_rows(const struct row *rows, size_t count)
         .kind = ORDER_KIND_##what, .id = (whom), __VA_ARGS__                                       \
     }
 
-static void test_orders__transfer(void **state)
+static void test_reconfig_plan__transfer(void **state)
 {
     (void)state;
     const struct row rows[] = {
@@ -112,7 +112,7 @@ static void test_orders__transfer(void **state)
 }
 
 /* M7: a member that never started can always be taken out; M1: nothing costs the majority. */
-static void test_orders__remove(void **state)
+static void test_reconfig_plan__remove(void **state)
 {
     (void)state;
     const struct row rows[] = {
@@ -142,7 +142,7 @@ static void test_orders__remove(void **state)
     JUDGE(rows);
 }
 
-static void test_orders__replace(void **state)
+static void test_reconfig_plan__replace(void **state)
 {
     (void)state;
     const struct row rows[] = {
@@ -161,7 +161,7 @@ static void test_orders__replace(void **state)
     JUDGE(rows);
 }
 
-static void test_orders__leave(void **state)
+static void test_reconfig_plan__leave(void **state)
 {
     (void)state;
     const struct row rows[] = {
@@ -223,7 +223,7 @@ static enum status decode(enum frame_type type, struct slice payload)
 }
 
 /* Autoscaled gateways leave more dead behind than anybody takes out. */
-static void test_orders__who_has_been_dead_the_longest_makes_room(void **state)
+static void test_reconfig_plan__who_has_been_dead_the_longest_makes_room(void **state)
 {
     (void)state;
     struct picture picture;
@@ -239,7 +239,7 @@ static void test_orders__who_has_been_dead_the_longest_makes_room(void **state)
     assert_int_equal(order_room(&picture.view), 4);
 }
 
-static void test_orders__frames_are_golden_and_every_harm_is_refused_or_exact(void **state)
+static void test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_exact(void **state)
 {
     (void)state;
     static const char *const names[] = {"order", "order_reply", "role"};
@@ -266,7 +266,7 @@ static void test_orders__frames_are_golden_and_every_harm_is_refused_or_exact(vo
     assert_true(golden_close(golden));
 }
 
-static void test_orders__a_text_drives_no_terminal(void **state)
+static void test_reconfig_plan__a_text_drives_no_terminal(void **state)
 {
     (void)state;
     struct buf bytes = {.len_max = 4096};
@@ -284,7 +284,7 @@ static void test_orders__a_text_drives_no_terminal(void **state)
 }
 
 /* What stands against an order travels as that, not as something that nobody knows. */
-static void test_orders__a_hindrance_arrives_as_one(void **state)
+static void test_reconfig_plan__a_hindrance_arrives_as_one(void **state)
 {
     (void)state;
     struct buf bytes = {.len_max = 4096};
@@ -302,14 +302,14 @@ static void test_orders__a_hindrance_arrives_as_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_orders__transfer),
-        cmocka_unit_test(test_orders__remove),
-        cmocka_unit_test(test_orders__replace),
-        cmocka_unit_test(test_orders__leave),
-        cmocka_unit_test(test_orders__who_has_been_dead_the_longest_makes_room),
-        cmocka_unit_test(test_orders__frames_are_golden_and_every_harm_is_refused_or_exact),
-        cmocka_unit_test(test_orders__a_text_drives_no_terminal),
-        cmocka_unit_test(test_orders__a_hindrance_arrives_as_one),
+        cmocka_unit_test(test_reconfig_plan__transfer),
+        cmocka_unit_test(test_reconfig_plan__remove),
+        cmocka_unit_test(test_reconfig_plan__replace),
+        cmocka_unit_test(test_reconfig_plan__leave),
+        cmocka_unit_test(test_reconfig_plan__who_has_been_dead_the_longest_makes_room),
+        cmocka_unit_test(test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_exact),
+        cmocka_unit_test(test_reconfig_plan__a_text_drives_no_terminal),
+        cmocka_unit_test(test_reconfig_plan__a_hindrance_arrives_as_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -411,7 +411,7 @@ static void keep_read(struct bed *bed, const struct read_effect *effect)
         return;
     case READ_EFFECT_KIND_ANSWER:
         if (bed->answers_due && !effect->final) {
-            reads_due(router_reads(bed->router), effect->request, bed->now_ns);
+            read_queue_due(router_reads(bed->router), effect->request, bed->now_ns);
             return;
         }
         bed->answers++;

@@ -12,7 +12,7 @@
 #define COUNT 8u
 
 struct bed {
-    struct reads reads;
+    struct read_queue reads;
     struct request requests[COUNT];
     struct proto_request asked;
     struct read_effect effect;
@@ -20,14 +20,14 @@ struct bed {
 
 static void bed_init(struct bed *bed, enum route_kind kind, bool has_table)
 {
-    reads_init(&bed->reads, 7);
+    read_queue_init(&bed->reads, 7);
     bed->asked = (struct proto_request){.method = PROTO_METHOD_COUNT};
     for (unsigned i = 0; i < COUNT; i++) {
         request_init(&bed->requests[i]);
         assert_int_equal(request_begin(&bed->requests[i], &bed->asked, 100 * S), STATUS_OK);
     }
     struct route route = {.kind = kind, .peer_id = 2, .term = 1, .has_table = has_table};
-    reads_set_route(&bed->reads, &route);
+    read_queue_set_route(&bed->reads, &route);
 }
 
 static void lead_elsewhere(struct bed *bed, uint64_t peer, uint64_t term)
@@ -36,13 +36,13 @@ static void lead_elsewhere(struct bed *bed, uint64_t peer, uint64_t term)
                           .peer_id = peer,
                           .term = term,
                           .has_table = bed->reads.route.has_table};
-    reads_set_route(&bed->reads, &route);
+    read_queue_set_route(&bed->reads, &route);
 }
 
 static bool next(struct bed *bed, uint64_t now_ns)
 {
     struct read_effect effect;
-    bool there = reads_next_effect(&bed->reads, now_ns, &effect);
+    bool there = read_queue_next_effect(&bed->reads, now_ns, &effect);
     if (there) {
         bed->effect = effect;
     }
@@ -58,26 +58,26 @@ static bool next(struct bed *bed, uint64_t now_ns)
 
 static void point(struct bed *bed, enum status status, uint64_t index, uint64_t now_ns)
 {
-    struct reads_point_reply reply = {
+    struct read_queue_point_reply reply = {
         .ticket = bed->effect.ticket, .status = status, .index = index, .clock_ms = 50};
-    reads_point(&bed->reads, &reply, now_ns);
+    read_queue_point(&bed->reads, &reply, now_ns);
 }
 
-static void test_reads__one_round_serves_all_that_were_there(void **state)
+static void test_read_queue__one_round_serves_all_that_were_there(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
     for (unsigned i = 0; i < 3; i++) {
-        reads_add(&bed.reads, &bed.requests[i]);
+        read_queue_add(&bed.reads, &bed.requests[i]);
     }
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
     uint32_t round = bed.effect.round;
     assert_false(next(&bed, S));
-    reads_add(&bed.reads, &bed.requests[3]); /* later: a round of its own */
+    read_queue_add(&bed.reads, &bed.requests[3]); /* later: a round of its own */
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
     assert_int_not_equal(bed.effect.round, round);
-    assert_int_equal(reads_reached(&bed.reads, round, STATUS_OK, 77, S), 1);
+    assert_int_equal(read_queue_reached(&bed.reads, round, STATUS_OK, 77, S), 1);
     for (unsigned i = 0; i < 3; i++) {
         ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
         assert_ptr_equal(bed.effect.request, &bed.requests[i]);
@@ -88,65 +88,65 @@ static void test_reads__one_round_serves_all_that_were_there(void **state)
 }
 
 /* While the table rests, rounds and failures go on; nothing is lost and the order stays. */
-static void test_reads__resting_keeps_answers_and_nothing_else(void **state)
+static void test_read_queue__resting_keeps_answers_and_nothing_else(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
-    reads_add(&bed.reads, &bed.requests[0]);
-    reads_add(&bed.reads, &bed.requests[1]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[1]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
-    (void)reads_reached(&bed.reads, bed.effect.round, STATUS_OK, 77, S);
-    assert_false(reads_kept_waiting(&bed.reads)); /* they wait for nothing */
-    reads_rest(&bed.reads, true);
-    assert_true(reads_kept_waiting(&bed.reads));
+    (void)read_queue_reached(&bed.reads, bed.effect.round, STATUS_OK, 77, S);
+    assert_false(read_queue_kept_waiting(&bed.reads)); /* they wait for nothing */
+    read_queue_rest(&bed.reads, true);
+    assert_true(read_queue_kept_waiting(&bed.reads));
     assert_int_equal(bed.requests[0].last_status, STATUS_OVERLOADED);
-    reads_add(&bed.reads, &bed.requests[2]);
+    read_queue_add(&bed.reads, &bed.requests[2]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
     uint32_t round = bed.effect.round;
     assert_false(next(&bed, S));
-    reads_rest(&bed.reads, false);
+    read_queue_rest(&bed.reads, false);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
     assert_ptr_equal(bed.effect.request, &bed.requests[0]);
-    reads_due(&bed.reads, &bed.requests[0], S);
+    read_queue_due(&bed.reads, &bed.requests[0], S);
     assert_int_equal(bed.requests[0].last_status, STATUS_OK);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
     assert_ptr_equal(bed.effect.request, &bed.requests[1]);
-    reads_rest(&bed.reads, true);
-    assert_false(reads_kept_waiting(&bed.reads)); /* one is due, one asks for its point */
-    (void)reads_reached(&bed.reads, round, STATUS_OK, 78, S);
-    assert_true(reads_kept_waiting(&bed.reads));
-    reads_remove(&bed.reads, &bed.requests[2]);
-    assert_false(reads_kept_waiting(&bed.reads));
+    read_queue_rest(&bed.reads, true);
+    assert_false(read_queue_kept_waiting(&bed.reads)); /* one is due, one asks for its point */
+    (void)read_queue_reached(&bed.reads, round, STATUS_OK, 78, S);
+    assert_true(read_queue_kept_waiting(&bed.reads));
+    read_queue_remove(&bed.reads, &bed.requests[2]);
+    assert_false(read_queue_kept_waiting(&bed.reads));
 }
 
-static void test_reads__a_follower_asks_its_leader_for_one_point_at_a_time(void **state)
+static void test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_PEER);
     assert_true(bed.effect.peer_id == 2 && bed.effect.term == 1);
-    reads_add(&bed.reads, &bed.requests[1]);
+    read_queue_add(&bed.reads, &bed.requests[1]);
     assert_false(next(&bed, S));
     point(&bed, STATUS_OK, 99, S);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_WAIT);
     assert_int_equal(bed.effect.index, 99);
     uint32_t round = bed.effect.round;
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_PEER); /* the second one's */
-    assert_int_equal(reads_reached(&bed.reads, round, STATUS_OK, 0, S), 1);
+    assert_int_equal(read_queue_reached(&bed.reads, round, STATUS_OK, 0, S), 1);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
     assert_ptr_equal(bed.effect.request, &bed.requests[0]);
     assert_int_equal(bed.requests[0].read_clock_ms, 50); /* the leader's, not ours */
 }
 
-static void test_reads__another_leader_is_asked_at_once(void **state)
+static void test_read_queue__another_leader_is_asked_at_once(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_PEER);
     struct read_effect old = bed.effect;
     lead_elsewhere(&bed, 3, 2);
@@ -161,26 +161,26 @@ static void test_reads__another_leader_is_asked_at_once(void **state)
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_WAIT);
 }
 
-static void test_reads__refused_and_lost_points_are_asked_for_again(void **state)
+static void test_read_queue__refused_and_lost_points_are_asked_for_again(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_PEER);
     point(&bed, STATUS_NOT_SERVING, 0, S);
     assert_int_equal(bed.requests[0].last_status, STATUS_NOT_SERVING);
     assert_false(next(&bed, S));
-    uint64_t again_ns = reads_next_timer_ns(&bed.reads);
+    uint64_t again_ns = read_queue_next_timer_ns(&bed.reads);
     assert_in_range(again_ns, S + MS, S + 100 * MS);
     assert_false(next(&bed, again_ns - 1));
     ASSERT_NEXT(&bed, again_ns, READ_EFFECT_KIND_ASK_PEER);
-    assert_int_equal(reads_next_timer_ns(&bed.reads), again_ns + READS_SILENCE_NS_MIN);
-    reads_tick(&bed.reads, again_ns + READS_SILENCE_NS_MIN - 1);
-    assert_false(next(&bed, again_ns + READS_SILENCE_NS_MIN - 1));
-    reads_tick(&bed.reads, again_ns + READS_SILENCE_NS_MIN);
-    ASSERT_NEXT(&bed, again_ns + READS_SILENCE_NS_MIN, READ_EFFECT_KIND_ASK_PEER);
-    reads_peer_down(&bed.reads, 2);
+    assert_int_equal(read_queue_next_timer_ns(&bed.reads), again_ns + READ_QUEUE_SILENCE_NS_MIN);
+    read_queue_tick(&bed.reads, again_ns + READ_QUEUE_SILENCE_NS_MIN - 1);
+    assert_false(next(&bed, again_ns + READ_QUEUE_SILENCE_NS_MIN - 1));
+    read_queue_tick(&bed.reads, again_ns + READ_QUEUE_SILENCE_NS_MIN);
+    ASSERT_NEXT(&bed, again_ns + READ_QUEUE_SILENCE_NS_MIN, READ_EFFECT_KIND_ASK_PEER);
+    read_queue_peer_down(&bed.reads, 2);
     ASSERT_NEXT(&bed, 3 * S, READ_EFFECT_KIND_ASK_PEER);
 }
 
@@ -188,44 +188,44 @@ static void test_reads__refused_and_lost_points_are_asked_for_again(void **state
 static void expect_silence(struct bed *bed, uint64_t asked_ns, uint64_t silence_ns,
                            enum read_effect_kind again)
 {
-    reads_tick(&bed->reads, asked_ns + silence_ns - 1);
+    read_queue_tick(&bed->reads, asked_ns + silence_ns - 1);
     assert_false(next(bed, asked_ns + silence_ns - 1));
-    assert_int_equal(reads_next_timer_ns(&bed->reads), asked_ns + silence_ns);
-    reads_tick(&bed->reads, asked_ns + silence_ns);
+    assert_int_equal(read_queue_next_timer_ns(&bed->reads), asked_ns + silence_ns);
+    read_queue_tick(&bed->reads, asked_ns + silence_ns);
     ASSERT_NEXT(bed, asked_ns + silence_ns, again);
 }
 
 /* 260 ms there and back: the first question is given up 10 ms too early, the second is not. */
-static void test_reads__a_far_leader_is_given_time_to_answer(void **state)
+static void test_read_queue__a_far_leader_is_given_time_to_answer(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_PEER);
     expect_silence(&bed, S, 250 * MS, READ_EFFECT_KIND_ASK_PEER);
-    reads_tick(&bed.reads, S + 510 * MS);
+    read_queue_tick(&bed.reads, S + 510 * MS);
     assert_false(next(&bed, S + 510 * MS));
     point(&bed, STATUS_OK, 9, S + 510 * MS);
     ASSERT_NEXT(&bed, S + 510 * MS, READ_EFFECT_KIND_WAIT);
 
-    reads_add(&bed.reads, &bed.requests[1]); /* it is known by now how far he is */
+    read_queue_add(&bed.reads, &bed.requests[1]); /* it is known by now how far he is */
     ASSERT_NEXT(&bed, 2 * S, READ_EFFECT_KIND_ASK_PEER);
     expect_silence(&bed, 2 * S, 520 * MS, READ_EFFECT_KIND_ASK_PEER);
     point(&bed, STATUS_OK, 9, 2 * S + 521 * MS); /* and that he came closer */
     ASSERT_NEXT(&bed, 3 * S, READ_EFFECT_KIND_WAIT);
-    reads_add(&bed.reads, &bed.requests[2]);
+    read_queue_add(&bed.reads, &bed.requests[2]);
     ASSERT_NEXT(&bed, 3 * S, READ_EFFECT_KIND_ASK_PEER);
     expect_silence(&bed, 3 * S, 250 * MS, READ_EFFECT_KIND_ASK_PEER);
 }
 
-static void test_reads__silence_is_borne_4_s_at_most_and_of_one_leader(void **state)
+static void test_read_queue__silence_is_borne_4_s_at_most_and_of_one_leader(void **state)
 {
     (void)state;
     static const unsigned silences_ms[] = {250, 500, 1000, 2000, 4000, 4000};
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_PEER);
     uint64_t now_ns = S;
     for (unsigned i = 0; i < sizeof silences_ms / sizeof *silences_ms; i++) {
@@ -235,191 +235,192 @@ static void test_reads__silence_is_borne_4_s_at_most_and_of_one_leader(void **st
     lead_elsewhere(&bed, 3, 2);
     ASSERT_NEXT(&bed, now_ns, READ_EFFECT_KIND_ASK_PEER);
     expect_silence(&bed, now_ns, 250 * MS, READ_EFFECT_KIND_ASK_PEER);
-    reads_peer_down(&bed.reads, 3); /* the next link may be a better one */
+    read_queue_peer_down(&bed.reads, 3); /* the next link may be a better one */
     ASSERT_NEXT(&bed, now_ns + S, READ_EFFECT_KIND_ASK_PEER);
     expect_silence(&bed, now_ns + S, 250 * MS, READ_EFFECT_KIND_ASK_PEER);
 }
 
 /* The leader may wait for a due lease on top of that. Two that are lost together count as one. */
-static void test_reads__a_far_leader_is_given_time_for_whole_reads(void **state)
+static void test_read_queue__a_far_leader_is_given_time_for_whole_reads(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, false);
-    reads_add(&bed.reads, &bed.requests[0]);
-    reads_add(&bed.reads, &bed.requests[1]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[1]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_QUERY);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_QUERY);
-    expect_silence(&bed, S, 250 * MS + READS_DUE_NS, READ_EFFECT_KIND_QUERY);
+    expect_silence(&bed, S, 250 * MS + READ_QUEUE_DUE_NS, READ_EFFECT_KIND_QUERY);
     ASSERT_NEXT(&bed, S + 750 * MS, READ_EFFECT_KIND_QUERY);
     struct request *last = bed.effect.request;
     uint64_t answered_ns = S + 750 * MS + 999 * MS;
-    reads_tick(&bed.reads, answered_ns);
-    assert_ptr_equal(reads_query_answered(&bed.reads, bed.effect.ticket, STATUS_OK, answered_ns),
-                     last);
-    expect_silence(&bed, S + 750 * MS, 500 * MS + READS_DUE_NS, READ_EFFECT_KIND_QUERY);
-    expect_silence(&bed, S + 1750 * MS, 1998 * MS + READS_DUE_NS, READ_EFFECT_KIND_QUERY);
+    read_queue_tick(&bed.reads, answered_ns);
+    assert_ptr_equal(
+        read_queue_query_answered(&bed.reads, bed.effect.ticket, STATUS_OK, answered_ns), last);
+    expect_silence(&bed, S + 750 * MS, 500 * MS + READ_QUEUE_DUE_NS, READ_EFFECT_KIND_QUERY);
+    expect_silence(&bed, S + 1750 * MS, 1998 * MS + READ_QUEUE_DUE_NS, READ_EFFECT_KIND_QUERY);
 }
 
-static void test_reads__nobody_waits_any_more(void **state)
+static void test_read_queue__nobody_waits_any_more(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
-    reads_remove(&bed.reads, &bed.requests[0]);
+    read_queue_remove(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_CANCEL);
     assert_false(next(&bed, S));
-    reads_add(&bed.reads, &bed.requests[1]); /* still wanting */
-    reads_remove(&bed.reads, &bed.requests[1]);
+    read_queue_add(&bed.reads, &bed.requests[1]); /* still wanting */
+    read_queue_remove(&bed.reads, &bed.requests[1]);
     assert_false(next(&bed, S));
 }
 
 /* A round whose readers left, and which completes before it was cancelled. */
-static void test_reads__a_completion_that_nobody_wants_is_dropped(void **state)
+static void test_read_queue__a_completion_that_nobody_wants_is_dropped(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
     uint32_t round = bed.effect.round;
-    reads_remove(&bed.reads, &bed.requests[0]);
-    assert_int_equal(reads_reached(&bed.reads, round, STATUS_OK, 5, S), 0);
+    read_queue_remove(&bed.reads, &bed.requests[0]);
+    assert_int_equal(read_queue_reached(&bed.reads, round, STATUS_OK, 5, S), 0);
     assert_false(next(&bed, S));
 }
 
-static void test_reads__sixteen_rounds_and_no_more(void **state)
+static void test_read_queue__sixteen_rounds_and_no_more(void **state)
 {
     (void)state;
     static struct bed bed;
-    static struct request many[READS_ROUNDS_MAX + 1];
+    static struct request many[READ_QUEUE_ROUNDS_MAX + 1];
     bed_init(&bed, ROUTE_KIND_SELF, true);
-    for (unsigned i = 0; i <= READS_ROUNDS_MAX; i++) {
+    for (unsigned i = 0; i <= READ_QUEUE_ROUNDS_MAX; i++) {
         request_init(&many[i]);
         assert_int_equal(request_begin(&many[i], &bed.asked, 100 * S), STATUS_OK);
-        reads_add(&bed.reads, &many[i]);
-        assert_int_equal(next(&bed, S), i < READS_ROUNDS_MAX);
+        read_queue_add(&bed.reads, &many[i]);
+        assert_int_equal(next(&bed, S), i < READ_QUEUE_ROUNDS_MAX);
     }
-    assert_int_equal(reads_next_timer_ns(&bed.reads), UINT64_MAX);
-    assert_int_equal(reads_reached(&bed.reads, 3, STATUS_OK, 5, S), 1);
+    assert_int_equal(read_queue_next_timer_ns(&bed.reads), UINT64_MAX);
+    assert_int_equal(read_queue_reached(&bed.reads, 3, STATUS_OK, 5, S), 1);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
     assert_int_equal(bed.effect.round, 3);
 }
 
-static void test_reads__a_due_lease_is_waited_for_500_ms(void **state)
+static void test_read_queue__a_due_lease_is_waited_for_500_ms(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
-    (void)reads_reached(&bed.reads, bed.effect.round, STATUS_OK, 5, S);
+    (void)read_queue_reached(&bed.reads, bed.effect.round, STATUS_OK, 5, S);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
-    reads_due(&bed.reads, bed.effect.request, S);
+    read_queue_due(&bed.reads, bed.effect.request, S);
     assert_false(next(&bed, S));
-    assert_int_equal(reads_next_timer_ns(&bed.reads), S + READS_DUE_NS);
-    reads_applied(&bed.reads); /* something happened: look again */
+    assert_int_equal(read_queue_next_timer_ns(&bed.reads), S + READ_QUEUE_DUE_NS);
+    read_queue_applied(&bed.reads); /* something happened: look again */
     ASSERT_NEXT(&bed, S + 100 * MS, READ_EFFECT_KIND_ANSWER);
     assert_false(bed.effect.final);
-    reads_due(&bed.reads, bed.effect.request, S + 100 * MS);
-    assert_int_equal(reads_next_timer_ns(&bed.reads), S + READS_DUE_NS); /* not from anew */
-    reads_tick(&bed.reads, S + READS_DUE_NS - 1);
-    assert_false(next(&bed, S + READS_DUE_NS - 1));
-    reads_tick(&bed.reads, S + READS_DUE_NS);
-    ASSERT_NEXT(&bed, S + READS_DUE_NS, READ_EFFECT_KIND_ANSWER);
+    read_queue_due(&bed.reads, bed.effect.request, S + 100 * MS);
+    assert_int_equal(read_queue_next_timer_ns(&bed.reads),
+                     S + READ_QUEUE_DUE_NS); /* not from anew */
+    read_queue_tick(&bed.reads, S + READ_QUEUE_DUE_NS - 1);
+    assert_false(next(&bed, S + READ_QUEUE_DUE_NS - 1));
+    read_queue_tick(&bed.reads, S + READ_QUEUE_DUE_NS);
+    ASSERT_NEXT(&bed, S + READ_QUEUE_DUE_NS, READ_EFFECT_KIND_ANSWER);
     assert_true(bed.effect.final);
 }
 
-static void test_reads__a_node_without_a_table_asks_for_each_read(void **state)
+static void test_read_queue__a_node_without_a_table_asks_for_each_read(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, false);
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     bed.asked.stale = true;
-    reads_add(&bed.reads, &bed.requests[1]); /* stale: there is no table here either */
+    read_queue_add(&bed.reads, &bed.requests[1]); /* stale: there is no table here either */
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_QUERY);
     uint64_t first = bed.effect.ticket;
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_QUERY);
     uint64_t second = bed.effect.ticket;
     assert_false(next(&bed, S));
-    assert_null(reads_query_answered(&bed.reads, second + 9, STATUS_OK, S));
-    assert_ptr_equal(reads_query_answered(&bed.reads, second, STATUS_OK, S), &bed.requests[1]);
-    assert_null(reads_query_answered(&bed.reads, second, STATUS_OK, S)); /* a copy */
-    assert_null(reads_query_answered(&bed.reads, first, STATUS_WRONG_TERM, S));
+    assert_null(read_queue_query_answered(&bed.reads, second + 9, STATUS_OK, S));
+    assert_ptr_equal(read_queue_query_answered(&bed.reads, second, STATUS_OK, S), &bed.requests[1]);
+    assert_null(read_queue_query_answered(&bed.reads, second, STATUS_OK, S)); /* a copy */
+    assert_null(read_queue_query_answered(&bed.reads, first, STATUS_WRONG_TERM, S));
     ASSERT_NEXT(&bed, 2 * S, READ_EFFECT_KIND_QUERY); /* the first one again */
     assert_ptr_equal(bed.effect.request, &bed.requests[0]);
     lead_elsewhere(&bed, 4, 9);
     ASSERT_NEXT(&bed, 2 * S, READ_EFFECT_KIND_QUERY);
     assert_int_equal(bed.effect.peer_id, 4);
     assert_ptr_equal(
-        reads_query_answered(&bed.reads, bed.effect.ticket, STATUS_INVALID, 2 * S),
+        read_queue_query_answered(&bed.reads, bed.effect.ticket, STATUS_INVALID, 2 * S),
         &bed.requests[0]); /* an error for good goes to the caller */
 }
 
-static void test_reads__a_peers_read_is_answered_here_or_refused(void **state)
+static void test_read_queue__a_peers_read_is_answered_here_or_refused(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
     bed.requests[0].no_hop = true;
-    reads_add(&bed.reads, &bed.requests[0]);
+    read_queue_add(&bed.reads, &bed.requests[0]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_FAIL);
     assert_int_equal(bed.requests[0].last_status, STATUS_NOT_LEADER);
 
     struct route route = {.kind = ROUTE_KIND_SELF, .term = 2, .has_table = true};
-    reads_set_route(&bed.reads, &route);
+    read_queue_set_route(&bed.reads, &route);
     bed.requests[1].no_hop = true;
     bed.requests[2].no_hop = true;
-    reads_add(&bed.reads, &bed.requests[1]);
+    read_queue_add(&bed.reads, &bed.requests[1]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
     uint32_t round = bed.effect.round;
-    reads_add(&bed.reads, &bed.requests[2]);
+    read_queue_add(&bed.reads, &bed.requests[2]);
     lead_elsewhere(&bed, 2, 3); /* before the second one got its round */
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_FAIL);
     assert_ptr_equal(bed.effect.request, &bed.requests[2]);
-    (void)reads_reached(&bed.reads, round, STATUS_NOT_LEADER, 0, S);
+    (void)read_queue_reached(&bed.reads, round, STATUS_NOT_LEADER, 0, S);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_FAIL);
     assert_ptr_equal(bed.effect.request, &bed.requests[1]);
     assert_false(next(&bed, 9 * S));
 }
 
-static void test_reads__a_probe_is_a_round_without_readers(void **state)
+static void test_read_queue__a_probe_is_a_round_without_readers(void **state)
 {
     (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
-    reads_want_probe(&bed.reads);
+    read_queue_want_probe(&bed.reads);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_PEER);
-    reads_want_probe(&bed.reads); /* one is under way */
+    read_queue_want_probe(&bed.reads); /* one is under way */
     assert_false(next(&bed, S));
     point(&bed, STATUS_OK, 4, S);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_WAIT);
-    assert_int_equal(reads_reached(&bed.reads, bed.effect.round, STATUS_OK, 0, S), 1);
+    assert_int_equal(read_queue_reached(&bed.reads, bed.effect.round, STATUS_OK, 0, S), 1);
     assert_false(next(&bed, S));
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_reads__one_round_serves_all_that_were_there),
-        cmocka_unit_test(test_reads__resting_keeps_answers_and_nothing_else),
-        cmocka_unit_test(test_reads__a_follower_asks_its_leader_for_one_point_at_a_time),
-        cmocka_unit_test(test_reads__another_leader_is_asked_at_once),
-        cmocka_unit_test(test_reads__refused_and_lost_points_are_asked_for_again),
-        cmocka_unit_test(test_reads__a_far_leader_is_given_time_to_answer),
-        cmocka_unit_test(test_reads__silence_is_borne_4_s_at_most_and_of_one_leader),
-        cmocka_unit_test(test_reads__a_far_leader_is_given_time_for_whole_reads),
-        cmocka_unit_test(test_reads__nobody_waits_any_more),
-        cmocka_unit_test(test_reads__a_completion_that_nobody_wants_is_dropped),
-        cmocka_unit_test(test_reads__sixteen_rounds_and_no_more),
-        cmocka_unit_test(test_reads__a_due_lease_is_waited_for_500_ms),
-        cmocka_unit_test(test_reads__a_node_without_a_table_asks_for_each_read),
-        cmocka_unit_test(test_reads__a_peers_read_is_answered_here_or_refused),
-        cmocka_unit_test(test_reads__a_probe_is_a_round_without_readers),
+        cmocka_unit_test(test_read_queue__one_round_serves_all_that_were_there),
+        cmocka_unit_test(test_read_queue__resting_keeps_answers_and_nothing_else),
+        cmocka_unit_test(test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time),
+        cmocka_unit_test(test_read_queue__another_leader_is_asked_at_once),
+        cmocka_unit_test(test_read_queue__refused_and_lost_points_are_asked_for_again),
+        cmocka_unit_test(test_read_queue__a_far_leader_is_given_time_to_answer),
+        cmocka_unit_test(test_read_queue__silence_is_borne_4_s_at_most_and_of_one_leader),
+        cmocka_unit_test(test_read_queue__a_far_leader_is_given_time_for_whole_reads),
+        cmocka_unit_test(test_read_queue__nobody_waits_any_more),
+        cmocka_unit_test(test_read_queue__a_completion_that_nobody_wants_is_dropped),
+        cmocka_unit_test(test_read_queue__sixteen_rounds_and_no_more),
+        cmocka_unit_test(test_read_queue__a_due_lease_is_waited_for_500_ms),
+        cmocka_unit_test(test_read_queue__a_node_without_a_table_asks_for_each_read),
+        cmocka_unit_test(test_read_queue__a_peers_read_is_answered_here_or_refused),
+        cmocka_unit_test(test_read_queue__a_probe_is_a_round_without_readers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -122,11 +122,11 @@ static void test_router__while_settling_the_owner_and_the_key_wait(void **state)
     bed_settle_all(bed);
     assert_int_equal(bed->calls[of_owner].outcome, OUTCOME_KIND_GRANTED);
     uint32_t round = bed->read_last.round;
-    struct reads_point_reply point = {
+    struct read_queue_point_reply point = {
         .ticket = bed->read_last.ticket, .status = STATUS_OK, .index = bed->index};
-    reads_point(router_reads(bed->router), &point, bed->now_ns);
+    read_queue_point(router_reads(bed->router), &point, bed->now_ns);
     bed_turn(bed);
-    (void)reads_reached(router_reads(bed->router), round, STATUS_OK, 0, bed->now_ns);
+    (void)read_queue_reached(router_reads(bed->router), round, STATUS_OK, 0, bed->now_ns);
     bed_turn(bed);
     assert_int_equal(bed->calls[of_key].replies, 0); /* it asks for a point of its own now */
     assert_int_equal(bed->reads_asked_peer, 2);

@@ -100,7 +100,7 @@ static uint64_t read_credentials(const char *path, struct credentials *out_crede
     bool absent = false;
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     credentials_init(out_credentials);
-    assert_int_equal(small_file_read(path, &text, &absent), STATUS_OK);
+    assert_int_equal(atomic_file_read(path, &text, &absent), STATUS_OK);
     assert_int_equal(credentials_read(buf_slice(&text), out_credentials), STATUS_OK);
     buf_deinit(&text);
     return credentials_node_id(out_credentials);
@@ -223,20 +223,20 @@ static void test_offline__restores_then_recovers(void **state)
     (void)snprintf(with_floor, sizeof with_floor, "%s 1001", line);
     uint64_t generation = 0;
     (void)mkdir(place->data, 0700);
-    left_behind_mark(place->data, LEFT_BEHIND_OLDER, 7); /* of a node that was here before */
+    superseded_mark(place->data, SUPERSEDED_OLDER, 7); /* of a node that was here before */
     assert_int_equal(run(place, with_floor), NODE_EXIT_STOPPED);
-    assert_int_equal(left_behind_read(place->data, &generation), LEFT_BEHIND_NOT);
+    assert_int_equal(superseded_read(place->data, &generation), SUPERSEDED_NOT);
     expect(place->out, "generation: 1\n");
     assert_null(strstr(place->out, "cluster_id: ab00"));
     assert_int_equal(run(place, with_floor), NODE_EXIT_REFUSED); /* there is a cluster now */
 
     assert_int_equal(run_on(place, "--recover %s", place->data), NODE_EXIT_CONFIG);
-    left_behind_mark(place->data, LEFT_BEHIND_OLDER, 7);
+    superseded_mark(place->data, SUPERSEDED_OLDER, 7);
     assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_REFUSED);
     expect(place->err, "goes on as generation 7 without this node");
-    left_behind_mark(place->data, LEFT_BEHIND_TWICE, 1); /* a person has chosen this one */
+    superseded_mark(place->data, SUPERSEDED_TWICE, 1); /* a person has chosen this one */
     assert_int_equal(run_on(place, "--recover %s --dry-run", place->data), NODE_EXIT_STOPPED);
-    assert_int_equal(left_behind_read(place->data, &generation), LEFT_BEHIND_TWICE);
+    assert_int_equal(superseded_read(place->data, &generation), SUPERSEDED_TWICE);
     assert_int_equal(generation, 1);
     expect(place->out, "generation: 1\n");
     expect(place->out, "recovered: no\n");
@@ -245,7 +245,7 @@ static void test_offline__restores_then_recovers(void **state)
     assert_int_equal(run_on(place, "--json --recover %s --yes-i-know", place->data),
                      NODE_EXIT_STOPPED);
     expect(place->out, "\"generation\": 2, ");
-    assert_int_equal(left_behind_read(place->data, &generation), LEFT_BEHIND_NOT);
+    assert_int_equal(superseded_read(place->data, &generation), SUPERSEDED_NOT);
     expect(place->out, "\"recovered\": true, \"left_behind\": []}");
     assert_int_equal(run_on(place, "--inspect %s", place->data), NODE_EXIT_STOPPED);
     expect(place->out, "generation: 2\n");

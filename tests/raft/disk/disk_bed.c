@@ -179,7 +179,7 @@ void bed_start(struct disk_bed *node)
     CHECK(uv_loop_init(&node->loop) == 0);
     node->raft_closed = false;
     node->disk = bed_open_disk(node->dir);
-    struct disk_check_options check = {.on_report = on_report, .ctx = node};
+    struct fsck_options check = {.on_report = on_report, .ctx = node};
     enum status status = disk_verify(node->disk, &check, &node->found, &detail);
     if (status != STATUS_OK) {
         (void)fprintf(stderr, "%s\n", detail.text);

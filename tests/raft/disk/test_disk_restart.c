@@ -95,7 +95,7 @@ static void test_disk__killed_node_has_all_that_it_acknowledged(void **state)
         }
         (void)close(tell[0]);
         struct disk *disk = bed_open_disk(dir);
-        struct disk_check_options options = {0};
+        struct fsck_options options = {0};
         struct disk_state found;
         struct disk_detail detail = {{0}};
         enum status status = disk_verify(disk, &options, &found, &detail);

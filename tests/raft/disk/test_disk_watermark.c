@@ -33,7 +33,7 @@ static void test_disk__watermark_follows_the_log(void **state)
     assert_int_equal(stat(path, &info), 0);
     assert_int_equal(truncate(path, info.st_size - 1), 0);
     struct disk *disk = bed_open_disk(node->dir);
-    struct disk_check_options options = {0};
+    struct fsck_options options = {0};
     struct disk_state found;
     struct disk_detail detail;
     assert_int_equal(disk_verify(disk, &options, &found, &detail), STATUS_CORRUPT);
@@ -74,7 +74,7 @@ static void test_disk__watermark_knows_how_much_is_in_closed_segments(void **sta
     bed_path(node->dir, name, path);
     assert_int_equal(unlink(path), 0);
     struct disk *disk = bed_open_disk(node->dir);
-    struct disk_check_options options = {0};
+    struct fsck_options options = {0};
     struct disk_state found;
     struct disk_detail detail;
     assert_int_equal(disk_verify(disk, &options, &found, &detail), STATUS_CORRUPT);

@@ -58,7 +58,7 @@ int bed_set_up(void **state)
     struct check_bed *bed = calloc(1, sizeof(*bed));
     assert_non_null(bed);
     raft_files_init(&bed->files);
-    bed->options = (struct disk_check_options){
+    bed->options = (struct fsck_options){
         .verify_entry = on_entry,
         .verify_snapshot = on_snapshot,
         .on_report = on_report,
@@ -84,7 +84,7 @@ enum status bed_check(struct check_bed *bed)
     bed->report[0] = '\0';
     bed->reports = 0;
     bed->entries_seen = 0;
-    return disk_check(bed->files.dir, &bed->options, &bed->state, &bed->detail);
+    return fsck(bed->files.dir, &bed->options, &bed->state, &bed->detail);
 }
 
 void bed_expect_sound(struct check_bed *bed, uint64_t first, uint64_t last)

@@ -11,7 +11,7 @@
 
 struct check_bed {
     struct raft_files files;
-    struct disk_check_options options;
+    struct fsck_options options;
     struct disk_state state;
     struct disk_detail detail;
     char report[2048]; /* all lines */
@@ -24,7 +24,7 @@ struct check_bed {
 
 /* A case of cmocka that finds a bed with an empty directory in `state`. */
 #define DISK_CHECK_TEST(name)                                                                      \
-    cmocka_unit_test_setup_teardown(test_disk_check__##name, bed_set_up, bed_tear_down)
+    cmocka_unit_test_setup_teardown(test_fsck__##name, bed_set_up, bed_tear_down)
 int bed_set_up(void **state);
 int bed_tear_down(void **state);
 

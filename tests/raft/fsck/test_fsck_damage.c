@@ -12,7 +12,7 @@
 
 #include "tests/raft/fsck/fsck_bed.h"
 
-static void test_disk_check__missing_segment_stops_the_node(void **state)
+static void test_fsck__missing_segment_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -31,7 +31,7 @@ static void test_disk_check__missing_segment_stops_the_node(void **state)
 }
 
 /* The open segment would follow any of the closed ones. */
-static void test_disk_check__missing_last_closed_segment_stops_the_node(void **state)
+static void test_fsck__missing_last_closed_segment_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -49,7 +49,7 @@ static void test_disk_check__missing_last_closed_segment_stops_the_node(void **s
     bed_expect_sound(bed, 31, 60);
 }
 
-static void test_disk_check__missing_snapshot_stops_the_node(void **state)
+static void test_fsck__missing_snapshot_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -61,7 +61,7 @@ static void test_disk_check__missing_snapshot_stops_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "the entries from 1 to 19 are missing");
 }
 
-static void test_disk_check__damaged_snapshot_stops_the_node(void **state)
+static void test_fsck__damaged_snapshot_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -83,7 +83,7 @@ static void test_disk_check__damaged_snapshot_stops_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "snapshot-2-25-1234: offset 0: empty");
 }
 
-static void test_disk_check__overlapping_segments_stop_the_node(void **state)
+static void test_fsck__overlapping_segments_stop_the_node(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -92,7 +92,7 @@ static void test_disk_check__overlapping_segments_stop_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "overlaps");
 }
 
-static void test_disk_check__gap_below_the_watermark_is_no_truncation(void **state)
+static void test_fsck__gap_below_the_watermark_is_no_truncation(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -104,7 +104,7 @@ static void test_disk_check__gap_below_the_watermark_is_no_truncation(void **sta
     bed_expect_sound(bed, 1, 17);
 }
 
-static void test_disk_check__impossible_terms_stop_the_node(void **state)
+static void test_fsck__impossible_terms_stop_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -115,7 +115,7 @@ static void test_disk_check__impossible_terms_stop_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "an entry of an impossible term");
 }
 
-static void test_disk_check__entry_that_is_none_stops_the_node(void **state)
+static void test_fsck__entry_that_is_none_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -124,7 +124,7 @@ static void test_disk_check__entry_that_is_none_stops_the_node(void **state)
     assert_non_null(strstr(bed->detail.text, "not an entry"));
 }
 
-static void test_disk_check__file_that_libraft_set_aside_stops_the_node(void **state)
+static void test_fsck__file_that_libraft_set_aside_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -132,7 +132,7 @@ static void test_disk_check__file_that_libraft_set_aside_stops_the_node(void **s
     bed_expect_refused(bed, STATUS_CORRUPT, "corrupt-123-open-4");
 }
 
-static void test_disk_check__other_version_stops_the_node_and_touches_nothing_U3(void **state)
+static void test_fsck__other_version_stops_the_node_and_touches_nothing_U3(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -145,18 +145,18 @@ static void test_disk_check__other_version_stops_the_node_and_touches_nothing_U3
     bed_expect_refused(bed, STATUS_INCOMPATIBLE, "snapshot-1-5-1234: offset 0: version 2");
 }
 
-static void test_disk_check__directory_that_is_not_there_is_named(void **state)
+static void test_fsck__directory_that_is_not_there_is_named(void **state)
 {
     (void)state;
-    struct disk_check_options options = {0};
+    struct fsck_options options = {0};
     struct disk_state found;
     struct disk_detail detail;
-    assert_int_equal(disk_check("./no-such-directory", &options, &found, &detail), STATUS_IO);
+    assert_int_equal(fsck("./no-such-directory", &options, &found, &detail), STATUS_IO);
     assert_non_null(strstr(detail.text, "no-such-directory"));
 }
 
 /* Random bytes in every file: an answer, never a crash, and no file changed when refused. */
-static void test_disk_check__random_damage_is_answered(void **state)
+static void test_fsck__random_damage_is_answered(void **state)
 {
     struct check_bed *bed = *state;
     bed->options.watermark = 55;
@@ -198,7 +198,7 @@ int main(void)
         DISK_CHECK_TEST(entry_that_is_none_stops_the_node),
         DISK_CHECK_TEST(file_that_libraft_set_aside_stops_the_node),
         DISK_CHECK_TEST(other_version_stops_the_node_and_touches_nothing_U3),
-        cmocka_unit_test(test_disk_check__directory_that_is_not_there_is_named),
+        cmocka_unit_test(test_fsck__directory_that_is_not_there_is_named),
         DISK_CHECK_TEST(random_damage_is_answered),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -15,7 +15,7 @@
 
 #include "tests/raft/fsck/fsck_bed.h"
 
-static void test_disk_check__leftovers_of_a_snapshot_are_removed_K9(void **state)
+static void test_fsck__leftovers_of_a_snapshot_are_removed_K9(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -33,7 +33,7 @@ static void test_disk_check__leftovers_of_a_snapshot_are_removed_K9(void **state
 }
 
 /* A truncation at entry 18 was killed: after the shorter copy, after the first removal. */
-static void test_disk_check__killed_truncation_is_undone_or_finished(void **state)
+static void test_fsck__killed_truncation_is_undone_or_finished(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -56,7 +56,7 @@ static void test_disk_check__killed_truncation_is_undone_or_finished(void **stat
 }
 
 /* A snapshot from the leader was in place, and the old log, shorter or other, not removed yet. */
-static void test_disk_check__killed_installation_is_finished(void **state)
+static void test_fsck__killed_installation_is_finished(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -77,7 +77,7 @@ static void test_disk_check__killed_installation_is_finished(void **state)
 }
 
 /* Libraft would count on from the end of a segment that should have gone. */
-static void test_disk_check__replaced_segment_that_stays_stops_the_node(void **state)
+static void test_fsck__replaced_segment_that_stays_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -97,7 +97,7 @@ static void test_disk_check__replaced_segment_that_stays_stops_the_node(void **s
 }
 
 /* Its torn tail was to be cut, but then the whole of it has to go, under any name. */
-static void test_disk_check__replaced_segment_with_a_torn_tail_goes_too(void **state)
+static void test_fsck__replaced_segment_with_a_torn_tail_goes_too(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -110,7 +110,7 @@ static void test_disk_check__replaced_segment_with_a_torn_tail_goes_too(void **s
     bed_expect_still_sound(bed, 0, 100);
 }
 
-static void test_disk_check__entries_that_do_not_reach_the_snapshot_stop_the_node(void **state)
+static void test_fsck__entries_that_do_not_reach_the_snapshot_stop_the_node(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);

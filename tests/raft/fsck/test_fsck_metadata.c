@@ -10,7 +10,7 @@
 
 #include "tests/raft/fsck/fsck_bed.h"
 
-static void test_disk_check__metadata_that_could_forget_a_vote_stop_the_node(void **state)
+static void test_fsck__metadata_that_could_forget_a_vote_stop_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -30,7 +30,7 @@ static void test_disk_check__metadata_that_could_forget_a_vote_stop_the_node(voi
     bed_expect_sound(bed, 1, 60);
 }
 
-static void test_disk_check__metadata_that_are_none_stop_the_node(void **state)
+static void test_fsck__metadata_that_are_none_stop_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -47,7 +47,7 @@ static void test_disk_check__metadata_that_are_none_stop_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "there is a log");
 }
 
-static void test_disk_check__second_metadata_file_that_was_never_finished_is_removed(void **state)
+static void test_fsck__second_metadata_file_that_was_never_finished_is_removed(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_open(&bed->files, NULL, 1); /* of a node that has joined and heard of no term */
@@ -69,7 +69,7 @@ static void test_disk_check__second_metadata_file_that_was_never_finished_is_rem
     bed_expect_refused(bed, STATUS_CORRUPT, "there is a log");
 }
 
-static void test_disk_check__unfinished_birth_is_forgotten(void **state)
+static void test_fsck__unfinished_birth_is_forgotten(void **state)
 {
     struct check_bed *bed = *state;
     uint8_t metadata[32] = {1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1};

@@ -14,7 +14,7 @@
 
 #include "tests/raft/fsck/fsck_bed.h"
 
-static void test_disk_check__empty_directory_is_a_new_node(void **state)
+static void test_fsck__empty_directory_is_a_new_node(void **state)
 {
     struct check_bed *bed = *state;
     bed_expect_sound(bed, 0, 0);
@@ -22,7 +22,7 @@ static void test_disk_check__empty_directory_is_a_new_node(void **state)
     assert_int_equal(bed->state.vote, 0);
 }
 
-static void test_disk_check__running_node_that_was_killed_is_sound(void **state)
+static void test_fsck__running_node_that_was_killed_is_sound(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -36,7 +36,7 @@ static void test_disk_check__running_node_that_was_killed_is_sound(void **state)
     assert_true(raft_files_fingerprint(&bed->files) == before);
 }
 
-static void test_disk_check__snapshot_and_the_log_behind_it_are_sound(void **state)
+static void test_fsck__snapshot_and_the_log_behind_it_are_sound(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -51,7 +51,7 @@ static void test_disk_check__snapshot_and_the_log_behind_it_are_sound(void **sta
     assert_int_equal(bed->snapshots_seen, 2);
 }
 
-static void test_disk_check__snapshot_without_a_log_is_sound(void **state)
+static void test_fsck__snapshot_without_a_log_is_sound(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -65,7 +65,7 @@ static void test_disk_check__snapshot_without_a_log_is_sound(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "the log ends at 25, but entries up to 26 were safe");
 }
 
-static void test_disk_check__large_batches_are_read(void **state)
+static void test_fsck__large_batches_are_read(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 1);
@@ -79,7 +79,7 @@ static void test_disk_check__large_batches_are_read(void **state)
     raft_segment_deinit(&segment);
 }
 
-static void test_disk_check__old_segments_below_the_snapshot_do_not_matter(void **state)
+static void test_fsck__old_segments_below_the_snapshot_do_not_matter(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -90,7 +90,7 @@ static void test_disk_check__old_segments_below_the_snapshot_do_not_matter(void 
     bed_expect_still_sound(bed, 51, 60);
 }
 
-static void test_disk_check__strangers_are_left_alone(void **state)
+static void test_fsck__strangers_are_left_alone(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -102,7 +102,7 @@ static void test_disk_check__strangers_are_left_alone(void **state)
 }
 
 /* K13: a folder stands for what can't be removed. */
-static void test_disk_check__leftover_that_stays_stops_nobody(void **state)
+static void test_fsck__leftover_that_stays_stops_nobody(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);

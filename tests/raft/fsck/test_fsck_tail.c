@@ -26,7 +26,7 @@ static void expect_refused_at(struct check_bed *bed, const char *name, size_t le
 }
 
 /* K5: the segment being written is cut at every byte of its last 4 KiB. */
-static void test_disk_check__open_segment_cut_at_every_byte_K5(void **state)
+static void test_fsck__open_segment_cut_at_every_byte_K5(void **state)
 {
     struct check_bed *bed = *state;
     size_t full = bed_put_running(bed);
@@ -47,7 +47,7 @@ static void test_disk_check__open_segment_cut_at_every_byte_K5(void **state)
 }
 
 /* K5 on a closed segment, the last one. */
-static void test_disk_check__last_closed_segment_cut_at_every_byte_K5(void **state)
+static void test_fsck__last_closed_segment_cut_at_every_byte_K5(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -72,7 +72,7 @@ static void test_disk_check__last_closed_segment_cut_at_every_byte_K5(void **sta
     }
 }
 
-static void test_disk_check__flipped_bit_below_the_watermark_stops_the_node(void **state)
+static void test_fsck__flipped_bit_below_the_watermark_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     size_t full = bed_put_running(bed);
@@ -91,7 +91,7 @@ static void test_disk_check__flipped_bit_below_the_watermark_stops_the_node(void
     bed_expect_still_sound(bed, 1, 60);
 }
 
-static void test_disk_check__flipped_bit_above_the_watermark_is_a_tail(void **state)
+static void test_fsck__flipped_bit_above_the_watermark_is_a_tail(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -105,7 +105,7 @@ static void test_disk_check__flipped_bit_above_the_watermark_is_a_tail(void **st
     bed_expect_still_sound(bed, 1, 49);
 }
 
-static void test_disk_check__damage_longer_than_one_write_stops_the_node(void **state)
+static void test_fsck__damage_longer_than_one_write_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     size_t full = bed_put_running(bed);
@@ -120,7 +120,7 @@ static void test_disk_check__damage_longer_than_one_write_stops_the_node(void **
     assert_int_equal(raft_files_len(&bed->files, "open-4"), full);
 }
 
-static void test_disk_check__torn_first_block_of_an_open_segment_is_a_tail(void **state)
+static void test_fsck__torn_first_block_of_an_open_segment_is_a_tail(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -133,7 +133,7 @@ static void test_disk_check__torn_first_block_of_an_open_segment_is_a_tail(void 
     bed_expect_still_sound(bed, 1, 60);
 }
 
-static void test_disk_check__short_open_segments_are_removed(void **state)
+static void test_fsck__short_open_segments_are_removed(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -148,7 +148,7 @@ static void test_disk_check__short_open_segments_are_removed(void **state)
     bed_expect_sound(bed, 1, 60);
 }
 
-static void test_disk_check__damage_before_more_data_stops_the_node(void **state)
+static void test_fsck__damage_before_more_data_stops_the_node(void **state)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -159,7 +159,7 @@ static void test_disk_check__damage_before_more_data_stops_the_node(void **state
     bed_expect_refused(bed, STATUS_CORRUPT, "and other segments follow");
 }
 
-static void test_disk_check__segment_with_an_entry_too_few_K11(void **state)
+static void test_fsck__segment_with_an_entry_too_few_K11(void **state)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);

@@ -256,11 +256,11 @@ static void test_log_write__the_next_start_waits_for_what_a_killed_node_was_writ
         busy[i] = write_for_ever();
     }
     for (uint8_t number = 1; number <= 60; number++) {
-        const struct disk_check_options options = {0};
+        const struct fsck_options options = {0};
         struct disk_state found;
         struct disk_detail detail;
         bool begun = write_and_die(fd, number);
-        assert_int_not_equal(disk_check(dir, &options, &found, &detail), STATUS_OK);
+        assert_int_not_equal(fsck(dir, &options, &found, &detail), STATUS_OK);
         assert_int_equal(pread(fd, last, PART_LEN, LONG_LEN - PART_LEN), PART_LEN);
         stale_count += begun && last[0] != number ? 1 : 0;
         begun_count += begun ? 1 : 0;

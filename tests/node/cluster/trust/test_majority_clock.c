@@ -10,7 +10,7 @@
 #define YEAR_S 31536000u
 #define NOW_S  1800000000u
 
-static void test_common_time__most_clocks_count_whoever_is_asked_first(void **state)
+static void test_majority_clock__most_clocks_count_whoever_is_asked_first(void **state)
 {
     (void)state;
     static const struct {
@@ -20,8 +20,8 @@ static void test_common_time__most_clocks_count_whoever_is_asked_first(void **st
     } rows[] = {
         {{0}, 0, 0},
         {{NOW_S}, 1, NOW_S},
-        {{NOW_S, NOW_S + COMMON_TIME_SKEW_S}, 2, NOW_S},
-        {{NOW_S, NOW_S + COMMON_TIME_SKEW_S + 1}, 2, 0},
+        {{NOW_S, NOW_S + MAJORITY_CLOCK_SKEW_S}, 2, NOW_S},
+        {{NOW_S, NOW_S + MAJORITY_CLOCK_SKEW_S + 1}, 2, 0},
         {{NOW_S + YEAR_S, NOW_S, NOW_S + 1}, 3, NOW_S},
         {{NOW_S, 0, NOW_S + 1}, 3, NOW_S},
         {{NOW_S, NOW_S - YEAR_S, NOW_S + YEAR_S}, 3, 0},
@@ -29,14 +29,14 @@ static void test_common_time__most_clocks_count_whoever_is_asked_first(void **st
         {{NOW_S + YEAR_S, NOW_S + YEAR_S, NOW_S, NOW_S, NOW_S}, 5, NOW_S},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        assert_int_equal(common_time_s(rows[i].clocks_s, rows[i].count), rows[i].expected_s);
+        assert_int_equal(majority_clock_s(rows[i].clocks_s, rows[i].count), rows[i].expected_s);
     }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_common_time__most_clocks_count_whoever_is_asked_first),
+        cmocka_unit_test(test_majority_clock__most_clocks_count_whoever_is_asked_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -53,7 +53,7 @@ static void put_seed(unsigned port)
     link_targets_put_seed(targets, &address, false, NOW);
 }
 
-static void test_link_peers__are_found_in_the_order_of_their_ids(void **state)
+static void test_targets__are_found_in_the_order_of_their_ids(void **state)
 {
     (void)state;
     static const uint64_t ids[] = {5, 1, UINT64_MAX, 3, 2};
@@ -71,7 +71,7 @@ static void test_link_peers__are_found_in_the_order_of_their_ids(void **state)
     assert_int_equal(targets->peer_count, 4);
 }
 
-static void test_link_peers__a_new_address_is_dialled_at_once_and_the_same_is_not(void **state)
+static void test_targets__a_new_address_is_dialled_at_once_and_the_same_is_not(void **state)
 {
     (void)state;
     struct rng rng;
@@ -88,7 +88,7 @@ static void test_link_peers__a_new_address_is_dialled_at_once_and_the_same_is_no
     assert_string_equal(target->text, "127.0.0.1:11");
 }
 
-static void test_link_peers__seeds_are_kept_once_and_never_beside_their_peer(void **state)
+static void test_targets__seeds_are_kept_once_and_never_beside_their_peer(void **state)
 {
     (void)state;
     put_seed(1);
@@ -107,7 +107,7 @@ static void test_link_peers__seeds_are_kept_once_and_never_beside_their_peer(voi
 }
 
 /* To others the same address may not be dialled sooner either. */
-static void test_link_peers__a_seed_to_be_tried_once_is_forgotten_when_it_failed(void **state)
+static void test_targets__a_seed_to_be_tried_once_is_forgotten_when_it_failed(void **state)
 {
     (void)state;
     struct rng rng;
@@ -132,7 +132,7 @@ static void test_link_peers__a_seed_to_be_tried_once_is_forgotten_when_it_failed
     assert_string_equal(targets->seeds[1]->text, "127.0.0.1:2");
 }
 
-static void test_link_peers__have_a_bound(void **state)
+static void test_targets__have_a_bound(void **state)
 {
     (void)state;
     for (unsigned i = 1; i <= LINK_TARGETS_MAX; i++) {
@@ -143,7 +143,7 @@ static void test_link_peers__have_a_bound(void **state)
 }
 
 /* Bounds that docs and tests of fail-over rest on: within a second after a heal, dial included. */
-static void test_link_peers__back_off_doubles_up_to_its_maximum(void **state)
+static void test_targets__back_off_doubles_up_to_its_maximum(void **state)
 {
     (void)state;
     struct rng rng;
@@ -167,7 +167,7 @@ static void test_link_peers__back_off_doubles_up_to_its_maximum(void **state)
 
 /* M7: who is linked and told a wrong address must not cost handshakes for good; and once its link
  * breaks it is missed like anybody. */
-static void test_link_peers__who_is_linked_is_looked_for_ever_less_often(void **state)
+static void test_targets__who_is_linked_is_looked_for_ever_less_often(void **state)
 {
     (void)state;
     struct rng rng;
@@ -190,7 +190,7 @@ static void test_link_peers__who_is_linked_is_looked_for_ever_less_often(void **
 }
 
 /* M7: what was found at one address says nothing about another. */
-static void test_link_peers__are_reached_where_they_say_they_are(void **state)
+static void test_targets__are_reached_where_they_say_they_are(void **state)
 {
     (void)state;
     struct rng rng;
@@ -217,14 +217,14 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(test_link_peers__are_found_in_the_order_of_their_ids),
-        TEST(test_link_peers__a_new_address_is_dialled_at_once_and_the_same_is_not),
-        TEST(test_link_peers__seeds_are_kept_once_and_never_beside_their_peer),
-        TEST(test_link_peers__a_seed_to_be_tried_once_is_forgotten_when_it_failed),
-        TEST(test_link_peers__have_a_bound),
-        TEST(test_link_peers__back_off_doubles_up_to_its_maximum),
-        TEST(test_link_peers__who_is_linked_is_looked_for_ever_less_often),
-        TEST(test_link_peers__are_reached_where_they_say_they_are),
+        TEST(test_targets__are_found_in_the_order_of_their_ids),
+        TEST(test_targets__a_new_address_is_dialled_at_once_and_the_same_is_not),
+        TEST(test_targets__seeds_are_kept_once_and_never_beside_their_peer),
+        TEST(test_targets__a_seed_to_be_tried_once_is_forgotten_when_it_failed),
+        TEST(test_targets__have_a_bound),
+        TEST(test_targets__back_off_doubles_up_to_its_maximum),
+        TEST(test_targets__who_is_linked_is_looked_for_ever_less_often),
+        TEST(test_targets__are_reached_where_they_say_they_are),
     };
 #undef TEST
     return cmocka_run_group_tests(tests, NULL, NULL);
