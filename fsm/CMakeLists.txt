@@ -3,6 +3,7 @@
 tenure_library(fsm-base SOURCES
     base/buf.c
     base/check.c
+    base/duration.c
     base/hash.c
     base/heap.c
     base/mp_codec.c

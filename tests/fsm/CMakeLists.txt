@@ -2,6 +2,7 @@
 tenure_test(test_base LIBS fsm-base)
 tenure_test(test_check LIBS fsm-base)
 tenure_test(test_crc32c LIBS fsm-base)
+tenure_test(test_duration LIBS fsm-base)
 tenure_test(test_invites LIBS fsm)
 tenure_test(test_command SOURCES samples.c LIBS fsm)
 tenure_test(test_command_codec SOURCES samples.c LIBS fsm)

@@ -27,7 +27,7 @@ BELOW = {
     "client/lease": ["fsm"],
     "client/rpc": ["client/protocol", "client"],
     "client/keeper": ["client/rpc", "client/lease"],
-    "client/cli": ["client"],
+    "client/cli": ["client", "fsm/base"],
     "client/cli/commands": ["client/cli"],
 
     "node/os": ["fsm"],
