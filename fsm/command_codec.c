@@ -39,6 +39,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/mp_codec.h"
 
@@ -84,9 +85,6 @@ static enum status commands_finish(struct command_decoder *decoder, struct comma
                                    uint32_t count);
 static enum status decode_commands(struct command_decoder *decoder, struct slice body,
                                    uint32_t count);
-static uint16_t load_u16(const uint8_t *at);
-static uint32_t load_u32(const uint8_t *at);
-static uint64_t load_u64(const uint8_t *at);
 static size_t padded(size_t len);
 
 void command_encode(const struct command *command, struct buf *out)
@@ -187,20 +185,20 @@ enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
         memcmp(bytes.base, magic, sizeof magic) != 0) {
         return STATUS_CORRUPT;
     }
-    uint32_t version = load_u16(bytes.base + CRC_FROM);
+    uint32_t version = bytes_load_u16(bytes.base + CRC_FROM);
     if (version < FORMAT_FIRST || version > FORMAT_VERSION) {
         *out_version = version;
         return STATUS_INCOMPATIBLE;
     }
-    uint32_t count = load_u16(bytes.base + 10);
-    size_t body_len = load_u32(bytes.base + 12);
-    uint64_t stamp_ms = load_u64(bytes.base + 16);
+    uint32_t count = bytes_load_u16(bytes.base + 10);
+    size_t body_len = bytes_load_u32(bytes.base + 12);
+    uint64_t stamp_ms = bytes_load_u64(bytes.base + 16);
     if (body_len > ENTRY_LEN_MAX || entry_encoded_len(body_len) != bytes.len ||
         stamp_ms > CLOCK_MS_MAX) {
         return STATUS_CORRUPT;
     }
     uint32_t crc = crc32c(0, bytes.base + CRC_FROM, HEADER_LEN - CRC_FROM + body_len);
-    if (crc != load_u32(bytes.base + sizeof magic)) {
+    if (crc != bytes_load_u32(bytes.base + sizeof magic)) {
         return STATUS_CORRUPT;
     }
     for (size_t i = HEADER_LEN + body_len; i < bytes.len; i++) {
@@ -602,21 +600,6 @@ static enum status decode_commands(struct command_decoder *decoder, struct slice
     }
     return mp_done(&reader) ? commands_finish(decoder, decoder->commands, count)
                             : STATUS_MALFORMED;
-}
-
-static uint16_t load_u16(const uint8_t *at)
-{
-    return (uint16_t)(at[0] | at[1] << 8);
-}
-
-static uint32_t load_u32(const uint8_t *at)
-{
-    return (uint32_t)load_u16(at) | (uint32_t)load_u16(at + 2) << 16;
-}
-
-static uint64_t load_u64(const uint8_t *at)
-{
-    return (uint64_t)load_u32(at) | (uint64_t)load_u32(at + 4) << 32;
 }
 
 /* Up to a multiple of 8, as libraft wants its buffers. */

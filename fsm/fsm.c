@@ -203,23 +203,6 @@ void fsm_stats(const struct fsm *fsm, struct fsm_stats *out_stats)
     };
 }
 
-void fsm_set_settings(struct fsm *fsm, const struct settings *settings)
-{
-    fsm->settings = *settings;
-    fsm_forget_advance(fsm);
-}
-
-void fsm_set_identity(struct fsm *fsm, const struct cluster_identity *identity)
-{
-    fsm->identity = *identity;
-}
-
-uint64_t fsm_draw_token(struct fsm *fsm)
-{
-    CHECK(fsm->token < UINT64_MAX);
-    return ++fsm->token;
-}
-
 static void apply_command(struct fsm *fsm, const struct command *command, fsm_result_cb cb,
                           void *ctx)
 {

@@ -139,6 +139,17 @@ void fsm_apply_loss(struct fsm *fsm, const struct op *op)
     fsm->lost_ms = fsm->clock_ms;
 }
 
+void fsm_set_identity(struct fsm *fsm, const struct cluster_identity *identity)
+{
+    fsm->identity = *identity;
+}
+
+void fsm_set_settings(struct fsm *fsm, const struct settings *settings)
+{
+    fsm->settings = *settings;
+    fsm_forget_advance(fsm);
+}
+
 /* Takes back what the command gave and nobody wrote since. True when anything was. */
 static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
 {

@@ -158,6 +158,12 @@ void fsm_note(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
     changes_add(fsm->changes, &change);
 }
 
+uint64_t fsm_draw_token(struct fsm *fsm)
+{
+    CHECK(fsm->token < UINT64_MAX);
+    return ++fsm->token;
+}
+
 /* The lease leaves its owner's set. What is remembered of all owners together is bounded like the
  * tombstones, so that many owners that came and went cannot fill the memory. */
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason)

@@ -60,9 +60,8 @@ static inline uint64_t fsm_after_ms(uint64_t start_ms, uint64_t period_ms)
     return add_u64(start_ms, period_ms, &end_ms) ? end_ms : EXPIRY_NEVER;
 }
 
-/* --- fsm.c */
+/* --- fsm_admin.c */
 
-uint64_t fsm_draw_token(struct fsm *fsm);
 void fsm_set_settings(struct fsm *fsm, const struct settings *settings);
 void fsm_set_identity(struct fsm *fsm, const struct cluster_identity *identity);
 
@@ -92,6 +91,8 @@ bool fsm_forgotten_after(struct fsm *fsm, uint64_t token);
 struct origin *fsm_meet_origin(struct fsm *fsm, uint64_t number);
 
 /* --- fsm_lease.c: what the beginning and the end of a lease mean for everything else. */
+
+uint64_t fsm_draw_token(struct fsm *fsm);
 
 /* Due or under a mark at this clock: absent, removed or not. */
 static inline bool fsm_lease_dead(const struct lease *lease, uint64_t now_ms)

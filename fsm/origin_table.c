@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/buf.h"
+#include "fsm/base/bytes.h"
 #include "fsm/digest.h"
 
 #define OUTCOMES_CAP_FIRST 16u /* a power of two, as every capacity */
@@ -189,11 +190,8 @@ bool origin_grant_next(struct slice *rest, struct origin_grant *out_grant)
     if (rest->len < GRANT_HEAD_LEN) {
         return false;
     }
-    uint64_t token = 0;
-    for (unsigned i = 0; i < 8; i++) {
-        token |= (uint64_t)rest->base[i] << (8 * i);
-    }
-    size_t key_len = (size_t)rest->base[8] | (size_t)rest->base[9] << 8;
+    uint64_t token = bytes_load_u64(rest->base);
+    size_t key_len = bytes_load_u16(rest->base + 8);
     if (key_len == 0 || key_len > KEY_LEN_MAX || key_len > rest->len - GRANT_HEAD_LEN) {
         return false;
     }

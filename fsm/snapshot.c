@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/mp_codec.h"
 #include "fsm/snapshot_format.h"
 
@@ -43,7 +44,6 @@ static void write_tombstones(struct writer *writer);
 static void write_marks(struct writer *writer);
 static void write_origins(struct writer *writer);
 static void write_outcomes(struct writer *writer);
-static void put_u32(uint8_t *at, uint32_t value);
 
 void snapshot_encode(const struct fsm *fsm, struct buf *out)
 {
@@ -71,12 +71,11 @@ void snapshot_encode(const struct fsm *fsm, struct buf *out)
     buf_append_zeros(out, (8 - body_len % 8) % 8);
     CHECK(!buf_overflown(out));
     uint8_t *header = out->base + start;
-    put_u32(header, SNAPSHOT_MAGIC);
-    put_u32(header + 4, fsm->format);
-    put_u32(header + 8, (uint32_t)body_len);
-    put_u32(header + 12, (uint32_t)((uint64_t)body_len >> 32));
-    put_u32(header + SNAPSHOT_CRC_AT,
-            snapshot_crc(header, slice_from(header + SNAPSHOT_HEADER_LEN, body_len)));
+    bytes_store_u32(header, SNAPSHOT_MAGIC);
+    bytes_store_u32(header + 4, fsm->format);
+    bytes_store_u64(header + 8, body_len);
+    bytes_store_u32(header + SNAPSHOT_CRC_AT,
+                    snapshot_crc(header, slice_from(header + SNAPSHOT_HEADER_LEN, body_len)));
 }
 
 /* Every byte of text is counted by memory_len, which also counts structures that are larger than
@@ -349,12 +348,5 @@ static void write_outcomes(struct writer *writer)
             mp_write_u64(out, outcome->grant_count);
             mp_write_bin(out, origin_outcome_grants(outcome));
         }
-    }
-}
-
-static void put_u32(uint8_t *at, uint32_t value)
-{
-    for (unsigned i = 0; i < 4; i++) {
-        at[i] = (uint8_t)(value >> (8 * i));
     }
 }

@@ -5,6 +5,7 @@
  * the end. Lists in the order of tokens are linked when all leases are known. */
 #include <stdlib.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/mp_codec.h"
 #include "fsm/invariants.h"
 #include "fsm/result.h"
@@ -35,7 +36,6 @@ static bool format_known(uint32_t format);
 static bool unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
                    const char **out_why);
 static bool has_header(struct slice bytes);
-static uint64_t get_u64(const uint8_t *at, unsigned len);
 static void load_body(struct loader *loader);
 static void keep_loose(struct fsm *fsm);
 static void load_section(struct loader *loader, enum snapshot_section section, load_cb load);
@@ -69,17 +69,18 @@ const char *snapshot_damage(struct slice bytes)
     if (!has_header(bytes)) {
         return "this is no snapshot";
     }
-    uint64_t body_len = get_u64(bytes.base + 8, 8);
+    uint64_t body_len = bytes_load_u64(bytes.base + 8);
     size_t room = bytes.len - SNAPSHOT_HEADER_LEN;
     if (body_len > room || room - body_len > 7 || bytes.len % 8 != 0) {
         return "the snapshot's length is not the one it states";
     }
     struct slice body = slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)body_len);
-    uint64_t zeros = get_u64(bytes.base + SNAPSHOT_CRC_AT + 4, 4);
+    uint64_t zeros = bytes_load_u32(bytes.base + SNAPSHOT_CRC_AT + 4);
     for (size_t i = body.len; i < room; i++) {
         zeros |= body.base[i];
     }
-    if (zeros != 0 || get_u64(bytes.base + SNAPSHOT_CRC_AT, 4) != snapshot_crc(bytes.base, body)) {
+    if (zeros != 0 ||
+        bytes_load_u32(bytes.base + SNAPSHOT_CRC_AT) != snapshot_crc(bytes.base, body)) {
         return "the snapshot's checksum is wrong";
     }
     return NULL;
@@ -134,7 +135,7 @@ static bool unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_for
                    const char **out_why)
 {
     if (has_header(bytes)) {
-        *out_format = (uint32_t)get_u64(bytes.base + 4, 4);
+        *out_format = bytes_load_u32(bytes.base + 4);
         if (!format_known(*out_format)) {
             return false;
         }
@@ -144,22 +145,14 @@ static bool unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_for
         *out_why = why;
         return false;
     }
-    *out_body = slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)get_u64(bytes.base + 8, 8));
+    *out_body =
+        slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)bytes_load_u64(bytes.base + 8));
     return true;
 }
 
 static bool has_header(struct slice bytes)
 {
-    return bytes.len >= SNAPSHOT_HEADER_LEN && get_u64(bytes.base, 4) == SNAPSHOT_MAGIC;
-}
-
-static uint64_t get_u64(const uint8_t *at, unsigned len)
-{
-    uint64_t value = 0;
-    for (unsigned i = 0; i < len; i++) {
-        value |= (uint64_t)at[i] << (8 * i);
-    }
-    return value;
+    return bytes.len >= SNAPSHOT_HEADER_LEN && bytes_load_u32(bytes.base) == SNAPSHOT_MAGIC;
 }
 
 static void load_body(struct loader *loader)

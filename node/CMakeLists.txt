@@ -53,6 +53,7 @@ tenure_library(node-link SOURCES
     net/link/channel.c
     net/link/dial.c
     net/link/handshake.c
+    net/link/link.c
     net/link/link_frame.c
     net/link/link_io.c
     net/link/link_twin.c

@@ -3,6 +3,7 @@
 tenure_library(raft-wrap SOURCES
     wrap/crc32.c
     wrap/file_calls.c
+    wrap/last_error.c
     wrap/log_write.c
     LIBS fsm-base Tenure::raft
 )
@@ -24,9 +25,11 @@ tenure_library(raft-guard SOURCES
     LIBS fsm-base Tenure::raft
 )
 tenure_library(raft-fsck SOURCES
+    fsck/disk_error.c
     fsck/fsck.c
     fsck/fsck_list.c
     fsck/fsck_log.c
+    fsck/fsck_plan.c
     LIBS raft-wrap
 )
 tenure_library(raft-disk SOURCES

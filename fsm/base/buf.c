@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/bytes.h"
+
 #define BUF_CAP_FIRST 256u
 
 static bool make_room(struct buf *buf, size_t len);
@@ -53,18 +55,14 @@ void buf_append_u16(struct buf *buf, uint16_t value)
 void buf_append_u32(struct buf *buf, uint32_t value)
 {
     uint8_t bytes[4];
-    for (unsigned i = 0; i < 4; i++) {
-        bytes[i] = (uint8_t)(value >> (8 * i));
-    }
+    bytes_store_u32(bytes, value);
     buf_append(buf, bytes, sizeof bytes);
 }
 
 void buf_append_u64(struct buf *buf, uint64_t value)
 {
     uint8_t bytes[8];
-    for (unsigned i = 0; i < 8; i++) {
-        bytes[i] = (uint8_t)(value >> (8 * i));
-    }
+    bytes_store_u64(bytes, value);
     buf_append(buf, bytes, sizeof bytes);
 }
 

@@ -26,6 +26,7 @@
 #include "fsm/base/units.h"
 #include "raft/disk/disk_trace.h"
 #include "raft/wire/message_codec.h"
+#include "raft/wrap/last_error.h"
 
 #define SPACE_LOW_LEN       (3ull * SEGMENT_LEN) /* two prepared segments and some */
 #define RESERVE_ROOM_LEN    (64ull * MIB)        /* must stay free when the reserve is made again */
@@ -45,31 +46,9 @@
 _Static_assert(DISK_WRITE_LEN_MAX >= MESSAGE_ENTRIES_MAX * (ENTRY_LEN_MAX + 32u) + 2u * 4096u,
                "what may be under way to a follower fits the write that a tail may be");
 
+static void disk_continue_close(struct disk *disk);
+
 /* --- what libraft's tracer tells -------------------------------------------------------------- */
-
-/* For ever, if this is not the loop and the owner is about to stop. */
-static void hold_thread(struct disk *disk)
-{
-    uv_thread_t self = uv_thread_self();
-    while (atomic_load(&disk->runs) && !uv_thread_equal(&self, &disk->loop_thread)) {
-        (void)pause();
-    }
-}
-
-void disk_meet_failure(struct disk *disk, const char *what, const char *why)
-{
-    uv_mutex_lock(&disk->failure_mutex);
-    bool first = !disk->failure_met;
-    if (first) {
-        disk->failure_met = true;
-        (void)snprintf(disk->failure_text, sizeof(disk->failure_text), "%s: %s", what, why);
-    }
-    uv_mutex_unlock(&disk->failure_mutex);
-    if (first) {
-        (void)uv_async_send(&disk->failure_async);
-    }
-    hold_thread(disk);
-}
 
 static void on_failure_async(uv_async_t *async)
 {
@@ -93,17 +72,17 @@ static void meet_write_failure(struct disk *disk, const char *what, const char *
                                      : strerror((int)strtol(number + sizeof before - 1, NULL, 10)));
 }
 
-static void note_retry(struct disk *disk, enum disk_task task)
+static void note_retry(struct disk *disk, enum disk_task task, enum last_error_kind kind)
 {
     struct disk_detail why;
-    disk_error_get(task, &why);
+    last_error_get(kind, why.text, sizeof why.text);
     disk_retries_fail(disk->retries, task, why.text);
 }
 
 static void meet_snapshot_failure(struct disk *disk, const char *what)
 {
     struct disk_detail why;
-    disk_error_get(DISK_TASK_SNAPSHOT, &why);
+    last_error_get(LAST_ERROR_KIND_SNAPSHOT, why.text, sizeof why.text);
     disk_meet_failure(disk, what, why.text);
 }
 
@@ -139,10 +118,10 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
         meet_snapshot_failure(disk, place->what);
         return;
     case TRACE_KIND_SNAPSHOT_RETRY:
-        note_retry(disk, DISK_TASK_SNAPSHOT);
+        note_retry(disk, DISK_TASK_SNAPSHOT, LAST_ERROR_KIND_SNAPSHOT);
         return;
     case TRACE_KIND_SEGMENT_RETRY:
-        note_retry(disk, DISK_TASK_SEGMENT);
+        note_retry(disk, DISK_TASK_SEGMENT, LAST_ERROR_KIND_SEGMENT);
         return;
     case TRACE_KIND_SEGMENT_MADE:
         disk_retries_succeed(disk->retries, DISK_TASK_SEGMENT);
@@ -542,6 +521,7 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
     raft_uv_set_segment_size(&disk->io, SEGMENT_LEN);
     raft_uv_set_disk_retry(&disk->io, options->retry_ms);
     raft_uv_set_auto_recovery(&disk->io, true);
+    disk->on_pool_done = disk_continue_close;
     disk_old_init(disk);
     disk_cut_init(disk);
     disk_snapshot_init(disk);
@@ -595,7 +575,7 @@ static void on_timer_closed(uv_handle_t *handle)
 }
 
 /* When the pool has nothing of ours: a last watermark, then the handles. */
-void disk_continue_close(struct disk *disk)
+static void disk_continue_close(struct disk *disk)
 {
     if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != NULL ||
         disk_watch_scanning(disk->watch)) {

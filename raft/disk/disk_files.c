@@ -20,6 +20,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
@@ -28,21 +29,6 @@
 #define WATERMARK_SLOT_LEN    40u
 #define WATERMARK_SLOT_STEP   4096u /* each slot in a block of its own */
 #define IDENTITY_TEXT_LEN_MAX 512u
-
-void disk_say(struct disk_detail *detail, const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(detail->text, sizeof(detail->text), format, args);
-    va_end(args);
-}
-
-enum status disk_failed(struct disk_detail *detail, const char *what, const char *name)
-{
-    enum status status = errno == ENOSPC || errno == EDQUOT ? STATUS_DISK_FULL : STATUS_IO;
-    disk_say(detail, "%s %s: %s", what, name, strerror(errno));
-    return status;
-}
 
 int disk_write_all(int fd, const void *bytes, size_t len, off_t offset)
 {
@@ -281,30 +267,17 @@ enum status disk_identity_store(struct disk *disk, const struct disk_identity *i
 
 /* --- watermark -------------------------------------------------------------------------------- */
 
-static void put_u32(uint8_t *at, uint32_t value)
-{
-    for (int idx = 0; idx < 4; idx++) {
-        at[idx] = (uint8_t)(value >> (8 * idx));
-    }
-}
-
-static void put_u64(uint8_t *at, uint64_t value)
-{
-    put_u32(at, (uint32_t)value);
-    put_u32(at + 4, (uint32_t)(value >> 32));
-}
-
 /* Magic, version, sequence, the two indexes, checksum of these. */
 static void watermark_encode(uint64_t sequence, const struct watermark *watermark,
                              uint8_t out_slot[WATERMARK_SLOT_LEN])
 {
     memset(out_slot, 0, WATERMARK_SLOT_LEN);
-    put_u32(out_slot, WATERMARK_MAGIC);
-    put_u32(out_slot + 4, WATERMARK_VERSION);
-    put_u64(out_slot + 8, sequence);
-    put_u64(out_slot + 16, watermark->index);
-    put_u64(out_slot + 24, watermark->closed);
-    put_u32(out_slot + 32, crc32c(0, out_slot, 32));
+    bytes_store_u32(out_slot, WATERMARK_MAGIC);
+    bytes_store_u32(out_slot + 4, WATERMARK_VERSION);
+    bytes_store_u64(out_slot + 8, sequence);
+    bytes_store_u64(out_slot + 16, watermark->index);
+    bytes_store_u64(out_slot + 24, watermark->closed);
+    bytes_store_u32(out_slot + 32, crc32c(0, out_slot, 32));
 }
 
 /* Where the closed segments end, by their names; 0 for none, and what was known before if there is
@@ -364,7 +337,8 @@ uint64_t disk_watermark(const struct disk *disk)
 /* Whether slot and checksum agree; an empty slot does not, and is not damaged. */
 static bool watermark_valid(const uint8_t *slot)
 {
-    return disk_u32(slot) == WATERMARK_MAGIC && disk_u32(slot + 32) == crc32c(0, slot, 32);
+    return bytes_load_u32(slot) == WATERMARK_MAGIC &&
+           bytes_load_u32(slot + 32) == crc32c(0, slot, 32);
 }
 
 static enum status watermark_load(struct disk *disk, struct disk_detail *detail)
@@ -381,15 +355,15 @@ static enum status watermark_load(struct disk *disk, struct disk_detail *detail)
             damaged += memcmp(slot, zeros, sizeof(zeros)) != 0 ? 1 : 0;
             continue;
         }
-        if (disk_u32(slot + 4) != WATERMARK_VERSION) {
+        if (bytes_load_u32(slot + 4) != WATERMARK_VERSION) {
             disk_say(detail, "watermark: format version %u, this program knows version %u",
-                     disk_u32(slot + 4), WATERMARK_VERSION);
+                     bytes_load_u32(slot + 4), WATERMARK_VERSION);
             return STATUS_INCOMPATIBLE;
         }
-        if (disk_u64(slot + 8) > disk->watermark_sequence) {
-            disk->watermark_sequence = disk_u64(slot + 8);
-            disk->watermark =
-                (struct watermark){.index = disk_u64(slot + 16), .closed = disk_u64(slot + 24)};
+        if (bytes_load_u64(slot + 8) > disk->watermark_sequence) {
+            disk->watermark_sequence = bytes_load_u64(slot + 8);
+            disk->watermark = (struct watermark){.index = bytes_load_u64(slot + 16),
+                                                 .closed = bytes_load_u64(slot + 24)};
         }
     }
     if (damaged == 2) {
@@ -566,4 +540,30 @@ enum status disk_verify(struct disk *disk, const struct fsck_options *options,
     own.before_loss = on_loss;
     own.loss_ctx = disk;
     return fsck(path, &own, out_state, out_detail);
+}
+
+/* --- failure ---------------------------------------------------------------------------------- */
+
+/* For ever, if this is not the loop and the owner is about to stop. */
+static void hold_thread(struct disk *disk)
+{
+    uv_thread_t self = uv_thread_self();
+    while (atomic_load(&disk->runs) && !uv_thread_equal(&self, &disk->loop_thread)) {
+        (void)pause();
+    }
+}
+
+void disk_meet_failure(struct disk *disk, const char *what, const char *why)
+{
+    uv_mutex_lock(&disk->failure_mutex);
+    bool first = !disk->failure_met;
+    if (first) {
+        disk->failure_met = true;
+        (void)snprintf(disk->failure_text, sizeof(disk->failure_text), "%s: %s", what, why);
+    }
+    uv_mutex_unlock(&disk->failure_mutex);
+    if (first) {
+        (void)uv_async_send(&disk->failure_async);
+    }
+    hold_thread(disk);
 }

@@ -57,6 +57,8 @@ struct disk {
     struct raft_uv_transport transport;
     struct raft_tracer tracer;
 
+    /* To be called when the pool has finished something of ours: a close may wait for that. */
+    void (*on_pool_done)(struct disk *disk);
     uv_mutex_t failure_mutex;
     uv_async_t failure_async;
     bool failure_met; /* under the mutex, like the text */
@@ -120,15 +122,6 @@ struct disk {
     uint64_t space_looked_ns;
 };
 
-/* --- disk.c */
-
-/* On whatever thread: tell the owner, once. A thread of the pool does not come back while the node
- * runs, so that nothing follows what has failed. */
-void disk_meet_failure(struct disk *disk, const char *what, const char *why);
-
-/* The pool has finished something of ours: if the disk is closing, it may go on. */
-void disk_continue_close(struct disk *disk);
-
 /* --- disk_snapshot.c */
 
 /* Replace libraft's reading of snapshots. */
@@ -159,6 +152,10 @@ int disk_old_remove(struct disk *disk);
 void disk_old_report(struct disk *disk);
 
 /* --- disk_files.c */
+
+/* On whatever thread: tell the owner, once. A thread of the pool does not come back while the node
+ * runs, so that nothing follows what has failed. */
+void disk_meet_failure(struct disk *disk, const char *what, const char *why);
 
 /* In the pool: write job_watermark, of which `index` is given, into the slot whose turn it is,
  * durably; 0, or -1 with errno. */

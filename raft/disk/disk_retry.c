@@ -1,7 +1,6 @@
 /* One sentence for each task; it is empty while the task succeeds. */
 #include "raft/disk/disk_retry.h"
 
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,10 +17,6 @@ static const char *const task_names[DISK_TASK_COUNT] = {
     [DISK_TASK_PRUNE] = "removing old files",
     [DISK_TASK_RESERVE] = "managing the reserve file",
 };
-
-/* The functions that replace libraft's are not told which node they work for. */
-static pthread_mutex_t errors_mutex = PTHREAD_MUTEX_INITIALIZER;
-static struct disk_detail errors[DISK_TASK_COUNT];
 
 static void log_line(const struct disk_retries *retries, const struct disk_detail *line);
 
@@ -62,20 +57,6 @@ const char *disk_retries_text(const struct disk_retries *retries, enum disk_task
 {
     const char *text = retries->failures[task].text;
     return text[0] != '\0' ? text : NULL;
-}
-
-void disk_error_set(enum disk_task task, const char *why)
-{
-    (void)pthread_mutex_lock(&errors_mutex);
-    disk_say(&errors[task], "%s", why);
-    (void)pthread_mutex_unlock(&errors_mutex);
-}
-
-void disk_error_get(enum disk_task task, struct disk_detail *out_why)
-{
-    (void)pthread_mutex_lock(&errors_mutex);
-    *out_why = errors[task];
-    (void)pthread_mutex_unlock(&errors_mutex);
 }
 
 static void log_line(const struct disk_retries *retries, const struct disk_detail *line)

@@ -1,8 +1,7 @@
 /* Work on the data directory that is retried until it succeeds, and why it fails at present.
  *
  * A node survives these failures, so nothing else would tell the operator of them. Each one is
- * logged when it begins or its reason changes, and again when it ends. On the loop thread, except
- * for disk_error_set(). */
+ * logged when it begins or its reason changes, and again when it ends. On the loop thread. */
 #ifndef RAFT_DISK_DISK_RETRY_H_
 #define RAFT_DISK_DISK_RETRY_H_
 
@@ -20,11 +19,5 @@ void disk_retries_succeed(struct disk_retries *retries, enum disk_task task);
 
 /* A sentence while the task fails, else NULL. Valid until the next of the two calls above. */
 const char *disk_retries_text(const struct disk_retries *retries, enum disk_task task);
-
-/* Libraft reports that it retries, but not why. The function that failed, on any thread, leaves the
- * reason here, and the loop fetches it. There is one slot for each task in a process: when two of
- * its nodes fail in the same moment, one may give the other's reason. */
-void disk_error_set(enum disk_task task, const char *why);
-void disk_error_get(enum disk_task task, struct disk_detail *out_why);
 
 #endif

@@ -14,10 +14,12 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/list.h"
 #include "raft/disk/disk_internal.h"
 #include "raft/fsck/fsck_internal.h"
 #include "raft/wrap/crc32.h"
+#include "raft/wrap/last_error.h"
 
 #define TEMP_DATA "tmp-snapshot"
 #define TEMP_META "tmp-snapshot.meta"
@@ -125,7 +127,7 @@ static int write_parts(int fd, const struct raft_buffer *parts, unsigned count)
 static int store_failed(const char *what, const char *name, int error, char *errmsg)
 {
     (void)snprintf(errmsg, RAFT_ERRMSG_BUF_SIZE, "%s raft/%s: %s", what, name, strerror(error));
-    disk_error_set(DISK_TASK_SNAPSHOT, errmsg);
+    last_error_set(LAST_ERROR_KIND_SNAPSHOT, errmsg);
     return RAFT_IOERR;
 }
 
@@ -205,7 +207,7 @@ static void on_read_done(uv_work_t *work, int status)
     if (request != NULL) {
         request->cb(request, snapshot, snapshot != NULL ? 0 : RAFT_IOERR);
     } else {
-        disk_continue_close(disk);
+        disk->on_pool_done(disk);
     }
 }
 
@@ -235,14 +237,14 @@ static enum status read_meta(struct check *check, const char *name, struct raft_
         return status;
     }
     uint8_t *at = file.base;
-    bool sound = file.len > META_HEADER_LEN && disk_u64(at) == FORMAT &&
-                 disk_u64(at + 8) == crc32_raft(0, at + 16, file.len - 16);
+    bool sound = file.len > META_HEADER_LEN && bytes_load_u64(at) == FORMAT &&
+                 bytes_load_u64(at + 8) == crc32_raft(0, at + 16, file.len - 16);
     if (sound) {
         const struct raft_buffer members = {at + META_HEADER_LEN, file.len - META_HEADER_LEN};
         struct raft_configuration configuration;
         sound = raft_configuration_decode(&members, &configuration) == 0;
         snapshot->configuration = sound ? configuration : snapshot->configuration;
-        snapshot->configuration_index = disk_u64(at + 16);
+        snapshot->configuration_index = bytes_load_u64(at + 16);
     }
     raft_free(file.base);
     return sound ? STATUS_OK : check_corrupt(check, name, 0, "format or checksum differs");

@@ -124,7 +124,7 @@ static void on_scan_done(uv_work_t *work, int status)
         watch->scan.snapshot_misses = 0;
         watch->disk->snapshot_loss = "its file is missing";
     }
-    disk_continue_close(watch->disk);
+    watch->disk->on_pool_done(watch->disk);
 }
 
 static bool is_gone(int error)

@@ -28,7 +28,7 @@ struct disk_watch *disk_watch_create(struct disk *disk);
 /* Not while it scans. */
 void disk_watch_destroy(struct disk_watch *watch);
 
-/* Starts a scan if one is due. At its end the watch calls disk_continue_close(). */
+/* Starts a scan if one is due. At its end the watch calls the disk's on_pool_done. */
 void disk_watch_tick(struct disk_watch *watch, uint64_t now_ns);
 bool disk_watch_scanning(const struct disk_watch *watch);
 

@@ -31,6 +31,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/units.h"
 #include "raft/wrap/crc32.h"
 
@@ -45,97 +46,6 @@
 #define CONFIGURATION_LEN_MAX    (1024u * 1024u)
 
 /* --- small things ----------------------------------------------------------------------------- */
-
-enum status check_corrupt(struct check *check, const char *name, uint64_t offset, const char *why)
-{
-    disk_say(check->detail, "%s: offset %llu: %s", name, (unsigned long long)offset, why);
-    return STATUS_CORRUPT;
-}
-
-enum status check_failed(struct check *check, const char *what, const char *name)
-{
-    return disk_failed(check->detail, what, name);
-}
-
-/* Room for one more element; `count` elements of `size` are there. */
-void *check_room(void *base, size_t count, size_t size)
-{
-    if ((count & (count - 1)) != 0) { /* full at 0, 1, 2, 4, 8 ... */
-        return base;
-    }
-    void *room = realloc(base, (count == 0 ? 1 : count * 2) * size);
-    CHECK(room != NULL);
-    return room;
-}
-
-void check_copy_name(char out_name[NAME_LEN_MAX], const char *name)
-{
-    (void)snprintf(out_name, NAME_LEN_MAX, "%s", name);
-}
-
-struct step *check_plan(struct check *check, enum step_kind kind, const char *name)
-{
-    size_t idx = 0;
-    while (idx < check->step_count && strcmp(check->steps[idx].name, name) != 0) {
-        idx++;
-    }
-    if (idx == check->step_count) {
-        check->steps = check_room(check->steps, check->step_count, sizeof(*check->steps));
-        check->step_count++;
-    }
-    struct step *step = &check->steps[idx];
-    *step = (struct step){.kind = kind};
-    check_copy_name(step->name, name);
-    return step;
-}
-
-struct step *check_plan_unlink(struct check *check, const char *name, const char *why)
-{
-    struct step *step = check_plan(check, STEP_UNLINK, name);
-    (void)snprintf(step->why, sizeof(step->why), "%s", why);
-    return step;
-}
-
-enum status check_read_file(struct check *check, const char *name, struct content *out_content)
-{
-    int fd = openat(check->dir, name, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return check_failed(check, "open", name);
-    }
-    enum status status = STATUS_OK;
-    struct stat info;
-    uint8_t *base = NULL;
-    size_t len = 0;
-    if (fstat(fd, &info) != 0) {
-        status = check_failed(check, "stat", name);
-        goto out;
-    }
-    base = malloc((size_t)info.st_size + 1);
-    if (base == NULL) {
-        disk_say(check->detail, "%s: no memory for %lld bytes", name, (long long)info.st_size);
-        status = STATUS_NO_MEMORY;
-        goto out;
-    }
-    while (len < (size_t)info.st_size) {
-        ssize_t got = read(fd, base + len, (size_t)info.st_size - len);
-        if (got < 0 && errno == EINTR) {
-            continue;
-        }
-        if (got <= 0) {
-            status = check_failed(check, "read", name);
-            goto out;
-        }
-        len += (size_t)got;
-    }
-out:
-    (void)close(fd);
-    if (status != STATUS_OK) {
-        free(base);
-        return status;
-    }
-    *out_content = (struct content){.base = base, .len = len};
-    return STATUS_OK;
-}
 
 /* --- metadata --------------------------------------------------------------------------------- */
 
@@ -165,16 +75,16 @@ static enum status read_metadata_file(struct check *check, unsigned number)
         check_plan_unlink(check, name, "the file was not written to its end");
     } else if (content.len > METADATA_LEN) {
         status = check_corrupt(check, name, METADATA_LEN, "longer than it can be");
-    } else if (disk_u64(content.base) != FORMAT) {
+    } else if (bytes_load_u64(content.base) != FORMAT) {
         status = check_corrupt(check, name, 0, "unknown format");
     } else {
-        uint64_t version = disk_u64(content.base + 8);
+        uint64_t version = bytes_load_u64(content.base + 8);
         if (version == 0 || version % 2 != number % 2) {
             status = check_corrupt(check, name, 8, "a version that does not belong here");
         }
         check->metadata_version[number - 1] = version;
-        check->metadata_term[number - 1] = disk_u64(content.base + 16);
-        check->metadata_vote[number - 1] = disk_u64(content.base + 24);
+        check->metadata_term[number - 1] = bytes_load_u64(content.base + 16);
+        check->metadata_vote[number - 1] = bytes_load_u64(content.base + 24);
         if (version > check->metadata_version[2 - number]) {
             check->state.term = check->metadata_term[number - 1];
             check->state.vote = check->metadata_vote[number - 1];
@@ -251,30 +161,20 @@ static enum status read_snapshot_meta(struct check *check, const char *name)
     }
     if (content.len < SNAPSHOT_META_HEADER_LEN) {
         status = check_corrupt(check, name, content.len, "too short");
-    } else if (disk_u64(content.base) != FORMAT) {
+    } else if (bytes_load_u64(content.base) != FORMAT) {
         status = check_corrupt(check, name, 0, "unknown format");
     } else {
-        uint64_t len = disk_u64(content.base + 24);
+        uint64_t len = bytes_load_u64(content.base + 24);
         if (len == 0 || len > CONFIGURATION_LEN_MAX ||
             len != content.len - SNAPSHOT_META_HEADER_LEN) {
             status = check_corrupt(check, name, 24, "a length that does not fit the file");
         } else if (crc32_raft(0, content.base + 16, content.len - 16) !=
-                   disk_u64(content.base + 8)) {
+                   bytes_load_u64(content.base + 8)) {
             status = check_corrupt(check, name, 8, "checksum differs");
         }
     }
     free(content.base);
     return status;
-}
-
-enum status check_verified(struct check *check, const char *name, uint64_t offset,
-                           enum status status, const struct disk_detail *why)
-{
-    if (status == STATUS_OK) {
-        return STATUS_OK;
-    }
-    disk_say(check->detail, "%s: offset %llu: %.256s", name, (unsigned long long)offset, why->text);
-    return status == STATUS_INCOMPATIBLE ? STATUS_INCOMPATIBLE : STATUS_CORRUPT;
 }
 
 static enum status read_snapshot_data(struct check *check, const char *name)

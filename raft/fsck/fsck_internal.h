@@ -78,6 +78,8 @@ struct check {
 /* Free what the fields point to. */
 void check_deinit(struct check *check);
 
+/* --- fsck_plan.c */
+
 /* Say it; STATUS_CORRUPT. */
 enum status check_corrupt(struct check *check, const char *name, uint64_t offset, const char *why);
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/units.h"
 #include "raft/wrap/crc32.h"
 
@@ -35,7 +36,7 @@ static size_t batch_len(const struct content *content, size_t offset, const char
     if (left < BATCH_PREAMBLE_LEN) {
         return 0;
     }
-    uint64_t count = disk_u64(batch + 8);
+    uint64_t count = bytes_load_u64(batch + 8);
     if (count == 0 || count > BATCH_ENTRIES_MAX) {
         *out_why = "a batch without entries, or with too many";
         return 0;
@@ -44,18 +45,18 @@ static size_t batch_len(const struct content *content, size_t offset, const char
     if (left - 8 < header_len) {
         return 0;
     }
-    if (crc32_raft(0, batch + 8, header_len) != disk_u32(batch)) {
+    if (crc32_raft(0, batch + 8, header_len) != bytes_load_u32(batch)) {
         *out_why = "the checksum of a batch's header differs";
         return 0;
     }
     size_t data_len = 0;
     for (size_t idx = 0; idx < count; idx++) {
-        data_len += disk_u32(batch + BATCH_PREAMBLE_LEN + 16 * idx + 12);
+        data_len += bytes_load_u32(batch + BATCH_PREAMBLE_LEN + 16 * idx + 12);
     }
     if (left - 8 - header_len < data_len) {
         return 0;
     }
-    if (crc32_raft(0, batch + 8 + header_len, data_len) != disk_u32(batch + 4)) {
+    if (crc32_raft(0, batch + 8 + header_len, data_len) != bytes_load_u32(batch + 4)) {
         *out_why = "the checksum of a batch's data differs";
         return 0;
     }
@@ -68,12 +69,12 @@ static enum status read_entries(struct check *check, const char *name,
                                 const struct content *content, size_t offset, uint64_t index)
 {
     const uint8_t *header = content->base + offset + BATCH_PREAMBLE_LEN;
-    size_t count = (size_t)disk_u64(content->base + offset + 8);
+    size_t count = (size_t)bytes_load_u64(content->base + offset + 8);
     size_t at = offset + BATCH_PREAMBLE_LEN + 16 * count;
     for (size_t idx = 0; idx < count; idx++, index++, header += 16) {
-        uint64_t term = disk_u64(header);
+        uint64_t term = bytes_load_u64(header);
         uint8_t type = header[8];
-        size_t len = disk_u32(header + 12);
+        size_t len = bytes_load_u32(header + 12);
         if (term == 0 || term < check->last_term || term > check->state.term) {
             return check_corrupt(check, name, at, "an entry of an impossible term");
         }
@@ -102,7 +103,7 @@ static enum status read_entries(struct check *check, const char *name,
 static size_t nonzero_end(const struct content *content, size_t from)
 {
     size_t end = content->len;
-    while (end >= from + 8 && disk_u64(content->base + end - 8) == 0) {
+    while (end >= from + 8 && bytes_load_u64(content->base + end - 8) == 0) {
         end -= 8;
     }
     while (end > from && content->base[end - 1] == 0) {
@@ -116,7 +117,7 @@ static enum status scan_batches(struct check *check, const char *name,
                                 const struct content *content, uint64_t index,
                                 struct segment_scan *scan)
 {
-    if (content->len < SEGMENT_HEADER_LEN || disk_u64(content->base) != FORMAT) {
+    if (content->len < SEGMENT_HEADER_LEN || bytes_load_u64(content->base) != FORMAT) {
         scan->why = "unknown format";
         return STATUS_OK;
     }
@@ -133,7 +134,7 @@ static enum status scan_batches(struct check *check, const char *name,
         if (status != STATUS_OK) {
             return status;
         }
-        scan->count += disk_u64(content->base + scan->valid_len + 8);
+        scan->count += bytes_load_u64(content->base + scan->valid_len + 8);
         scan->valid_len += len;
     }
     return STATUS_OK;

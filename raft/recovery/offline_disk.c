@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/disk/disk_retry.h"
 #include "raft/disk/disk_trace.h"
 #include "raft/fsck/disk_error.h"
+#include "raft/wrap/last_error.h"
 
 #define RETRY_MS 1000u
 
@@ -101,7 +101,7 @@ enum status shelf_put(struct shelf *shelf, struct buf *bytes, uint64_t index, ui
     shelf->waits = false;
     if (code == RAFT_NOSPACE) {
         struct disk_detail why;
-        disk_error_get(DISK_TASK_SNAPSHOT, &why);
+        last_error_get(LAST_ERROR_KIND_SNAPSHOT, why.text, sizeof why.text);
         disk_say(shelf->detail,
                  "no file can be made for a snapshot of %zu bytes: is there room? (%.300s)",
                  shelf->bytes.len, why.text);

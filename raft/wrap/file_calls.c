@@ -21,7 +21,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/disk/disk_retry.h"
+#include "raft/wrap/last_error.h"
 
 /* The linker's names: ours, and those of libraft's own. */
 int on_unlink(const char *path) __asm__("__wrap_UvOsUnlink");
@@ -69,7 +69,7 @@ __attribute__((used)) int on_allocate(const char *dir, const char *name, size_t 
         (void)unlink(path);
     }
     int code = real_allocate(dir, name, len, out_fd, errmsg);
-    disk_error_set(DISK_TASK_SEGMENT, code != 0 ? errmsg : "its directory can't be synced");
+    last_error_set(LAST_ERROR_KIND_SEGMENT, code != 0 ? errmsg : "its directory can't be synced");
     return code;
 }
 

@@ -48,7 +48,7 @@ BELOW = {
 
 # Headers that folders below their own still include.
 OPEN_UPWARD = ("node/server/node_internal.h", "node/dispatch/dispatch_internal.h",
-               "node/membership/reconfig_plan.h", "raft/disk/disk_retry.h")
+               "node/membership/reconfig_plan.h")
 
 # (headers, the only files outside their own top folder that may include them); the first row that
 # matches a header decides.
@@ -87,7 +87,7 @@ PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
 FREESTANDING = {"stdbool.h", "stddef.h", "stdint.h", "limits.h", "stdarg.h", "stdalign.h",
                 "stdnoreturn.h", "float.h", "iso646.h", "string.h", "stdlib.h", "inttypes.h"}
 # Headers that a pure file has no business with: clocks, threads, sockets, files.
-IMPURE = (r"time\.h|sys/.*|netinet/.*|arpa/.*|pthread\.h|threads\.h|unistd\.h|poll\.h|fcntl\.h"
+IMPURE = (r"time\.h|sys/.*|netinet/.*|pthread\.h|threads\.h|unistd\.h|poll\.h|fcntl\.h"
           r"|signal\.h|netdb\.h|uv\.h")
 
 

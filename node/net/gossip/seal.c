@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/bytes.h"
+
 #define SEAL_VERSION 1u
 #define MARK_LEN     4u
 #define NONCE_LEN    crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
@@ -40,8 +42,6 @@ struct seal {
     struct buf plain;
 };
 
-static void put_u64(uint8_t *at, uint64_t value);
-static uint64_t get_u64(const uint8_t *at);
 static bool is_new(struct seal *seal, uint64_t id, uint64_t life, uint64_t counter);
 static struct sender *sender_of(struct seal *seal, uint64_t id);
 
@@ -63,8 +63,8 @@ struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_
 void seal_set_identity(struct seal *seal, const struct cluster_identity *identity)
 {
     memcpy(&seal->bound[1], identity->id, CLUSTER_ID_LEN);
-    put_u64(&seal->bound[1 + CLUSTER_ID_LEN], identity->generation);
-    put_u64(&seal->bound[9 + CLUSTER_ID_LEN], identity->generation_random);
+    bytes_store_u64(&seal->bound[1 + CLUSTER_ID_LEN], identity->generation);
+    bytes_store_u64(&seal->bound[9 + CLUSTER_ID_LEN], identity->generation_random);
 }
 
 void seal_outlive(struct seal *seal, uint64_t life)
@@ -112,7 +112,7 @@ uint32_t seal_key_mark(const struct seal_key *key)
 {
     uint8_t hash[crypto_generichash_BYTES];
     CHECK(crypto_generichash(hash, sizeof hash, key->bytes, sizeof key->bytes, NULL, 0) == 0);
-    return (uint32_t)get_u64(hash);
+    return (uint32_t)bytes_load_u64(hash);
 }
 
 void seal_write(struct seal *seal, uint64_t to_id, struct slice packet, struct buf *out)
@@ -125,7 +125,7 @@ void seal_write(struct seal *seal, uint64_t to_id, struct slice packet, struct b
     buf_append(&seal->plain, packet.base, packet.len);
     CHECK(!buf_overflown(&seal->plain));
 
-    put_u64(&seal->bound[BOUND_TO_AT], to_id);
+    bytes_store_u64(&seal->bound[BOUND_TO_AT], to_id);
     uint8_t nonce[NONCE_LEN];
     randombytes_buf(nonce, sizeof nonce);
     buf_append_u8(out, SEAL_VERSION);
@@ -147,9 +147,7 @@ enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *
     if (datagram.len < SEAL_OVERHEAD || datagram.base[0] != SEAL_VERSION) {
         return SEAL_VERDICT_FOREIGN;
     }
-    const uint8_t *mark = &datagram.base[1];
-    *out_mark = (uint32_t)mark[0] | (uint32_t)mark[1] << 8 | (uint32_t)mark[2] << 16 |
-                (uint32_t)mark[3] << 24;
+    *out_mark = bytes_load_u32(&datagram.base[1]);
     unsigned which = 0;
     while (which < seal->key_count && seal->marks[which] != *out_mark) {
         which++;
@@ -157,7 +155,7 @@ enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *
     if (which == seal->key_count) {
         return SEAL_VERDICT_FOREIGN;
     }
-    put_u64(&seal->bound[BOUND_TO_AT], seal->self_id);
+    bytes_store_u64(&seal->bound[BOUND_TO_AT], seal->self_id);
     buf_clear(&seal->plain);
     size_t sealed_len = datagram.len - HEAD_LEN;
     uint8_t *plain = buf_reserve(&seal->plain, sealed_len);
@@ -168,29 +166,13 @@ enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *
             sizeof seal->bound, &datagram.base[1 + MARK_LEN], seal->keys[which].bytes) != 0) {
         return SEAL_VERDICT_FORGED;
     }
-    uint64_t id = get_u64(plain);
-    if (!is_new(seal, id, get_u64(plain + 8), get_u64(plain + 16))) {
+    uint64_t id = bytes_load_u64(plain);
+    if (!is_new(seal, id, bytes_load_u64(plain + 8), bytes_load_u64(plain + 16))) {
         return SEAL_VERDICT_REPLAYED;
     }
     *out_sender_id = id;
     *out_packet = slice_from(plain + INNER_LEN, (size_t)len - INNER_LEN);
     return SEAL_VERDICT_OK;
-}
-
-static void put_u64(uint8_t *at, uint64_t value)
-{
-    for (unsigned i = 0; i < 8; i++) {
-        at[i] = (uint8_t)(value >> (8 * i));
-    }
-}
-
-static uint64_t get_u64(const uint8_t *at)
-{
-    uint64_t value = 0;
-    for (unsigned i = 0; i < 8; i++) {
-        value |= (uint64_t)at[i] << (8 * i);
-    }
-    return value;
 }
 
 static bool is_new(struct seal *seal, uint64_t id, uint64_t life, uint64_t counter)

@@ -264,19 +264,6 @@ void swim_stats(const struct swim *swim, struct swim_stats *out_stats)
     out_stats->health = swim->health;
 }
 
-void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,
-               uint64_t subject_id)
-{
-    if (swim->parcel_count == PARCELS_MAX) {
-        return;
-    }
-    uint32_t at = (swim->parcel_first + swim->parcel_count++) % PARCELS_MAX;
-    swim->parcels[at] = (struct parcel){
-        .to_id = to_id,
-        .packet = {.type = type, .number = number, .subject_id = subject_id},
-    };
-}
-
 /* --- asking */
 
 static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *packet)

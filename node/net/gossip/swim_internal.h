@@ -119,13 +119,12 @@ struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_
 /* Tell everybody, beginning with whoever is written to next. */
 void swim_tell(struct swim *swim, struct entry *entry);
 
+/* Queues a packet; drops it if the queue is full. */
+void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,
+               uint64_t subject_id);
+
 /* --- swim_isolation.c: look whether this node reaches the others, and tell them. */
 
 void swim_judge_self(struct swim *swim, uint64_t now_ns);
-
-/* --- swim.c */
-
-void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,
-               uint64_t subject_id);
 
 #endif

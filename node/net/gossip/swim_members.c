@@ -219,6 +219,19 @@ void swim_tell(struct swim *swim, struct entry *entry)
     list_prepend(&swim->news, &entry->news);
 }
 
+void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,
+               uint64_t subject_id)
+{
+    if (swim->parcel_count == PARCELS_MAX) {
+        return;
+    }
+    uint32_t at = (swim->parcel_first + swim->parcel_count++) % PARCELS_MAX;
+    swim->parcels[at] = (struct parcel){
+        .to_id = to_id,
+        .packet = {.type = type, .number = number, .subject_id = subject_id},
+    };
+}
+
 /* Where the id is, or would be. */
 static uint32_t place_of(const struct swim *swim, uint64_t id)
 {

@@ -1,5 +1,5 @@
 /* How connections between nodes come about: where this node listens, whom it lets in, whom it dials
- * and when. What becomes of a link after that is links.c's. */
+ * and when. What becomes of a link after that is link.c's. */
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -18,6 +18,11 @@
 #define HELLO_NS (5000 * NS_PER_MS)   /* from accepted to UP */
 #define STRANGERS_MAX 64u
 #define NOTSENT_LEN (128u * 1024u)
+
+/* The pause between two twin probes is a quarter of the uptime, within these bounds. */
+#define PROBE_PART   4u
+#define PROBE_NS_MIN (250 * NS_PER_MS)
+#define PROBE_NS_MAX (10 * NS_PER_S)
 
 static enum status refuse_open(char *out_why, enum status status, const char *what,
                                const char *why);
@@ -116,39 +121,18 @@ void links_step_targets(struct links *links, uint64_t now_ns)
     }
 }
 
-bool links_address_fine(const struct links *links, struct slice text, struct address *out_address)
+void links_step_twin_probe(struct links *links, uint64_t now_ns)
 {
-    struct address address;
-    if (address_parse(text, &address) != STATUS_OK || address.port == 0 ||
-        address_is_any(&address) || (!links->anywhere && !address_is_loopback(&address))) {
-        return false;
-    }
-    *out_address = address;
-    return true;
-}
-
-void link_text_remote(const struct link *link, char out_text[ADDRESS_TEXT_LEN])
-{
-    struct sockaddr_storage name;
-    int len = sizeof name;
-    struct address address = {0};
-    const uv_tcp_t *tcp = (const uv_tcp_t *)channel_stream(link->channel);
-    if (uv_tcp_getpeername(tcp, (struct sockaddr *)&name, &len) != 0) {
-        out_text[0] = '\0'; /* it is gone already */
+    struct link_target *probe = &links->twin_probe;
+    if (!probe->wanted || probe->dial != NULL) {
         return;
     }
-    if (name.ss_family == AF_INET6) {
-        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&name;
-        address.v6 = !IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr);
-        size_t from = address.v6 ? 0 : sizeof v6->sin6_addr - sizeof(struct in_addr);
-        memcpy(address.ip, &v6->sin6_addr.s6_addr[from], sizeof v6->sin6_addr - from);
-        address.port = ntohs(v6->sin6_port);
-    } else {
-        const struct sockaddr_in *v4 = (const struct sockaddr_in *)&name;
-        memcpy(address.ip, &v4->sin_addr, sizeof v4->sin_addr);
-        address.port = ntohs(v4->sin_port);
+    if (links->twin_probe_at_ns <= now_ns) {
+        uint64_t pause_ns = max_u64(links_uptime_ns(links) / PROBE_PART, PROBE_NS_MIN);
+        links->twin_probe_at_ns = now_ns + min_u64(pause_ns, PROBE_NS_MAX);
+        links_dial(links, probe, now_ns);
     }
-    address_format(&address, out_text);
+    links_wake(links, probe->dial != NULL ? probe->dial->deadline_ns : links->twin_probe_at_ns);
 }
 
 static enum status refuse_open(char *out_why, enum status status, const char *what,

@@ -17,7 +17,6 @@
 #include "node/net/link/link_internal.h"
 
 #define WHY_LEN     (LINK_FRAME_WHY_LEN_MAX + 1)
-#define LEAVING_NS  (1000 * NS_PER_MS)
 #define ONLY_SEALED "the node there speaks with TLS only, this one without (--no-tls)"
 #define NOT_SEALED  "the node there speaks without TLS (--no-tls), this one only with it"
 
@@ -30,7 +29,6 @@ static void take_proof(struct link *link, const struct link_greeting *greeting);
 static void take_name(struct link *link, const struct link_greeting *greeting);
 static void take_refused(struct link *link, struct slice payload);
 static void take_join(struct link *link, const struct link_frame *frame);
-static void leave(struct link *link);
 static void meet_cluster(struct link *link, const struct link_greeting *greeting);
 static bool judge(struct link *link, const struct link_greeting *greeting);
 static bool judge_cluster(struct link *link, const struct link_greeting *greeting);
@@ -60,24 +58,11 @@ void link_send_hello(struct link *link)
     link_mark_dirty(link);
 }
 
-void links_forget_question(struct links *links)
-{
-    if (links->join.base != NULL) {
-        explicit_bzero(links->join.base, links->join.cap);
-    }
-    buf_clear(&links->join);
-}
-
 void links_ask_to_join(struct links *links, struct slice payload)
 {
     links_forget_question(links);
     buf_append(&links->join, payload.base, payload.len);
     CHECK(!buf_overflown(&links->join));
-}
-
-bool links_joining(const struct links *links)
-{
-    return links->join.len > 0 && link_identity_none(&links->self.identity);
 }
 
 void links_answer(struct links *links, uint64_t guest, struct slice payload)
@@ -92,7 +77,7 @@ void links_answer(struct links *links, uint64_t guest, struct slice payload)
             link_frame_head(FRAME_TYPE_JOIN_REPLY, payload.len, &links->scratch);
             channel_send(link->channel, buf_slice(&links->scratch));
             channel_send(link->channel, payload);
-            leave(link);
+            link_leave(link);
             return;
         }
     }
@@ -116,29 +101,6 @@ void link_greet(struct link *link, const struct link_frame *frame)
     } else {
         take_welcome(link, &greeting);
     }
-}
-
-void link_refuse(struct link *link, enum link_refusal code, const char *why)
-{
-    struct links *links = link->links;
-    if (link->state == LINK_STATE_CLOSED) {
-        return;
-    }
-    link_detach(link, code != LINK_REFUSAL_DUPLICATE);
-    buf_clear(&links->scratch);
-    link_frame_refuse(code, why, &links->scratch);
-    channel_send(link->channel, buf_slice(&links->scratch));
-    leave(link);
-}
-
-/* It has its answer: close it once that is written. */
-static void leave(struct link *link)
-{
-    struct links *links = link->links;
-    link->deadline_ns = loop_now_ns(links->loop) + LEAVING_NS;
-    links_wake(links, link->deadline_ns);
-    link_move(link, LINK_STATE_LEAVING);
-    link_mark_dirty(link);
 }
 
 /* One question of a stranger without a certificate, or one answer to ours. */
@@ -433,13 +395,6 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
     return judge_cluster(link, greeting);
 }
 
-/* In clear everybody is believed. */
-bool link_proves_id(const struct link *link, uint64_t id)
-{
-    bool proves = link->links->sealed || channel_is_sealed(link->channel);
-    return !proves || (id != 0 && channel_peer_id(link->channel) == id);
-}
-
 static bool judge_cluster(struct link *link, const struct link_greeting *greeting)
 {
     struct links *links = link->links;
@@ -484,7 +439,7 @@ static void meet_generation(struct link *link, const struct link_greeting *greet
 static void show_ourselves(struct link *link)
 {
     send_greeting(link, FRAME_TYPE_WELCOME);
-    leave(link);
+    link_leave(link);
 }
 
 static void say_clusters(const struct link *link, const struct link_greeting *greeting,

@@ -28,6 +28,9 @@
 #define LINK_TLS_FIRST 22u
 #define LINK_DEAD_NS (2000 * NS_PER_MS) /* of silence: the link is broken */
 
+/* The higher id lets the lower one dial first: both at once is legal, but costs a connection. */
+#define LINK_YIELD_NS (100 * NS_PER_MS)
+
 enum link_state {
     LINK_STATE_DIALLING,  /* the connection is being made */
     LINK_STATE_GREETING,  /* HELLO is sent, WELCOME is awaited */
@@ -111,7 +114,7 @@ struct links {
     struct link_stats stats;
 };
 
-/* links.c: life of a link. */
+/* link.c: life of a link. */
 void link_move(struct link *link, enum link_state state);
 
 /* Close it; tells on_down where it was UP. `refused` makes the next dial wait longer. */
@@ -132,6 +135,26 @@ bool links_joining(const struct links *links);
 /* What it asks holds the secret of a join token. */
 void links_forget_question(struct links *links);
 
+/* Tell the other end why not, then close. */
+void link_refuse(struct link *link, enum link_refusal code, const char *why);
+
+/* The other end has shown that node's certificate, or needs none. */
+bool link_proves_id(const struct link *link, uint64_t id);
+
+/* May that address be used here? */
+bool links_address_fine(const struct links *links, struct slice text, struct address *out_address);
+
+/* Where the other end of an accepted connection is, as far as the kernel knows. */
+void link_text_remote(const struct link *link, char out_text[ADDRESS_TEXT_LEN]);
+
+void link_mark_dirty(struct link *link);
+void link_drop_bulk(struct link *link);
+void link_leave(struct link *link);
+void link_tell_rest(struct link *link);
+
+/* Frees the links once the server and every link are closed. */
+void links_finish_close(struct links *links);
+
 /* dial.c: how connections come about. */
 
 /* Parts of links_open(), which tells its caller why not. */
@@ -143,13 +166,8 @@ NODISCARD enum status links_bind_server(struct links *links, const struct addres
 /* Dial whoever is due, and wake the timer for the others. */
 void links_step_targets(struct links *links, uint64_t now_ns);
 
+void links_step_twin_probe(struct links *links, uint64_t now_ns);
 void links_dial(struct links *links, struct link_target *target, uint64_t now_ns);
-
-/* May that address be used here? */
-bool links_address_fine(const struct links *links, struct slice text, struct address *out_address);
-
-/* Where the other end of an accepted connection is, as far as the kernel knows. */
-void link_text_remote(const struct link *link, char out_text[ADDRESS_TEXT_LEN]);
 
 /* handshake.c: who is at the other end. */
 void link_send_hello(struct link *link);
@@ -157,21 +175,14 @@ void link_send_hello(struct link *link);
 /* A frame that came before the link was UP, or a REFUSED at any time. */
 void link_greet(struct link *link, const struct link_frame *frame);
 
-/* Tell the other end why not, then close. */
-void link_refuse(struct link *link, enum link_refusal code, const char *why);
-
 /* The connection ended before the link was UP, or broke: close it, and say why if refused. */
 void link_end(struct link *link, enum status status);
 
 /* Somebody speaks TLS to a node that does not. */
 void link_refuse_sealed(struct link *link);
 
-/* The other end has shown that node's certificate, or needs none. */
-bool link_proves_id(const struct link *link, uint64_t id);
-
 /* link_twin.c: two processes with one node id. */
 uint64_t links_uptime_ns(const struct links *links);
-void links_step_twin_probe(struct links *links, uint64_t now_ns);
 bool link_is_twin_probe(const struct link *link);
 
 /* The answer to our twin probe; and a HELLO that has our own node id. */
@@ -194,10 +205,8 @@ void link_write(struct link *link);
 
 /* At the end of a turn: whoever has heard nothing of us for a while hears that we live. */
 void links_ping(struct links *links, uint64_t now_ns);
-void link_mark_dirty(struct link *link);
 bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk,
                 struct slice payload);
 bool links_wait(void *ctx, uint64_t peer_id);
-void link_drop_bulk(struct link *link);
 
 #endif

@@ -116,22 +116,6 @@ void links_ping(struct links *links, uint64_t now_ns)
     }
 }
 
-void link_mark_dirty(struct link *link)
-{
-    if (!list_linked(&link->dirty)) {
-        list_append(&link->links->dirty, &link->dirty);
-    }
-}
-
-void link_drop_bulk(struct link *link)
-{
-    struct list *first;
-    while ((first = list_pop(&link->bulk)) != NULL) {
-        free(CONTAINER_OF(first, struct bulk_frame, link));
-    }
-    link->bulk_len = 0;
-}
-
 static size_t move_bulk(struct link *link)
 {
     size_t moved = 0;

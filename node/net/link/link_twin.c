@@ -13,11 +13,6 @@
 
 #include "node/net/link/link_internal.h"
 
-/* The pause between two twin probes is a quarter of the uptime, within these bounds. */
-#define PROBE_PART   4u
-#define PROBE_NS_MIN (250 * NS_PER_MS)
-#define PROBE_NS_MAX (10 * NS_PER_S)
-
 /* Links that a twin had taken are back within this time. */
 #define NOTICE_NS (5 * NS_PER_S)
 
@@ -54,20 +49,6 @@ void links_hold(struct links *links, bool held)
 uint64_t links_uptime_ns(const struct links *links)
 {
     return links->held ? 0 : loop_now_ns(links->loop) - links->started_ns;
-}
-
-void links_step_twin_probe(struct links *links, uint64_t now_ns)
-{
-    struct link_target *probe = &links->twin_probe;
-    if (!probe->wanted || probe->dial != NULL) {
-        return;
-    }
-    if (links->twin_probe_at_ns <= now_ns) {
-        uint64_t pause_ns = max_u64(links_uptime_ns(links) / PROBE_PART, PROBE_NS_MIN);
-        links->twin_probe_at_ns = now_ns + min_u64(pause_ns, PROBE_NS_MAX);
-        links_dial(links, probe, now_ns);
-    }
-    links_wake(links, probe->dial != NULL ? probe->dial->deadline_ns : links->twin_probe_at_ns);
 }
 
 bool link_is_twin_probe(const struct link *link)

@@ -21,19 +21,14 @@
 #define STALL_NS (200 * NS_PER_MS) /* a turn that comes later than this was kept from running */
 #define REST_STALL_NS (450 * NS_PER_MS) /* while this node rests */
 
-/* The higher id lets the lower one dial first: both at once is legal, but costs a connection. */
-#define YIELD_NS (100 * NS_PER_MS)
-
 /* One message per link may be incomplete; this is far beyond what a cluster's links keep. */
 #define INPUT_LEN_MAX (256u * 1024u * 1024u)
 
 static bool is_one_way(void *ctx, uint64_t peer_id);
-static void tell_rest(struct link *link);
 static void on_server_closed(uv_handle_t *handle);
 static void on_timer(void *ctx, uint64_t now_ns);
 static void step_link(struct link *link, uint64_t now_ns);
 static void see_turn(struct links *links, uint64_t now_ns);
-static void finish_close(struct links *links);
 static bool put_seed(struct links *links, const char *text, bool once);
 
 enum status links_open(struct loop *loop, const struct link_config *config,
@@ -117,11 +112,6 @@ void links_set_tls(struct links *links, struct tls *tls)
     }
 }
 
-const char *links_address(const struct links *links)
-{
-    return links->address;
-}
-
 bool links_move(struct links *links, const char *address)
 {
     struct address parsed;
@@ -150,7 +140,7 @@ void links_add_peer(struct links *links, uint64_t peer_id, const char *address)
     struct link_target *target = link_targets_put(&links->targets, peer_id, &parsed, now_ns);
     if (target != NULL) {
         if (!known && links->self.node_id > peer_id) {
-            target->dial_at_ns = now_ns + YIELD_NS;
+            target->dial_at_ns = now_ns + LINK_YIELD_NS;
         }
         links_wake(links, target->dial_at_ns);
     }
@@ -220,12 +210,6 @@ const char *links_peer_address(const struct links *links, uint64_t peer_id)
 {
     const struct link_target *target = link_targets_find(&links->targets, peer_id);
     return target != NULL ? target->text : NULL;
-}
-
-bool links_peer_up(const struct links *links, uint64_t peer_id)
-{
-    const struct link_target *target = link_targets_find(&links->targets, peer_id);
-    return target != NULL && target->up != NULL;
 }
 
 bool links_peer_stopped(const struct links *links, uint64_t peer_id)
@@ -300,15 +284,7 @@ void links_rest(struct links *links, bool rests)
     struct list *after;
     LIST_FOR_EACH(link, after, &links->all)
     {
-        tell_rest(CONTAINER_OF(link, struct link, link));
-    }
-}
-
-/* At once, or its peer would take the first long pause for silence. */
-static void tell_rest(struct link *link)
-{
-    if (link->links->rests && link->state == LINK_STATE_UP) {
-        link_mark_dirty(link);
+        link_tell_rest(CONTAINER_OF(link, struct link, link));
     }
 }
 
@@ -335,100 +311,11 @@ void links_close(struct links *links, void (*cb)(void *ctx), void *ctx)
     close_on_fork_close_handle((uv_handle_t *)&links->server, on_server_closed);
 }
 
-void link_move(struct link *link, enum link_state state)
-{
-    static const bool allowed[LINK_STATE_CLOSED + 1][LINK_STATE_CLOSED + 1] = {
-        [LINK_STATE_DIALLING] = {[LINK_STATE_GREETING] = true, [LINK_STATE_CLOSED] = true},
-        [LINK_STATE_GREETING] = {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true,
-                                 [LINK_STATE_CLOSED] = true},
-        [LINK_STATE_EXPECTING] = {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true,
-                                  [LINK_STATE_CLOSED] = true},
-        [LINK_STATE_UP] = {[LINK_STATE_CLOSED] = true},
-        [LINK_STATE_LEAVING] = {[LINK_STATE_CLOSED] = true},
-    };
-    struct links *links = link->links;
-    CHECK(allowed[link->state][state]);
-    link->state = state;
-    links->connection_count -= state == LINK_STATE_CLOSED ? 1 : 0;
-    tell_rest(link);
-    if (list_linked(&link->stranger) &&
-        (state == LINK_STATE_UP || state == LINK_STATE_CLOSED)) {
-        list_remove(&link->stranger);
-        links->stranger_count--;
-    }
-}
-
-void link_close(struct link *link, bool refused)
-{
-    if (link->state == LINK_STATE_CLOSED) {
-        return;
-    }
-    struct links *links = link->links;
-    bool up = link->state == LINK_STATE_UP;
-    link_detach(link, refused);
-    link_move(link, LINK_STATE_CLOSED);
-    list_remove(&link->dirty);
-    link_drop_bulk(link);
-    channel_close(link->channel);
-    if (up) {
-        links->stats.up--;
-        if (!links->closing) {
-            links->callbacks.on_down(links->callbacks.ctx, link->peer_id);
-        }
-    }
-}
-
-void link_detach(struct link *link, bool refused)
-{
-    struct links *links = link->links;
-    struct link_target *target = link->target;
-    link->target = NULL;
-    if (target == NULL) {
-        return;
-    }
-    uint64_t now_ns = loop_now_ns(links->loop);
-    if (target->dial == link) {
-        target->dial = NULL;
-        if (address_equal(&link->address, &target->address)) { /* it says nothing about a new one */
-            link_target_failed(target, refused, &links->rng, now_ns);
-        }
-    } else if (target->up == link) {
-        target->up = NULL;
-        target->reached = false;
-        target->fell_silent = link->silence_told;
-        target->port_closed_ns = 0;
-        link_target_failed(target, refused, &links->rng, now_ns);
-        target->dial_at_ns += links->self.node_id > target->id ? YIELD_NS : 0;
-    }
-    if (!links->closing) {
-        links_wake(links, target->dial_at_ns);
-    }
-}
-
-void link_free(struct link *link)
-{
-    struct links *links = link->links;
-    list_remove(&link->link);
-    list_remove(&link->dirty);
-    free(link);
-    if (links->closing) {
-        finish_close(links);
-    }
-}
-
-void links_wake(struct links *links, uint64_t at_ns)
-{
-    if (at_ns < links->step_at_ns) {
-        links->step_at_ns = at_ns;
-        loop_timer_set(links->timer, at_ns);
-    }
-}
-
 static void on_server_closed(uv_handle_t *handle)
 {
     struct links *links = handle->data;
     links->server_open = false;
-    finish_close(links);
+    links_finish_close(links);
 }
 
 static void on_timer(void *ctx, uint64_t now_ns)
@@ -491,24 +378,5 @@ static void see_turn(struct links *links, uint64_t now_ns)
     LIST_FOR_EACH(link, after, &links->all)
     {
         CONTAINER_OF(link, struct link, link)->received_ns = now_ns;
-    }
-}
-
-static void finish_close(struct links *links)
-{
-    if (links->server_open || !list_empty(&links->all)) {
-        return;
-    }
-    void (*cb)(void *ctx) = links->on_closed;
-    void *ctx = links->closed_ctx;
-    link_targets_deinit(&links->targets);
-    tls_destroy(links->tls);
-    conn_pool_deinit(&links->pool);
-    buf_deinit(&links->scratch);
-    links_forget_question(links);
-    buf_deinit(&links->join);
-    free(links);
-    if (cb != NULL) {
-        cb(ctx);
     }
 }

@@ -1,0 +1,23 @@
+/* Why a function that replaces one of libraft's has failed.
+ *
+ * Libraft reports that it retries, but not why. The function that failed, on any thread, leaves the
+ * reason here, and the loop fetches it. Those functions are not told which node they work for, so
+ * there is one slot for each kind in a process: when two of its nodes fail in the same moment, one
+ * may give the other's reason. */
+#ifndef RAFT_WRAP_LAST_ERROR_H_
+#define RAFT_WRAP_LAST_ERROR_H_
+
+#include <stddef.h>
+
+enum last_error_kind {
+    LAST_ERROR_KIND_SNAPSHOT, /* storing one */
+    LAST_ERROR_KIND_SEGMENT,  /* creating the next one */
+    LAST_ERROR_KIND_COUNT,
+};
+
+void last_error_set(enum last_error_kind kind, const char *why);
+
+/* Writes a string of at most `len` bytes, empty if nothing has failed. */
+void last_error_get(enum last_error_kind kind, char *out_why, size_t len);
+
+#endif
