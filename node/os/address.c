@@ -1,6 +1,8 @@
-/* Parsing by hand: what the C library offers also accepts scopes, and needs a socket's header. */
+/* inet_pton() parses. The formatter is ours, since inet_ntop() prints the last bytes of some IPv6
+ * addresses as IPv4, and nodes compare addresses as strings. */
 #include "node/os/address.h"
 
+#include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,9 +11,7 @@
 
 #define GROUPS 8u
 
-static bool parse_v4(struct slice text, uint8_t *out_ip);
-static bool parse_v6(struct slice text, uint8_t *out_ip);
-static bool parse_group(struct slice text, size_t *at, uint16_t *out_group);
+static bool parse_ip(int family, struct slice text, uint8_t *out_ip);
 static void format_v6(const uint8_t *ip, char out_text[ADDRESS_TEXT_LEN]);
 
 static struct slice part(struct slice text, size_t from, size_t to)
@@ -40,9 +40,9 @@ enum status address_parse(struct slice text, struct address *out_address)
     if (host.base[0] == '[') {
         address.v6 = true;
         parsed = host.len > 2 && host.base[host.len - 1] == ']' &&
-                 parse_v6(part(host, 1, host.len - 1), address.ip);
+                 parse_ip(AF_INET6, part(host, 1, host.len - 1), address.ip);
     } else {
-        parsed = parse_v4(host, address.ip);
+        parsed = parse_ip(AF_INET, host, address.ip);
     }
     if (!parsed) {
         return STATUS_INVALID;
@@ -109,103 +109,13 @@ bool address_is_any(const struct address *address)
     return true;
 }
 
-/* Four decimal numbers; "010" is refused, since half of the world reads it as eight. */
-static bool parse_v4(struct slice text, uint8_t *out_ip)
+/* Refuses scopes, and "010", which half of the world reads as eight. */
+static bool parse_ip(int family, struct slice text, uint8_t *out_ip)
 {
-    size_t at = 0;
-    for (unsigned i = 0; i < 4; i++) {
-        uint32_t number = 0;
-        size_t start = at;
-        while (at < text.len && text.base[at] >= '0' && text.base[at] <= '9' && at - start < 3) {
-            number = number * 10 + (uint32_t)(text.base[at] - '0');
-            at++;
-        }
-        bool padded = at - start > 1 && text.base[start] == '0';
-        if (at == start || padded || number > 255) {
-            return false;
-        }
-        out_ip[i] = (uint8_t)number;
-        if (i < 3) {
-            if (at >= text.len || text.base[at] != '.') {
-                return false;
-            }
-            at++;
-        }
-    }
-    return at == text.len;
-}
-
-/* RFC 4291, section 2.2: eight groups, one run of zeros as "::", the last two perhaps as IPv4. */
-static bool parse_v6(struct slice text, uint8_t *out_ip)
-{
-    uint8_t ip[16] = {0};
-    size_t count = 0;       /* bytes before and after the gap */
-    size_t gap = SIZE_MAX;  /* where the run of zeros goes */
-    size_t at = 0;
-    if (text.len >= 2 && text.base[0] == ':' && text.base[1] == ':') {
-        gap = 0;
-        at = 2;
-    }
-    while (at < text.len) {
-        uint16_t group;
-        if (count <= 12 && parse_v4(part(text, at, text.len), ip + count)) {
-            count += 4;
-            at = text.len;
-            break;
-        }
-        if (count > 14 || !parse_group(text, &at, &group)) {
-            return false;
-        }
-        ip[count] = (uint8_t)(group >> 8);
-        ip[count + 1] = (uint8_t)group;
-        count += 2;
-        if (at == text.len) {
-            break;
-        }
-        if (text.base[at++] != ':') {
-            return false;
-        }
-        if (at < text.len && text.base[at] == ':') {
-            if (gap != SIZE_MAX) {
-                return false;
-            }
-            gap = count;
-            at++;
-        } else if (at == text.len) {
-            return false; /* a single colon at the end */
-        }
-    }
-    if (gap == SIZE_MAX ? count != sizeof ip : count > sizeof ip - 2) {
-        return false;
-    }
-    size_t head = gap == SIZE_MAX ? count : gap;
-    memset(out_ip, 0, sizeof ip);
-    memcpy(out_ip, ip, head);
-    memcpy(out_ip + sizeof ip - (count - head), ip + head, count - head);
-    return true;
-}
-
-static bool parse_group(struct slice text, size_t *at, uint16_t *out_group)
-{
-    uint32_t group = 0;
-    size_t start = *at;
-    while (*at < text.len && *at - start < 4) {
-        uint8_t byte = text.base[*at];
-        uint32_t digit;
-        if (byte >= '0' && byte <= '9') {
-            digit = (uint32_t)(byte - '0');
-        } else if (byte >= 'a' && byte <= 'f') {
-            digit = (uint32_t)(byte - 'a') + 10;
-        } else if (byte >= 'A' && byte <= 'F') {
-            digit = (uint32_t)(byte - 'A') + 10;
-        } else {
-            break;
-        }
-        group = group << 4 | digit;
-        (*at)++;
-    }
-    *out_group = (uint16_t)group;
-    return *at > start;
+    char string[ADDRESS_TEXT_LEN] = "";
+    CHECK(text.len < sizeof string);
+    memcpy(string, text.base, text.len);
+    return strlen(string) == text.len && inet_pton(family, string, out_ip) == 1;
 }
 
 /* The longest run of at least two zero groups, the first of equals, becomes "::". */
