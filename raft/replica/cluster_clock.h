@@ -1,7 +1,7 @@
 /* The leader's side of the cluster clock: which stamp the next log entry carries.
  *
  * Leases end by the replicated cluster clock, and that clock moves only when an entry with a later
- * stamp is applied (docs/design.md, decision 4). So the leader is the only one who turns real time
+ * stamp is applied (docs/design.md, "Time"). So the leader is the only one who turns real time
  * into cluster time, and this module is the only place where it does. Three rules, each a promise
  * somewhere else:
  *

@@ -4,7 +4,7 @@
  * voters whether they still have its term. A majority of "yes" to a question that was asked after
  * the read arrived proves that no later leader had committed anything when it arrived; the read is
  * then true of the commit index at which the round began (Ongaro, "Consensus: Bridging Theory and
- * Practice", 6.4; docs/design.md has the argument for libraft's membership changes).
+ * Practice", 6.4; docs/design.md, "Reads", has the argument for libraft's membership changes).
  *
  *   - a round serves the reads that waited when it began, never one that came later
  *   - one round is under way at a time; those who come meanwhile share the next one
