@@ -122,9 +122,8 @@ install(FILES examples/keep.c examples/stop.c examples/storage.c examples/watch.
 install(FILES ${PROJECT_SOURCE_DIR}/docs/protocol.md ${PROJECT_SOURCE_DIR}/LICENSE
     TYPE DOC COMPONENT libtenure)
 install(FILES man/libtenure.3 DESTINATION ${CMAKE_INSTALL_MANDIR}/man3 COMPONENT libtenure)
-install(FILES ${PROJECT_SOURCE_DIR}/docs/cli.md ${PROJECT_SOURCE_DIR}/docs/operations.md
-    ${PROJECT_SOURCE_DIR}/docs/tenured.conf ${PROJECT_SOURCE_DIR}/LICENSE
-    TYPE DOC COMPONENT tenure-doc)
+install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs/ TYPE DOC COMPONENT tenure-doc)
+install(FILES ${PROJECT_SOURCE_DIR}/LICENSE TYPE DOC COMPONENT tenure-doc)
 install(FILES man/tenure.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1 COMPONENT tenure-doc)
 install(FILES man/tenured.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8 COMPONENT tenure-doc)
 install(FILES completion.sh RENAME tenure COMPONENT tenure-doc

@@ -370,6 +370,8 @@ def main():
         nodes.end()
     print(f"\ndemo: {story.steps} steps in {time.monotonic() - began_s:.0f} s, "
           f"{story.differences} differences")
+    print(f"To use the programs: export PATH={os.path.abspath(sys.argv[1])}:$PATH\n"
+          "README.md has a short tour.")
     sys.exit(1 if story.differences else 0)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Checks that the sample configuration of docs/operations.md is what `tenured` takes.
+"""Checks that the sample configuration of docs/configuration.md is what `tenured` takes.
 
 Usage: sample_config.py TENURED
 
@@ -13,7 +13,7 @@ import sys
 import tempfile
 
 DOCUMENT = os.path.join(os.path.dirname(os.path.abspath(__file__)),
-                        "..", "..", "docs", "operations.md")
+                        "..", "..", "docs", "configuration.md")
 
 
 def main():

@@ -1,0 +1,153 @@
+"""Runs the `console` blocks of a Markdown page as a reader would type them, at a terminal.
+
+A line `$ COMMAND` or `HOST# COMMAND` is a command for that prompt's shell, and the lines below it
+are its output. The command must exit with 0, or with N if its comment says `exit code N`. Its
+output must be what the page shows, apart from numbers, ids, spacing and the order of lines. The
+word TOKEN stands for the join token that was printed last.
+
+With TENURE_GOLDEN_WRITE set, the page gets the real output instead.
+"""
+import dataclasses
+import os
+import pty
+import re
+import select
+import signal
+import socket
+import subprocess
+import termios
+import time
+import tty
+
+from harness import READY_DEADLINE_S, check
+
+ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
+COMMAND_DEADLINE_S = 60
+SETTLE_S = 4  # before a report is recorded: roles are assigned, and dead members noticed, by then
+# Reports that a reader repeats until the cluster has settled.
+REPORT = re.compile(r"tenure (cluster members|status|doctor)\b")
+JOIN_TOKEN = re.compile(r"tenure-join-1-[\w-]{12,}")
+VARYING = re.compile(r"tenure-join-1-\S+|\b[0-9a-f-]{16,}\b|(\d[\d.,]*(ms|[smhd])?)+\b")
+
+
+@dataclasses.dataclass
+class Step:
+    """One command of a page."""
+    heading: str
+    prompt: str
+    command: str
+    line: int  # from 0
+    indent: str
+    output: list
+
+    def exit_code(self):
+        stated = re.search(r"# .*exit code (\d+)$", self.command)
+        return int(stated[1]) if stated else 0
+
+
+def steps_of(lines):
+    steps, heading, indent = [], "", None
+    for number, line in enumerate(lines):
+        if indent is None:
+            if line.startswith("## "):
+                heading = line[3:]
+            elif line.strip() == "```console":
+                indent = line[:line.index("`")]
+        elif line.strip() == "```":
+            indent = None
+        elif typed := re.match(r" *(\$|\w+#) (.*)", line):
+            steps.append(Step(heading, typed[1], typed[2], number, indent, []))
+        else:
+            steps[-1].output.append(line)
+    return steps
+
+
+def essence(lines):
+    """What stays the same from run to run. Digits inside a name, as in node3, count."""
+    def mask(found):
+        return found[0] if found.string[found.start() - 1:found.start()].isalpha() else "N"
+    return sorted(VARYING.sub(mask, " ".join(line.split())) for line in lines if line.strip())
+
+
+class Shell:
+    """A bash that writes to a terminal, in a process group of its own with its background jobs."""
+
+    def __init__(self, prefix, folder, path):
+        environment = {name: value for name, value in os.environ.items()
+                       if not name.startswith("TENURE_")}
+        environment.update(PATH=path, NO_COLOR="1", PWD=folder)
+        self.folder = folder
+        self.terminal, inner = pty.openpty()
+        tty.setraw(inner)
+        termios.tcsetwinsize(inner, (50, 120))
+        self.process = subprocess.Popen([*prefix, "bash", "--norc"], stdin=subprocess.PIPE,
+                                        stdout=inner, stderr=inner, cwd=folder, env=environment,
+                                        start_new_session=True)
+        os.close(inner)
+
+    def run(self, command):
+        """Returns the exit code and the lines that a terminal would show."""
+        self.process.stdin.write(f"{command}\nprintf '\\0%d\\0' $?\n".encode())
+        self.process.stdin.flush()
+        data = b""
+        while data.count(b"\0") < 2:
+            check(select.select([self.terminal], [], [], COMMAND_DEADLINE_S)[0],
+                  f"`{command}` hangs after {data!r}")
+            data += os.read(self.terminal, 65536)
+        text, code, _ = data.decode().split("\0")
+        text = text.replace(self.folder, "/src/tenure")
+        text = text.replace(f"={socket.gethostname()}:", "=myhost:")
+        return int(code), [line.rstrip() for line in text.splitlines()]
+
+    def close(self):
+        os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.communicate()
+        os.close(self.terminal)
+
+
+class Reader:
+    """Types pages into shells, which are given by their prompts."""
+
+    def __init__(self, shells):
+        self.shells = shells
+        self.token = ""
+
+    def follow(self, page, before=None):
+        """Runs a page; `before` maps a heading to what happens before its first command."""
+        path = os.path.join(ROOT, page)
+        with open(path, encoding="utf-8") as file:
+            lines = file.read().splitlines()
+        steps, before = steps_of(lines), dict(before or {})
+        check(steps, f"{page} has no commands")
+        recording = "TENURE_GOLDEN_WRITE" in os.environ
+        outputs = []
+        for step in steps:
+            before.pop(step.heading, lambda: None)()
+            outputs.append(self._type(page, step, recording))
+        check(not before, f"{page} has no commands under {list(before)}")
+        if recording:
+            for step, output in reversed(list(zip(steps, outputs))):
+                lines[step.line + 1:step.line + 1 + len(step.output)] = [
+                    (step.indent + JOIN_TOKEN.sub(lambda token: token[0][:26] + "...", line))
+                    .rstrip() for line in output]
+            with open(path, "w", encoding="utf-8") as file:
+                file.write("\n".join(lines) + "\n")
+        return len(steps)
+
+    def _type(self, page, step, recording):
+        is_report = REPORT.match(step.command)
+        if is_report and recording:
+            time.sleep(SETTLE_S)
+        end_s = time.monotonic() + (READY_DEADLINE_S if is_report else 0)
+        command = re.sub(r"\bTOKEN\b", self.token, step.command)
+        while True:
+            code, output = self.shells[step.prompt].run(command)
+            if code == step.exit_code() and (recording or essence(output) == essence(step.output)):
+                break
+            check(time.monotonic() < end_s, "\n".join(
+                [f"{page}:{step.line + 1}: `{step.command}` exits with {code} and prints", *output,
+                 f"The page has exit code {step.exit_code()} and", *step.output]))
+            time.sleep(0.1)
+        if token := JOIN_TOKEN.search("\n".join(output)):
+            self.token = token[0]
+        return output

@@ -1,0 +1,104 @@
+"""The README and the manual work as written: see console.py for how their blocks are run."""
+import contextlib
+import json
+import os
+import subprocess
+import tempfile
+
+from console import Reader, Shell
+from harness import check, wait_until
+from hosts import Network
+
+# A host gets these for itself, so that the pages can use the default paths.
+PRIVATE = ("/var/lib", "/var/log", "/run")
+
+
+def temporary_folder():
+    return tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp"))
+
+
+def case_readme(_rounds):
+    """The tour, in a folder that has nothing but what scripts/demo builds."""
+    build = os.environ["TENURE_BUILD"]
+    with temporary_folder() as folder:
+        os.mkdir(f"{folder}/build")
+        os.symlink(build, f"{folder}/build/dev")
+        shell = Shell([], folder, os.defpath)
+        try:
+            return f"{Reader({'$': shell}).follow('README.md')} commands"
+        finally:
+            shell.close()
+            subprocess.run([f"{build}/tenure", "cluster", "dev", "--stop", "--dir",
+                            f"{folder}/build/tour"], capture_output=True, timeout=60, check=False)
+
+
+@contextlib.contextmanager
+def getting_started(count):
+    """A reader at hosts node1, node2, ... who has followed the getting-started page."""
+    path = f"{os.environ['TENURE_BUILD']}:{os.defpath}"
+    with Network(count) as network, temporary_folder() as folder, contextlib.ExitStack() as stack:
+        shells = {}
+        for host in range(count):
+            home = f"{folder}/node{host + 1}"
+            for private in PRIVATE:
+                os.makedirs(home + private)
+            mounts = "".join(f'mount --bind "$0{private}" {private} && ' for private in PRIVATE)
+            prefix = [*network.on(host), "unshare", "--mount", "--",
+                      "sh", "-c", mounts + 'exec "$@"', home]
+            shells[f"node{host + 1}#"] = shell = Shell(prefix, home, path)
+            stack.callback(shell.close)
+        reader = Reader(shells)
+        reader.follow("docs/getting-started.md")
+        yield reader
+
+
+def ask(reader, host, command):
+    code, output = reader.shells[f"{host}#"].run(f"tenure {command} --json")
+    check(code == 0, f"`tenure {command}` on {host} exits with {code}: {output}")
+    return json.loads(output[-1])
+
+
+def lose(reader, *hosts):
+    for host in hosts:
+        reader.shells[f"{host}#"].run("kill -9 %tenured; wait; rm -r /var/lib/tenure")
+
+
+def check_voters(reader, names):
+    def voters():
+        return [member["name"] for member in ask(reader, names[0], "cluster members")["members"]
+                if (member["role"], member["state"]) == ("voter", "up")]
+    wait_until(lambda: sorted(voters()) == names, f"the voters are {names}")
+
+
+def leases(reader, host):
+    return [(lease["key"], lease["owner"], lease["token"])
+            for lease in ask(reader, host, "list")["leases"]]
+
+
+def case_manual_replacing(_rounds):
+    """A dead node is replaced, and the lease of the getting-started page stays."""
+    with getting_started(4) as reader:
+        held = leases(reader, "node1")
+        lose(reader, "node3")
+        count = reader.follow("docs/replacing-a-node.md")
+        check_voters(reader, ["node1", "node2", "node4"])
+        check(held and leases(reader, "node4") == held, f"{held} is not kept")
+    return f"{count} commands"
+
+
+def case_manual_backup(_rounds):
+    """A restore ends the leases, a recovery keeps them, and both end with three voters."""
+    everybody, held = ["node1", "node2", "node3"], []
+
+    def lose_quorum():
+        check_voters(reader, everybody)
+        check(not leases(reader, "node1"), "a lease has survived the restore")
+        ask(reader, "node2", "claim box-1 --owner gateway-a --ttl 10m")
+        held.extend(leases(reader, "node2"))
+        lose(reader, "node1", "node3")
+
+    with getting_started(3) as reader:
+        count = reader.follow("docs/backup.md", {"Recover from a lost quorum": lose_quorum})
+        check_voters(reader, everybody)
+        check(held and leases(reader, "node3") == held, f"{held} is not kept")
+    return f"{count} commands"
