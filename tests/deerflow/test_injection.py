@@ -89,6 +89,46 @@ def test_plugin_with_an_unknown_option_stops_the_gateway():
     assert REDIS_MODULE not in sys.modules
 
 
+def boot(monkeypatch, config, use="deerflow.community.aio_sandbox:AioSandboxProvider", **options):
+    """Loads the plugin as a gateway with that ownership section does."""
+    loader = importlib.import_module("deerflow.extensions.loader")
+    app_config = importlib.import_module("deerflow.config.app_config")
+    whole = SimpleNamespace(sandbox=SandboxConfig(use=use, ownership=config), stream_bridge=None)
+    monkeypatch.setattr(app_config, "get_app_config", lambda: whole)
+    spec = loader.ExtensionSpec(
+        use="tenure.deerflow:install_extension", required=True, config=options)
+    try:
+        return loader.load_extensions([spec])[1]
+    except loader.ExtensionLoadError as error:
+        return error.__cause__
+
+
+@pytest.mark.parametrize("wrong, field", [
+    ({"redis_url": "tenure+unix://run/api.sock"}, "redis_url"),
+    ({"redis_url": "redis://127.0.0.1:1/0"}, "redis_url"),
+    ({"redis_url": f"{URL}?deadline_ms=9000"}, "deadline_ms"),
+    ({"renewal_interval_seconds": 30_000, "ttl_multiplier": 4}, "ttl_seconds"),
+    ({"key_prefix": "Upper"}, "namespace"),
+])
+def test_wrong_section_stops_the_gateway_at_boot(monkeypatch, wrong, field):
+    assert boot(monkeypatch, section(**wrong)).field == field
+
+
+def test_gateway_boots_where_its_store_can_be_built_or_none_is_needed(monkeypatch):
+    assert boot(monkeypatch, section()) == []
+    assert boot(monkeypatch, None) == []
+    other = section(redis_url="redis://127.0.0.1:1/0")
+    assert boot(monkeypatch, other, allow_other_urls=True) == []
+    monkeypatch.setenv(STREAMS_VARIABLE, "redis://127.0.0.1:1/0")
+    assert boot(monkeypatch, None, use="deerflow.sandbox.local:LocalSandboxProvider") == []
+    assert boot(monkeypatch, None).field == "redis_url"
+
+
+def test_missing_socket_is_a_warning_at_boot(monkeypatch, tmp_path, caplog):
+    assert boot(monkeypatch, section(redis_url=f"tenure+unix://{tmp_path}/none.sock")) == []
+    assert f"no socket at {tmp_path}/none.sock" in caplog.text
+
+
 def provider_of(config, monkeypatch):
     """DeerFlow's provider on that ownership section, with no containers and no signal handlers."""
     aio = importlib.import_module("deerflow.community.aio_sandbox.aio_sandbox_provider")

@@ -31,7 +31,8 @@ else:
     except ModuleNotFoundError as missing:
         # Only this kind: any other ImportError may be of a DeerFlow that is being imported.
         logger.warning(
-            "DeerFlow cannot be imported here (%s): the store has outcomes and errors of its own",
+            "DeerFlow cannot be imported here (%s); the store uses Tenure's own RenewOutcome and "
+            "OwnershipBackendError, which DeerFlow would not recognise",
             missing,
         )
         from tenure._deerflow_shape import (
@@ -63,7 +64,7 @@ def _invalid(field: str, value: object, rule: str) -> InvalidError:
     shown = repr(value)
     shown = shown if len(shown) <= 40 else f"{shown[:37]}..."
     return InvalidError(
-        f"{field}: {shown}: {rule}", status="INVALID", field=field, value=shown, rule=rule
+        f"{field} {rule}, got: {shown}", status="INVALID", field=field, value=shown, rule=rule
     )
 
 
@@ -124,7 +125,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
             rule = f"must be a whole number of milliseconds in {CALL_MS_MIN}..{CALL_MS_MAX}"
             raise _invalid("deadline_ms", deadline_ms, rule)
         if not isinstance(owner_id, str):
-            raise _invalid("owner_id", owner_id, "must be text")
+            raise _invalid("owner_id", owner_id, "must be a string")
         self._ttl_ms = ttl_ms_of(ttl_seconds)
         self._owner_id = owner_id
         self._client = Client(
@@ -216,12 +217,14 @@ def _check_lasts(verb: str, outcome: Outcome) -> None:
     """
     if outcome.deadline_ns is not None and now_ns() >= outcome.deadline_ns:
         raise OwnershipBackendError(
-            f"tenure answered {verb} of sandbox {outcome.key!r} too late: the lease has ended again"
+            f"the answer to {verb} of sandbox {outcome.key!r} arrived too late: the lease had "
+            "already expired; retry, and raise the TTL if this process is often paused"
         )
 
 
 def _raise_unexpected(verb: str, outcome: Outcome) -> NoReturn:
     """An outcome outside DeerFlow's contract says nothing that its callers could act upon."""
     raise OwnershipBackendError(
-        f"tenure answered {verb} of sandbox {outcome.key!r} with {outcome.kind.value}"
+        f"tenure answered {verb} of sandbox {outcome.key!r} with {outcome.kind.value}, which "
+        "DeerFlow has no result for; check that nothing else writes to this namespace"
     )

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TypeVar, Union
 
-from tenure.errors import UnavailableError, UnknownError
+from tenure.errors import UnavailableError
 from tenure.protocol import Result
 from tenure.results import Count, Fields, Kind, Lease, Outcome, Outcomes, Page, RenewAll, Value
+from tenure.session import no_answer
 
 Leases = list[Union[Lease, None]]
 Members = list[dict[str, Value]]
@@ -18,10 +19,13 @@ def outcome(result: Result) -> Outcome:
     (one,) = outcomes(result)
     if one.kind is Kind.UNAVAILABLE:
         raise UnavailableError(
-            f"a limit of the table is reached: {one.limit}", status="LIMIT", detail=one.limit
+            f"cannot grant {one.key!r}: the cluster has reached its limit on {one.limit}; release "
+            "leases, or raise the limit with `tenure cluster set`",
+            status="LIMIT",
+            detail=one.limit,
         )
     if one.kind is Kind.UNKNOWN:
-        raise UnknownError("no answer before the deadline", status="UNKNOWN")
+        raise no_answer()
     return one
 
 

@@ -149,6 +149,8 @@ class Client:
         stop: Stop | None = None,
         deadline_ms: int | None = None,
     ) -> int:
+        if keeper is not None and not hasattr(keeper, "_core"):
+            raise rules.wrong_type("keeper", keeper, "tenure.Keeper")
         core = None if keeper is None else keeper._core
         return run(self._core.shutdown(core, stop=stop, deadline_ms=deadline_ms))
 

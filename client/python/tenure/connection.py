@@ -246,13 +246,15 @@ def open_connection(path: bytes, runtime: Runtime) -> Connection | TenureError:
 def _error_of(error: OSError, path: bytes) -> TenureError:
     _raise_if_foreign(error)
     shown = os.fsdecode(path)
+    failure = f"cannot connect to the node at {shown}: {error.strerror}"
     if error.errno in (errno.EACCES, errno.EPERM):
-        return DeniedError(
-            f"not allowed for this caller: {shown}", status="DENIED", detail=shown
-        )
+        advice = "run as the node's user, or set the node's socket_mode and socket_group"
+        return DeniedError(f"{failure}; {advice}", status="DENIED", detail=shown)
     if error.errno in _NO_DESCRIPTOR:
-        return UnavailableError(f"out of memory: {error.strerror}", status="NO_MEMORY")
-    return not_connected(shown)
+        advice = "check this process's memory and its limit on open files (ulimit -n)"
+        return UnavailableError(f"{failure}; {advice}", status="NO_MEMORY")
+    advice = "check that tenured is running and that socket_path or TENURE_SOCKET names its socket"
+    return UnavailableError(f"{failure}; {advice}", status="NOT_CONNECTED", detail=shown)
 
 
 def _raise_if_foreign(error: OSError) -> None:

@@ -64,6 +64,7 @@ _FROM_STORE = frozenset(
     ("OwnershipBackendError", "RaftOwnershipStore", "RenewOutcome", "SandboxOwnershipStore")
 )
 _PACKAGE = "deerflow.community.aio_sandbox.ownership"
+_PROVIDERS = ("deerflow.community.aio_sandbox", "deerflow.community.e2b_sandbox")
 _REDIS_MODULE = f"{_PACKAGE}.redis"
 _ORIGINAL_MODULE = f"{_PACKAGE}._redis_beside_tenure"
 
@@ -96,7 +97,11 @@ def _bad_url(url: str, rule: str) -> InvalidError:
     """Shows the URL without what may be a password: all before an @, an option of that name."""
     value = _SECRETS.sub(lambda found: f"{found['slashes'] or found['name'] or ''}...", url)
     return InvalidError(
-        f"redis_url: {value}: {rule}", status="INVALID", field="redis_url", value=value, rule=rule
+        f"redis_url {rule}, got: {value}",
+        status="INVALID",
+        field="redis_url",
+        value=value,
+        rule=rule,
     )
 
 
@@ -127,7 +132,7 @@ def parse_url(url: str) -> StoreUrl | None:
         # Raised here and not where the cause is caught, for the cause tells what is in the URL.
         if _scheme_of(url) != f"{SCHEME}://...":
             return None
-        raise _bad_url(url, "has brackets or characters that no URL has")
+        raise _bad_url(url, "must be a valid URL, without brackets or a host")
     if parts.scheme != SCHEME:
         return None
     path = unquote(parts.path)
@@ -138,13 +143,11 @@ def parse_url(url: str) -> StoreUrl | None:
     deadline_ms = None
     for name, value in parse_qsl(parts.query, keep_blank_values=True):
         if name != "deadline_ms":
-            raise _bad_url(url, f"has an unknown option `{name}`; there is deadline_ms only")
+            raise _bad_url(url, f"has the unknown option `{name}` (the only one is deadline_ms)")
         if deadline_ms is not None:
             raise _bad_url(url, "has deadline_ms more than once")
         if not (value.isascii() and value.isdigit()) or len(value) > _DIGITS_MAX:
-            raise _bad_url(
-                url, f"deadline_ms must be a whole number of milliseconds, 1..{_DIGITS_MAX} digits"
-            )
+            raise _bad_url(url, "must give deadline_ms as a whole number of milliseconds")
         deadline_ms = int(value)
     return StoreUrl(path, deadline_ms)
 
@@ -211,15 +214,19 @@ class _Shim(types.ModuleType):
 
         self.RedisOwnershipStore = RedisOwnershipStore
 
-    def build_original(self, **arguments: Any) -> Any:
-        """DeerFlow's own store, if that was asked for; else InvalidError."""
+    def check_other_url(self, url: str) -> None:
+        """Raises InvalidError unless stores other than Tenure's are allowed."""
         if not self.other_urls:
             raise _bad_url(
-                _scheme_of(arguments["redis_url"]),
-                f"must be {SCHEME}:///PATH, because tenure.deerflow is installed in this process; "
-                "to allow other stores beside it set allow_other_urls in the plugin's config, or "
-                f"{OTHER_URLS_VARIABLE}=allow",
+                _scheme_of(url),
+                f"must be {SCHEME}:///PATH while tenure.deerflow is installed (to allow other "
+                "stores, set allow_other_urls in the plugin's config, or "
+                f"{OTHER_URLS_VARIABLE}=allow)",
             )
+
+    def build_original(self, **arguments: Any) -> Any:
+        """DeerFlow's own store, if that was asked for; else InvalidError."""
+        self.check_other_url(arguments["redis_url"])
         logger.warning(
             "sandbox ownership is NOT in Tenure: redis_url is %s and other stores are allowed",
             _scheme_of(arguments["redis_url"]),
@@ -237,7 +244,8 @@ def _store_class() -> type[RaftOwnershipStore]:
         raise ImportError(f"tenure.deerflow needs DeerFlow: {error}") from error
     if not issubclass(RaftOwnershipStore, base.SandboxOwnershipStore):
         raise ImportError(
-            "tenure.deerflow was first used when DeerFlow could not be imported yet; use it later"
+            "tenure.deerflow was first used when DeerFlow could not be imported yet; put DeerFlow "
+            "on sys.path before the first use of RaftOwnershipStore"
         )
     return RaftOwnershipStore
 
@@ -246,20 +254,76 @@ def build_store(
     url: StoreUrl, *, owner_id: str, ttl_seconds: float, key_prefix: str
 ) -> RaftOwnershipStore:
     """The store that a URL of ours names; ``key_prefix`` without trailing ':' is the namespace."""
-    store_class = _store_class()
-    namespace = key_prefix.rstrip(":")
+    store = _new_store(url, owner_id, ttl_seconds, key_prefix)
+    logger.info(
+        "sandbox ownership is in Tenure: socket %s, namespace %s",
+        url.socket_path,
+        key_prefix.rstrip(":"),
+    )
+    return store
+
+
+def _new_store(
+    url: StoreUrl, owner_id: str, ttl_seconds: float, key_prefix: str
+) -> RaftOwnershipStore:
     options = {} if url.deadline_ms is None else {"deadline_ms": url.deadline_ms}
-    store = store_class(
+    return _store_class()(
         owner_id=owner_id,
         socket_path=url.socket_path,
         ttl_seconds=ttl_seconds,
-        namespace=namespace,
+        namespace=key_prefix.rstrip(":"),
         **options,
     )
-    logger.info(
-        "sandbox ownership is in Tenure: socket %s, namespace %s", url.socket_path, namespace
-    )
-    return store
+
+
+def _configured_store() -> tuple[str, float, str] | None:
+    """URL, TTL in seconds and key prefix of the store that this gateway will build, as DeerFlow
+    resolves them. None: it builds no shared store, or this process has no configuration."""
+    configuration = sys.modules.get("deerflow.config.app_config")
+    if configuration is None:
+        return None
+    try:
+        config = configuration.get_app_config()
+    except FileNotFoundError:
+        return None
+    section = config.sandbox.ownership
+    names_tenure = (getattr(section, "redis_url", None) or "").startswith("tenure")
+    # With a provider that keeps no ownership, a Redis URL of the stream bridge is not for us.
+    if not names_tenure and not config.sandbox.use.startswith(_PROVIDERS):
+        return None
+    factory = importlib.import_module(f"{_PACKAGE}.factory")
+    section = factory.resolve_ownership_config(section, stream_bridge=config.stream_bridge)
+    if section.type != "redis":
+        return None
+    url = factory.resolve_ownership_redis_url(section)
+    return url, factory.compute_lease_ttl(section), section.key_prefix
+
+
+def _check_configuration() -> None:
+    """DeerFlow builds its store at the first sandbox. This raises at boot what that would."""
+    try:
+        configured = _configured_store()
+    except (ImportError, AttributeError) as error:
+        logger.warning(
+            "cannot check sandbox.ownership with this version of DeerFlow (%s); a wrong URL or TTL "
+            "will show at the first sandbox",
+            error,
+        )
+        return
+    if configured is None:
+        return
+    url, ttl_seconds, key_prefix = configured
+    ours = parse_url(url)
+    if ours is None:
+        sys.modules[_REDIS_MODULE].check_other_url(url)
+        return
+    _new_store(ours, "configuration-check", ttl_seconds, key_prefix).close()
+    if not os.path.exists(ours.socket_path):
+        logger.warning(
+            "there is no socket at %s yet; sandboxes will fail until a Tenure node listens there: "
+            "start tenured, or correct redis_url",
+            ours.socket_path,
+        )
 
 
 def install(*, allow_other_urls: bool | None = None) -> None:
@@ -290,25 +354,28 @@ def install_extension(registry: object, config: Mapping[str, object] | None) -> 
         config: may have ``allow_other_urls``: true or false, see `install`. Nothing else.
 
     Raises:
-        InvalidError: an unknown name, or a value that is no flag. With ``required: true`` the
-            gateway then does not start.
+        InvalidError: an unknown name, a value that is no flag, or a URL, TTL or key prefix in
+            ``sandbox.ownership`` that the store would refuse. With ``required: true`` the gateway
+            then does not start.
     """
     del registry
     allow_other_urls = None
     for name, value in (config or {}).items():
         if name != "allow_other_urls":
-            rule = "is not an option of this plugin; there is allow_other_urls only"
+            rule = "is not an option of the tenure plugin; the only one is allow_other_urls"
             raise InvalidError(
-                f"{name}: {rule}", status="INVALID", field=name, value=repr(value), rule=rule
+                f"{name} {rule}", status="INVALID", field=name, value=repr(value), rule=rule
             )
         if not isinstance(value, bool):
             rule = "must be true or false"
             raise InvalidError(
-                f"{name}: {value!r}: {rule}",
+                f"{name} {rule}, got: {value!r}",
                 status="INVALID",
                 field=name,
                 value=repr(value),
                 rule=rule,
             )
         allow_other_urls = value
+    # First, so that a gateway that starts despite an error still cannot fall back to Redis.
     install(allow_other_urls=allow_other_urls)
+    _check_configuration()

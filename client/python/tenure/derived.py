@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from tenure import rules
 
-RULE_PARTS = "must be texts that UTF-8 can write"
+RULE_PARTS = "must be strings that can be encoded as UTF-8"
 
 _LENGTH_LEN = 8  # of the number before a part
 _ID_LEN = 32  # half of the digits: short enough for a container's name
@@ -50,6 +50,8 @@ def derive_id(*parts: str) -> DerivedId:
 
 
 def _bytes_of(part: object) -> bytes:
-    if not isinstance(part, str) or any("\ud800" <= char <= "\udfff" for char in part):
+    if not isinstance(part, str):
+        raise rules.wrong_type("parts", part, "str", RULE_PARTS)
+    if any("\ud800" <= char <= "\udfff" for char in part):
         raise rules.invalid("parts", rules.describe(part), RULE_PARTS)
     return part.encode("utf-8")

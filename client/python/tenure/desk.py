@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Callable
 
 from tenure import rules
+from tenure.errors import InvalidError
 from tenure.holding import NEVER_NS
 from tenure.runtime import Latch, Mailbox, Runtime
 
@@ -77,7 +78,7 @@ class Desk:
         if asked.error is not None:
             raise asked.error
         if not is_done and self.is_closed:
-            raise rules.invalid("keeper", "closed", RULE_OPEN)
+            raise _closed()
         return is_done
 
     async def _run(self) -> None:
@@ -111,5 +112,10 @@ class Desk:
         """Nobody waits for a worker that has ended."""
         self.ended.open()
         for asked in self._waiting + self._inbox.drain():
-            asked.error = rules.invalid("keeper", "closed", RULE_OPEN)
+            asked.error = _closed()
             asked.done.open()
+
+
+def _closed() -> InvalidError:
+    message = "the keeper is closed, or belongs to the process that forked this one; make a new one"
+    return rules.misused("keeper", "closed", RULE_OPEN, message)

@@ -70,7 +70,8 @@ class Engine:
     def check_process(self) -> None:
         """Raises InvalidError in a child."""
         if not self.is_ours:
-            raise rules.invalid("keeper", "", RULE_PROCESS)
+            message = f"the keeper {RULE_PROCESS}; make a new Keeper after the fork"
+            raise rules.misused("keeper", "", RULE_PROCESS, message)
 
     def start(self) -> None:
         """Starts the workers; UnavailableError: there is none left."""

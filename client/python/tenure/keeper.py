@@ -44,7 +44,7 @@ class Keeper:
 
     def __init__(self, client: Client, *, on_event: Listener | None = None) -> None:
         if not hasattr(client, "_core"):
-            raise rules.wrong_type("client", client, "a tenure.Client")
+            raise rules.wrong_type("client", client, "tenure.Client")
         self._core = core.Keeper(client._core, on_event=on_event)
 
     def __enter__(self) -> Keeper:

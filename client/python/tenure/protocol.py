@@ -217,6 +217,8 @@ _CHECKING = frozenset((__name__, "enum"))
 
 
 def _check_state(value: object) -> State:
+    if not isinstance(value, str):
+        raise rules.wrong_type("state", value, "State or str", rules.RULE_STATE)
     try:
         return State(value)
     except ValueError as error:
@@ -252,7 +254,11 @@ def encode_request(request: Request, number: int, deadline_ns: int | None = None
             names["host_deadline_ns"] = deadline_ns - request.clock_offset_ns
     data: bytes = msgpack.packb([0, number, request.method, names], use_bin_type=True)
     if len(data) > MESSAGE_LEN_MAX:
-        raise InvalidError("larger than a message may be", status="TOO_LARGE")
+        raise InvalidError(
+            f"the {request.method} request is {len(data)} bytes, and the limit is "
+            f"{MESSAGE_LEN_MAX}; send fewer keys or less metadata in one call",
+            status="TOO_LARGE",
+        )
     return data
 
 
@@ -413,7 +419,7 @@ def _error_of(value: object) -> TenureError:
         return UnknownError(f"{code}: {message}", status=status, detail=detail)
     shown = None if field is None else _text_or_none(names, b"value") or ""
     rule = None if field is None else _text_or_none(names, b"rule") or ""
-    text = message if field is None else f"{field} {rule}, got: {shown}"
+    text = message if field is None else f"{field} {rule}, got: {shown or '(empty)'}"
     if detail is not None:
         text += f": {detail}" if field is None else f" ({detail})"
     if known is IncompatibleError:
@@ -450,7 +456,7 @@ def decode_result(request: Request, result: object, sent_ns: int) -> Result:
         return Fields(_values(names.get(b"fields")), position)
     if request.method == "cluster_set":
         return Fields({}, position)
-    raise ValueError(f"no method of this client: {request.method}")
+    raise ValueError(f"this client has no method {request.method!r}")
 
 
 def _local_deadline_ns(request: Request, sent_ns: int) -> int:

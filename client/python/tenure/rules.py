@@ -49,7 +49,6 @@ RULE_LIMIT = "must be a whole number in 1..1000"
 RULE_WAIT_MS = (
     "must be a whole number of milliseconds in 0..the deadline, and 0 with more than one key"
 )
-RULE_LOCK_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to wait for ever"
 RULE_FROM = "must be what a node has said as resume"
 RULE_DEADLINE_MS = "must be a whole number of milliseconds in 10..60000"
 RULE_SOCKET = "must be a path of 1..107 bytes"
@@ -98,6 +97,10 @@ def _quoted(value: bytes) -> str:
     return escape(b'"' + value[: _VALUE_LEN_MAX + 2] + b'"')
 
 
+def _shorten(text: str) -> str:
+    return text if len(text) <= _VALUE_LEN_MAX else text[:_VALUE_LEN_MAX] + "..."
+
+
 def _utf8(text: str) -> bytes:
     """Its bytes; those of a lone surrogate, which are no UTF-8, in order to name them."""
     return text.encode("utf-8", "surrogatepass")
@@ -106,20 +109,32 @@ def _utf8(text: str) -> bytes:
 def invalid(field: str, value: str, rule: str, *, status: str = "INVALID") -> InvalidError:
     """The error that says which field broke which rule."""
     return InvalidError(
-        f"{field} {rule}, got: {value}", status=status, field=field, value=value, rule=rule
+        f"{field} {rule}, got: {value or '(empty)'}",
+        status=status,
+        field=field,
+        value=value,
+        rule=rule,
     )
 
 
+def misused(field: str, value: str, rule: str, message: str) -> InvalidError:
+    """As ``invalid``, for an object in the wrong state: the message says what to do."""
+    return InvalidError(message, status="INVALID", field=field, value=value, rule=rule)
+
+
 def wrong_type(field: str, value: object, expected: str, rule: str = "") -> WrongTypeError:
-    """The error for a value that is not of the ``expected`` type, such as "a str"."""
+    """The error for a value that is not of the ``expected`` type, such as "str"."""
     kind = type(value)
     got = kind.__name__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__name__}"
     if kind in (str, bytes, float, bool):
-        got += f" ({escape(_utf8(ascii(value)))})"
+        got += f" ({_shorten(ascii(value))})"
     elif kind is int:
         got += f" ({describe(value)})"
+    elif value is None:
+        got = "None"
+    text = f"{field} has the wrong type: expected {expected}, got {got}"
     return WrongTypeError(
-        f"{field} must be {expected}, not {'None' if value is None else got}",
+        f"{text}; it {rule}" if rule else text,
         status="INVALID",
         field=field,
         value=describe(value),
@@ -129,7 +144,9 @@ def wrong_type(field: str, value: object, expected: str, rule: str = "") -> Wron
 
 def check_number(field: str, value: object, low: int, high: int, rule: str) -> int:
     """A whole number in low..high."""
-    if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise wrong_type(field, value, "int", rule)
+    if not low <= value <= high:
         raise invalid(field, describe(value), rule)
     return int(value)
 
@@ -137,14 +154,14 @@ def check_number(field: str, value: object, low: int, high: int, rule: str) -> i
 def check_flag(field: str, value: object) -> bool:
     """True or False, and not what is merely true."""
     if not isinstance(value, bool):
-        raise invalid(field, describe(value), RULE_BOOL)
+        raise wrong_type(field, value, "bool", RULE_BOOL)
     return value
 
 
 def check_text(field: str, value: object, len_max: int, rule: str) -> str:
     """1..len_max bytes of UTF-8 without control characters."""
     if not isinstance(value, str):
-        raise invalid(field, describe(value), rule)
+        raise wrong_type(field, value, "str", rule)
     if value.isascii():
         if value.isprintable() and 1 <= len(value) <= len_max:
             return str(value)
@@ -156,7 +173,7 @@ def check_text(field: str, value: object, len_max: int, rule: str) -> str:
 def check_namespace(value: object) -> str:
     """1..64 bytes of ``[a-z0-9._:-]``."""
     if not isinstance(value, str):
-        raise invalid("namespace", describe(value), RULE_NAMESPACE)
+        raise wrong_type("namespace", value, "str", RULE_NAMESPACE)
     if not 1 <= len(value) <= NAMESPACE_LEN_MAX or not _NAMESPACE_CHARS.issuperset(value):
         raise invalid("namespace", escape(_utf8(value)), RULE_NAMESPACE)
     return str(value)
@@ -165,7 +182,7 @@ def check_namespace(value: object) -> str:
 def check_bytes(field: str, value: object, len_max: int, rule: str) -> bytes:
     """0..len_max opaque bytes."""
     if not isinstance(value, (bytes, bytearray, memoryview)):
-        raise invalid(field, describe(value), rule)
+        raise wrong_type(field, value, "bytes", rule)
     data = bytes(value)
     if len(data) > len_max:
         raise invalid(field, escape(data), rule)
@@ -175,7 +192,7 @@ def check_bytes(field: str, value: object, len_max: int, rule: str) -> bytes:
 def check_prefix(field: str, value: object) -> str:
     """The beginning of a key, 0..512 bytes."""
     if not isinstance(value, str):
-        raise invalid(field, describe(value), RULE_PREFIX)
+        raise wrong_type(field, value, "str", RULE_PREFIX)
     data = _utf8(value)
     if len(data) > KEY_LEN_MAX:
         raise invalid(field, describe(value), RULE_PREFIX)

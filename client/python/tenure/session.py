@@ -30,6 +30,8 @@ ANSWER_GRACE_NS = 50 * NS_PER_MS  # a node that gives up at the deadline says so
 PAUSE_NS_MIN = 5 * NS_PER_MS  # a restarting node is back in tens of ms
 PAUSE_NS_MAX = 500 * NS_PER_MS  # an election fits several times into a deadline
 
+_CHECK_FIRST = "it may or may not have been applied, so check through the same node before a retry"
+
 # These last longer than a call: somebody has to do something first.
 _LASTING = frozenset(
     ("LIMIT", "UNINITIALISED", "QUARANTINED", "DEADLINE", "NO_TLS", "HINDERED")
@@ -77,23 +79,35 @@ class Event(enum.Enum):
 
 def link_lost() -> UnknownError:
     """The connection broke after the request was sent."""
-    return UnknownError("the connection broke after it was sent", status="LINK_LOST")
+    return UnknownError(
+        f"the connection to the node broke after the request was sent; {_CHECK_FIRST}",
+        status="LINK_LOST",
+    )
 
 
 def no_answer() -> UnknownError:
     """The deadline passed after the request was sent."""
-    return UnknownError("no answer before the deadline", status="UNKNOWN")
+    return UnknownError(
+        f"the request got no answer before its deadline; {_CHECK_FIRST}", status="UNKNOWN"
+    )
 
 
 def not_submitted() -> UnavailableError:
     """The deadline passed before the request was sent."""
-    return UnavailableError("the deadline passed before it was submitted", status="DEADLINE")
+    return UnavailableError(
+        "the deadline passed before the request could be sent, so nothing was done; retry, or "
+        "raise deadline_ms",
+        status="DEADLINE",
+    )
 
 
-def not_connected(detail: str | None = None) -> UnavailableError:
-    """Nobody listens, or the connection broke before the request was sent."""
-    text = "not connected" if detail is None else f"not connected: {detail}"
-    return UnavailableError(text, status="NOT_CONNECTED", detail=detail)
+def not_connected() -> UnavailableError:
+    """The connection broke, and nothing was done."""
+    return UnavailableError(
+        "the connection to the node broke and nothing was done; check that tenured is running, "
+        "then retry",
+        status="NOT_CONNECTED",
+    )
 
 
 def retryable(error: TenureError | None) -> bool:

@@ -13,11 +13,17 @@ ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", "..")
 sys.path.insert(0, os.path.join(ROOT, "client", "python"))
 sys.path.insert(0, os.path.join(ROOT, "tests", "cluster"))
 
+import faces  # noqa: E402
 from fake_node import FakeNode  # noqa: E402
 from harness import Cluster, Node  # noqa: E402
 from keeper_bed import Gateway  # noqa: E402
 from nodes import KINDS, Wire, running  # noqa: E402
 from tenure import Client  # noqa: E402
+
+
+pytest_generate_tests = faces.parametrize
+pytest_collection_modifyitems = faces.drop_repeats
+face = faces.face
 
 
 @pytest.fixture(scope="session")

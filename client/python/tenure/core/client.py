@@ -328,6 +328,8 @@ class BaseClient:
             )
         left = 0
         if keeper is not None:
+            if not hasattr(keeper, "end"):
+                raise rules.wrong_type("keeper", keeper, "tenure.aio.Keeper")
             left = await keeper.end(now_ns() + length_ms * NS_PER_MS, stop)
         await self.close()
         return left
@@ -680,7 +682,7 @@ class BaseClient:
 def _checked_path(socket_path: object) -> bytes:
     """The path as the kernel takes it."""
     if not isinstance(socket_path, (str, os.PathLike)):
-        raise rules.invalid("socket", rules.describe(socket_path), rules.RULE_SOCKET)
+        raise rules.wrong_type("socket", socket_path, "str or os.PathLike", rules.RULE_SOCKET)
     path = os.fsencode(socket_path)
     if not 1 <= len(path) <= rules.SOCKET_LEN_MAX or b"\0" in path:
         raise rules.invalid("socket", rules.escape(path), rules.RULE_SOCKET)
@@ -690,7 +692,7 @@ def _checked_path(socket_path: object) -> bytes:
 def items_of(keys: Keys) -> tuple[Item, ...]:
     """One item per key; a text is no list of its letters."""
     if isinstance(keys, (str, bytes)) or not isinstance(keys, Iterable):
-        raise rules.invalid("keys", rules.describe(keys), rules.RULE_KEYS)
+        raise rules.wrong_type("keys", keys, "an iterable of str or Item", rules.RULE_KEYS)
     if isinstance(keys, Sequence) and len(keys) > rules.KEYS_MAX:
         raise rules.invalid("keys", str(len(keys)), rules.RULE_KEYS)
     some = itertools.islice(keys, rules.KEYS_MAX + 1)

@@ -35,7 +35,7 @@ class Keeper:
 
     def __init__(self, client: BaseClient, *, on_event: Listener | None = None) -> None:
         if not isinstance(client, BaseClient):
-            raise rules.wrong_type("client", client, "a tenure.aio.Client")
+            raise rules.wrong_type("client", client, "tenure.aio.Client")
         self._client = client
         self._engine = Engine(client, on_event)
         self._engine.start()

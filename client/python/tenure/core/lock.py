@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from tenure.core.client import BaseClient
 
 _WAIT_MS_MAX = 50_000  # of one claim: its deadline has room for the answer
+_RULE_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to wait for ever"
 
 
 class LockLease(Held):
@@ -69,8 +70,8 @@ class LockLease(Held):
             raise
 
     async def _claim(self, wait_ms: int | None, meta: bytes | None) -> None:
-        """A claim that does not wait comes first, and again after an error: so a node that is gone
-        is reported within the client's deadline, however long the caller would wait for the key."""
+        """A claim that does not wait comes first, and again after an error: so a node that stays
+        away is reported, however long the caller would wait for the key."""
         end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
         await self._claim_now(meta)
         while not self.outcome.ok and (rest_ms := -((now_ns() - end_ns) // NS_PER_MS)) > 0:
@@ -84,9 +85,9 @@ class LockLease(Held):
                 await self._claim_now(meta)
         if not self.outcome.ok:
             holder = self.outcome.holder
+            why = self.outcome.kind.value if holder is None else f"{holder.owner} holds it"
             raise LockTimeoutError(
-                f"could not lock {self._key!r} within {wait_ms} ms: {self.outcome.kind.value}"
-                + ("" if holder is None else f" by {holder.owner}")
+                f"could not lock {self._key!r} within {wait_ms} ms: {why}; retry, or raise wait_ms"
             )
 
     async def _claim_now(self, meta: bytes | None) -> None:
@@ -144,7 +145,7 @@ class Lock:
         claim.items = (item,)
         claim.check()
         if wait_ms is not None:
-            rules.check_number("wait_ms", wait_ms, 0, rules.U64_MAX, rules.RULE_LOCK_WAIT_MS)
+            rules.check_number("wait_ms", wait_ms, 0, rules.U64_MAX, _RULE_WAIT_MS)
         self._client = client
         self._new_lease = partial(LockLease, client, claim.namespace or "", item.key)
         self._ttl_ms = claim.ttl_ms or 0

@@ -59,7 +59,11 @@ class Reservation:
         rules.check_ttl_ms(ttl_ms)
         length_ms = rules.deadline_ms_or(deadline_ms, engine.client.deadline_ms)
         if self._kept is None or self._is_torn_down:
-            raise rules.invalid("reservation", self._key, RULE_RESERVED)
+            message = (
+                f"cannot promote the reservation of {self._key!r}: it has ended or was promoted "
+                "already; reserve the key again"
+            )
+            raise rules.misused("reservation", self._key, RULE_RESERVED, message)
         began_ns = now_ns()
         until_ns = began_ns + length_ms * NS_PER_MS
         # The lease is let go first, or its next renewal would tell of a loss.

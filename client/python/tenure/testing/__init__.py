@@ -20,6 +20,8 @@ of any node, real or in memory::
             assert ours.claim("sandbox-1", ttl_ms=30_000, grace_ms=5_000).ok
 
 Faults: ``stop()`` and ``start()``, ``start(forget=True)``, ``unavailable()``, ``silent()``.
+
+``RealNode`` starts a real ``tenured`` instead, where one is installed.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ from __future__ import annotations
 from tenure.testing.clock import BootClock, Clock, ManualClock
 from tenure.testing.node import MemoryNode
 from tenure.testing.purge import purge_namespace
+from tenure.testing.real_node import RealNode
 from tenure.testing.table import LeaseTable, Limits
 
 __all__ = [
@@ -36,5 +39,6 @@ __all__ = [
     "Limits",
     "ManualClock",
     "MemoryNode",
+    "RealNode",
     "purge_namespace",
 ]

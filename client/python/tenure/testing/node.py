@@ -225,7 +225,7 @@ class MemoryNode:
     def _fault(self, mode: _Mode) -> Iterator[None]:
         with self._lock:
             if self._mode is not _Mode.SERVING:
-                raise RuntimeError("one fault at a time")
+                raise RuntimeError("another fault is active on this node; leave its block first")
             self._tick()
             self._mode = mode
         try:

@@ -1,0 +1,99 @@
+"""Runs one suite against both clients.
+
+With the face `aio`, the blocking classes that a test makes wrap a `tenure.aio.Client` in place of
+their own core, and each call is a task on an event loop in another thread. So all sockets, timers
+and workers are those of asyncio.
+"""
+
+import asyncio
+import threading
+import types
+
+import pytest
+
+import tenure
+import tenure.aio
+from tenure.aio.tasks import Tasks
+
+MODULES = {
+    "test_client_construction", "test_client_deadline", "test_client_replies", "test_client_retry",
+    "test_client_verbs", "test_client_waiting", "test_keeper", "test_keeper_release", "test_lock",
+    "test_reserve", "test_shutdown", "test_teardown", "test_teardown_exclusion", "test_watch",
+}
+
+# Tests with these in their names are about signals, forks and threads. test_aio.py has what
+# corresponds to them on an event loop.
+BLOCKING_ONLY = ("interrupt", "handler", "signal", "fork", "child", "no_thread", "listener_may",
+                 "listener_that_fails", "lost_on_its_way")
+
+# These sleep through a TTL to see a decision that no runtime has a part in: once is enough.
+SLOW = ("fails_by_a_bug", "shows_no_changes", "failed_release_of_an_older", "came_back_too_late",
+        "its_teardown_keeps_everybody_out", "outlasts_the_shutdown")
+
+
+class _Runtime(Tasks):
+    async def call(self, function):
+        """The suite's callbacks block, and call the client."""
+        return await asyncio.to_thread(function)
+
+    def report(self, error):
+        tenure.threads.THREADS.report(error)
+
+
+class _Client(tenure.aio.Client):
+    runtime = _Runtime()
+
+
+def parametrize(metafunc):
+    name = metafunc.function.__name__
+    is_once = any(word in name for word in BLOCKING_ONLY + SLOW)
+    if metafunc.module.__name__ in MODULES and not is_once:
+        metafunc.parametrize("face", ["blocking", "aio"], indirect=True)
+
+
+def drop_repeats(items):
+    """Where a test runs on a real node and on one in memory, asyncio gets only the real one."""
+    def is_repeat(item):
+        given = item.callspec.params if hasattr(item, "callspec") else {}
+        return given.get("face") == "aio" and given.get("socket_path") == "memory"
+
+    items[:] = [item for item in items if not is_repeat(item)]
+
+
+@pytest.fixture(autouse=True)
+def face(request):
+    if getattr(request, "param", "blocking") == "blocking":
+        yield
+        return
+    loop, failures = asyncio.new_event_loop(), []
+    loop.set_exception_handler(lambda _, context: failures.append(context))
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
+    thread.start()
+
+    async def awaited(work):
+        return await work
+
+    def run(work):
+        return asyncio.run_coroutine_threadsafe(awaited(work), loop).result()
+
+    async def new_keeper(client, on_event):
+        return tenure.aio.Keeper(client, on_event=on_event)
+
+    async def cancel_the_rest():
+        while rest := asyncio.all_tasks() - {asyncio.current_task()}:
+            for task in rest:
+                task.cancel()
+            await asyncio.wait(rest)
+
+    with pytest.MonkeyPatch.context() as patch:
+        for module in ("blocking", "client", "keeper", "lock", "reservation", "teardown", "watch"):
+            patch.setattr(f"tenure.{module}.run", run)
+        patch.setattr("tenure.client._Core", _Client)
+        patch.setattr("tenure.keeper.core", types.SimpleNamespace(
+            Keeper=lambda client, on_event: run(new_keeper(client, on_event))))
+        yield
+    run(cancel_the_rest())
+    loop.call_soon_threadsafe(loop.stop)
+    thread.join()
+    loop.close()
+    assert failures == []

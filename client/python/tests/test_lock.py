@@ -1,0 +1,143 @@
+"""`Client.lock`: waits, excludes, renews, releases, and says when it was lost."""
+
+import os
+import threading
+
+import pytest
+
+from client_bed import Stopwatch, in_threads
+from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, WAIT_S, outlast, wait_for
+from relay import Relay
+from tenure import Client, InvalidError, Kind, LockLostError, LockTimeoutError, UnavailableError
+from tenure.testing import MemoryNode
+from test_interrupts import sweep
+
+
+def test_it_is_renewed_and_released(client):
+    with client.lock("box", ttl_ms=KEPT_MS, meta=b"job") as lease:
+        outlast(KEPT_MS)
+        listed = client.owner("box")
+        assert (listed.owner, listed.token, listed.meta) == (lease.owner, lease.token, b"job")
+        assert lease.holds() and lease.owner.startswith("me/lock-")
+        assert client.claim("box", ttl_ms=LONG_MS).kind is Kind.HELD
+    assert not lease.holds() and client.owner("box") is None
+
+
+def test_it_is_released_when_the_block_raises(client):
+    with pytest.raises(ZeroDivisionError), client.lock("box", ttl_ms=LONG_MS):
+        raise ZeroDivisionError
+    assert client.owner("box") is None
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_it_excludes_the_threads_of_one_client(client, is_shared):
+    shared, steps = client.lock("box", ttl_ms=LONG_MS), []
+
+    def work(_):
+        for _ in range(5):
+            with shared if is_shared else client.lock("box", ttl_ms=LONG_MS) as lease:
+                steps.append(lease.token)
+                client.hello()
+                steps.append(lease.token)
+
+    in_threads(4, work)
+    assert steps == sorted(steps) and len(steps) == 40 and len(set(steps)) == 20
+
+
+@pytest.mark.parametrize("wait_ms", [0, 200])
+def test_it_raises_after_wait_ms_and_names_the_holder(client, wait_ms):
+    client.claim("box", ttl_ms=LONG_MS, owner="you")
+    with Stopwatch() as watch, pytest.raises(LockTimeoutError, match="you holds it") as caught:
+        client.lock("box", ttl_ms=LONG_MS, wait_ms=wait_ms).acquire()
+    assert wait_ms <= watch.ms < wait_ms + 2000 and isinstance(caught.value, TimeoutError)
+
+
+def test_it_waits_longer_than_one_claim_may(client, monkeypatch):
+    monkeypatch.setattr("tenure.core.lock._WAIT_MS_MAX", 50)
+    held = client.claim("box", ttl_ms=SHORT_MS, owner="you")
+    with client.lock("box", ttl_ms=LONG_MS) as lease:
+        assert lease.token > held.token and lease.holds()
+
+
+def test_a_takeover_is_raised_at_the_end(client):
+    with pytest.raises(LockLostError, match="you has it now"), client.lock("box", ttl_ms=LONG_MS):
+        client.take("box", ttl_ms=LONG_MS, owner="you")
+    assert client.owner("box").owner == "you"
+
+
+def test_the_exception_of_the_block_goes_before_a_loss(client):
+    with pytest.raises(ZeroDivisionError), client.lock("box", ttl_ms=SHORT_MS) as lease:
+        client.take("box", ttl_ms=LONG_MS, owner="you")
+        wait_for(lambda: not lease.holds(), "the loss is noticed")
+        raise ZeroDivisionError
+
+
+def test_a_node_that_is_gone_costs_the_lock_only_after_its_ttl():
+    with MemoryNode() as node, Client(node.socket_path, deadline_ms=300) as client:
+        lasting = client.lock("lasting", ttl_ms=LONG_MS).acquire()
+        with pytest.raises(LockLostError, match="not renewed"):
+            with client.lock("box", ttl_ms=SHORT_MS) as lease:
+                node.stop()
+                wait_for(lambda: not lease.holds(), "its deadline passes")
+        lasting.release()
+        with pytest.raises(UnavailableError):
+            client.lock("box", ttl_ms=LONG_MS).acquire()
+
+
+def test_a_waiter_outlasts_a_restart_of_its_node():
+    with MemoryNode() as node, Client(node.socket_path) as client:
+        client.claim("box", ttl_ms=LONG_MS, owner="you")
+        leases = []
+        lock = client.lock("box", ttl_ms=LONG_MS)
+        waiter = threading.Thread(target=lambda: leases.append(lock.acquire()))
+        waiter.start()
+        outlast(100)
+        node.stop()
+        node.start()
+        assert not leases and client.release("box", owner="you").ok
+        waiter.join(WAIT_S)
+        assert leases[0].holds()
+        leases[0].release()
+
+
+def test_lost_answers_cost_neither_the_lock_nor_a_false_alarm(node, space, tmp_path):
+    with Relay(tmp_path / "s", node.socket_path) as relay:
+        with Client(relay.path, namespace=space) as client:
+            relay.drops = 1
+            with client.lock("box", ttl_ms=LONG_MS) as lease:
+                assert relay.drops == 0 and client.owner("box").token == lease.token
+                relay.drops = 1
+            assert relay.drops == 0 and client.owner("box") is None
+
+
+def test_the_longest_owner_can_lock(node, space):
+    with Client(node.socket_path, namespace=space, owner="ä" * 127) as client:
+        with client.lock("box", ttl_ms=LONG_MS) as lease:
+            assert client.owner("box").owner == lease.owner
+
+
+@pytest.mark.parametrize("wrong", [{"key": ""}, {"ttl_ms": 9}, {"wait_ms": -1}, {"wait_ms": 0.5}])
+def test_a_wrong_argument_is_refused_at_once(client, wrong):
+    with pytest.raises(InvalidError) as caught:
+        client.lock(**{"key": "box", "ttl_ms": LONG_MS, **wrong})
+    assert caught.value.field in wrong
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_an_interrupted_acquire_leaves_no_lease(client):
+    given = []
+    for key in sweep(lambda key: given.append(client.lock(key, ttl_ms=LONG_MS).__enter__())):
+        wait_for(lambda: client.owner(key) is None, f"{key} is released")
+    given.pop().release()
+
+
+def test_a_forked_child_neither_holds_nor_releases_it(client):
+    with client.lock("box", ttl_ms=LONG_MS) as lease:
+        if (child := os.fork()) == 0:
+            try:
+                lease.release()
+                os._exit(int(lease.holds()))
+            finally:
+                os._exit(2)
+        assert os.waitpid(child, 0)[1] == 0
+        assert client.owner("box").token == lease.token
