@@ -79,14 +79,28 @@ def case_threads(rounds):
     if missing("msgpack"):
         return SKIPPED
     from threads import play
-    print("[ RUN      ] python__threads")
+    return judge("python__threads", lambda: play(rounds))
+
+
+def case_installed(rounds):
+    """The examples of the guide, with the package installed from a wheel and from a git URL."""
+    if missing("msgpack", "pytest", "pip", "setuptools", "wheel"):
+        return SKIPPED
+    from installed import play
+    root = os.path.join(HERE, "..", "..")
+    return max(judge("python__installed", lambda: play(root)) for _ in range(rounds))
+
+
+def judge(name, play):
+    """Runs one test, which returns what it has to say."""
+    print(f"[ RUN      ] {name}")
     try:
-        print(f"    {play(rounds)}")
+        print(f"    {play()}")
     except Exception:  # a test must end in a verdict, whatever broke
         traceback.print_exc(file=sys.stdout)
-        print("[  FAILED  ] python__threads")
+        print(f"[  FAILED  ] {name}")
         return 1
-    print("[       OK ] python__threads")
+    print(f"[       OK ] {name}")
     return 0
 
 
