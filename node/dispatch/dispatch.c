@@ -338,7 +338,7 @@ void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now
 
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view)
 {
-    *out_view = (struct dispatch_view){0};
+    *out_view = (struct dispatch_view){.now_ns = dispatch->now_ns};
     out_view->leader_id =
         leadership_leader(&dispatch->leadership, &out_view->leader_term, &out_view->leader_serving);
     out_view->ready =

@@ -180,6 +180,7 @@ struct dispatch_view {
     bool ready; /* caught up now, see leadership.h. Never while the state differs */
     uint64_t ready_checked_ns;
     uint32_t format; /* as it was set */
+    uint64_t now_ns; /* at which this holds: the latest time that the dispatcher was given */
 };
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view);
 

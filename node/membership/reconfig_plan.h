@@ -1,4 +1,4 @@
-/* What people ask to be done to members, as the leader judges it: one of the states below and a
+/* What people ask to be done to members, as the leader judges it: an enum order_state and a
  * sentence that says what is done or would be, or names what stands against it.
  *
  *     transfer   another voter leads
@@ -18,36 +18,10 @@
 
 #include "fsm/base/status.h"
 #include "node/membership/roles.h"
-
-#define ORDER_TEXT_LEN 256u
+#include "node/net/peer_frame.h"
 
 /* Whoever is dead for less may only be starting again, and would have to join anew. */
 #define ORDER_DEAD_NS (3600ull * 1000000000ull)
-
-/* The values are part of the peer protocol. */
-enum order_kind {
-    ORDER_KIND_TRANSFER = 1,
-    ORDER_KIND_REMOVE = 2,
-    ORDER_KIND_REPLACE = 3,
-    ORDER_KIND_LEAVE = 4,
-};
-
-struct order {
-    enum order_kind kind;
-    uint64_t id;   /* of the member; transfer: 0 for whoever is best */
-    bool force;    /* remove: also one that is there */
-    bool dry_run;  /* only say what would be done */
-    bool begun;    /* an earlier asking was accepted */
-    /* Of the leader that was asked first. 0: nobody was, or whoever was has done nothing; of a
-     * transfer only the former. */
-    uint64_t term;
-};
-
-enum order_state {
-    ORDER_STATE_DONE = 1,
-    ORDER_STATE_PLANNED = 2,   /* a dry run: it can be done */
-    ORDER_STATE_UNDER_WAY = 3, /* ask again */
-};
 
 enum order_step {
     ORDER_STEP_NONE,

@@ -13,7 +13,6 @@
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 #include "fsm/types.h"
-#include "node/membership/reconfig_plan.h"
 
 /* A forwarded command is one part of a request and fits an entry. */
 #define PEER_FRAME_COMMAND_LEN_MAX ENTRY_LEN_MAX
@@ -168,6 +167,33 @@ struct frame_trust_ask {
 struct frame_trust {
     struct slice certificate; /* empty: none was asked for */
     struct slice trust;
+};
+
+#define ORDER_TEXT_LEN 256u
+
+/* The values are part of the peer protocol. */
+enum order_kind {
+    ORDER_KIND_TRANSFER = 1,
+    ORDER_KIND_REMOVE = 2,
+    ORDER_KIND_REPLACE = 3,
+    ORDER_KIND_LEAVE = 4,
+};
+
+struct order {
+    enum order_kind kind;
+    uint64_t id;   /* of the member; transfer: 0 for whoever is best */
+    bool force;    /* remove: also one that is there */
+    bool dry_run;  /* only say what would be done */
+    bool begun;    /* an earlier asking was accepted */
+    /* Of the leader that was asked first. 0: nobody was, or whoever was has done nothing; of a
+     * transfer only the former. */
+    uint64_t term;
+};
+
+enum order_state {
+    ORDER_STATE_DONE = 1,
+    ORDER_STATE_PLANNED = 2,   /* a dry run: it can be done */
+    ORDER_STATE_UNDER_WAY = 3, /* ask again */
 };
 
 /* ORDER: what order_judge() is asked; from a member that leaves only for itself. */

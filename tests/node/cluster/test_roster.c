@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "node/dispatch/dispatch_internal.h"
+#include "node/dispatch/dispatch.h"
 #include "node/net/peer_frame.h"
 #include "node/server/node_internal.h"
 #include "tests/node/dispatch/dispatch_bed.h"
@@ -49,7 +49,12 @@ static bool is_member(struct sim *sim, uint64_t id)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(bed_leader(sim)->replica, members);
-    return dispatch_role_of(members, count, id) != REPLICA_MEMBER_ROLE_NONE;
+    for (unsigned i = 0; i < count; i++) {
+        if (members[i].id == id) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* A leader has said to this node that there are so many members. */
@@ -117,7 +122,14 @@ static void test_node_membership__who_has_been_dead_the_longest_makes_room(void 
 
 static const struct swim_member *known_to(const struct sim_node *node, uint64_t id)
 {
-    return swim_find(node->dispatch->swim, id);
+    return swim_find(gossip_swim(node->self->gossip), id);
+}
+
+static uint64_t dispatch_time_ns(const struct sim_node *node)
+{
+    struct dispatch_view view;
+    dispatch_view(node->dispatch, &view);
+    return view.now_ns;
 }
 
 static void hear(struct sim_node *node, const struct sim_node *from, enum frame_type type,
@@ -165,7 +177,7 @@ static void test_node_membership__who_has_just_died_keeps_its_place(void **state
     sim_kill(spare);
     struct sim_node *leader = bed_leader(sim);
     while (known_to(leader, id)->state == MEMBER_STATE_ALIVE ||
-           leader->dispatch->now_ns >= sim_local_ns(leader)) {
+           dispatch_time_ns(leader) >= sim_local_ns(leader)) {
         bed_run(sim, 1);
     }
     hear_of_death(leader, bed_follower(sim), id);

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "node/dispatch/dispatch_internal.h"
+#include "node/dispatch/dispatch.h"
 #include "node/server/node_internal.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 #include "tests/sim/sim_members.h"
@@ -28,6 +28,13 @@ static int set_up(void **state)
     return 0;
 }
 
+static struct dispatch_view view_of(const struct sim_node *node)
+{
+    struct dispatch_view view;
+    dispatch_view(node->dispatch, &view);
+    return view;
+}
+
 /* A voter is away until it is replaced, and comes back as a spare. */
 static struct sim_node *former_voter(struct sim *sim)
 {
@@ -36,7 +43,7 @@ static struct sim_node *former_voter(struct sim *sim)
     bed_run(sim, SETTLE_MS);
     sim_start(node);
     bed_run(sim, SETTLE_MS);
-    assert_true(dispatch_is_spare(node->dispatch));
+    assert_true(view_of(node).spare);
     return node;
 }
 
@@ -78,7 +85,7 @@ static void test_node_absent__a_spare_finds_its_format_anew(void **state)
     struct sim_node *spare = former_voter(sim);
     dispatch_set_format(spare->dispatch, FORMAT_FIRST);
     bed_run(sim, SETTLE_MS);
-    assert_int_equal(dispatch_format(spare->dispatch), FORMAT_VERSION);
+    assert_int_equal(view_of(spare).format, FORMAT_VERSION);
 }
 
 static void on_rotated(void *call, enum status status, const char *detail)
