@@ -1,0 +1,106 @@
+"""A small gateway: each HTTP request is one turn on the sandbox of its user and thread.
+
+``GET /USER/THREAD/PATH`` acquires the sandbox, asks it for ``/PATH`` and returns the response. Run
+two on one Docker engine, and either serves any thread; kill one, and the other adopts and reaps its
+containers. It has no authentication, so it listens on loopback. See docs/sandbox-pool.md.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import functools
+import logging
+import re
+import signal
+from urllib.parse import urlsplit
+
+from tenure import TenureError
+from tenure.sandbox import AsyncPool, Config, DockerBackend
+
+REQUEST = re.compile(rb"GET /([\w.-]+)/([\w.-]+)(/\S*)? HTTP/1\.[01]\r\n")
+TIMEOUT_S = 30
+
+
+def error_response(status: str, text: str) -> bytes:
+    return f"HTTP/1.0 {status}\r\nContent-Type: text/plain\r\n\r\n{text}\n".encode()
+
+
+async def fetch(url: str, path: bytes) -> bytes:
+    """The sandbox's whole response."""
+    address = urlsplit(url)
+    reader, writer = await asyncio.open_connection(address.hostname, address.port)
+    with contextlib.closing(writer):
+        writer.write(b"GET %s HTTP/1.0\r\n\r\n" % path)
+        return await reader.read()
+
+
+async def respond(pool: AsyncPool, head: bytes) -> bytes:
+    request = REQUEST.match(head)
+    if request is None:
+        return error_response("404 Not Found", "usage: GET /USER/THREAD/PATH")
+    try:
+        async with pool.turn(request[1].decode(), request[2].decode()) as sandbox:
+            response = await asyncio.wait_for(
+                fetch(sandbox.url or "", request[3] or b"/"), TIMEOUT_S
+            )
+    except TenureError as error:
+        return error_response("503 Service Unavailable", str(error))
+    except (OSError, asyncio.TimeoutError) as error:
+        return error_response("502 Bad Gateway", f"the sandbox did not answer: {error!r}")
+    header = f"\r\nX-Sandbox: {sandbox.instance.incarnation[:12]}\r\n".encode()
+    return response.replace(b"\r\n", header, 1)
+
+
+async def serve(
+    pool: AsyncPool, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    bad_caller = (OSError, EOFError, asyncio.LimitOverrunError, asyncio.TimeoutError)
+    with contextlib.closing(writer), contextlib.suppress(*bad_caller):
+        head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), TIMEOUT_S)
+        writer.write(await respond(pool, head))
+        await writer.drain()
+
+
+async def run(options: argparse.Namespace) -> None:
+    backend = DockerBackend(
+        options.image, name=options.name, command=options.command, port=options.sandbox_port
+    )
+    config = Config(
+        ttl_ms=options.ttl_ms,
+        grace_ms=options.ttl_ms,
+        reconcile_interval_ms=options.ttl_ms // 3,
+        idle_timeout_ms=options.idle_ms,
+        capacity=10,
+    )
+    stopping = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, stopping.set)
+    pool = AsyncPool(backend, config, socket_path=options.socket, namespace=options.name)
+    async with pool:
+        handler = functools.partial(serve, pool)
+        async with await asyncio.start_server(handler, "127.0.0.1", options.port):
+            logging.info("listening on port %d as %s", options.port, pool.owner_id)
+            await stopping.wait()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--port", type=int, default=8001, help="to listen on")
+    parser.add_argument("--socket", help="of the node; default: $TENURE_SOCKET")
+    parser.add_argument("--name", default="example", help="of the pool and its namespace")
+    parser.add_argument("--sandbox-port", type=int, default=8080, help="inside the container")
+    parser.add_argument("--ttl-ms", type=int, default=6000, help="also the grace")
+    parser.add_argument("--idle-ms", type=int, default=30_000)
+    parser.add_argument("image")
+    parser.add_argument("command", nargs=argparse.REMAINDER)
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    try:
+        asyncio.run(run(parser.parse_args()))
+    except (TenureError, OSError) as error:
+        parser.exit(1, f"gateway: {error}\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,54 @@
+"""A pool of sandboxes, one for each (user, thread), shared by any number of gateways::
+
+    from tenure.sandbox import DockerBackend, Pool
+
+    with Pool(DockerBackend("my-sandbox", port=8080)) as pool:
+        with pool.turn("alice", "thread-1") as sandbox:
+            ...  # talk to sandbox.url
+
+``AsyncPool`` is the implementation, and ``Pool`` runs it for blocking callers. Both use only the
+public Tenure client. Guide and reference: docs/sandbox-pool.md.
+"""
+
+from __future__ import annotations
+
+from tenure.sandbox.backend import Backend, Health, Instance, Location, Presence
+from tenure.sandbox.blocking import Pool, Sandbox
+from tenure.sandbox.config import Config
+from tenure.sandbox.docker import DockerBackend
+from tenure.sandbox.errors import (
+    BackendError,
+    BusyError,
+    CapacityError,
+    ClosedError,
+    IdentityError,
+    NotReadyError,
+    SandboxError,
+)
+from tenure.sandbox.memory import MemoryBackend
+from tenure.sandbox.pool import AsyncPool
+from tenure.sandbox.registry import AsyncSandbox
+from tenure.sandbox.remote import HttpBackend
+
+__all__ = [
+    "AsyncPool",
+    "AsyncSandbox",
+    "Backend",
+    "BackendError",
+    "BusyError",
+    "CapacityError",
+    "ClosedError",
+    "Config",
+    "DockerBackend",
+    "Health",
+    "HttpBackend",
+    "IdentityError",
+    "Instance",
+    "Location",
+    "MemoryBackend",
+    "NotReadyError",
+    "Pool",
+    "Presence",
+    "Sandbox",
+    "SandboxError",
+]

@@ -1,0 +1,205 @@
+"""The pool for threaded programs: an ``AsyncPool`` on an event loop in a thread of its own."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import os
+import threading
+from typing import Any, AsyncIterator, Callable, ContextManager, Coroutine, Iterator, TypeVar
+
+from tenure.sandbox.backend import Backend, Instance, Location
+from tenure.sandbox.config import Config
+from tenure.sandbox.errors import ClosedError
+from tenure.sandbox.pool import SHUTDOWN_MS_DEFAULT, AsyncPool
+from tenure.sandbox.registry import AsyncSandbox
+
+Connect = Callable[[Instance], ContextManager[Any]]
+_T = TypeVar("_T")
+
+
+class _LoopThread:
+    """An event loop that starts with its first call and serves any number of threads."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._thread: threading.Thread | None = None
+        self._pid = os.getpid()
+        self.is_closed = False
+
+    def run(self, work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+        """An interrupt of the caller cancels the work."""
+        if self._thread is not None and self._pid != os.getpid():
+            raise ClosedError("the pool was started before a fork; make one in each process")
+        with self._lock:
+            if self.is_closed:
+                raise ClosedError("the pool was shut down")
+            if self._thread is None:
+                self._pid, self._loop = os.getpid(), asyncio.new_event_loop()
+                self._thread = threading.Thread(target=self._main, name="tenure-pool", daemon=True)
+                self._thread.start()
+            future = asyncio.run_coroutine_threadsafe(work(), self._loop)
+        try:
+            return future.result()
+        except BaseException:
+            future.cancel()
+            raise
+
+    def close(self) -> None:
+        with self._lock:
+            was_closed, self.is_closed = self.is_closed, True
+        if self._thread is not None and not was_closed:
+            self._loop.call_soon_threadsafe(self._loop.stop)
+            self._thread.join()
+
+    def _main(self) -> None:
+        self._loop.run_forever()
+        # What is left: calls that came in during the shutdown, and releases that find no node.
+        while tasks := asyncio.all_tasks(self._loop):
+            _, pending = self._loop.run_until_complete(asyncio.wait(tasks, timeout=0.5))
+            for task in pending:
+                task.cancel()
+        self._loop.close()
+
+
+class Sandbox:
+    """One turn on a sandbox; see ``AsyncSandbox``."""
+
+    def __init__(self, loop: _LoopThread, turn: AsyncSandbox) -> None:
+        """For the pool."""
+        self._loop = loop
+        self._turn = turn
+        self.instance = turn.instance
+        self.id = turn.id
+        self.url = turn.url
+        self.token = turn.token
+        self.handle = turn.handle
+
+    def holds(self) -> bool:
+        """Is the turn running, and the lease this gateway's? Answered without I/O."""
+        return self._turn.holds()
+
+    def touch(self) -> None:
+        """Restarts ``Config.turn_timeout_ms``."""
+        self._turn.touch()
+
+    def release(self) -> None:
+        """Closes the handle and leaves the sandbox warm. Needs no node, and may be repeated."""
+        with contextlib.suppress(ClosedError):  # the shutdown has released it
+            self._loop.run(self._turn.release)
+
+
+class Pool:
+    """``AsyncPool`` with blocking methods, for any number of threads. Not for signal handlers,
+    which should set a flag.
+
+    ``connect`` returns a plain context manager, which is entered and left on worker threads.
+    """
+
+    def __init__(
+        self,
+        backend: Backend,
+        config: Config | None = None,
+        *,
+        socket_path: str | os.PathLike[str] | None = None,
+        namespace: str = "sandboxes",
+        connect: Connect | None = None,
+    ) -> None:
+        self._pool = AsyncPool(
+            backend,
+            config,
+            socket_path=socket_path,
+            namespace=namespace,
+            connect=None if connect is None else functools.partial(_connect_on_thread, connect),
+        )
+        self._loop = _LoopThread()
+        self._left = 0
+
+    def __enter__(self) -> Pool:
+        self.start()
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.shutdown()
+
+    @property
+    def owner_id(self) -> str:
+        """The owner of this pool's leases."""
+        return self._pool.owner_id
+
+    def start(self) -> None:
+        """See ``AsyncPool.start``."""
+        self._loop.run(self._pool.start)
+
+    def acquire(self, user: str, thread: str) -> Sandbox:
+        """See ``AsyncPool.acquire``. An interrupted acquire leaves no turn."""
+        acquired: list[AsyncSandbox] = []
+
+        async def acquire() -> None:
+            acquired.append(await self._pool.acquire(user, thread))
+
+        async def undo() -> None:
+            for turn in acquired:
+                await turn.release()
+
+        try:
+            self._loop.run(acquire)
+            return Sandbox(self._loop, acquired[0])
+        except BaseException:
+            with contextlib.suppress(ClosedError):
+                self._loop.run(undo)
+            raise
+
+    @contextlib.contextmanager
+    def turn(self, user: str, thread: str) -> Iterator[Sandbox]:
+        """``acquire``, and ``release`` at the end of the block."""
+        sandbox = self.acquire(user, thread)
+        try:
+            yield sandbox
+        finally:
+            sandbox.release()
+
+    def get(self, sandbox_id: str) -> Sandbox | None:
+        """See ``AsyncPool.get``."""
+        turn = self._pool.get(sandbox_id)
+        return None if turn is None else Sandbox(self._loop, turn)
+
+    def destroy(self, instance: Instance) -> bool:
+        """See ``AsyncPool.destroy``."""
+        return self._loop.run(lambda: self._pool.destroy(instance))
+
+    def locate(self, instance: Instance) -> Location:
+        """See ``AsyncPool.locate``."""
+        return self._loop.run(lambda: self._pool.locate(instance))
+
+    def reconcile(self) -> None:
+        """See ``AsyncPool.reconcile``."""
+        self._loop.run(self._pool.reconcile)
+
+    def reap(self) -> None:
+        """See ``AsyncPool.reap``."""
+        self._loop.run(self._pool.reap)
+
+    def shutdown(self, *, stop: bool = True, timeout_ms: int = SHUTDOWN_MS_DEFAULT) -> int:
+        """See ``AsyncPool.shutdown``. It also ends the pool's thread."""
+        with contextlib.suppress(ClosedError):  # by another thread, or it is the parent's
+            self._left = self._loop.run(
+                lambda: self._pool.shutdown(stop=stop, timeout_ms=timeout_ms)
+            )
+            self._loop.close()
+        return self._left
+
+
+@contextlib.asynccontextmanager
+async def _connect_on_thread(connect: Connect, instance: Instance) -> AsyncIterator[Any]:
+    stack = contextlib.ExitStack()
+
+    def enter() -> Any:
+        return stack.enter_context(connect(instance))
+
+    handle = await asyncio.to_thread(enter)
+    try:
+        yield handle
+    finally:
+        await asyncio.to_thread(stack.close)

@@ -1,0 +1,33 @@
+"""A backend that runs nothing, for tests of a gateway."""
+
+from __future__ import annotations
+
+import uuid
+from typing import Sequence
+
+from tenure.sandbox.backend import Instance, check_name
+
+
+class MemoryBackend:
+    """Sandboxes are entries of ``instances``, by id. Pools of one process may share it, and a test
+    may change it to make a sandbox die, move or appear."""
+
+    def __init__(self, name: str = "default") -> None:
+        self.scope = f"memory:{check_name('name', name)}"
+        self.instances: dict[str, Instance] = {}
+
+    async def create(self, sandbox_id: str, identity: str) -> Instance:
+        incarnation = uuid.uuid4().hex
+        created = Instance(self.scope, sandbox_id, incarnation, identity, f"memory://{incarnation}")
+        return self.instances.setdefault(sandbox_id, created)
+
+    async def find(self, sandbox_id: str) -> Instance | None:
+        return self.instances.get(sandbox_id)
+
+    async def list(self) -> Sequence[Instance]:
+        return tuple(self.instances.values())
+
+    async def stop(self, instance: Instance) -> None:
+        present = self.instances.get(instance.id)
+        if present is not None and present.incarnation == instance.incarnation:
+            self.instances.pop(instance.id, None)

@@ -1,0 +1,202 @@
+"""The pool for asyncio programs: its life cycle, and the parts that do the work."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from typing import AsyncIterator
+
+from tenure import TenureError, aio
+from tenure.sandbox.acquirer import Acquirer, Connect
+from tenure.sandbox.backend import Backend, BoundedBackend, Instance, Location, Presence
+from tenure.sandbox.config import Config, invalid
+from tenure.sandbox.errors import BackendError, ClosedError
+from tenure.sandbox.reaper import STOPS_MAX, Reaper
+from tenure.sandbox.registry import AsyncSandbox, Registry
+from tenure.sandbox.stopper import Stopper
+
+SHUTDOWN_MS_DEFAULT = 30_000
+
+
+class AsyncPool:
+    """One gateway's share of the sandboxes. Use it on one event loop; it starts no thread.
+
+    Making one connects to nothing. ``async with`` starts it and shuts it down.
+
+    Args:
+        backend: runs the sandboxes.
+        config: None: the defaults.
+        socket_path: of the node. None: as for ``tenure.aio.Client``.
+        namespace: of the leases. All pools in it must have the same backend.
+        connect: returns an async context manager for an instance, such as an HTTP client. It is
+            entered for each turn and left at its release; what it yields is ``sandbox.handle``.
+    """
+
+    def __init__(
+        self,
+        backend: Backend,
+        config: Config | None = None,
+        *,
+        socket_path: str | os.PathLike[str] | None = None,
+        namespace: str = "sandboxes",
+        connect: Connect | None = None,
+    ) -> None:
+        config = Config() if config is None else config
+        if not isinstance(config, Config):
+            raise invalid("config", config, "must be a tenure.sandbox.Config")
+        if not all(hasattr(backend, name) for name in ("scope", "create", "find", "list", "stop")):
+            raise invalid("backend", backend, "must have scope, create, find, list and stop")
+        self._config = config
+        self._connect = connect
+        self._backend = BoundedBackend(backend, config.backend_timeout_ms)
+        self._client = aio.Client(socket_path, namespace=namespace, deadline_ms=config.deadline_ms)
+        self._timers: list[asyncio.Task[None]] = []
+        self._shutdown: asyncio.Task[int] | None = None
+
+    async def __aenter__(self) -> AsyncPool:
+        await self.start()
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.shutdown()
+
+    @property
+    def owner_id(self) -> str:
+        """The owner of this pool's leases."""
+        return self._client.owner_id
+
+    async def start(self) -> None:
+        """Starts adopting and reaping in the background. Any other coroutine does that, too."""
+        if self._shutdown is not None:
+            raise ClosedError("the pool was shut down")
+        if self._timers:
+            return
+        client, backend, config = self._client, self._backend, self._config
+        self._registry = registry = Registry(aio.Keeper(client))
+        self._stopper = stopper = Stopper(client, registry, backend, config.ttl_ms)
+        self._acquirer = Acquirer(registry, stopper, backend, config, self._connect)
+        self._reaper = Reaper(client, registry, stopper, backend, config)
+        self._timers = [
+            asyncio.create_task(self._reaper.reconcile_forever()),
+            asyncio.create_task(self._reaper.reap_forever()),
+        ]
+
+    async def acquire(self, user: str, thread: str) -> AsyncSandbox:
+        """Begins a turn on the pair's sandbox: a warm one, another gateway's or a new one.
+
+        It is ready, and its lease is ours; otherwise a TenureError is raised. Concurrent turns of
+        one pair share the sandbox. A cancelled acquire leaves no turn.
+        """
+        await self.start()
+        return await self._acquirer.acquire(user, thread)
+
+    @contextlib.asynccontextmanager
+    async def turn(self, user: str, thread: str) -> AsyncIterator[AsyncSandbox]:
+        """``acquire``, and ``release`` at the end of the block."""
+        sandbox = await self.acquire(user, thread)
+        try:
+            yield sandbox
+        finally:
+            await sandbox.release()
+
+    def get(self, sandbox_id: str) -> AsyncSandbox | None:
+        """The newest running turn of this pool on that sandbox. Does no I/O."""
+        entry = self._registry.entries.get(sandbox_id) if self._timers else None
+        return next(iter(entry.turns[-1:]), None) if entry else None
+
+    async def destroy(self, instance: Instance) -> bool:
+        """Ends this pool's turns on the instance and stops it.
+
+        False: this gateway does not own that incarnation, or is stopping it already.
+        """
+        await self.start()
+        return await asyncio.shield(self._registry.spawn(self._destroy(instance)))
+
+    async def locate(self, instance: Instance) -> Location:
+        """Does this exact incarnation still exist, and where? Takes no lease, creates nothing."""
+        if instance.scope != self._backend.scope:
+            return Location(Presence.UNKNOWN)
+        try:
+            found = await self._backend.find(instance.id)
+        except BackendError:
+            return Location(Presence.UNKNOWN)
+        if found is not None and (found.identity is None or found.identity != instance.identity):
+            return Location(Presence.UNKNOWN)
+        if found is None or found.incarnation != instance.incarnation:
+            return Location(Presence.ABSENT)
+        if found.url is None and instance.url is not None:
+            return Location(Presence.UNKNOWN)
+        return Location(Presence.PRESENT, found)
+
+    async def reconcile(self) -> None:
+        """Adopts the orphans whose grace is over and notes dead sandboxes, now."""
+        await self.start()
+        await asyncio.shield(self._registry.spawn(self._reaper.reconcile()))
+
+    async def reap(self) -> None:
+        """Stops the warm sandboxes that are idle, dead or over the capacity, now."""
+        await self.start()
+        await asyncio.shield(self._registry.spawn(self._reaper.reap()))
+
+    async def shutdown(self, *, stop: bool = True, timeout_ms: int = SHUTDOWN_MS_DEFAULT) -> int:
+        """Ends all turns, stops the sandboxes that this gateway owns, and closes the pool.
+
+        ``stop=False`` releases their leases instead and leaves them to the other gateways. Returns
+        how many could not be stopped or released in time; they are adopted after TTL and grace.
+        A call of the node that hangs can add ``Config.deadline_ms`` to ``timeout_ms``. Further
+        calls wait for the first one.
+        """
+        if isinstance(timeout_ms, bool) or not isinstance(timeout_ms, int) or timeout_ms < 0:
+            raise invalid("timeout_ms", timeout_ms, "must be an integer of at least 0")
+        if self._shutdown is None:
+            await self.start()
+            self._acquirer.is_closed = True
+            self._shutdown = asyncio.create_task(self._close(stop, timeout_ms))
+        return await asyncio.shield(self._shutdown)
+
+    async def _destroy(self, instance: Instance) -> bool:
+        async with self._registry.locked(instance.id):
+            entry = self._registry.entries.get(instance.id)
+            if entry is None or entry.instance.incarnation != instance.incarnation:
+                return False
+            return await self._stopper.stop(entry, lambda _: True)
+
+    async def _close(self, stop: bool, timeout_ms: int) -> int:
+        registry = self._registry
+        for timer in self._timers:
+            timer.cancel()
+        left = {key for key in registry.entries if registry.keeper.holds(key)}
+        drain = asyncio.create_task(self._drain(stop, left))
+        await asyncio.wait([drain], timeout=timeout_ms / 1000)
+        tasks = [drain, *self._timers]
+        while unfinished := [task for task in (*tasks, *registry.tasks) if task.cancel()]:
+            await asyncio.wait(unfinished, timeout=0.1)  # wait_for can swallow a cancellation
+        await registry.keeper.close()
+        await self._client.close()
+        if not drain.cancelled():
+            drain.result()
+        return len(left)
+
+    async def _drain(self, stop: bool, left: set[str]) -> None:
+        """Keeps ``left`` up to date, since it may be cancelled at any point."""
+        registry = self._registry
+        slots = asyncio.Semaphore(STOPS_MAX)
+
+        async def let_go(sandbox_id: str) -> None:
+            with contextlib.suppress(TenureError):
+                async with registry.locked(sandbox_id), slots:
+                    if (entry := registry.entries.get(sandbox_id)) is not None:
+                        left.add(sandbox_id)
+                        await registry.end_turns(entry)
+                        if stop:
+                            await self._stopper.stop(entry, lambda _: True)
+                        elif registry.owns(entry):
+                            registry.forget(entry)
+                            await registry.keeper.release(sandbox_id)
+                    left.discard(sandbox_id)
+
+        await asyncio.gather(*(registry.spawn(let_go(key)) for key in registry.entries))
+        while registry.tasks:  # acquires that are rolling back, and the reaper's stops
+            await asyncio.wait(tuple(registry.tasks))
+        await asyncio.gather(*(registry.spawn(let_go(key)) for key in registry.entries))

@@ -1,0 +1,169 @@
+"""The background work of a pool: reconciling with the backend, and stopping idle sandboxes.
+
+The two run on separate timers, and the keeper renews on a third, so a slow stop delays no adoption
+and switching reaping off lapses no lease.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import Callable, Iterable, Sequence
+
+from tenure import Item, TenureError, aio, now_ns
+from tenure.sandbox.backend import Backend, Health, Instance
+from tenure.sandbox.config import Config
+from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
+from tenure.sandbox.stopper import Stopper
+
+STOPS_MAX = 8  # at a time
+_BATCH_COUNT = 1000  # keys in one call
+_TICK_MS_MIN = 10
+_log = logging.getLogger("tenure.sandbox")
+
+
+class Reaper:
+    """Each pass may also be called directly, beside the timers."""
+
+    def __init__(
+        self,
+        client: aio.Client,
+        registry: Registry,
+        stopper: Stopper,
+        backend: Backend,
+        config: Config,
+    ) -> None:
+        self._client = client
+        self._registry = registry
+        self._keeper = registry.keeper
+        self._stopper = stopper
+        self._backend = backend
+        self._config = config
+        self._stops = asyncio.Semaphore(STOPS_MAX)
+
+    async def reconcile_forever(self) -> None:
+        while True:
+            next_ns = now_ns() + self._config.reconcile_interval_ms * NS_PER_MS
+            try:
+                next_ns = min(next_ns, await self.reconcile() or next_ns)
+            except Exception as error:
+                _log_failure("reconcile", error)
+            await asyncio.sleep(max(next_ns - now_ns(), _TICK_MS_MIN * NS_PER_MS) / 1e9)
+
+    async def reap_forever(self) -> None:
+        config = self._config
+        timeouts = (config.idle_timeout_ms, config.turn_timeout_ms)
+        tick_ms = min([config.reconcile_interval_ms, *(t // 2 for t in timeouts if t is not None)])
+        while True:
+            await asyncio.sleep(max(tick_ms, _TICK_MS_MIN) / 1000)
+            try:
+                await asyncio.shield(self._registry.spawn(self.reap()))  # no stop is cut short
+            except Exception as error:
+                _log_failure("reap", error)
+
+    async def reconcile(self) -> int | None:
+        """Returns when the first running grace ends, if there is one."""
+        registry = self._registry
+        lost = filter(self._is_lost, registry.entries.values())
+        await asyncio.gather(*map(self._resolve_loss, lost))
+        before = [(entry, entry.used_ns) for entry in registry.entries.values()]
+        listed = await self._backend.list()
+        alive = {one.incarnation for one in listed if one.health is not Health.DEAD}
+        for entry, used_ns in before:
+            is_untouched = registry.is_warm(entry) and entry.used_ns == used_ns
+            if is_untouched and entry.instance.incarnation not in alive:
+                entry.is_garbage = True
+        unknown = [instance for instance in listed if self._is_unknown(instance)]
+        grace_ends_ns: list[int] = []
+        for start in range(0, len(unknown), _BATCH_COUNT):
+            grace_ends_ns += await self._adopt(unknown[start:start + _BATCH_COUNT])
+        return min(grace_ends_ns, default=None)
+
+    async def reap(self) -> None:
+        """Releases abandoned turns first, then stops what is idle, dead or over the capacity."""
+        registry, config = self._registry, self._config
+        for turn in [turn for entry in registry.entries.values() for turn in entry.turns]:
+            if _has_passed(turn.used_ns, config.turn_timeout_ms):
+                _log.warning("releasing a turn on sandbox %s after turn_timeout_ms", turn.id)
+                await turn.release()
+        await self._stop_all(filter(self._is_expired, registry.warm()), self._is_expired)
+        if config.capacity is not None:
+            excess = registry.count_owned() - len(registry.stopping) - config.capacity
+            await self._stop_all(registry.warm()[: max(excess, 0)], registry.is_warm)
+
+    async def _stop_all(self, entries: Iterable[Entry], is_due: Callable[[Entry], bool]) -> None:
+        async def stop(entry: Entry) -> None:
+            async with self._stops:
+                await self._stopper.try_stop(entry, is_due)
+
+        await asyncio.gather(*map(stop, entries))
+
+    def _is_expired(self, entry: Entry) -> bool:
+        is_old = _has_passed(entry.used_ns, self._config.idle_timeout_ms)
+        return self._registry.is_warm(entry) and (is_old or entry.is_garbage)
+
+    def _is_lost(self, entry: Entry) -> bool:
+        return not self._registry.owns(entry) or bool(entry.turns and not entry.is_verified)
+
+    def _is_unknown(self, instance: Instance) -> bool:
+        return instance.id not in self._registry.entries and not self._registry.is_busy(instance.id)
+
+    async def _adopt(self, instances: Sequence[Instance]) -> list[int]:
+        """Returns when the graces end that are still running. Reads first, so that the sandboxes
+        of live gateways cost no write."""
+        leases = await self._client.owners([instance.id for instance in instances])
+        orphans = [
+            instance
+            for instance, lease in zip(instances, leases)
+            if (lease is None or lease.owner == self._client.owner_id)
+            and self._is_unknown(instance)
+        ]
+        if not orphans:
+            return []
+        outcomes = await self._keeper.claim_many(
+            [Item(one.id, identity=bytes.fromhex(one.identity or "") or None) for one in orphans],
+            ttl_ms=self._config.ttl_ms,
+            grace_ms=self._config.grace_ms,
+        )
+        for instance, outcome in zip(orphans, outcomes):
+            if outcome.ok and self._is_unknown(instance):
+                is_garbage = instance.identity is None or instance.health is Health.DEAD
+                self._registry.entries[instance.id] = Entry(instance, is_garbage=is_garbage)
+                _log.info("adopted sandbox %s", instance.id)
+        graces_ms = (one.grace_ms_left for one in outcomes if one.grace_ms_left is not None)
+        return [now_ns() + grace_ms * NS_PER_MS for grace_ms in graces_ms]
+
+    async def _resolve_loss(self, entry: Entry) -> None:
+        """Forgets a warm sandbox whose lease is gone. One that is in use is claimed again, unless
+        another gateway has it: the grace gives us the time."""
+        registry, sandbox_id = self._registry, entry.instance.id
+        if registry.is_busy(sandbox_id) or not registry.is_current(entry):
+            return
+        if not self._is_lost(entry):
+            return
+        async with registry.locked(sandbox_id):
+            entry.is_verified = False
+            with contextlib.suppress(TenureError):  # the next pass tries again, or the TTL ends it
+                if entry.turns:
+                    await self._reclaim(entry)
+                else:
+                    registry.forget(entry)
+                    await self._keeper.release(sandbox_id)
+
+    async def _reclaim(self, entry: Entry) -> None:
+        instance = entry.instance
+        identity = bytes.fromhex(instance.identity or "")
+        if await self._keeper.claim(instance.id, ttl_ms=self._config.ttl_ms, identity=identity):
+            recorded = await self._stopper.recorded(instance.id)
+            found = await self._backend.find(instance.id)
+            is_same = found is not None and found.incarnation == instance.incarnation
+            entry.is_verified = is_same and instance.incarnation not in recorded
+
+
+def _has_passed(since_ns: int, timeout_ms: int | None) -> bool:
+    return timeout_ms is not None and now_ns() - since_ns >= timeout_ms * NS_PER_MS
+
+
+def _log_failure(what: str, error: Exception) -> None:
+    _log.warning("cannot %s: %s", what, error, exc_info=not isinstance(error, TenureError))

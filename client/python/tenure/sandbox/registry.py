@@ -1,0 +1,162 @@
+"""What one gateway knows about its sandboxes and the turns on them. No I/O but closing handles.
+
+An entry is *active* while it has turns and *warm* otherwise. It is one record, so it cannot be
+both. A verdict about a sandbox names its entry, and says nothing about a newer one of the same id.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any, AsyncIterator, Coroutine, TypeVar
+
+from tenure import aio, now_ns
+from tenure.sandbox.backend import Instance
+
+NS_PER_MS = 1_000_000
+_T = TypeVar("_T")
+_log = logging.getLogger("tenure.sandbox")
+
+
+@dataclass(eq=False)
+class Entry:
+    """One incarnation that this gateway answers for.
+
+    Attributes:
+        is_verified: it was found fit for use, and the lease has been ours ever since.
+        is_garbage: it will not be used again, so it need not wait for the idle timeout.
+    """
+
+    instance: Instance
+    is_verified: bool = False
+    is_garbage: bool = False
+    used_ns: int = field(default_factory=now_ns)
+    turns: list[AsyncSandbox] = field(default_factory=list)
+
+
+class Registry:
+    """The entries by id, the ids that are being worked on, and the pool's tasks."""
+
+    def __init__(self, keeper: aio.Keeper) -> None:
+        self.keeper = keeper
+        self.entries: dict[str, Entry] = {}
+        self.stopping: set[str] = set()
+        self.tasks: set[asyncio.Task[Any]] = set()
+        self._lockers: Counter[str] = Counter()
+        self._locks: dict[str, asyncio.Lock] = {}
+
+    @contextlib.asynccontextmanager
+    async def locked(self, sandbox_id: str) -> AsyncIterator[None]:
+        """Serializes the acquires of one id. Waiting counts as use, so the reaper keeps away."""
+        self._lockers[sandbox_id] += 1
+        try:
+            async with self._locks.setdefault(sandbox_id, asyncio.Lock()):
+                yield
+        finally:
+            self._lockers[sandbox_id] -= 1
+            if not self._lockers[sandbox_id]:
+                del self._lockers[sandbox_id], self._locks[sandbox_id]
+
+    def is_busy(self, sandbox_id: str) -> bool:
+        return sandbox_id in self._lockers or sandbox_id in self.stopping
+
+    def is_current(self, entry: Entry) -> bool:
+        return self.entries.get(entry.instance.id) is entry
+
+    def owns(self, entry: Entry) -> bool:
+        return self.is_current(entry) and self.keeper.holds(entry.instance.id)
+
+    def is_warm(self, entry: Entry) -> bool:
+        return self.owns(entry) and not entry.turns and entry.instance.id not in self._lockers
+
+    def warm(self) -> list[Entry]:
+        """The least recently used first."""
+        entries = (one for one in self.entries.values() if one.instance.id not in self.stopping)
+        return sorted(filter(self.is_warm, entries), key=lambda entry: entry.used_ns)
+
+    def count_owned(self) -> int:
+        """A sandbox that is being stopped still takes its place."""
+        return sum(key in self.stopping or self.keeper.holds(key) for key in self.entries)
+
+    def forget(self, entry: Entry) -> None:
+        if self.is_current(entry):
+            del self.entries[entry.instance.id]
+
+    async def end_turns(self, entry: Entry) -> None:
+        await asyncio.gather(*(turn.release() for turn in tuple(entry.turns)))
+
+    def spawn(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+        """A task that outlives a cancelled caller, and that shutdown waits for."""
+        task = asyncio.create_task(work)
+        self.tasks.add(task)
+        task.add_done_callback(self._on_task_done)
+        return task
+
+    def _on_task_done(self, task: asyncio.Task[Any]) -> None:
+        self.tasks.discard(task)
+        if not task.cancelled() and task.exception() is not None:  # its caller may be gone
+            _log.debug("a task of the pool failed: %r", task.exception())
+
+
+class AsyncSandbox:
+    """One turn on a sandbox, from ``acquire`` to ``release``.
+
+    Attributes:
+        instance: the incarnation that was validated for this turn.
+        token: a fencing token, larger than that of every earlier turn on this id.
+        handle: what the pool's ``connect`` yielded for this turn; None without one.
+    """
+
+    def __init__(
+        self,
+        registry: Registry,
+        entry: Entry,
+        token: int,
+        handle: Any,
+        closer: contextlib.AsyncExitStack,
+    ) -> None:
+        """For the pool."""
+        self.instance = entry.instance
+        self.token = token
+        self.handle = handle
+        self.used_ns = now_ns()
+        self._registry = registry
+        self._entry = entry
+        self._closer = closer
+        self._closing: asyncio.Task[None] | None = None
+        entry.turns.append(self)
+
+    @property
+    def id(self) -> str:
+        return self.instance.id
+
+    @property
+    def url(self) -> str | None:
+        return self.instance.url
+
+    def holds(self) -> bool:
+        """Is the turn running, and the lease this gateway's? Answered without I/O."""
+        entry = self._entry
+        return self._closing is None and entry.is_verified and self._registry.owns(entry)
+
+    def touch(self) -> None:
+        """Restarts ``Config.turn_timeout_ms``."""
+        self.used_ns = now_ns()
+
+    async def release(self) -> None:
+        """Closes the handle and leaves the sandbox warm. Needs no node, and may be repeated."""
+        if self._closing is None:
+            self._closing = self._registry.spawn(self._close())
+        await asyncio.shield(self._closing)
+
+    async def _close(self) -> None:
+        try:
+            await self._closer.aclose()
+        except Exception:
+            _log.exception("cannot close the handle of sandbox %s", self.id)
+        finally:
+            self._entry.turns.remove(self)
+            self._entry.used_ns = now_ns()

@@ -1,0 +1,89 @@
+"""The only place that stops a sandbox. Three steps come before the backend is called:
+
+1. A local reservation keeps out this gateway's acquires, which the cluster cannot tell from its
+   reaper: both are one owner.
+2. The teardown marker keeps out the other gateways, and is refreshed until the stop has ended.
+3. A *stop record* names the incarnation. A marker ends when its gateway dies, stalls or gives up,
+   but the engine may carry out the stop later. The record outlives it, and the next owner of the
+   lease replaces a recorded incarnation instead of using it. The marker is checked after the record
+   is written, so either the next owner sees the record or the stop is never sent.
+
+A record is a marker on the key ``stopping/ID/INCARNATION``, so that it survives a restore.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from typing import Callable
+
+from tenure import TenureError, aio
+from tenure.sandbox.backend import Backend, Instance
+from tenure.sandbox.config import DAY_MS
+from tenure.sandbox.registry import Entry, Registry
+
+_RECORD_OWNER = "tenure.sandbox"  # shared, so that any gateway that finishes a stop can release it
+_log = logging.getLogger("tenure.sandbox")
+
+
+class Stopper:
+    """Stops sandboxes, and knows which ones any gateway has begun to stop."""
+
+    def __init__(
+        self, client: aio.Client, registry: Registry, backend: Backend, ttl_ms: int
+    ) -> None:
+        self._client = client
+        self._registry = registry
+        self._backend = backend
+        self._ttl_ms = ttl_ms
+
+    async def stop(self, entry: Entry, is_due: Callable[[Entry], bool]) -> bool:
+        """Stops the entry's incarnation if ``is_due`` says so at the moment of the reservation.
+
+        False: it is not due, not ours or being stopped already. After an error the sandbox is an
+        orphan, which a later reconciliation adopts.
+        """
+        registry, sandbox_id = self._registry, entry.instance.id
+        reservation = await registry.keeper.reserve(
+            sandbox_id, lambda: registry.owns(entry) and is_due(entry)
+        )
+        if reservation is None:
+            return False
+        async with reservation:
+            registry.stopping.add(sandbox_id)
+            try:
+                async with await reservation.promote(ttl_ms=self._ttl_ms) as teardown:
+                    return teardown.ok and await self._stop_under(teardown, entry)
+            finally:
+                registry.forget(entry)
+                registry.stopping.discard(sandbox_id)
+
+    async def try_stop(self, entry: Entry, is_due: Callable[[Entry], bool]) -> bool:
+        """Like ``stop``, but logs an error in place of raising it."""
+        try:
+            return await self.stop(entry, is_due)
+        except TenureError as error:
+            _log.warning("sandbox %s is left for adoption: %s", entry.instance.id, error)
+            return False
+
+    async def recorded(self, sandbox_id: str) -> set[str]:
+        """The incarnations that must not be used. Call it with the lease and before ``find``: a
+        record is released as soon as its incarnation is gone."""
+        page = await self._client.list(prefix=f"stopping/{sandbox_id}/")
+        return {lease.key.rpartition("/")[2] for lease in page.leases}
+
+    async def _stop_under(self, teardown: aio.Teardown, entry: Entry) -> bool:
+        await self._registry.end_turns(entry)
+        key = _record_key(entry.instance)
+        record = await self._client.claim(key, ttl_ms=DAY_MS, destroy=True, owner=_RECORD_OWNER)
+        if not (record.ok and teardown.holds()):
+            return False
+        await self._backend.stop(entry.instance)
+        _log.info("stopped sandbox %s", entry.instance.id)
+        with contextlib.suppress(TenureError):  # a leftover record is harmless, and expires
+            await self._client.release(key, owner=_RECORD_OWNER)
+        return True
+
+
+def _record_key(instance: Instance) -> str:
+    return f"stopping/{instance.id}/{instance.incarnation}"

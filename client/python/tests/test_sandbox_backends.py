@@ -1,0 +1,172 @@
+"""The HTTP backend against a provisioner on loopback, the Docker backend against a scripted
+command, and bad settings. tests/pool runs the Docker backend on a real engine."""
+
+import asyncio
+import contextlib
+import dataclasses
+import http.server
+import json
+import threading
+import urllib.parse
+import uuid
+
+import pytest
+from sandbox_bed import ID, IDENTITY, PAIR, both_faces, warm
+
+from tenure import InvalidError
+from tenure.sandbox import (
+    AsyncPool, BackendError, Config, DockerBackend, Health, HttpBackend, Instance, MemoryBackend,
+    Presence,
+)
+
+PREFIX = "/api/v1/namespaces/blue/sandboxes"
+
+
+class Provisioner(http.server.BaseHTTPRequestHandler):
+    """The protocol of docs/sandbox-pool.md. `server.raw` is sent in place of an answer."""
+
+    def serve(self):
+        server, url = self.server, urllib.parse.urlsplit(self.path)
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        server.authorization = self.headers["Authorization"]
+        sandboxes, key = server.sandboxes, url.path.removeprefix(PREFIX).lstrip("/")
+        if self.command == "PUT":
+            sandboxes.setdefault(key, {"id": key, "incarnation": uuid.uuid4().hex, "url": "u:1",
+                                       "health": "ready", **json.loads(body)})
+        elif key in sandboxes and url.query == f"incarnation={sandboxes[key].get('incarnation')}":
+            del sandboxes[key]
+        found = {"sandbox": sandboxes.get(key)} if key else {"sandboxes": [*sandboxes.values()]}
+        self.wfile.write(server.raw or answer(**found))
+
+    do_GET = do_PUT = do_DELETE = serve
+
+
+def answer(status=200, **fields):
+    body = json.dumps({"version": 1, "namespace": "blue", **fields})
+    return (f"HTTP/1.1 {status} X\r\nTransfer-Encoding: chunked\r\n\r\n"
+            f"{len(body):x}\r\n{body}\r\n0\r\n\r\n").encode()
+
+
+@contextlib.contextmanager
+def provisioner():
+    with http.server.HTTPServer(("127.0.0.1", 0), Provisioner) as server:
+        server.sandboxes, server.raw = {}, None
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield server, HttpBackend(f"http://127.0.0.1:{server.server_port}/api/",
+                                      namespace="blue", headers={"Authorization": "Bearer test"})
+        finally:
+            server.shutdown()
+
+
+@both_faces
+async def test_remote_discovery_carries_the_verified_identity(bed):
+    with provisioner() as (server, backend):
+        created = await warm(bed.pool(backend))
+        second = bed.pool(backend)
+        found = await second.acquire(*PAIR)
+        assert found.instance == created.instance == Instance(
+            "http:blue", ID, server.sandboxes[ID]["incarnation"], IDENTITY, "u:1")
+        assert await second.shutdown() == 0
+        assert not server.sandboxes and server.authorization == "Bearer test"
+
+
+@both_faces
+async def test_a_remote_sandbox_is_validated_before_each_reuse(bed):
+    with provisioner() as (server, backend):
+        pool = bed.pool(backend)
+        old = await pool.acquire(*PAIR)
+        server.sandboxes[ID]["url"] = "u:2"
+        assert (await warm(pool)).handle.url == "u:2" and old.holds()
+        server.sandboxes[ID]["incarnation"] = "recreated"
+        assert (await warm(pool)).instance.incarnation == "recreated"
+        assert old.handle.is_closed and not old.holds()
+        await backend.stop(old.instance)
+        assert ID in server.sandboxes
+
+
+@both_faces
+async def test_an_unverifiable_answer_is_no_discovery(bed):
+    with provisioner() as (server, backend):
+        server.sandboxes[ID] = {"id": ID, "url": "u:1", "health": "ready"}
+        with pytest.raises(BackendError, match="unverifiable.*incarnation"):
+            await bed.pool(backend).acquire(*PAIR)
+        other = await backend.create("other", IDENTITY)
+        assert await backend.list() == [other] and ID in server.sandboxes
+
+
+@both_faces
+async def test_only_the_provisioners_own_answer_means_absent(bed):
+    with provisioner() as (server, backend):
+        pool, instance = bed.pool(backend), await backend.create(ID, IDENTITY)
+        for server.raw in (
+            answer(404, sandbox=None), answer(sandbox=None, namespace="green"),
+            answer(sandbox=None, version=2), answer(), answer(sandbox=None)[:-12], b"nonsense",
+            b"HTTP/1.0 200 OK\r\n\r\n[]", answer(sandbox=7),
+            answer(sandbox={**dataclasses.asdict(instance), "id": "other"}),
+            answer(sandbox={**dataclasses.asdict(instance), "health": "fine"}),
+        ):
+            assert (await pool.locate(instance)).presence is Presence.UNKNOWN, server.raw
+            with pytest.raises(BackendError):
+                await backend.stop(instance)
+        server.raw = answer(sandbox=dataclasses.asdict(instance))
+        with pytest.raises(BackendError, match="still has"):
+            await backend.stop(instance)
+        server.raw = answer(sandbox=None)
+        assert (await pool.locate(instance)).presence is Presence.ABSENT
+
+
+def scripted(state="running", status="Up 1 second", others="exit 0", **options):
+    """A Docker backend whose `ps` shows one container, and whose other commands run `others`."""
+    line = "\t".join(("c0ffee", state, status, ID, IDENTITY, "127.0.0.1:49153->80/tcp"))
+    script = f'case "$*" in ps*=id=*) ;; ps*) echo "{line}";; *) {others};; esac'
+    return DockerBackend("image", docker=["sh", "-c", script, "docker"], ready_path=None, **options)
+
+
+@pytest.mark.parametrize("state, status, port, health", [
+    ("running", "Up 1 second", 80, Health.READY),
+    ("running", "Up 1 second", 81, Health.STARTING),
+    ("running", "Up 1 second (healthy)", None, Health.READY),
+    ("running", "Up 1 second (health: starting)", 80, Health.STARTING),
+    ("running", "Up 1 second (unhealthy)", 80, Health.DEAD),
+    ("created", "Created", 80, Health.STARTING),
+    ("exited", "Exited (0) 1 second ago", 80, Health.DEAD),
+])
+def test_docker_states(state, status, port, health):
+    url = "http://127.0.0.1:49153" if port == 80 else None
+    assert asyncio.run(scripted(state, status, port=port).find(ID)) == Instance(
+        "docker:sandboxes", ID, "c0ffee", IDENTITY, url, health)
+
+
+def test_docker_accepts_losing_a_race_and_reports_other_failures():
+    loser = scripted(others="echo the name is already in use >&2; exit 125")
+    asyncio.run(loser.stop(asyncio.run(loser.create(ID, IDENTITY))))
+    with pytest.raises(BackendError, match="docker run exited with 125: no such image"):
+        asyncio.run(scripted(others="echo no such image >&2; exit 125").create(ID, IDENTITY))
+    with pytest.raises(BackendError, match="cannot run /nonexistent"):
+        asyncio.run(DockerBackend("image", docker=["/nonexistent"]).find(ID))
+
+
+@pytest.mark.parametrize("field, make", [
+    ("ttl_ms", lambda: Config(ttl_ms=9)),
+    ("ttl_ms", lambda: Config(ttl_ms=None)),
+    ("idle_timeout_ms", lambda: Config(idle_timeout_ms=float("inf"))),
+    ("grace_ms", lambda: Config(ttl_ms=1000, grace_ms=999)),
+    ("capacity", lambda: Config(capacity=0)),
+    ("capacity", lambda: Config(capacity=True)),
+    ("deadline_ms", lambda: Config(deadline_ms=60_001)),
+    ("backend", lambda: AsyncPool("image")),
+    ("config", lambda: AsyncPool(MemoryBackend(), {"ttl_ms": 1000})),
+    ("namespace", lambda: AsyncPool(MemoryBackend(), namespace="No Way")),
+    ("image", lambda: DockerBackend("--rm")),
+    ("name", lambda: DockerBackend("image", name="a b")),
+    ("port", lambda: DockerBackend("image", port="80")),
+    ("command", lambda: DockerBackend("image", command="sleep 1")),
+    ("url", lambda: HttpBackend("127.0.0.1:80")),
+    ("url", lambda: HttpBackend("http://127.0.0.1:port")),
+    ("headers", lambda: HttpBackend("http://127.0.0.1", headers={"A": "b\r\nC: d"})),
+])
+def test_a_bad_setting_is_refused_at_construction(field, make):
+    with pytest.raises(InvalidError) as raised:
+        make()
+    assert raised.value.field == field
