@@ -67,6 +67,7 @@ tenure_library(node-config SOURCES
     config/config_scan.c
     config/config_text.c
     config/config_value.c
+    config/help.c
     config/options.c
     LIBS node-tls node-os PkgConfig::LIBCONFIG
 )

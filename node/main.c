@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "node/config/help.h"
 #include "node/config/options.h"
 #include "node/os/descriptors.h"
 #include "node/os/process.h"
@@ -42,7 +43,11 @@ int main(int argc, char **argv)
     }
     switch (mode) {
     case OPTIONS_MODE_HELP:
-        return print(options_help);
+        return print(help_usage);
+    case OPTIONS_MODE_MANUAL:
+        return print(help_manual_page);
+    case OPTIONS_MODE_SAMPLE:
+        return print(help_sample_config);
     case OPTIONS_MODE_VERSION:
         return puts("tenured " TENURE_VERSION) < 0 ? NODE_EXIT_FAILED : NODE_EXIT_STOPPED;
     case OPTIONS_MODE_CHECK:

@@ -5,7 +5,6 @@
  * read further files for @include, and nest as deep as its stack goes. */
 #include "node/config/config.h"
 
-#include <inttypes.h>
 #include <libconfig.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -13,6 +12,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "fsm/base/duration.h"
 #include "fsm/base/units.h"
 #include "fsm/base/violation.h"
 #include "node/config/config_scan.h"
@@ -35,66 +35,84 @@ _Static_assert(CONFIG_ENDPOINT_LEN_MAX == ENDPOINT_TEXT_LEN_MAX, "a name can be 
 
 static const struct spec specs[] = {
     {"data", KIND_PATH, AT(data), 1, CONFIG_PATH_LEN_MAX,
-     "must be a path of 1..1023 bytes without control characters", "the data directory"},
+     "must be a path of 1..1023 bytes without control characters", "DIR",
+     "Directory for the node's identity, log, snapshots and credentials. It belongs to this one "
+     "node: never copy it to start another."},
     {"socket", KIND_PATH, AT(socket), 1, CONFIG_SOCKET_LEN_MAX,
-     "must be a path of 1..107 bytes without control characters",
-     "the unix socket of the local API"},
+     "must be a path of 1..107 bytes without control characters", "PATH",
+     "Unix socket of the local API, at most 107 bytes. Its folder is created if the parent exists, "
+     "and a deleted socket is created again."},
     {"socket_mode", KIND_MODE, AT(socket_mode), 0, 0777,
-     "must be three or four octal digits as text, \"0000\"..\"0777\"",
-     "who may connect to the socket"},
+     "must be three or four octal digits as text, \"0000\"..\"0777\"", "MODE",
+     "Permissions of the socket, in octal. They decide who may connect."},
     {"socket_group", KIND_NAME, AT(socket_group), 0, CONFIG_NAME_LEN_MAX,
-     "must be a group's name or number, at most 64 of [A-Za-z0-9._-]",
-     "group of the socket; empty: the process' own"},
+     "must be a group's name or number, at most 64 of [A-Za-z0-9._-]", "GROUP",
+     "Group of the socket, by name or number. If unset, the group of the process."},
     {"insecure_socket_folder", KIND_SWITCH, AT(insecure_socket_folder), 0, 1,
-     "must be true or false",
-     "allow a folder for the socket in which every user may replace files; a mount point always "
-     "is"},
-    {"listen", KIND_ADDRESS, AT(listen), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE,
-     "where other nodes connect to this one; port 0: any free one; empty: at the port that is "
-     "advertised, on all addresses, or on loopback where that is; without both at " LISTEN_DEFAULT},
+     "must be true or false", NULL,
+     "Allow a socket folder in which any user may replace files. A mount point, such as a "
+     "Kubernetes emptyDir, is always allowed. Both log a warning."},
+    {"listen", KIND_ADDRESS, AT(listen), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE, "IP:PORT",
+     "Where to listen for other nodes, on TCP and UDP; port 0 picks a free one. If unset, the "
+     "advertised port on all addresses (on loopback if that is advertised), or " LISTEN_DEFAULT
+     " if nothing is advertised."},
     {"advertise", KIND_ENDPOINT, AT(advertise), 0, CONFIG_ENDPOINT_LEN_MAX, ENDPOINT_RULE,
-     "where other nodes reach this one; empty: the address listened on"},
+     "HOST:PORT",
+     "Where other nodes reach this one: an IP address or a host name, which is resolved again if "
+     "the node moves. If unset, the listen address."},
     {"join", KIND_ENDPOINTS, AT(join), 0, CONFIG_JOIN_MAX,
-     "must be a join token, or 1..16 places, each NAME:PORT, IPv4:PORT or [IPv6]:PORT",
-     "what `tenure cluster invite` printed, to become a member; or where to look for members, also "
-     "of one's own cluster"},
+     "must be a join token, or 1..16 addresses, each NAME:PORT, IPv4:PORT or [IPv6]:PORT",
+     "TOKEN|HOST:PORT,...",
+     "The join token from `tenure cluster invite`, or up to 16 addresses at which to look for "
+     "members. With host names here, a cluster finds itself again after all its nodes have moved."},
     {"join_file", KIND_PATH, AT(join_file), 0, CONFIG_PATH_LEN_MAX,
-     "must be a path of at most 1023 bytes without control characters",
-     "a file with a join token, which others could read off the command line; empty: none"},
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "Read the join token from this file, which keeps it out of the process list."},
     {"name", KIND_NAME, AT(name), 0, CONFIG_NAME_LEN_MAX, "must be at most 64 of [A-Za-z0-9._-]",
-     "the node's name for people, no other node's; empty: the host's and the port"},
+     "NAME", "Name of this node, unique in the cluster. If unset, the host name and port."},
     {"zone", KIND_NAME, AT(zone), 0, CONFIG_ZONE_LEN_MAX, "must be at most 32 of [A-Za-z0-9._-]",
-     "what fails together with this node, like a rack: voters are spread over zones"},
-    {"no_vote", KIND_SWITCH, AT(no_vote), 0, 1, "must be true or false",
-     "never let this node vote"},
-    {"voters", KIND_COUNT, AT(voters), 1, 5, "must be 1, 3 or 5",
-     "designed number of voters of a cluster that is born here"},
-    {"tls", KIND_SWITCH, AT(tls), 0, 1, "must be true or false",
-     "nodes prove to each other who they are, and encrypt; without, on loopback only"},
-    {"insecure_network", KIND_SWITCH, AT(insecure_network), 0, 1, "must be true or false",
-     "no TLS, and any address all the same: for tests and closed networks"},
-    {"log_level", KIND_WORD, AT(log_level), 0, 3, "must be error, warn, info or debug",
-     "this and what is more urgent is logged"},
+     "ZONE", "Failure domain of this node, such as a rack. Voters are spread across zones."},
+    {"no_vote", KIND_SWITCH, AT(no_vote), 0, 1, "must be true or false", NULL,
+     "Never make this node a voter or a standby."},
+    {"voters", KIND_COUNT, AT(voters), 1, 5, "must be 1, 3 or 5", "N",
+     "Number of voters of a cluster that is bootstrapped on this node: 1, 3 or 5."},
+    {"tls", KIND_SWITCH, AT(tls), 0, 1, "must be true or false", NULL,
+     "Authenticate and encrypt traffic between nodes with mutual TLS. With TLS off, nodes use "
+     "plaintext and only loopback addresses."},
+    {"insecure_network", KIND_SWITCH, AT(insecure_network), 0, 1, "must be true or false", NULL,
+     "Turn TLS off and allow plaintext on any address. Only for tests and trusted networks."},
+    {"log_level", KIND_WORD, AT(log_level), 0, 3, "must be error, warn, info or debug", "LEVEL",
+     "Lowest severity to log: error, warn, info or debug."},
     {"tick", KIND_DURATION, AT(tick_ms), 10, 1000, "must be a duration like 50ms or 1s in 10ms..1s",
-     "how often a leader tells its followers"},
+     "DURATION", "Interval between the leader's heartbeats, 10ms to 1s."},
     {"election", KIND_DURATION, AT(election_ms), 100, 10000,
-     "must be a duration like 500ms or 2s in 100ms..10s",
-     "how long a follower waits for a silent leader; at least four ticks"},
+     "must be a duration like 500ms or 2s in 100ms..10s", "DURATION",
+     "Election timeout: how long a follower waits for a silent leader. 100ms to 10s, and at least "
+     "four ticks."},
     {"snapshot_entries", KIND_COUNT, AT(snapshot_entries), 0, 100000000,
-     "must be an integer in 0..100000000", "a snapshot each so many entries; 0: the default"},
+     "must be an integer in 0..100000000", "N",
+     "Compact the log into a snapshot after this many entries; 0 selects the built-in threshold."},
     {"snapshot_bytes", KIND_SIZE, AT(snapshot_bytes), 0, 64 * 1024 * MIB,
-     "must be a size like 512KiB, 64MiB or 1GiB in 0B..64GiB",
-     "or each so many bytes of log, whichever is first; 0B: the default"},
+     "must be a size like 512KiB, 64MiB or 1GiB in 0B..64GiB", "SIZE",
+     "Also take a snapshot after this much log; 0B selects the built-in threshold."},
     {"reserve", KIND_SIZE, AT(reserve_bytes), MIB, 16 * 1024 * MIB,
-     "must be a size like 512KiB, 64MiB or 1GiB in 1MiB..16GiB",
-     "disk space kept back, to be able to stop in order on a full disk"},
+     "must be a size like 512KiB, 64MiB or 1GiB in 1MiB..16GiB", "SIZE",
+     "Disk space set aside so that the node can shut down gracefully on a full disk, 1MiB to "
+     "16GiB."},
     {"connections_max", KIND_COUNT, AT(connections_max), 0, 16384, "must be an integer in 0..16384",
-     "connections of the local API; 0: as many as the limit of open files allows"},
+     "N",
+     "Maximum number of client connections, up to 16384; 0 allows as many as the limit of open "
+     "files does."},
 };
 
 #define SPEC_COUNT (sizeof specs / sizeof specs[0])
 
+struct unknown_option {
+    char text[96];
+};
+
 static bool is_negated(const char *option);
+static struct unknown_option unknown_option(const char *typed, char separator);
 static const struct spec *find_spec(const char *name, char separator);
 static enum status parse_text(struct config *config, const char *name, const char *text,
                               struct config_error *out_error);
@@ -213,7 +231,7 @@ enum status node_config_option(struct config *config, const char *option, const 
     bool off = is_negated(option);
     const struct spec *spec = find_spec(off ? option + NO_LEN : option, '-');
     if (spec == NULL) {
-        say(out_error, where, 0, "unknown option");
+        say(out_error, where, 0, unknown_option(option, '-').text);
         return STATUS_INVALID;
     }
     if (value == NULL && spec->kind != KIND_SWITCH) {
@@ -266,8 +284,9 @@ enum status node_config_validate(struct config *config, struct config_error *out
 {
     if (config->election_ms < 4 * config->tick_ms) {
         char text[CONFIG_ERROR_LEN];
-        (void)snprintf(text, sizeof text, "%" PRIu64 "ms: must be at least four ticks (4 x %" PRIu64
-                       "ms)", config->election_ms, config->tick_ms);
+        (void)snprintf(text, sizeof text, "%s: must be at least four ticks (4 x %s)",
+                       duration_exact(config->election_ms).text,
+                       duration_exact(config->tick_ms).text);
         say(out_error, "election", 0, text);
         return STATUS_INVALID;
     }
@@ -286,26 +305,9 @@ enum status node_config_validate(struct config *config, struct config_error *out
     return st;
 }
 
-void node_config_help(struct buf *out)
+const struct spec *config_spec(size_t idx)
 {
-    struct config defaults;
-    node_config_init(&defaults);
-    for (size_t i = 0; i < SPEC_COUNT; i++) {
-        const struct spec *spec = &specs[i];
-        bool on =
-            spec->kind == KIND_SWITCH && *((const bool *)(const void *)&defaults + spec->offset);
-        config_append(out, on ? "  --" NO : "  --");
-        for (const char *at = spec->name; *at != '\0'; at++) {
-            buf_append_u8(out, (uint8_t)(*at == '_' ? '-' : *at));
-        }
-        config_append(out, spec->kind == KIND_SWITCH ? "\n      " : " VALUE\n      ");
-        config_append(out, spec->help);
-        config_append(out, "\n      ");
-        config_append(out, spec->rule);
-        config_append(out, "; default ");
-        config_value_print(&defaults, spec, out);
-        config_append(out, "\n");
-    }
+    return idx < SPEC_COUNT ? &specs[idx] : NULL;
 }
 
 void node_config_print(const struct config *config, struct buf *out)
@@ -338,6 +340,35 @@ static const struct spec *find_spec(const char *name, char separator)
     return NULL;
 }
 
+/* The error for a name that is not an option, with the closest one if that is close enough.
+ * `separator` is that of find_spec(); the command line has more options than the file. */
+static struct unknown_option unknown_option(const char *typed, char separator)
+{
+    static const char *const line_only[] = {"config", "check-config", "help",    "version",
+                                            "no-tls", "inspect",      "recover", "restore"};
+    bool line = separator == '-';
+    size_t count = SPEC_COUNT + (line ? sizeof line_only / sizeof line_only[0] : 0);
+    const char *closest = NULL;
+    size_t distance_min = strlen(typed) <= 4 ? 2 : 3;
+    for (size_t i = 0; i < count; i++) {
+        const char *name = i < SPEC_COUNT ? specs[i].name : line_only[i - SPEC_COUNT];
+        size_t distance = config_text_distance(typed, name);
+        if (distance < distance_min) {
+            distance_min = distance;
+            closest = name;
+        }
+    }
+    struct unknown_option out = {"unknown option; `tenured --help` lists them"};
+    if (closest != NULL) {
+        (void)snprintf(out.text, sizeof out.text, "unknown option; did you mean %s%s?",
+                       line ? "--" : "", closest);
+    }
+    for (char *at = strchr(out.text, '_'); at != NULL; at = strchr(at + 1, '_')) {
+        *at = separator;
+    }
+    return out;
+}
+
 static enum status read_settings(struct config *config, const char *name, const config_t *parsed,
                                  struct config_error *out_error)
 {
@@ -353,7 +384,7 @@ static enum status read_settings(struct config *config, const char *name, const 
         struct violation violation;
         struct value value = value_of(setting, &scratch);
         if (spec == NULL) {
-            (void)snprintf(text, sizeof text, "%.64s: unknown option", field);
+            (void)snprintf(text, sizeof text, "%.64s: %s", field, unknown_option(field, '_').text);
             st = STATUS_INVALID;
         } else if (config_value_set(config, spec, &value, &violation) != STATUS_OK) {
             (void)snprintf(text, sizeof text, "%s: %s: %s", spec->name, violation.value,

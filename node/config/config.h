@@ -6,7 +6,7 @@
  * refused with one line that says where, which field, which value and which rule: nothing is
  * guessed, cut or rounded.
  *
- * Durations are whole numbers with a unit (`500ms`, `30s`, `5m`, `1h`), sizes likewise (`64MiB`,
+ * Durations are those of duration.h (`500ms`, `1.5s`), sizes whole numbers with a unit (`64MiB`,
  * `512KiB`, `1GiB`), both as text; counts are plain integers. */
 #ifndef NODE_CONFIG_CONFIG_H_
 #define NODE_CONFIG_CONFIG_H_
@@ -89,9 +89,6 @@ bool node_config_needs_proxy(const struct config *config);
 
 /* Whether links speak TLS: an insecure network is one without. */
 bool node_config_sealed(const struct config *config);
-
-/* One block of text per option: name, default, meaning. For --help. */
-void node_config_help(struct buf *out);
 
 /* Every option with the value it has, one a line, as a file would say it; but of a join token,
  * which is a secret, only the beginning. */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "fsm/base/duration.h"
 #include "fsm/base/units.h"
 #include "node/config/config_text.h"
 #include "node/os/endpoint.h"
@@ -32,6 +33,7 @@ static bool set_token(struct config *config, struct slice text);
 static bool set_endpoints(struct config *config, struct slice text);
 static bool parse_number(struct slice text, uint64_t *out_number);
 static bool parse_quantity(struct slice text, const struct unit *units, uint64_t *out_number);
+static bool parse_duration(struct slice text, uint64_t *out_ms);
 static bool parse_mode(struct slice text, uint32_t *out_mode);
 static bool is_name(struct slice text);
 static bool is_path(struct slice text);
@@ -173,10 +175,10 @@ static bool set_number(void *field, const struct spec *spec, const struct value 
 {
     uint64_t number = 0;
     bool known = false;
-    if (spec->kind != KIND_COUNT) {
-        known = value->kind == VALUE_KIND_TEXT &&
-                parse_quantity(value->text,
-                               spec->kind == KIND_SIZE ? size_units : duration_units, &number);
+    if (spec->kind == KIND_DURATION) {
+        known = value->kind == VALUE_KIND_TEXT && parse_duration(value->text, &number);
+    } else if (spec->kind == KIND_SIZE) {
+        known = value->kind == VALUE_KIND_TEXT && parse_quantity(value->text, size_units, &number);
     } else if (value->kind == VALUE_KIND_INTEGER) {
         known = value->number >= 0;
         number = (uint64_t)value->number;
@@ -268,6 +270,16 @@ static bool parse_quantity(struct slice text, const struct unit *units, uint64_t
         }
     }
     return false;
+}
+
+static bool parse_duration(struct slice text, uint64_t *out_ms)
+{
+    struct duration_text copy = {{0}};
+    if (text.len == 0 || text.len >= sizeof copy.text) {
+        return false;
+    }
+    memcpy(copy.text, text.base, text.len);
+    return duration_parse(copy.text, out_ms);
 }
 
 static bool parse_mode(struct slice text, uint32_t *out_mode)

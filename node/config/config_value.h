@@ -1,5 +1,5 @@
 /* An option of the configuration and its value: judged and taken over into `struct config`, and
- * printed from there. Pure. For config.c, which has the table of all options. */
+ * printed from there. Pure. For config.c, which has the table of options, and help.c. */
 #ifndef NODE_CONFIG_CONFIG_VALUE_H_
 #define NODE_CONFIG_CONFIG_VALUE_H_
 
@@ -29,8 +29,12 @@ struct spec {
     uint64_t min; /* numbers: smallest value; texts: smallest length */
     uint64_t max; /* numbers: largest value; texts: largest length */
     const char *rule;
-    const char *help;
+    const char *placeholder; /* for the value in --help; NULL for a switch */
+    const char *help;        /* whole sentences, without the default; a switch describes "on" */
 };
+
+/* The rows of the table in config.c; NULL after the last. */
+const struct spec *config_spec(size_t idx);
 
 /* A value before it is judged; from the command line always text. */
 enum value_kind {

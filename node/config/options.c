@@ -95,30 +95,6 @@ static enum status read_line(int argc, char **argv, struct config *out_config,
     return STATUS_OK;
 }
 
-void options_help(struct buf *out)
-{
-    static const char head[] =
-        "Usage: tenured [--config FILE] [OPTION VALUE]...\n"
-        "\n"
-        "Runs one node of a Tenure cluster. A configuration file has the same options, with\n"
-        "underscores: `socket_mode = \"0660\"`. The command line goes over the file.\n"
-        "\n"
-        "  --config FILE\n      read this configuration file\n"
-        "  --check-config\n      refuse what a start would, else print the configuration; and end\n"
-        "  --help, --version\n      print, and end\n"
-        "\n"
-        "Or does one of these, while no node runs on the files, and ends; each with --json:\n"
-        "  --inspect PATH\n      say what a data directory or a snapshot file holds\n"
-        "  --recover DIR --dry-run | --yes-i-know [--token-floor N]\n"
-        "      go on as a cluster of one with what is in DIR, after the loss of a quorum\n"
-        "  --restore FILE [--data DIR] [--token-floor N]\n"
-        "      begin a new cluster with a snapshot\n"
-        "\n"
-        "The options of a node:\n";
-    buf_append(out, head, sizeof head - 1);
-    node_config_help(out);
-}
-
 enum status options_group(const struct config *config, int64_t *out_gid,
                           struct config_error *out_error)
 {
@@ -168,7 +144,7 @@ static bool find_group(const char *name, int64_t *out_gid)
 static enum status cut(int argc, char **argv, int *at, struct option *out_option,
                        struct config_error *out_error)
 {
-    const char *word = argv[*at];
+    const char *word = strcmp(argv[*at], "-h") == 0 ? "--help" : argv[*at];
     if (strncmp(word, "--", 2) != 0 || word[2] == '\0') {
         return refuse(out_error, word, "is no option; options begin with two hyphens");
     }
@@ -179,8 +155,7 @@ static enum status cut(int argc, char **argv, int *at, struct option *out_option
     *out_option = (struct option){0};
     memcpy(out_option->name, word + 2, len);
     (*at)++;
-    bool bare = strcmp(out_option->name, "check-config") == 0 ||
-                strcmp(out_option->name, "help") == 0 ||
+    bool bare = strcmp(out_option->name, "check-config") == 0 || strcmp(word, "--help") == 0 ||
                 strcmp(out_option->name, "version") == 0 ||
                 node_config_option_is_switch(out_option->name);
     if (bare) {
@@ -198,8 +173,17 @@ static enum status take_modes(const struct option *option, enum options_mode *mo
                               const char **file, struct config_error *out_error)
 {
     if (strcmp(option->name, "help") == 0) {
-        *mode = OPTIONS_MODE_HELP;
-    } else if (strcmp(option->name, "version") == 0 && *mode != OPTIONS_MODE_HELP) {
+        if (option->value == NULL) {
+            *mode = OPTIONS_MODE_HELP;
+        } else if (strcmp(option->value, "man") == 0) {
+            *mode = OPTIONS_MODE_MANUAL;
+        } else if (strcmp(option->value, "config") == 0) {
+            *mode = OPTIONS_MODE_SAMPLE;
+        } else {
+            return refuse(out_error, "--help", "takes no value, or =config or =man");
+        }
+    } else if (strcmp(option->name, "version") == 0 &&
+               (*mode == OPTIONS_MODE_RUN || *mode == OPTIONS_MODE_CHECK)) {
         *mode = OPTIONS_MODE_VERSION;
     } else if (strcmp(option->name, "check-config") == 0 && *mode == OPTIONS_MODE_RUN) {
         *mode = OPTIONS_MODE_CHECK;

@@ -10,7 +10,9 @@
 enum options_mode {
     OPTIONS_MODE_RUN,
     OPTIONS_MODE_CHECK,   /* --check-config: validate, print, end */
-    OPTIONS_MODE_HELP,    /* --help */
+    OPTIONS_MODE_HELP,    /* -h, --help */
+    OPTIONS_MODE_MANUAL,  /* --help=man */
+    OPTIONS_MODE_SAMPLE,  /* --help=config */
     OPTIONS_MODE_VERSION, /* --version */
 };
 
@@ -18,9 +20,6 @@ enum options_mode {
  * configuration file, nothing else. */
 NODISCARD enum status options_read(int argc, char **argv, struct config *out_config,
                                    enum options_mode *out_mode, struct config_error *out_error);
-
-/* The text of --help. */
-void options_help(struct buf *out);
 
 /* The group that `socket_group` names, -1 for none; STATUS_INVALID where there is no such group. */
 NODISCARD enum status options_group(const struct config *config, int64_t *out_gid,

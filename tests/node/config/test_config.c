@@ -13,6 +13,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "node/config/help.h"
 #include "node/config/options.h"
 #include "node/os/endpoint.h"
 
@@ -133,15 +134,21 @@ static void test_config__a_zone_is_a_short_name(void **state)
 static void test_config__durations_at_both_sides_of_their_edges(void **state)
 {
     (void)state;
+    struct config config;
+    assert_int_equal(parse("tick = \"0.25s\"; election = \"1s500ms\"", &config), STATUS_OK);
+    assert_int_equal(config.tick_ms, 250);
+    assert_int_equal(config.election_ms, 1500);
+    refuses("tick = \"1s\"; election = \"1.5s\"",
+            "election: 1.5s: must be at least four ticks (4 x 1s)");
     accepts("tick = \"10ms\"");
     accepts("tick = \"1s\"; election = \"4s\"");
     refuses("tick = \"9ms\"", "t.conf:1: tick: \"9ms\": " TICK_RULE);
     refuses("tick = \"1001ms\"", "t.conf:1: tick: \"1001ms\": " TICK_RULE);
     refuses("\n\ntick = \"5m\"", "t.conf:3: tick: \"5m\": " TICK_RULE);
     static const char *const wrong[] = {
-        "5 sec", "50", "50 ms", "50MS", "50Ms", "50msec", "ms", "", "-50ms", "+50ms", "050ms",
-        "0x32ms", "5e1ms", "50.0ms", "50ms ", " 50ms", "1s50ms", "99999999999999999999ms",
-        "999999999999999999h", "inf", "nan", "50us",
+        "5 sec", "50", "50 ms", "50MS", "50Ms", "50msec", "ms", "", "-50ms", "+50ms", "50.5ms",
+        "0x32ms", "5e1ms", ".5s", "50ms1s", "50ms ", " 50ms", "1s50ms",
+        "99999999999999999999ms", "999999999999999999h", "inf", "nan", "50us",
     };
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         char text[128];
@@ -279,10 +286,11 @@ static void test_config__join_is_a_text_or_a_list(void **state)
 static void test_config__i11_what_is_no_option_is_refused_with_its_line(void **state)
 {
     (void)state;
-    refuses("\nsockett = \"/s\"", "t.conf:2: sockett: unknown option");
-    refuses("socket-mode = \"0600\"", "t.conf:1: socket-mode: unknown option");
-    refuses("Socket = \"/s\"", "t.conf:1: Socket: unknown option");
-    refuses("node = { data = \"/d\" }", "t.conf:1: node: unknown option");
+    refuses("\nsockett = \"/s\"", "t.conf:2: sockett: unknown option; did you mean socket?");
+    refuses("socket-mode = \"0600\"",
+            "t.conf:1: socket-mode: unknown option; did you mean socket_mode?");
+    refuses("Socket = \"/s\"", "t.conf:1: Socket: unknown option; did you mean socket?");
+    refuses("node = { data = \"/d\" }", "t.conf:1: node: unknown option; `tenured --help` lists them");
     refuses_at("data = { a = 1 }", "t.conf:1: data: a group: ");
     refuses("tick = \"20ms\"\n\ntick = \"30ms\"", "t.conf:3: duplicate setting name");
     refuses_at("tick = ", "t.conf:1: ");
@@ -613,11 +621,15 @@ static void test_options__i11_odd_lines_are_refused(void **state)
         const char *words[5];
         const char *line;
     } rows[] = {
-        {{"--tock", "5ms"}, "--tock: unknown option"},
-        {{"--tic", "50ms"}, "--tic: unknown option"},
-        {{"--socket_mode", "0600"}, "--socket_mode: unknown option"},
+        {{"--tock", "5ms"}, "--tock: unknown option; did you mean --tick?"},
+        {{"--hlep"}, "--hlep: unknown option; did you mean --help?"},
+        {{"--notls"}, "--notls: unknown option; did you mean --no-tls?"},
+        {{"--peers", "a:1"}, "--peers: unknown option; `tenured --help` lists them"},
+        {{"--help=me"}, "--help: takes no value, or =config or =man"},
+        {{"--tic", "50ms"}, "--tic: unknown option; did you mean --tick?"},
+        {{"--socket_mode", "0600"}, "--socket_mode: unknown option; did you mean --socket-mode?"},
         {{"tick"}, "tick: is no option; options begin with two hyphens"},
-        {{"-h"}, "-h: is no option; options begin with two hyphens"},
+        {{"-x"}, "-x: is no option; options begin with two hyphens"},
         {{"--"}, "--: is no option; options begin with two hyphens"},
         {{"--tick", "5 sec"}, "--tick: 5 sec: " TICK_RULE},
         {{"--tick", "5m"}, "--tick: 5m: " TICK_RULE},
@@ -684,6 +696,9 @@ static void test_options__help_and_version_need_nothing_else(void **state)
     char *version[] = {"tenured", "--version", NULL};
     assert_int_equal(options_read(2, help, &config, &mode, &error), STATUS_OK);
     assert_int_equal(mode, OPTIONS_MODE_HELP);
+    assert_int_equal(options_read(2, (char *[]){"tenured", "-h"}, &config, &mode, &error),
+                     STATUS_OK);
+    assert_int_equal(mode, OPTIONS_MODE_HELP);
     assert_int_equal(options_read(2, version, &config, &mode, &error), STATUS_OK);
     assert_int_equal(mode, OPTIONS_MODE_VERSION);
     assert_int_equal(options_read(1, help, &config, &mode, &error), STATUS_OK);
@@ -691,11 +706,35 @@ static void test_options__help_and_version_need_nothing_else(void **state)
 
     struct buf out;
     buf_init(&out, 65536);
-    options_help(&out);
+    help_usage(&out);
     buf_append_u8(&out, 0);
-    assert_non_null(strstr((const char *)out.base, "--snapshot-entries VALUE"));
-    assert_non_null(strstr((const char *)out.base, "default \"/run/tenure/api.sock\""));
+    assert_non_null(strstr((const char *)out.base, "--snapshot-entries N"));
+    assert_non_null(strstr((const char *)out.base, " /run/tenure/api.sock\n"));
+    assert_non_null(strstr((const char *)out.base, "--tls, --no-tls\n"));
     buf_deinit(&out);
+}
+
+static void expect_generated(const char *path, void (*generate)(struct buf *out), const char *how)
+{
+    static char shipped[65536];
+    FILE *file = fopen(path, "re");
+    assert_non_null(file);
+    size_t len = fread(shipped, 1, sizeof shipped, file);
+    (void)fclose(file);
+    struct buf out;
+    buf_init(&out, sizeof shipped);
+    generate(&out);
+    if (!slice_equal(buf_slice(&out), slice_from(shipped, len))) {
+        fail_msg("out of date; run: tenured %s > %s", how, path);
+    }
+    buf_deinit(&out);
+}
+
+static void test_options__the_manual_page_and_the_sample_are_the_generated_ones(void **state)
+{
+    (void)state;
+    expect_generated(TENURE_SOURCE_DIR "/client/man/tenured.8", help_manual_page, "--help=man");
+    expect_generated(SAMPLE, help_sample_config, "--help=config");
 }
 
 static void test_options__a_group_is_a_name_or_a_number(void **state)
@@ -746,6 +785,7 @@ int main(void)
         cmocka_unit_test(test_options__i11_a_huge_file_is_not_read),
         cmocka_unit_test(test_options__a_pipe_does_not_hang),
         cmocka_unit_test(test_options__help_and_version_need_nothing_else),
+        cmocka_unit_test(test_options__the_manual_page_and_the_sample_are_the_generated_ones),
         cmocka_unit_test(test_options__a_group_is_a_name_or_a_number),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
