@@ -85,7 +85,7 @@ const char *invariants_check_step(const struct fsm *before, const struct fsm *af
         return "the format went back";
     }
     if (before->born && !after->born) {
-        return "a birth was undone";
+        return "the bootstrap was undone";
     }
     if (after->table.forgotten.until_ms < before->table.forgotten.until_ms ||
         after->table.forgotten.token < before->table.forgotten.token ||
@@ -130,7 +130,7 @@ static const char *check_scalars(const struct fsm *fsm)
         return "something was left untidied";
     }
     if (!fsm->born && (fsm->table.spaces.count > 0 || fsm->origins.origins.count > 0)) {
-        return "there is something before the birth";
+        return "the table has data before the bootstrap";
     }
     if (!expiry_sound(&fsm->table.due) || !expiry_sound(&fsm->table.ages) ||
         !expiry_sound(&fsm->table.floors) || !expiry_sound(&fsm->owners.idle)) {
@@ -258,7 +258,7 @@ static const char *check_tombstone(const struct fsm *fsm, const struct tombstone
         return "a tombstone has a token that was not drawn";
     }
     if (tombstone->ended_ms > fsm->clock_ms) {
-        return "a tombstone is of the future";
+        return "a tombstone's time is in the future";
     }
     switch (tombstone->reason) {
     case END_REASON_RELEASED:
@@ -403,7 +403,7 @@ static const char *check_origins(const struct fsm *fsm)
         const struct origin *origin = CONTAINER_OF(node, struct origin, node);
         if (origin->number == 0 || origin->number > fsm->token ||
             origin->heard_ms > fsm->clock_ms || origin->heard_index > fsm->index) {
-            return "an origin is of the future";
+            return "an origin's time is in the future";
         }
         const char *broken = check_outcomes(fsm, origin, &outcome_digest);
         if (broken != NULL) {
@@ -423,7 +423,7 @@ static const char *check_outcomes(const struct fsm *fsm, const struct origin *or
                                   uint64_t *digest)
 {
     if (origin->count > UNCONFIRMED_MAX) {
-        return "an origin has more outcomes than may be";
+        return "an origin has too many outcomes";
     }
     uint64_t before = origin->confirmed;
     size_t results_len = 0;

@@ -67,12 +67,12 @@ static struct owner *owner_at(struct loader *loader);
 const char *snapshot_damage(struct slice bytes)
 {
     if (!has_header(bytes)) {
-        return "this is no snapshot";
+        return "this is not a snapshot";
     }
     uint64_t body_len = bytes_load_u64(bytes.base + 8);
     size_t room = bytes.len - SNAPSHOT_HEADER_LEN;
     if (body_len > room || room - body_len > 7 || bytes.len % 8 != 0) {
-        return "the snapshot's length is not the one it states";
+        return "the snapshot's length differs from the length in its header";
     }
     struct slice body = slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)body_len);
     uint64_t zeros = bytes_load_u32(bytes.base + SNAPSHOT_CRC_AT + 4);
@@ -175,7 +175,7 @@ static void load_body(struct loader *loader)
     load_section(loader, SNAPSHOT_SECTION_OUTCOMES, load_outcome);
     load_invites(loader);
     if (loader->why == NULL && !mp_done(&loader->reader)) {
-        fail(loader, "there is something behind the last record");
+        fail(loader, "there are extra bytes after the last record");
     }
     if (loader->why == NULL) {
         link_silence(loader);
@@ -249,7 +249,7 @@ static void load_head(struct loader *loader)
     load_counts(loader);
     struct violation violation;
     if (reader->failed || !text_fine(settings_validate(&fsm->settings, &violation))) {
-        fail(loader, "the head is malformed");
+        fail(loader, "the header is malformed");
     }
 }
 

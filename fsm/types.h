@@ -50,7 +50,7 @@
 #define RULE_VOTERS "must be 1, 3 or 5"
 #define RULE_TOKEN_FLOOR "must be 0..2^62"
 #define RULE_STANDBYS         "must be 0..8"
-#define RULE_REPLACE_AFTER_MS "must be a whole number of milliseconds in 1000..86400000"
+#define RULE_REPLACE_AFTER_MS "must be a whole number of milliseconds in 1000..86400000 (1s..24h)"
 #define RULE_INVITE_USES      "must be 1..1024"
 #define RULE_INVITE_UNTIL     "must be 1 s..30 days ahead"
 

@@ -87,7 +87,7 @@ struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
     }
     if (!sleeper_thread(&node->thread, run, node)) {
         destroy(node);
-        say_failure(out_failure, STATUS_NO_MEMORY, "this process can't have another thread");
+        say_failure(out_failure, STATUS_NO_MEMORY, "can't create a thread for the node");
         return NULL;
     }
     if (wait_for_start(node)) {
@@ -174,7 +174,9 @@ static bool read_arguments(const char *const *arguments, struct config *out_conf
     free(words);
     if (st != STATUS_OK || mode != OPTIONS_MODE_RUN) {
         say_failure(out_failure, STATUS_INVALID,
-                    st != STATUS_OK ? error.text : "arguments: must be those of a node that runs");
+                    st != STATUS_OK ? error.text
+                                    : "arguments: --help, --version and --check-config are not "
+                                      "supported in an embedded node");
         return false;
     }
     return true;

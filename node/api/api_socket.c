@@ -170,7 +170,7 @@ static enum status split_path(const char *path, struct place *out_place, char *o
     const char *slash = strrchr(path, '/');
     const char *name = slash != NULL ? slash + 1 : path;
     if (name[0] == '\0' || strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
-        return refuse(out_why, STATUS_INVALID, path, "names no file");
+        return refuse(out_why, STATUS_INVALID, path, "has no file name");
     }
     *out_place = (struct place){.folder = -1, .folder_path = ".", .name = name};
     if (slash != NULL) {
@@ -226,8 +226,8 @@ static enum status open_folder(const struct api_socket *socket, struct place *pl
         st = refuse(out_why, STATUS_IO, place->folder_path, strerror(errno));
     } else if (is_exposed(place) && !socket->insecure_folder && !is_mount_point(place)) {
         st = refuse(out_why, STATUS_INVALID, place->folder_path,
-                    "everybody may replace files in this folder; take another one, chmod +t it, or "
-                    "allow it with --insecure-socket-folder");
+                    "any user may replace files in this folder; choose another one, chmod +t it, "
+                    "or allow it with --insecure-socket-folder");
     }
     if (st != STATUS_OK && place->folder >= 0) {
         (void)close(place->folder);
@@ -265,7 +265,7 @@ static enum status check_place(const char *path, const struct place *place, bool
         return refuse(out_why, STATUS_INVALID, path, "is a symbolic link; links are not followed");
     }
     if (!S_ISSOCK(about.st_mode)) {
-        return refuse(out_why, STATUS_INVALID, path, "exists and is no socket");
+        return refuse(out_why, STATUS_INVALID, path, "exists and is not a socket");
     }
     if (about.st_uid != geteuid()) {
         return refuse(out_why, STATUS_INVALID, path, "is the socket of another user");
@@ -276,7 +276,8 @@ static enum status check_place(const char *path, const struct place *place, bool
     }
     if (!same_file(file_id(place->folder, place->name),
                    (struct api_file_id){about.st_dev, about.st_ino})) {
-        return refuse(out_why, STATUS_IN_USE, path, "changed while it was looked at");
+        return refuse(out_why, STATUS_IN_USE, path,
+                      "changed while it was being checked; try again");
     }
     if (unlinkat(place->folder, place->name, 0) != 0) {
         return refuse(out_why, STATUS_IO, path, strerror(errno));

@@ -13,13 +13,13 @@
 
 #define REPLY_LEN_MAX (MESSAGE_LEN_MAX + 64u * 1024u)
 
-#define DETAIL_INVITES "there are 64 invitations already; revoke one, or wait until one is over"
+#define DETAIL_INVITES "there are 64 invitations already; revoke one, or wait until one expires"
 _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 
 #define INVITE_TTL_MS_DEFAULT 3600000u
 #define INVITE_USES_DEFAULT   1u
 #define JOIN_TOKEN_LEN_MAX    1024u
-#define RULE_INVITE_TTL_MS    "must be a whole number of milliseconds in 1000..2592000000"
+#define RULE_INVITE_TTL_MS    "must be a whole number of milliseconds in 1000..2592000000 (1s..30d)"
 
 #define RULE_WAIT_LEN "must be 0 in a message of more than 4096 bytes"
 _Static_assert(API_SMALL_LEN == 4096, "the rule above says so");
@@ -343,7 +343,8 @@ static void answer_too_new(struct service_call *call)
     unsigned needed = op_kind_format(call->request.op.kind);
     if (view.format == 0) {
         (void)snprintf(detail, sizeof detail,
-                       "needs format version %u; a member has not said yet which it knows", needed);
+                       "needs format version %u; a member has not reported its version yet",
+                       needed);
     } else {
         (void)snprintf(detail, sizeof detail,
                        "needs format version %u; the members have version %u in common", needed,
@@ -392,10 +393,11 @@ static void answer_part(struct service_call *call, uint64_t index)
     if (st != STATUS_OK) {
         if (st == STATUS_INVALID && call->request.snapshot != 0) {
             violation_set_u64(&violation, "snapshot", call->request.snapshot,
-                              "must be one that this node still keeps, and longer: begin anew");
+                              "must be a snapshot that this node still keeps, longer than the "
+                              "offset: start the download again");
         } else if (st == STATUS_INVALID) {
             violation_set(&violation, "node", slice_text("a spare"),
-                          "must keep a table: ask a voter or a standby");
+                          "must hold the lease table: ask a voter or a standby");
         }
         call_answer_error(call, st, NULL, &violation);
         return;

@@ -11,10 +11,11 @@ _Static_assert((int)PROTO_METHOD_CLUSTER_LEAVE - (int)PROTO_METHOD_CLUSTER_TRANS
                    (int)ORDER_KIND_LEAVE - (int)ORDER_KIND_TRANSFER,
                "methods stand in the order of the orders");
 
-#define RULE_AUTHORITY "must be the certificate of an authority, whose key is ca_key"
+#define RULE_AUTHORITY "must be a CA certificate whose key is ca_key"
 
 /* Nobody takes it back: whatever ends the node, its next start goes on with what was asked for. */
-#define DETAIL_FOUNDING "the founding of the cluster has begun, and its end is not known; ask again"
+#define DETAIL_FOUNDING                                                                            \
+    "the bootstrap has started but its outcome is unknown; run `tenure cluster init` again"
 
 static enum status task_begin(struct task *task, struct service_call *call, uint64_t deadline_ns);
 static void on_task_done(void *ctx, enum status status, const char *text);

@@ -14,7 +14,7 @@ static const struct {
     /* Every node numbers what it sends by an origin, and starts anew where that was forgotten. */
     {"origins_max", "must be 1024..1000000", 1024},
     /* A number is sent again until its deadline. */
-    {"origin_retention_ms", "must be a whole number of milliseconds in 60000..86400000",
+    {"origin_retention_ms", "must be a whole number of milliseconds in 60000..86400000 (1m..24h)",
      DEADLINE_MS_MAX},
     /* What is due must go faster than it comes. */
     {"removal_slice", "must be 100..1000", 100},

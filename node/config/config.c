@@ -299,7 +299,7 @@ enum status node_config_validate(struct config *config, struct config_error *out
         st = validate_reachable(config, "join", config->join[i], out_error);
     }
     if (st == STATUS_OK && config->join_token[0] != '\0' && !node_config_sealed(config)) {
-        say(out_error, "join", 0, "a join token is for a cluster with TLS: this node is without");
+        say(out_error, "join", 0, "a join token needs TLS, which is off on this node");
         st = STATUS_INVALID;
     }
     return st;
@@ -416,7 +416,7 @@ static struct value value_of(const config_setting_t *setting, struct buf *scratc
     } else if (type == CONFIG_TYPE_FLOAT) {
         value.what = "a floating-point number";
     } else if (type == CONFIG_TYPE_ARRAY || type == CONFIG_TYPE_LIST) {
-        value.what = "a list of something else than text";
+        value.what = "a list that is not of plain strings";
         buf_clear(scratch);
         int count = config_setting_length(setting);
         for (int i = 0; i < count; i++) {
@@ -487,7 +487,7 @@ static enum status validate_listen(const struct config *config, struct config_er
     }
     if (address_is_any(&address) && config->advertise[0] == '\0') {
         return refuse_address("listen", config->listen,
-                              "needs advertise: others can't reach this node at every address",
+                              "needs advertise: other nodes can't connect to a wildcard address",
                               out_error);
     }
     struct endpoint advertised;
@@ -507,7 +507,8 @@ static enum status validate_reachable(const struct config *config, const char *f
     CHECK(endpoint_parse(slice_text(text), &endpoint) == STATUS_OK);
     bool named = endpoint.name[0] != '\0'; /* what it stands for is judged whenever it is known */
     if (!named && address_is_any(&endpoint.address)) {
-        return refuse_address(field, text, "is no address that can be reached", out_error);
+        return refuse_address(
+            field, text, "is a wildcard address, which other nodes can't connect to", out_error);
     }
     if (endpoint.address.port == 0) {
         return refuse_address(field, text, "needs a port in 1..65535", out_error);

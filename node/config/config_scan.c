@@ -51,7 +51,7 @@ void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan
             scan_code(&scanner);
         } else if (scanner.state == SCAN_STATE_STRING) {
             if (byte == '\\' && next_is(&scanner, 'x')) {
-                scanner.why = "\\x in a text: it could hide a byte that ends the text";
+                scanner.why = "\\x escapes are not allowed in strings";
             } else if (byte == '\\' && (next_is(&scanner, '"') || next_is(&scanner, '\\'))) {
                 scanner.at++;
             } else if (byte == '"') {
@@ -70,7 +70,7 @@ void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan
     }
     if (scanner.why == NULL && (scanner.state == SCAN_STATE_STRING ||
                                 scanner.state == SCAN_STATE_BLOCK_COMMENT)) {
-        scanner.why = "a text or a comment without an end"; /* the parser would leak it */
+        scanner.why = "unterminated string or comment"; /* the parser would leak it */
     }
     *out_scan = (struct config_scan){
         .why = scanner.why,
@@ -92,7 +92,7 @@ static void scan_code(struct scanner *scanner)
     if (byte == '"') {
         scanner->state = SCAN_STATE_STRING;
         if (!may_precede_text(before, scanner->depth)) {
-            scanner->why = "a text where there may be none"; /* the parser would leak it */
+            scanner->why = "unexpected string; write name = value"; /* the parser would leak it */
         }
     } else if (byte == '#' || (byte == '/' && next_is(scanner, '/'))) {
         scanner->state = SCAN_STATE_LINE_COMMENT;
@@ -105,7 +105,7 @@ static void scan_code(struct scanner *scanner)
         scanner->why = "@include is not supported";
     } else if (byte == '{' || byte == '[' || byte == '(') {
         if (++scanner->depth > DEPTH_MAX) {
-            scanner->why = "brackets inside brackets";
+            scanner->why = "nested brackets are not allowed";
         }
     } else if (byte == '}' || byte == ']' || byte == ')') {
         scanner->depth -= scanner->depth > 0 ? 1 : 0;

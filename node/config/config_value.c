@@ -51,7 +51,7 @@ enum status config_value_set(struct config *config, const struct spec *spec,
     if (text && spec->kind != KIND_ENDPOINTS && config_text_has_token(value->text)) {
         /* Paths and names appear in the log. */
         violation_set_text(out_violation, spec->name, "a join token",
-                           "belongs to join, or into the file that join_file names");
+                           "is a secret: pass it with join, or in the file that join_file names");
         return STATUS_INVALID;
     }
     switch (spec->kind) {

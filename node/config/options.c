@@ -146,7 +146,8 @@ static enum status cut(int argc, char **argv, int *at, struct option *out_option
 {
     const char *word = strcmp(argv[*at], "-h") == 0 ? "--help" : argv[*at];
     if (strncmp(word, "--", 2) != 0 || word[2] == '\0') {
-        return refuse(out_error, word, "is no option; options begin with two hyphens");
+        return refuse(out_error, word,
+                      "unexpected argument; options begin with two hyphens (see --help)");
     }
     size_t len = strcspn(word + 2, "=");
     if (len == 0 || len > NAME_LEN_MAX) {
@@ -230,7 +231,7 @@ static enum status read_text(const char *path, struct buf *out, struct config_er
     } else if (S_ISDIR(about.st_mode)) {
         st = refuse(out_error, path, "is a directory");
     } else if (!S_ISREG(about.st_mode)) {
-        st = refuse(out_error, path, "is no regular file");
+        st = refuse(out_error, path, "is not a regular file");
     } else if (about.st_size > (off_t)CONFIG_TEXT_LEN_MAX) {
         st = refuse(out_error, path, "too long for a configuration file");
     }

@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 #define TOKEN_FLOOR_REFUSED                                                                        \
-    "the wall clock lies before this build's date; set it, or give --token-floor"
+    "the wall clock is earlier than this build's date; set it, or give --token-floor"
 
 /* Unix milliseconds times 1,024; 0 where the clock can't be right, since it lies before the day on
  * which this program was built. */

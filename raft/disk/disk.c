@@ -277,7 +277,7 @@ static void on_work_done(uv_work_t *work, int status)
         disk->reserve_present = disk->job_error == 0;
         if (disk->reserve_present && disk->reserve_given) {
             disk->reserve_given = false;
-            disk_report(disk, "the reserve is there again");
+            disk_report(disk, "the disk reserve was restored");
         }
         break;
     case JOB_RESERVE_FREE:
@@ -285,7 +285,7 @@ static void on_work_done(uv_work_t *work, int status)
         disk->reserve_present = disk->job_error != 0;
         disk->reserve_given = !disk->reserve_present;
         if (disk->reserve_given) {
-            disk_report(disk, "the disk is full: the reserve was given back");
+            disk_report(disk, "the disk is full: the reserve was released; free some space");
         }
         break;
     case JOB_REMOVE_OLD:
@@ -544,7 +544,7 @@ static void on_close_timer(uv_timer_t *timer)
     }
     (void)uv_timer_stop(timer);
     char text[64];
-    (void)snprintf(text, sizeof(text), "disk stalled %u ms at the end", disk->silent_ms);
+    (void)snprintf(text, sizeof(text), "disk stalled %u ms during shutdown", disk->silent_ms);
     disk->options.on_failure(disk->options.ctx, STATUS_IO, text);
 }
 

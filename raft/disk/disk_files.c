@@ -194,7 +194,8 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
 static enum status expect_no_log(const struct disk *disk, struct disk_detail *detail)
 {
     if (faccessat(disk->dir_fd, "raft-new", F_OK, 0) == 0) {
-        disk_say(detail, "identity: missing, since a recovery was interrupted: repeat it");
+        disk_say(detail,
+                 "identity: missing, since a recovery was interrupted: repeat the recovery");
         return STATUS_CORRUPT;
     }
     char path[PATH_LEN_MAX + 8];

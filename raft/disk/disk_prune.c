@@ -133,7 +133,8 @@ void disk_old_report(struct disk *disk)
         disk_retries_fail(disk->retries, DISK_TASK_PRUNE, strerror(disk->job_error));
     } else if (disk->kept_count > 0) {
         struct disk_detail why;
-        disk_say(&why, "%u old files stay: %.350s", disk->kept_count, disk->kept.text);
+        disk_say(&why, "%u old files could not be removed: %.350s", disk->kept_count,
+                 disk->kept.text);
         disk_retries_fail(disk->retries, DISK_TASK_PRUNE, why.text);
     } else {
         disk_retries_succeed(disk->retries, DISK_TASK_PRUNE);

@@ -72,15 +72,16 @@ static enum status read_metadata_file(struct check *check, unsigned number)
     }
     if (content.len < METADATA_LEN || (content.len == METADATA_LEN && is_zero(&content))) {
         check->metadata_present[number - 1] = false;
-        check_plan_unlink(check, name, "the file was not written to its end");
+        check_plan_unlink(check, name, "the file is incomplete");
     } else if (content.len > METADATA_LEN) {
-        status = check_corrupt(check, name, METADATA_LEN, "longer than it can be");
+        status = check_corrupt(check, name, METADATA_LEN, "the file is too long");
     } else if (bytes_load_u64(content.base) != FORMAT) {
         status = check_corrupt(check, name, 0, "unknown format");
     } else {
         uint64_t version = bytes_load_u64(content.base + 8);
         if (version == 0 || version % 2 != number % 2) {
-            status = check_corrupt(check, name, 8, "a version that does not belong here");
+            status =
+                check_corrupt(check, name, 8, "its version number does not match the file name");
         }
         check->metadata_version[number - 1] = version;
         check->metadata_term[number - 1] = bytes_load_u64(content.base + 16);
@@ -111,7 +112,7 @@ static enum status read_metadata(struct check *check)
     uint64_t newest = max_u64(one, two);
     if (newest >= 2 && (one > two ? one - two : two - one) != 1) {
         return check_corrupt(check, newest == one ? "metadata2" : "metadata1", 0,
-                             "missing, or not the one written before or after the other");
+                             "missing, or out of sequence with the other metadata file");
     }
     /* Half a write, or damage: the files have no checksum. */
     size_t older = one > two ? 1 : 0;
@@ -120,7 +121,7 @@ static enum status read_metadata(struct check *check)
     if (newest >= 2 && (check->state.term < term ||
                         (check->state.term == term && vote != 0 && check->state.vote != vote))) {
         return check_corrupt(check, older == 1 ? "metadata1" : "metadata2", 16,
-                             "takes a term or a vote back");
+                             "its term or vote contradicts the older metadata file");
     }
     /* A node that has joined prepares segments before it hears of a term. */
     bool has_log = check->snapshot_count > 0;
@@ -205,7 +206,7 @@ static enum status read_snapshots(struct check *check)
         (void)snprintf(meta, sizeof(meta), "%s.meta", file->name);
         if (!file->data || !file->meta) {
             check_plan_unlink(check, file->data ? file->name : meta,
-                              "the snapshot's other half is missing")
+                              "the snapshot's data or .meta file is missing")
                 ->harmless = true;
             continue;
         }
@@ -217,7 +218,8 @@ static enum status read_snapshots(struct check *check)
             return status;
         }
         if (file->term > check->state.term) {
-            return check_corrupt(check, file->name, 0, "of a later term than the metadata know");
+            return check_corrupt(check, file->name, 0,
+                                 "its term is later than the term in the metadata files");
         }
         check->state.snapshot_index = file->index;
         check->state.snapshot_term = file->term;
@@ -233,7 +235,7 @@ static void forget_unfinished_birth(struct check *check)
 {
     if (check->metadata_version[0] == 1 && check->metadata_version[1] == 0 &&
         check->state.term == 1 && check->state.vote == 0 && check->state.last_index == 0) {
-        check_plan_unlink(check, "metadata1", "the node had not got beyond its first term");
+        check_plan_unlink(check, "metadata1", "left over from an unfinished bootstrap or join");
         check->state.term = 0;
     }
 }

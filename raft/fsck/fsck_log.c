@@ -156,7 +156,7 @@ static enum status scan_segment(struct check *check, const struct segment *segme
         content.len - scan.valid_len < BATCH_PREAMBLE_LEN) {
         /* A few zeros at most: libraft would take them for a read error. */
         scan.damage_len = content.len - scan.valid_len;
-        scan.why = "the file ends behind a batch";
+        scan.why = "the file has stray bytes after its last batch";
     }
     scan.damaged = scan.damage_len > 0;
     scan.truncated = segment->open && content.len < check->options->segment_len;
@@ -183,7 +183,7 @@ static void drop_truncated_copies(struct check *check)
         struct segment *shorter = &check->segments[idx];
         const struct segment *longer = &check->segments[idx + 1];
         if (!shorter->open && !longer->open && shorter->first == longer->first) {
-            segment_drop(check, shorter, "a truncation of the log had not got further");
+            segment_drop(check, shorter, "left over from an interrupted log truncation");
         }
     }
 }
@@ -219,7 +219,7 @@ static enum status choose_closed(struct check *check, uint64_t *out_end)
             /* The removals of a truncation, in the order of their indexes, were cut short: all
              * that is missing was not committed. Or a segment was lost, which looks the same. */
             check->lossy = true;
-            segment_drop(check, segment, "a truncation of the log had not got further");
+            segment_drop(check, segment, "left over from an interrupted log truncation");
         } else {
             disk_say(check->detail, "%s: offset 0: the entries from %llu to %llu are missing",
                      segment->name, (unsigned long long)(reach + 1),

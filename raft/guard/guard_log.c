@@ -149,14 +149,14 @@ void guard_fail_contradicted(struct guard *guard)
     if (guard_votes_alone(guard_raft(guard))) {
         guard_fail(guard, STATUS_CORRUPT,
                    "the leader's log contradicts committed entries, and this node took itself for "
-                   "the only voter: it was put back to a copy from before the cluster grew. What "
-                   "it has granted since is void. Empty its data directory and let it join anew");
+                   "the only voter: it was rolled back to a copy from before the cluster grew. "
+                   "Leases it granted since are void. Empty its data directory and join it again");
         return;
     }
     char detail[320];
     (void)snprintf(detail, sizeof(detail),
                    "the leader's log contradicts committed entries (up to %llu): the other voters "
-                   "lost data or were put back to older copies. This node has the only good copy: "
+                   "lost data or were rolled back to old copies. This node has the only good copy: "
                    "keep its data directory, stop all nodes, run `tenure cluster recover "
                    "--yes-i-know` here, start it, and let the others join with empty directories",
                    guard_committed_index(guard));

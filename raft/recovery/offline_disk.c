@@ -17,7 +17,7 @@ enum status shelf_open(struct shelf *shelf, const char *dir, struct disk_detail 
     *shelf = (struct shelf){.detail = detail};
     int code = uv_loop_init(&shelf->loop);
     if (code != 0) {
-        disk_say(detail, "no event loop can be made: %s", uv_strerror(code));
+        disk_say(detail, "can't create an event loop: %s", uv_strerror(code));
         return STATUS_IO;
     }
     enum status status = disk_open(dir, &shelf->disk, detail);
@@ -103,7 +103,7 @@ enum status shelf_put(struct shelf *shelf, struct buf *bytes, uint64_t index, ui
         struct disk_detail why;
         last_error_get(LAST_ERROR_KIND_SNAPSHOT, why.text, sizeof why.text);
         disk_say(shelf->detail,
-                 "no file can be made for a snapshot of %zu bytes: is there room? (%.300s)",
+                 "can't create a snapshot file of %zu bytes; check free disk space (%.300s)",
                  shelf->bytes.len, why.text);
         return STATUS_DISK_FULL;
     }

@@ -141,7 +141,8 @@ static enum status replay(const struct raft_log *log, struct fsm *fsm, struct re
             status = apply_commands(fsm, decoder, found->index, entry, detail);
         } else if (entry->type == RAFT_CHANGE) {
             if (raft_configuration_decode(&entry->buf, &configuration) != 0) {
-                disk_say(detail, "entry %" PRIu64 " is no configuration", found->index);
+                disk_say(detail, "entry %" PRIu64 " is not a valid Raft configuration",
+                         found->index);
                 status = STATUS_CORRUPT;
                 break;
             }
@@ -162,7 +163,7 @@ static enum status describe(const struct fsm *fsm, struct recovery_found *found,
     found->token = fsm_token(fsm);
     found->leases = stats.leases_own + stats.leases_del;
     if (!fsm_born(fsm)) {
-        disk_say(detail, "there is no table in it: its cluster had not been born");
+        disk_say(detail, "it holds no lease table: its cluster was never bootstrapped");
         return STATUS_UNINITIALISED;
     }
     return STATUS_OK;
@@ -290,7 +291,7 @@ static enum status change(struct fsm *fsm, uint64_t index, const struct op *op,
         .stamp_ms = fsm_clock_ms(fsm), .commands = &command, .command_count = 1};
     fsm_apply(fsm, index, &entry, NULL, NULL);
     if (memcmp(fsm_identity(fsm), &op->identity, sizeof op->identity) != 0) {
-        disk_say(detail, "the table is not of the cluster that the identity names");
+        disk_say(detail, "the lease table and the identity file belong to different clusters");
         return STATUS_CORRUPT;
     }
     return STATUS_OK;
@@ -385,7 +386,7 @@ static enum status open_existing(struct shelf *shelf, const char *dir, struct di
         return STATUS_INVALID;
     }
     if (!has(dir, "raft") && !has(dir, "raft-new")) {
-        disk_say(detail, "%s is no data directory", dir);
+        disk_say(detail, "%s is not a data directory", dir);
         return STATUS_UNINITIALISED;
     }
     return shelf_open(shelf, dir, detail);
@@ -427,7 +428,7 @@ enum status recovery_look(const char *dir, struct recovery_found *out_found,
     struct disk_identity identity;
     struct fsm *fsm = NULL;
     if (!has(dir, "identity") && last_begun(dir) > 0) {
-        disk_say(out_detail, "a recovery was interrupted: repeat it");
+        disk_say(out_detail, "a recovery was interrupted: repeat the recovery");
         status = STATUS_BUSY;
     } else {
         status = disk_identity_load(shelf.disk, &identity, out_detail);
@@ -530,9 +531,8 @@ static enum status recover(struct shelf *shelf, const char *dir,
         status = load(shelf, identity.node_id, found, &fsm);
     }
     if (status == STATUS_OK && !found->member) {
-        disk_say(shelf->detail,
-                 "this node was removed from its cluster, which goes on without it: recover one of "
-                 "its members, or restore a snapshot");
+        disk_say(shelf->detail, "this node was removed from its cluster, which continues without "
+                                "it: recover one of its members, or restore a snapshot");
         fsm_destroy(fsm);
         return STATUS_DENIED;
     }
@@ -622,8 +622,8 @@ static enum status open_empty(struct shelf *shelf, const char *dir, struct disk_
     }
     if (has(dir, "identity")) {
         disk_say(detail,
-                 "%s belongs to a cluster, perhaps to the one that an earlier try has made: "
-                 "restore into an empty directory",
+                 "%s belongs to a cluster, perhaps from an earlier restore: restore into an empty "
+                 "directory",
                  dir);
         status = STATUS_BUSY;
     } else {

@@ -57,7 +57,7 @@ const char *fsm_adapter_prepare_restore(struct fsm_adapter *adapter,
     }
     if (status == STATUS_OK && fsm_index(adapter->prepared) > index) {
         fsm_adapter_cancel_restore(adapter);
-        return "the snapshot is of a later index than it is named for";
+        return "the snapshot's index is later than its file name says";
     }
     return status == STATUS_OK ? NULL : why;
 }

@@ -143,8 +143,9 @@ void log_audit_on_regression(void *ctx, raft_id peer_id, raft_index had, raft_in
 {
     struct replica *replica = ctx;
     replica_log(replica, 1,
-                "event=log_went_back node=%016" PRIx64 " acknowledged=%llu last_index=%llu: that "
-                "node was put back to an older copy or has cut a damaged log; refilling it",
+                "event=log_went_back node=%016" PRIx64
+                " acknowledged=%llu last_index=%llu: that node was rolled back to an older copy or "
+                "truncated a damaged log; refilling it",
                 (uint64_t)peer_id, had, has);
     audit_send_report(replica->audit, peer_id, 0, true);
 }

@@ -273,15 +273,16 @@ static enum status birth_prepare(struct replica *replica, const struct disk_stat
     if (state->term > 0 && state->last_index == 0) {
         /* Its configuration is written before it votes or hears of a later term. */
         (void)snprintf(out_detail->text, sizeof out_detail->text,
-                       "metadata1: offset 16: a term or a vote, and the log of this node, which "
-                       "began to found a cluster, is missing");
+                       "metadata1: offset 16: this node began to bootstrap a cluster and has a "
+                       "term or a vote, but its log is missing");
         return STATUS_CORRUPT;
     }
     struct op birth = replica_birth_op(&replica->identity);
     struct violation violation;
     if (op_validate(&birth, &violation) != STATUS_OK) {
         (void)snprintf(out_detail->text, sizeof out_detail->text,
-                       "identity: this node began to found a cluster, and what for is not said");
+                       "identity: this node began to bootstrap a cluster, but the bootstrap "
+                       "settings are missing or invalid");
         return STATUS_CORRUPT;
     }
     replica->config.voters_wanted = (unsigned)birth.settings.voters_wanted;
@@ -303,7 +304,7 @@ static enum status open_disk(struct replica *replica, char *out_why)
         if (status == STATUS_OK && disk_marked(replica->disk, DISK_MARK_CONTRADICTED)) {
             (void)snprintf(out_why, WHY_LEN,
                            "contradicted: a leader lacked entries committed here. Unless this node "
-                           "was put back to an older copy, it has the only good copy: stop all "
+                           "was rolled back to an older copy, it has the only good copy: stop all "
                            "nodes, run `tenure cluster recover --yes-i-know` here, and let the "
                            "others join with empty directories");
             return STATUS_CORRUPT;
@@ -496,8 +497,9 @@ static enum status verify_table(const struct replica *replica, const struct clus
         return STATUS_OK;
     }
     (void)snprintf(out_why->text, sizeof out_why->text,
-                   "the table is of generation %" PRIu64 ", the identity of generation %" PRIu64
-                   ", or they are of two clusters",
+                   "the lease table (generation %" PRIu64
+                   ") and the identity file (generation %" PRIu64
+                   ") differ in generation or cluster",
                    table->generation, ours->generation);
     return STATUS_CORRUPT;
 }

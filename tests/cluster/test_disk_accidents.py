@@ -175,7 +175,7 @@ def case_retried_work(_rounds):
         obstacle = block(node, "raft/snapshot-1-1-1")
         block(node, "raft/snapshot-1-1-1.meta")
         write_entries(node, 70)
-        expect_warning(cluster, node, "disk_retrying", "old files stay")
+        expect_warning(cluster, node, "disk_retrying", "old files could not be removed")
         os.rmdir(obstacle)
         os.rmdir(f"{obstacle}.meta")
         write_entries(node, 40)

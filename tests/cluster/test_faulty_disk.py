@@ -276,7 +276,7 @@ def case_old_files(rounds):
                                              for name in files_of_raft(node)) == 4,
                        "two snapshots of two files beside the one that stays")
             with open(node.log_path, encoding="utf-8") as log:
-                said = [line for line in log if "old files stay" in line and kept in line]
+                said = [line for line in log if "old files could not" in line and kept in line]
             check(len(said) == 1, f"{kept} is reported once: {said}")
         check(node.stop() == 0, "stops")
         node.start()

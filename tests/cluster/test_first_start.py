@@ -65,12 +65,12 @@ def refusals(folder, running, token):
     return [
         ({"--listen": running.address}, 2, "already in use"),
         ({"--socket": running.socket_path}, 2, "another process listens"),
-        ({"--socket": folder / "plain"}, 2, "no socket"),
+        ({"--socket": folder / "plain"}, 2, "not a socket"),
         ({"--socket": folder / "plain" / "api.sock"}, 2, "Not a directory"),
         ({"--socket": folder / "open" / "api.sock"}, 2, "everybody"),
         ({"--socket": folder / "no" / "parent" / "api.sock"}, 2, "create this folder"),
         ({"--socket-group": "no-such-group"}, 2, "no such group"),
-        ({"--join-file": folder / "cut"}, 2, "not whole"),
+        ({"--join-file": folder / "cut"}, 2, "incomplete"),
         ({"--join-file": folder / "plain"}, 2, "begins with"),
         ({"--join-file": folder / "open"}, 2, "Is a directory"),
         ({"--join-file": folder / "token", "--no-tls": None}, 2, "with TLS"),
@@ -177,7 +177,7 @@ def case_saved_text(_rounds):
         third.start()
         wait_until(lambda: "join_file_awaited" in log_of(third), "it waits for its token")
         path.write_text(token[:-9])
-        wait_until(lambda: "not whole" in log_of(third), "it says what is wrong with the file")
+        wait_until(lambda: "incomplete" in log_of(third), "it says what is wrong with the file")
         path.write_text(f"{token}\r\n", encoding="utf-16")
         for node in (second, third):
             wait_until(node.is_member, f"node {node.number} is a member")

@@ -80,7 +80,7 @@ def hanging_disk():
         try:
             reply = found(node, deadline_ms=500)
         except ApiError as error:
-            check(error.code == "UNKNOWN" and "founding" in str(error), f"{error.names}")
+            check(error.code == "UNKNOWN" and "bootstrap" in str(error), f"{error.names}")
         else:
             check(False, f"answered although nothing is on disk: {reply}")
         with node.api() as api:

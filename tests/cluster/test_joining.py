@@ -43,7 +43,7 @@ def bad_tokens(cluster, member, newcomer):
     token = cluster.entrance(member)
     middle = len(token) // 2
     changed = token[:middle] + ("a" if token[middle] != "a" else "b") + token[middle + 1:]
-    expect_refused(newcomer, changed, 2, "not whole")
+    expect_refused(newcomer, changed, 2, "incomplete")
     expect_refused(newcomer, member.address, 2, "join token")
     code, listed = cluster.cli_json(member, "cluster", "invites")
     check(code == 0 and listed["invites"], f"invitations: {listed}")
@@ -372,8 +372,8 @@ def case_own_authority(_rounds):
         first, second = cluster.nodes
         first.start()
         wait_until(first.status, "node 1 answers")
-        for cert, key, words in (("authorities", "key", "not the one of its certificate"),
-                                 ("certificate", "key", "does not allow it to sign"),
+        for cert, key, words in (("authorities", "key", "does not match the CA"),
+                                 ("certificate", "key", "is not allowed to sign"),
                                  ("key", "authorities", "can't be read")):
             code, out, err = cluster.cli(first, "cluster", "init", "--ca-cert", paths[cert],
                                          "--ca-key", paths[key])

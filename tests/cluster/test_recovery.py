@@ -436,7 +436,7 @@ def case_recovery_floor(_rounds):
         node.kill()
         command = [cluster.program("tenured"), "--recover", node.data, "--yes-i-know"]
         for shift_s, words in ((0, "is not above the last token"),
-                               (-30 * 365 * 24 * 3600, "before this build's date")):
+                               (-30 * 365 * 24 * 3600, "earlier than this build's date")):
             clock.set(shift_s)
             done = subprocess.run(command, env=clock.environment, capture_output=True, text=True,
                                   timeout=30, check=False)

@@ -184,7 +184,7 @@ def case_authority_newcomers(_rounds):
                                for node in (founder, late, other)), "all have the new one alone")
         latest.start(join=entrance)
         wait_until(latest.status, "it answers")
-        wait_until(lambda: "authority" in latest.status()["reason"], "it says why it is kept out")
+        wait_until(lambda: "its CA" in latest.status()["reason"], "it says why it is kept out")
         said = log_of(latest).count("event=link_refused")
         check(said == 1, f"{said} lines say so: {latest.tail()}")
         check("join_unanswered" not in log_of(latest), "somebody answers")
@@ -224,7 +224,7 @@ def refuse_who_missed_it(cluster):
     os.replace(path + ".old", path)
     late.start()
     for node in cluster.nodes:
-        wait_until(lambda node=node: "joins anew, with a new token" in log_of(node),
+        wait_until(lambda node=node: "join again with a new token" in log_of(node),
                    f"node {node.number} says what to do")
     check(cluster.leader().status()["voters_up"] == 2, "it is not let in")
 

@@ -84,7 +84,7 @@ def refused_sockets(cluster, place):
         expect_refusal(cluster, place.options(socket=link), 2, [link, "symbolic link"])
         check(os.readlink(link) == target, "the link stays")
         os.unlink(link)
-    expect_refusal(cluster, place.options(socket=victim), 2, [victim, "no socket"])
+    expect_refusal(cluster, place.options(socket=victim), 2, [victim, "not a socket"])
     with open(victim, encoding="ascii") as file:
         check(file.read() == "precious", "the file stays")
     check(not os.path.exists(place.path("absent")), "nothing is made behind a link")
@@ -116,7 +116,7 @@ def refused_addresses(cluster, place):
     for name in ("advertise", "join"):
         expect_refusal(cluster, place.options(**{name: "host:port"}), 2,
                        [name, "host:port", "must be", "NAME:PORT"])
-    for join, words in (("127.0.0.1:1", "takes a join token"), ("tenure-join-1-A", "not whole")):
+    for join, words in (("127.0.0.1:1", "takes a join token"), ("tenure-join-1-A", "incomplete")):
         expect_refusal(cluster, place.options(data=place.path("new"), join=join), 2, [words])
         check(not os.path.exists(place.path("new")), f"{words}: nothing is made")
 

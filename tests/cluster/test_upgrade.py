@@ -78,7 +78,7 @@ def check_refused(cluster):
             except ApiError as error:
                 detail = error.names.get("detail", "")
                 check(error.code == "INCOMPATIBLE" and "needs format version 2" in detail
-                      and ("version 1 in common" in detail or "not said yet" in detail),
+                      and ("version 1 in common" in detail or "not reported its version" in detail),
                       f"node {node.number}: {error}")
     return len(cluster.nodes)
 

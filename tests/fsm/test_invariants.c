@@ -178,7 +178,7 @@ static void test_invariants__of_two_states_in_order(void **state)
         *grow_only[i] = kept;
     }
     before->born = false;
-    assert_string_equal(invariants_check_step(driver->fsm, before), "a birth was undone");
+    assert_string_equal(invariants_check_step(driver->fsm, before), "the bootstrap was undone");
     fsm_destroy(before);
     driver_destroy(driver);
 }

@@ -285,7 +285,7 @@ static void test_snapshot__counters_near_their_end_are_refused(void **state)
     driver->fsm->token++;
     encode(driver, &bytes);
     assert_int_equal(decode(buf_slice(&bytes), &why), STATUS_CORRUPT);
-    assert_string_equal(why, "the head is malformed");
+    assert_string_equal(why, "the header is malformed");
     buf_deinit(&bytes);
     driver_destroy(driver);
 }

@@ -181,7 +181,7 @@ static void test_tenure_node__a_refusal_says_why(void **state)
     char socket[96];
     (void)snprintf(socket, sizeof socket, "%s/b.sock", folder);
     refuses((const char *[]){"--voters", "2", NULL}, TENURE_ERROR_INVALID, "voters");
-    refuses((const char *[]){"--help", NULL}, TENURE_ERROR_INVALID, "of a node that runs");
+    refuses((const char *[]){"--help", NULL}, TENURE_ERROR_INVALID, "in an embedded node");
     refuses(
         (const char *[]){"--data", host->data, "--socket", socket, "--listen", "127.0.0.1:0", NULL},
         TENURE_ERROR_INTERNAL, "(this process)");

@@ -53,7 +53,7 @@ enum status links_set_addresses(struct links *links, const struct link_config *c
     if (config->advertise != NULL && config->advertise[0] != '\0' &&
         !links_address_fine(links, slice_text(config->advertise), &advertised)) {
         return refuse_open(out_why, STATUS_INVALID, config->advertise,
-                           "is no address at which others may reach this node");
+                           "is not an address that other nodes can connect to");
     }
     if (address_is_any(&advertised)) {
         return refuse_open(out_why, STATUS_INVALID, config->listen,

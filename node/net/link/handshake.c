@@ -17,8 +17,8 @@
 #include "node/net/link/link_internal.h"
 
 #define WHY_LEN     (LINK_FRAME_WHY_LEN_MAX + 1)
-#define ONLY_SEALED "the node there speaks with TLS only, this one without (--no-tls)"
-#define NOT_SEALED  "the node there speaks without TLS (--no-tls), this one only with it"
+#define ONLY_SEALED "the peer requires TLS, but this node uses plaintext (--no-tls)"
+#define NOT_SEALED  "the peer uses plaintext (--no-tls), but this node requires TLS"
 
 /* A node with TLS looks at the first byte: it must see that this refusal is none. */
 _Static_assert((4 + 1 + 2 + sizeof NOT_SEALED - 1) % 256 != LINK_TLS_FIRST, "a frame begins so");
@@ -181,9 +181,9 @@ static void take_hello(struct link *link, const struct link_greeting *greeting)
     struct address address;
     if (!links_address_fine(links, slice_text(greeting->address), &address)) {
         char why[WHY_LEN];
-        (void)snprintf(why, sizeof why, "node %016" PRIx64 " says it is reached at \"%s\": %s, %s",
+        (void)snprintf(why, sizeof why, "node %016" PRIx64 " advertises \"%s\": %s, %s",
                        greeting->node_id, greeting->address, ADDRESS_RULE,
-                       "and loopback unless the network may be insecure");
+                       "and loopback unless TLS or --insecure-network is on");
         link_refuse(link, LINK_REFUSAL_MALFORMED, why);
         tell_refused(link, greeting->address, why);
         return;
@@ -350,7 +350,7 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
     /* First: a stranger hears nothing of us. */
     if (!link_proves_id(link, greeting->node_id)) {
         (void)snprintf(why, sizeof why,
-                       "node %016" PRIx64 " has shown the certificate of node %016" PRIx64,
+                       "node %016" PRIx64 " presented the certificate of node %016" PRIx64,
                        greeting->node_id, channel_peer_id(link->channel));
         link_refuse(link, LINK_REFUSAL_MALFORMED, why);
         tell_refused(link, greeting->address, why);
@@ -382,7 +382,7 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
     if (greeting->instance == links->instance || same_id) {
         (void)snprintf(why, sizeof why,
                        greeting->instance == links->instance
-                           ? "node %016" PRIx64 " has reached itself"
+                           ? "node %016" PRIx64 " connected to itself"
                            : "node id %016" PRIx64 " is taken by another node",
                        greeting->node_id);
         link_refuse(link, LINK_REFUSAL_SELF, why);
@@ -399,7 +399,7 @@ static bool judge_cluster(struct link *link, const struct link_greeting *greetin
 {
     struct links *links = link->links;
     if (link_identity_none(&links->self.identity)) {
-        link_refuse(link, LINK_REFUSAL_UNINITIALISED, "the node there belongs to no cluster yet");
+        link_refuse(link, LINK_REFUSAL_UNINITIALISED, "the peer belongs to no cluster yet");
         return false;
     }
     bool joiner = link_identity_none(&greeting->identity);
@@ -465,7 +465,8 @@ static bool make_room(struct link *link, const struct link_greeting *greeting,
         struct link *other = others[i];
         if (other != NULL && other->state != LINK_STATE_CLOSED &&
             stays(link, other, greeting->node_id, greeting->instance)) {
-            link_refuse(link, LINK_REFUSAL_DUPLICATE, "another connection of the pair stays");
+            link_refuse(link, LINK_REFUSAL_DUPLICATE,
+                        "duplicate connection; the other one is kept");
             return false;
         }
     }

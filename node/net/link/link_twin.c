@@ -117,7 +117,8 @@ bool link_admits(struct link *link, const struct link_greeting *greeting)
         if (twin_challenge(&target->up->incumbent, now_ns)) {
             send_twin_frame(target->up, &(struct link_twin_frame){.kind = LINK_TWIN_CHALLENGE});
         }
-        link_refuse(link, LINK_REFUSAL_DUPLICATE, "another process of that node is still linked");
+        link_refuse(link, LINK_REFUSAL_DUPLICATE,
+                    "another process with that node id is still connected");
         return false;
     }
     char why[LINK_FRAME_WHY_LEN_MAX + 1];

@@ -130,8 +130,8 @@ void links_add_peer(struct links *links, uint64_t peer_id, const char *address)
     }
     if (!links_address_fine(links, slice_text(address), &parsed)) {
         links->callbacks.on_refused(links->callbacks.ctx, address,
-                                    "no address that may be used: " ADDRESS_RULE
-                                    ", and loopback unless the network may be insecure",
+                                    "unusable address: " ADDRESS_RULE
+                                    ", and loopback unless TLS or --insecure-network is on",
                                     true);
         return;
     }
@@ -169,8 +169,8 @@ void links_add_seed(struct links *links, const char *address)
 {
     if (!put_seed(links, address, false)) {
         links->callbacks.on_refused(links->callbacks.ctx, address,
-                                    "no address that may be used: " ADDRESS_RULE
-                                    ", and loopback unless the network may be insecure",
+                                    "unusable address: " ADDRESS_RULE
+                                    ", and loopback unless TLS or --insecure-network is on",
                                     true);
     }
 }

@@ -327,13 +327,13 @@ static enum status read_signer(const struct certificate_signer *signer, EVP_PKEY
     *out_certificate = certificate_take(&certificate);
     const char *why = NULL;
     if (*out_key == NULL || *out_certificate == NULL) {
-        why = "the authority's key or certificate can't be read";
+        why = "the CA key or certificate can't be read";
     } else if (X509_check_private_key(*out_certificate, *out_key) != 1) {
-        why = "the authority's key is not the one of its certificate";
+        why = "the CA key does not match the CA certificate";
     } else if (!certificate_describe(*out_certificate, out_about) || !out_about->authority) {
-        why = "the authority's certificate does not allow it to sign others";
+        why = "the CA certificate is not allowed to sign certificates";
     } else if (signer->now_s >= out_about->until_s) {
-        why = "the authority's certificate has expired";
+        why = "the CA certificate has expired";
     }
     ERR_clear_error();
     if (why != NULL) {
@@ -348,7 +348,7 @@ static EVP_PKEY *key_of_request(X509_REQ *request, struct certificate_why *out_w
     EVP_PKEY *key = request != NULL ? X509_REQ_get0_pubkey(request) : NULL;
     const char *why = NULL;
     if (key == NULL) {
-        why = "that is no request for a certificate";
+        why = "not a valid certificate signing request";
     } else if (X509_REQ_verify(request, key) != 1) {
         why = "the request is not signed with its own key";
     } else if (EVP_PKEY_get_security_bits(key) < SECURITY_BITS_MIN) {
@@ -407,7 +407,7 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
         }
         if (finish_certificate(certificate, key, out_certificate) != STATUS_OK) {
             status = STATUS_CORRUPT;
-            certificate_say(out_why, "the authority's key can't sign");
+            certificate_say(out_why, "signing with the CA key failed");
         }
     } else if (status == STATUS_OK) {
         status = STATUS_MALFORMED;

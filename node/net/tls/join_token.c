@@ -117,7 +117,7 @@ enum status join_token_read(struct slice text, struct join_token *out_token,
     text = slice_from(text.base + strlen(PREFIX), text.len - strlen(PREFIX));
     if (!slice_starts_with(text, slice_text(VERSION))) {
         return refuse(out_why, STATUS_INCOMPATIBLE,
-                      "the join token is of another version than this node knows");
+                      "the join token has a version that this node does not support");
     }
     text = slice_from(text.base + strlen(VERSION), text.len - strlen(VERSION));
     uint8_t bytes[BYTES_MAX + 4];
@@ -131,7 +131,7 @@ enum status join_token_read(struct slice text, struct join_token *out_token,
     buf_deinit(&crc);
     if (!whole) {
         return refuse(out_why, STATUS_MALFORMED,
-                      "the join token is not whole: a part is missing, or was changed");
+                      "the join token is incomplete or was altered; copy it again");
     }
     memcpy(out_token->cluster_id, bytes, CLUSTER_ID_LEN);
     memcpy(out_token->fingerprint, bytes + CLUSTER_ID_LEN, CERTIFICATE_FINGERPRINT_LEN);

@@ -160,11 +160,10 @@ static const char *refusal_of(const struct tls *tls, int error)
     if (!ends_at_nobody(error)) {
         return X509_verify_cert_error_string(error);
     }
-    return tls->has_fingerprint
-               ? "its authority is not the one of the join token: if the cluster's has changed "
-                 "since, ask for a new token"
-               : "its authority does not count here: who missed a change of the authority joins "
-                 "anew, with a new token and an empty directory";
+    return tls->has_fingerprint ? "its CA does not match the join token: if the CA was rotated, "
+                                  "get a new token with `tenure cluster invite`"
+                                : "its CA is not trusted here: a node that missed a CA rotation "
+                                  "must join again with a new token and an empty directory";
 }
 
 /* At the first question about a certificate OpenSSL copies its issuer's name for each CRL
@@ -355,9 +354,9 @@ static const char *verify_own(SSL_CTX *context, STACK_OF(X509) * own)
     case X509_V_ERR_PERMITTED_VIOLATION:
     case X509_V_ERR_EXCLUDED_VIOLATION:
     case X509_V_ERR_UNSUPPORTED_NAME_SYNTAX:
-        return "the authority's name constraints do not allow the names of nodes";
+        return "the CA's name constraints do not allow the names of nodes";
     default:
-        return ends_at_nobody(error) ? "none of the authorities has signed the node's certificate"
+        return ends_at_nobody(error) ? "the node's certificate is not signed by a trusted CA"
                                      : X509_verify_cert_error_string(error);
     }
 }
@@ -381,13 +380,13 @@ static const char *add_authorities(SSL_CTX *context, STACK_OF(X509) * authoritie
                                   sk_X509_value(authorities, idx)) == 1);
     }
     if (authorities == NULL) {
-        return "the authorities' certificates can't be read";
+        return "the CA certificates can't be read";
     }
     const char *why = own != NULL ? verify_own(context, own) : NULL;
     if (why != NULL) {
         return why;
     }
-    return own == NULL || show(context, authorities, 0) ? NULL : "an authority's key is too short";
+    return own == NULL || show(context, authorities, 0) ? NULL : "a CA key is too short";
 }
 
 static const char *add_own(SSL_CTX *context, const struct tls_options *options,
@@ -401,7 +400,7 @@ static const char *add_own(SSL_CTX *context, const struct tls_options *options,
     if (key == NULL || leaf == NULL) {
         why = "the node's key or certificate can't be read";
     } else if (X509_check_private_key(leaf, key) != 1) {
-        why = "the node's key and certificate do not belong together";
+        why = "the node's key does not match its certificate";
     } else if (!certificate_describe(leaf, &about) || about.authority ||
                memcmp(about.cluster_id, options->cluster_id, CLUSTER_ID_LEN) != 0) {
         why = "the node's certificate is not one for a node of this cluster";
@@ -471,8 +470,8 @@ bool tls_try_handshake(const struct tls_options *options, struct certificate_why
     }
     bool good = tls_session_ready(ends[0]) && tls_session_ready(ends[1]);
     if (!good) {
-        (void)snprintf(out_why->text, sizeof out_why->text, "no node would believe another: %.128s",
-                       last->why.text);
+        (void)snprintf(out_why->text, sizeof out_why->text,
+                       "nodes would reject each other: %.128s", last->why.text);
     }
     for (unsigned i = 0; i < 2; i++) {
         tls_session_destroy(ends[i]);
@@ -531,7 +530,7 @@ static void conclude(struct tls_session *session, int code)
         return;
     }
     if (kind == SSL_ERROR_ZERO_RETURN) {
-        refuse(session, STATUS_NOT_CONNECTED, "the other end has ended the session");
+        refuse(session, STATUS_NOT_CONNECTED, "the peer closed the TLS session");
         return;
     }
     if (session->why.text[0] != '\0') {
@@ -565,7 +564,7 @@ static const char *mistrust(struct tls_session *session, struct slice bytes)
     const uint8_t *head = session->head;
     size_t greeting_len = (size_t)head[6] << 16 | (size_t)head[7] << 8 | head[8];
     if (bytes.len == 0) {
-        return "too many bytes before it is known who sends them";
+        return "too many bytes before authentication";
     }
     return session->received_len >= HEAD_LEN && head[0] == SSL3_RT_HANDSHAKE &&
                    greeting_len > TLS_GREETING_LEN_MAX
@@ -597,7 +596,8 @@ static void read_input(struct tls_session *session, struct buf *out_plain)
     /* The second is the beginning of a message that is unwanted. */
     if (session->unwanted || (session->status == STATUS_OK && session->ready &&
                               SSL_is_init_finished(session->ssl) != 1)) {
-        refuse(session, STATUS_MALFORMED, "keys are agreed on once");
+        refuse(session, STATUS_MALFORMED,
+               "TLS key updates, tickets and handshake retries are not allowed");
     }
 }
 
@@ -613,7 +613,7 @@ enum status tls_session_receive(struct tls_session *session, struct slice bytes,
             const char *why = mistrust(session, session->input);
             uint8_t first = session->head[0];
             if (first != SSL3_RT_HANDSHAKE && first != SSL3_RT_ALERT) {
-                refuse(session, STATUS_INCOMPATIBLE, "that is no TLS");
+                refuse(session, STATUS_INCOMPATIBLE, "the peer does not speak TLS");
                 break;
             }
             if (why != NULL) {

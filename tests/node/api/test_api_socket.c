@@ -137,14 +137,14 @@ static void test_api_socket__x5_leaves_other_files_alone(void **state)
     assert_true(fd >= 0);
     assert_int_equal(write(fd, "mine", 4), 4);
     (void)close(fd);
-    refuses_at(NULL, STATUS_INVALID, "/api.sock: exists and is no socket");
+    refuses_at(NULL, STATUS_INVALID, "/api.sock: exists and is not a socket");
     struct stat about;
     assert_int_equal(stat(bed.path, &about), 0);
     assert_int_equal(about.st_size, 4);
     assert_int_equal(unlink(bed.path), 0);
 
     assert_int_equal(mkdir(bed.path, 0700), 0);
-    refuses_at(NULL, STATUS_INVALID, "exists and is no socket");
+    refuses_at(NULL, STATUS_INVALID, "exists and is not a socket");
     assert_int_equal(rmdir(bed.path), 0);
 }
 
@@ -172,7 +172,7 @@ static void test_api_socket__x5_a_folder_where_everybody_may_write_is_refused(vo
 {
     (void)state;
     assert_int_equal(chmod(bed.folder, 0777), 0);
-    refuses_at(NULL, STATUS_INVALID, "everybody may replace files in this folder");
+    refuses_at(NULL, STATUS_INVALID, "any user may replace files in this folder");
     assert_int_equal(access(bed.path, F_OK), -1);
     assert_int_equal(chmod(bed.folder, 01777), 0);
     assert_int_equal(listen_at(NULL), STATUS_OK);
@@ -199,8 +199,8 @@ static void test_api_socket__x5_long_and_odd_paths(void **state)
     path[299] = '\0';
     refuses_at(path, STATUS_INVALID, "must have 1..107 bytes, this has 299");
     refuses_at("", STATUS_INVALID, "must have 1..107 bytes, this has 0");
-    refuses_at("/tmp/", STATUS_INVALID, "names no file");
-    refuses_at("/tmp/..", STATUS_INVALID, "names no file");
+    refuses_at("/tmp/", STATUS_INVALID, "has no file name");
+    refuses_at("/tmp/..", STATUS_INVALID, "has no file name");
     refuses_at("/nowhere/at/all/api.sock", STATUS_IO, "/nowhere/at/all: No such file");
 }
 

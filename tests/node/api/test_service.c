@@ -384,7 +384,7 @@ static void test_service__an_invitation_is_good_for_1_s_to_30_days(void **state)
         assert_int_equal(status_api_error(reply.status), API_ERROR_INVALID);
         assert_string_equal(reply.violation.field, "ttl_ms");
         assert_string_equal(reply.violation.rule,
-                            "must be a whole number of milliseconds in 1000..2592000000");
+                            "must be a whole number of milliseconds in 1000..2592000000 (1s..30d)");
     }
     /* Inside, and where the node chooses, it is the node's turn to say no. */
     static const uint64_t inside[] = {0, 1000, 2592000000};
@@ -421,7 +421,7 @@ static void test_service__a_snapshot_goes_on_where_it_was_left(void **state)
         reply = part_of(wrong[i][0], wrong[i][1]);
         assert_int_equal(status_api_error(reply.status), API_ERROR_INVALID);
         assert_string_equal(reply.violation.field, "snapshot");
-        assert_non_null(strstr(reply.violation.rule, "begin anew"));
+        assert_non_null(strstr(reply.violation.rule, "start the download again"));
     }
 }
 

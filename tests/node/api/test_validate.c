@@ -37,10 +37,12 @@ static void test_validate__no_setting_ends_a_cluster(void **state)
         uint64_t min;
     } rows[] = {
         {"origins_max", "must be 1024..1000000", 1024},
-        {"origin_retention_ms", "must be a whole number of milliseconds in 60000..86400000", 60000},
+        {"origin_retention_ms",
+         "must be a whole number of milliseconds in 60000..86400000 (1m..24h)", 60000},
         {"removal_slice", "must be 100..1000", 100},
         {"leases_max", "must be 1..100000000", 1},
-        {"replace_after_ms", "must be a whole number of milliseconds in 1000..86400000", 1000},
+        {"replace_after_ms", "must be a whole number of milliseconds in 1000..86400000 (1s..24h)",
+         1000},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct violation violation;

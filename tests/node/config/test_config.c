@@ -290,26 +290,27 @@ static void test_config__i11_what_is_no_option_is_refused_with_its_line(void **s
     refuses("socket-mode = \"0600\"",
             "t.conf:1: socket-mode: unknown option; did you mean socket_mode?");
     refuses("Socket = \"/s\"", "t.conf:1: Socket: unknown option; did you mean socket?");
-    refuses("node = { data = \"/d\" }", "t.conf:1: node: unknown option; `tenured --help` lists them");
+    refuses("node = { data = \"/d\" }",
+            "t.conf:1: node: unknown option; `tenured --help` lists them");
     refuses_at("data = { a = 1 }", "t.conf:1: data: a group: ");
     refuses("tick = \"20ms\"\n\ntick = \"30ms\"", "t.conf:3: duplicate setting name");
     refuses_at("tick = ", "t.conf:1: ");
     refuses_at("tick", "t.conf:1: ");
     refuses_at("= 3", "t.conf:1: ");
-    refuses("\"tick\" = 3", "t.conf:1: a text where there may be none");
-    refuses("tick \"50ms\"", "t.conf:1: a text where there may be none");
-    refuses("tick = 3 \"50ms\"", "t.conf:1: a text where there may be none");
+    refuses("\"tick\" = 3", "t.conf:1: unexpected string; write name = value");
+    refuses("tick \"50ms\"", "t.conf:1: unexpected string; write name = value");
+    refuses("tick = 3 \"50ms\"", "t.conf:1: unexpected string; write name = value");
     accepts("tick = # a\n \"50\" /* b */ \"ms\"");
     accepts("tick : \"50ms\"");
-    refuses("tick = \"50ms", "t.conf:1: a text or a comment without an end");
-    refuses("tick = \"50ms\\\"", "t.conf:1: a text or a comment without an end");
-    refuses("\n/* tick = \"50ms\"", "t.conf:2: a text or a comment without an end");
+    refuses("tick = \"50ms", "t.conf:1: unterminated string or comment");
+    refuses("tick = \"50ms\\\"", "t.conf:1: unterminated string or comment");
+    refuses("\n/* tick = \"50ms\"", "t.conf:2: unterminated string or comment");
     refuses("@include \"/etc/passwd\"", "t.conf:1: @include is not supported");
     refuses("# a\n@include \"x\"", "t.conf:2: @include is not supported");
     accepts("# @include \"x\"\n/* @include */ // @\n");
-    refuses("join = ((( \"a\" )))", "t.conf:1: brackets inside brackets");
+    refuses("join = ((( \"a\" )))", "t.conf:1: nested brackets are not allowed");
     refuses("data = \"/d\\x00e\"",
-            "t.conf:1: \\x in a text: it could hide a byte that ends the text");
+            "t.conf:1: \\x escapes are not allowed in strings");
     accepts("data = \"/d\\\\x00e\"");
 }
 
@@ -394,7 +395,7 @@ static void test_config__the_whole_must_fit_together(void **state)
     accepts("listen = \"0.0.0.0:7420\"; insecure_network = true; advertise = \"10.0.0.1:7420\"");
     refuses_at("advertise = \"127.0.0.1:0\"", "advertise: 127.0.0.1:0: needs a port");
     refuses_at("advertise = \"0.0.0.0:1\"; insecure_network = true",
-               "advertise: 0.0.0.0:1: is no address");
+               "advertise: 0.0.0.0:1: is a wildcard");
     refuses_at("join = \"127.0.0.1:0\"", "join: 127.0.0.1:0: needs a port");
     accepts("listen = \"127.0.0.1:0\"");
 }
@@ -628,9 +629,9 @@ static void test_options__i11_odd_lines_are_refused(void **state)
         {{"--help=me"}, "--help: takes no value, or =config or =man"},
         {{"--tic", "50ms"}, "--tic: unknown option; did you mean --tick?"},
         {{"--socket_mode", "0600"}, "--socket_mode: unknown option; did you mean --socket-mode?"},
-        {{"tick"}, "tick: is no option; options begin with two hyphens"},
-        {{"-x"}, "-x: is no option; options begin with two hyphens"},
-        {{"--"}, "--: is no option; options begin with two hyphens"},
+        {{"tick"}, "tick: unexpected argument; options begin with two hyphens (see --help)"},
+        {{"-x"}, "-x: unexpected argument; options begin with two hyphens (see --help)"},
+        {{"--"}, "--: unexpected argument; options begin with two hyphens (see --help)"},
         {{"--tick", "5 sec"}, "--tick: 5 sec: " TICK_RULE},
         {{"--tick", "5m"}, "--tick: 5m: " TICK_RULE},
         {{"--tick", ""}, "--tick: : " TICK_RULE},
@@ -646,12 +647,12 @@ static void test_options__i11_odd_lines_are_refused(void **state)
         {{"--check-config=1"}, "--check-config=1: takes no value"},
         {{"--config"}, "--config: needs a value"},
         {{"--config", "/"}, "/: is a directory"},
-        {{"--config", "/dev/zero"}, "/dev/zero: is no regular file"},
+        {{"--config", "/dev/zero"}, "/dev/zero: is not a regular file"},
         {{"--tick=50ms", "--tick=50ms"}, "--tick=50ms: given twice"},
         {{"--join", "tenure-join-1-AAAA"},
-         "join: the join token is not whole: a part is missing, or was changed"},
+         "join: the join token is incomplete or was altered; copy it again"},
         {{"--join", "tenure-join-1-AAAA", "--no-tls"},
-         "join: a join token is for a cluster with TLS: this node is without"},
+         "join: a join token needs TLS, which is off on this node"},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct config config;
@@ -684,7 +685,7 @@ static void test_options__a_pipe_does_not_hang(void **state)
     struct config config;
     assert_int_equal(LINE(&config, "--config", path), STATUS_INVALID);
     (void)unlink(path);
-    assert_non_null(strstr(error.text, ": is no regular file"));
+    assert_non_null(strstr(error.text, ": is not a regular file"));
 }
 
 static void test_options__help_and_version_need_nothing_else(void **state)

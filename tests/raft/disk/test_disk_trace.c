@@ -88,7 +88,7 @@ static void cut_what_can_not_be_read(void *arg)
     bed_file_write(node->dir, rest, "log", 3);
     CHECK(io->truncate(io, last - 1) == 0);
     run_until_failed(node);
-    CHECK(node->failures == 1 && strstr(node->failure, "cutting the log failed") != NULL);
+    CHECK(node->failures == 1 && strstr(node->failure, "truncating the log failed") != NULL);
 }
 
 /* The same where its directory can't be read. */
@@ -110,7 +110,7 @@ static void cut_without_descriptors(void *arg)
     CHECK(setrlimit(RLIMIT_NOFILE, &none) == 0);
     CHECK(io->truncate(io, last - 1) == 0);
     run_until_failed(node);
-    CHECK(node->failures == 1 && strstr(node->failure, "cutting the log failed") != NULL);
+    CHECK(node->failures == 1 && strstr(node->failure, "truncating the log failed") != NULL);
 }
 
 static void test_disk__a_log_that_is_not_cut_ends_the_node(void **state)

@@ -25,7 +25,9 @@ static void test_fsck__metadata_that_could_forget_a_vote_stop_the_node(void **st
     /* Half of version 6 arrived: its number, in front of term and vote of version 4. */
     raft_files_metadata(&bed->files, 5, 3);
     raft_files_poke(&bed->files, "metadata2", 8, "\x06", 1);
-    bed_expect_refused(bed, STATUS_CORRUPT, "metadata2: offset 16: takes a term or a vote back");
+    bed_expect_refused(
+        bed, STATUS_CORRUPT,
+        "metadata2: offset 16: its term or vote contradicts the older metadata file");
     raft_files_poke(&bed->files, "metadata2", 16, "\x04", 1);
     bed_expect_sound(bed, 1, 60);
 }
@@ -38,7 +40,7 @@ static void test_fsck__metadata_that_are_none_stop_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "metadata1: offset 0: unknown format");
     raft_files_metadata(&bed->files, 5, 3);
     raft_files_cut(&bed->files, "metadata2", 33);
-    bed_expect_refused(bed, STATUS_CORRUPT, "metadata2: offset 32: longer");
+    bed_expect_refused(bed, STATUS_CORRUPT, "metadata2: offset 32: the file is too long");
     raft_files_metadata(&bed->files, 5, 3);
     raft_files_poke(&bed->files, "metadata1", 8, "\x04", 1);
     bed_expect_refused(bed, STATUS_CORRUPT, "metadata1: offset 8");

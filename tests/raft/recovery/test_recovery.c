@@ -346,11 +346,11 @@ static void test_recovery__tables_and_names_are_not_mixed(void **state)
     assert_int_equal(recover(dir), STATUS_OK);
     run("cp %s/identity %s/new && cp %s/before-generation-2/identity %s", dir, dir, dir, dir);
     assert_int_equal(disk_node_open_at(&node, dir, 0), STATUS_CORRUPT);
-    assert_non_null(strstr(node.why, "of generation 2, the identity of generation 1"));
+    assert_non_null(strstr(node.why, "(generation 2) and the identity file (generation 1)"));
     run("mv %s/new %s/identity", dir, dir);
     run("mv %s/raft %s/new && mv %s/before-generation-2/raft %s", dir, dir, dir, dir);
     assert_int_equal(disk_node_open_at(&node, dir, 0), STATUS_CORRUPT);
-    assert_non_null(strstr(node.why, "of generation 1, the identity of generation 2"));
+    assert_non_null(strstr(node.why, "(generation 1) and the identity file (generation 2)"));
     run("rm -r %s/raft && mv %s/new %s/raft", dir, dir, dir);
     expect_recovered(dir);
 }
@@ -487,7 +487,7 @@ static void test_recovery__refuses_where_nothing_is_left(void **state)
     assert_int_equal(recovery_look(dir, &found, &detail), STATUS_IN_USE);
     disk_node_close(&node);
     assert_int_equal(recovery_recover(dir, &OPTIONS, &found, &detail), STATUS_UNINITIALISED);
-    assert_non_null(strstr(detail.text, "no table"));
+    assert_non_null(strstr(detail.text, "no lease table"));
 }
 
 /* --- restore ---------------------------------------------------------------------------------- */

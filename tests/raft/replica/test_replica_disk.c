@@ -232,7 +232,7 @@ static void test_replica_disk__nothing_is_founded_by_guessing(void **state)
     forget_founding(dir);
     for (unsigned round = 0; round < 2; round++) { /* with libraft's entry, and without */
         assert_int_equal(node_open(&node, dir), STATUS_CORRUPT);
-        assert_non_null(strstr(node.why, "began to found a cluster"));
+        assert_non_null(strstr(node.why, "began to bootstrap a cluster"));
         assert_null(node.replica);
         remove_log(dir);
     }

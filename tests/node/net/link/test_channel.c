@@ -382,7 +382,7 @@ static void test_channel__does_not_talk_in_clear_where_it_is_sealed(void **state
     say(&bench.ends[1], CHUNK_LEN, 0);
     assert_true(drive(bench.loop, listener_ended, &bench));
     assert_int_equal(bench.ends[1].status, STATUS_INCOMPATIBLE);
-    assert_string_equal(channel_why(bench.ends[1].channel), "that is no TLS");
+    assert_string_equal(channel_why(bench.ends[1].channel), "the peer does not speak TLS");
     assert_int_equal(bench.ends[1].heard.len, 0);
     bench_close(&bench);
     people_free(&authority);

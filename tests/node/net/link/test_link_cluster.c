@@ -119,7 +119,7 @@ static void test_link__two_nodes_without_a_cluster_make_none(void **state)
     struct bed_node *b = bed_start(bed, 1, 2, NULL);
     links_add_seed(a->links, links_address(b->links));
     assert_true(drive(bed->loop, bed_was_refused, a));
-    assert_string_equal(a->why, "the node there belongs to no cluster yet");
+    assert_string_equal(a->why, "the peer belongs to no cluster yet");
     assert_int_equal(a->met + b->met, 0);
 }
 

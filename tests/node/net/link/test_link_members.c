@@ -260,7 +260,7 @@ static void test_link__does_not_link_with_itself_nor_with_its_own_id(void **stat
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
     links_add_seed(a->links, links_address(a->links));
     assert_true(drive(bed->loop, bed_was_refused, a));
-    assert_string_equal(a->why, "node 0000000000000001 has reached itself");
+    assert_string_equal(a->why, "node 0000000000000001 connected to itself");
     links_clear_seeds(a->links);
     links_add_peer(a->links, 1, "127.0.0.1:1");
     assert_null(links_peer_address(a->links, 1));

@@ -84,7 +84,7 @@ static void test_link__x6_who_claims_another_id_than_proved_is_refused_both_ways
 {
     struct link_bed *bed = *state;
     static const char why[] =
-        "node 0000000000000002 has shown the certificate of node 0000000000000003";
+        "node 0000000000000002 presented the certificate of node 0000000000000003";
     expect_refusal(bed, of_another_node, why, why);
 }
 
@@ -205,13 +205,13 @@ static void test_link__sealed_and_clear_refuse_each_other_and_say_so(void **stat
         struct bed_node *dialler = round == 0 ? clear : sealed;
         links_add_seed(dialler->links, links_address((round == 0 ? sealed : clear)->links));
         assert_true(drive(bed->loop, bed_was_refused, dialler));
-        assert_non_null(strstr(dialler->why, round == 0 ? "with TLS only, this one without"
-                                                        : "without TLS (--no-tls), this one only"));
+        assert_non_null(strstr(dialler->why, round == 0 ? "the peer requires TLS, but this"
+                                                        : "the peer uses plaintext (--no-tls)"));
         assert_true(dialler->refused_dialled);
         if (round == 1) {
             assert_int_equal(clear->refused, 1);
             assert_false(clear->refused_dialled);
-            assert_non_null(strstr(clear->why, "with TLS only, this one without"));
+            assert_non_null(strstr(clear->why, "the peer requires TLS, but this"));
         }
         assert_int_equal(sealed->up[2] + clear->up[1], 0);
         bed_stop(sealed);
@@ -259,7 +259,7 @@ static void test_link__u5_a_node_in_clear_with_a_certificate_takes_both(void **s
     links_set_tls(liar->links, bed_tls(&bed->authority, 1, people_now_s()));
     links_add_seed(liar->links, links_address(both->links));
     assert_true(drive(bed->loop, bed_was_refused, both));
-    assert_non_null(strstr(both->why, "has shown the certificate of node 0000000000000001"));
+    assert_non_null(strstr(both->why, "presented the certificate of node 0000000000000001"));
     assert_int_equal(both->up[4], 0);
 }
 

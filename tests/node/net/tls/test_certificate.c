@@ -83,12 +83,12 @@ static void test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key(v
         {good.key, good.certificate, now_s + CERTIFICATE_AUTHORITY_LIFE_S + 9},
         {good.key, slice_text("nothing"), now_s},
     };
-    static const char *const words[] = {"not the one of its", "does not allow", "expired",
+    static const char *const words[] = {"does not match the", "is not allowed", "expired",
                                         "can't be read"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         expect_unsigned(&bad[i], asked, STATUS_CORRUPT, words[i]);
     }
-    expect_unsigned(&good, slice_text("hello"), STATUS_MALFORMED, "no request");
+    expect_unsigned(&good, slice_text("hello"), STATUS_MALFORMED, "signing request");
     /* Somebody else's public key, signed with one's own: the last byte of the signature differs. */
     struct slice rest = asked;
     BIO *bio = BIO_new_mem_buf(rest.base, (int)rest.len);

@@ -73,17 +73,17 @@ static void test_join_token__every_slip_is_noticed(void **state)
             memcpy(changed, text.base, text.len);
             changed[at] = (uint8_t)letters[i];
             if (changed[at] != text.base[at]) {
-                expect_refused(slice_from(changed, text.len), STATUS_MALFORMED, "not whole");
+                expect_refused(slice_from(changed, text.len), STATUS_MALFORMED, "incomplete");
             }
         }
         memcpy(changed, text.base, at);
         memcpy(changed + at, text.base + at + 1, text.len - at - 1);
-        expect_refused(slice_from(changed, text.len - 1), STATUS_MALFORMED, "not whole");
+        expect_refused(slice_from(changed, text.len - 1), STATUS_MALFORMED, "incomplete");
         memcpy(changed, text.base, text.len);
         if (at > from && changed[at] != changed[at - 1]) {
             changed[at] = text.base[at - 1];
             changed[at - 1] = text.base[at];
-            expect_refused(slice_from(changed, text.len), STATUS_MALFORMED, "not whole");
+            expect_refused(slice_from(changed, text.len), STATUS_MALFORMED, "incomplete");
         }
     }
     buf_deinit(&text);
@@ -96,8 +96,8 @@ static void test_join_token__others_are_refused_with_a_reason(void **state)
     expect_refused(slice_text("SWMTKN-1-3pu6hszjas19xyp7ghgosyx9k8atbfcr8p2is99znpy26u2lkl"),
                    STATUS_MALFORMED, "begins with tenure-join-");
     expect_refused(slice_text("tenure-join-2-AAAA"), STATUS_INCOMPATIBLE, "version");
-    expect_refused(slice_text("tenure-join-1-"), STATUS_MALFORMED, "not whole");
-    expect_refused(slice_text("tenure-join-1-AAAA===="), STATUS_MALFORMED, "not whole");
+    expect_refused(slice_text("tenure-join-1-"), STATUS_MALFORMED, "incomplete");
+    expect_refused(slice_text("tenure-join-1-AAAA===="), STATUS_MALFORMED, "incomplete");
     struct join_token strange = token_of("10.0.0.1:7420 10.0.0.2:7420");
     struct buf text = text_of(&strange);
     expect_refused(buf_slice(&text), STATUS_MALFORMED, "addresses");
@@ -105,7 +105,7 @@ static void test_join_token__others_are_refused_with_a_reason(void **state)
     static uint8_t endless[100000];
     memset(endless, 'A', sizeof endless);
     memcpy(endless, "tenure-join-1-", 14);
-    expect_refused(slice_from(endless, sizeof endless), STATUS_MALFORMED, "not whole");
+    expect_refused(slice_from(endless, sizeof endless), STATUS_MALFORMED, "incomplete");
 }
 
 /* What the cluster keeps must be the same on all its nodes, and of no help to find the secret. */

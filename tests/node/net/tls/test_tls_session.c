@@ -207,7 +207,7 @@ static void test_tls_session__bad_certificates_are_refused_both_ways_X6(void **s
     static const char *const words[][2] = {
         {"has expired", "certificate expired"},
         {"not yet valid", "refused by the other end"},
-        {"joins anew", "unknown ca"},
+        {"must join again", "unknown ca"},
     };
     struct tls_options good = options_of(&bench.five, &bench.authority);
     for (size_t i = 0; i < 3; i++) {
@@ -286,10 +286,10 @@ static void test_tls_session__keys_that_do_not_fit_make_none(void **state)
     struct tls_options options = options_of(&bench.five, &bench.authority);
     options.key = buf_slice(&bench.six.key);
     assert_null(tls_create(&options, &why));
-    assert_non_null(strstr(why.text, "do not belong together"));
+    assert_non_null(strstr(why.text, "does not match its certificate"));
     options = options_of(&bench.five, &bench.six);
     assert_null(tls_create(&options, &why));
-    assert_non_null(strstr(why.text, "none of the authorities has signed"));
+    assert_non_null(strstr(why.text, "not signed by a trusted CA"));
     options = options_of(&bench.five, &bench.authority);
     options.authorities = slice_text("nothing");
     assert_null(tls_create(&options, &why));
@@ -324,7 +324,7 @@ static void test_tls_session__newcomer_finds_its_cluster_by_a_fingerprint(void *
     assert_int_equal(tls_session_peer_id(bench.listener.session), 0);
     part(&bench);
     fingerprint[31] ^= 1;
-    expect_refusal(&bench, &newcomer, &member, "ask for a new token", "unknown ca");
+    expect_refusal(&bench, &newcomer, &member, "get a new token", "unknown ca");
     bench_deinit(&bench);
 }
 
@@ -452,7 +452,7 @@ static void test_tls_session__strangers_are_cheap_X7(void **state)
     struct tls_options options = options_of(&bench.six, &bench.authority);
     struct slice first[] = {slice_text("GET / HTTP/1.0\r\n\r\n"),
                             slice_from(long_greeting, sizeof long_greeting)};
-    static const char *const words[] = {"no TLS", "too long"};
+    static const char *const words[] = {"not speak TLS", "too long"};
     static const enum status ends[] = {STATUS_INCOMPATIBLE, STATUS_MALFORMED};
     for (size_t i = 0; i < 2; i++) {
         end_open(&bench.listener, &options, false);
@@ -532,7 +532,7 @@ static void test_tls_session__keys_are_agreed_on_once_X7(void **state)
             exchange(stranger, &bench.listener);
         }
         assert_int_equal(bench.listener.status, STATUS_MALFORMED);
-        assert_non_null(strstr(tls_session_why(bench.listener.session), "agreed on once"));
+        assert_non_null(strstr(tls_session_why(bench.listener.session), "are not allowed"));
         assert_int_equal(bench.listener.out.len, 0);
         SSL_free(stranger);
         end_close(&bench.listener);
