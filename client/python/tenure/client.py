@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from tenure import rules
 from tenure.blocking import blocking, blocking_iterator
 from tenure.core.client import SOCKET_DEFAULT, BaseClient, Keys
+from tenure.core.lock import LockOwners
 from tenure.lock import Lock
 from tenure.process import GeneratedOwner
 from tenure.shutdown import Stop
@@ -72,6 +73,7 @@ class Client:
             self.__dict__.pop("_made_owners", None)
             self._core = _Core.__new__(_Core)
             self._core._generated = GeneratedOwner()
+            self._core._lock_owners = LockOwners()
             for name in ("_namespace", "_owner", "_deadline_ms", "_pool"):
                 setattr(self._core, name, self.__dict__.pop(name))
 

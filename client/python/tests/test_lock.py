@@ -1,5 +1,6 @@
 """`Client.lock`: waits, excludes, renews, releases, and says when it was lost."""
 
+import copy
 import os
 import threading
 
@@ -8,7 +9,8 @@ import pytest
 from client_bed import Stopwatch, in_threads
 from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, WAIT_S, outlast, wait_for
 from relay import Relay
-from tenure import Client, InvalidError, Kind, LockLostError, LockTimeoutError, UnavailableError
+from tenure import (Client, InvalidError, Kind, LockLostError, LockTimeoutError, UnavailableError,
+                    UnknownError)
 from tenure.testing import MemoryNode
 from test_interrupts import sweep
 
@@ -110,6 +112,38 @@ def test_lost_answers_cost_neither_the_lock_nor_a_false_alarm(node, space, tmp_p
             assert relay.drops == 0 and client.owner("box") is None
 
 
+def test_a_grant_that_comes_after_its_ttl_is_asked_for_again(fake):
+    def answer(peer, number, method, names):
+        if len(fake.requests) == 1:
+            outlast(KEPT_MS)
+        peer.grant(number, token=len(fake.requests),
+                   outcome="RELEASED" if method == "release" else "GRANTED")
+
+    fake.on_request = answer
+    with Client(fake.path) as client, client.lock("box", ttl_ms=KEPT_MS) as lease:
+        assert lease.holds() and lease.token == 2
+
+
+def test_a_ttl_shorter_than_the_round_trip_is_an_error(node, space, tmp_path):
+    with Relay(tmp_path / "s", node.socket_path) as relay:
+        relay.delay_s = 0.02
+        with Client(relay.path, namespace=space, deadline_ms=200) as client:
+            with pytest.raises((UnavailableError, UnknownError)):  # the last try may be cut short
+                client.lock("box", ttl_ms=10).acquire()
+
+
+def test_an_owner_is_used_again_but_not_by_a_copy_of_the_client(client):
+    with client.lock("box", ttl_ms=LONG_MS) as first:
+        pass
+    with copy.deepcopy(client) as other, other.lock("other", ttl_ms=LONG_MS) as copied:
+        with pytest.raises(LockTimeoutError):
+            client.lock("other", ttl_ms=LONG_MS, wait_ms=0).acquire()
+        with client.lock("box", ttl_ms=LONG_MS) as second:
+            first.release()
+            assert second.owner == first.owner != copied.owner and not first.holds()
+            assert client.owner("box").token == second.token > first.token
+
+
 def test_the_longest_owner_can_lock(node, space):
     with Client(node.socket_path, namespace=space, owner="ä" * 127) as client:
         with client.lock("box", ttl_ms=LONG_MS) as lease:
@@ -133,10 +167,14 @@ def test_an_interrupted_acquire_leaves_no_lease(client):
 
 def test_a_forked_child_neither_holds_nor_releases_it(client):
     with client.lock("box", ttl_ms=LONG_MS) as lease:
+        with client.lock("other", ttl_ms=LONG_MS) as unused:
+            pass
         if (child := os.fork()) == 0:
             try:
                 lease.release()
-                os._exit(int(lease.holds()))
+                with client.lock("other", ttl_ms=LONG_MS) as its_own:
+                    pass
+                os._exit(int(lease.holds() or its_own.owner == unused.owner))
             finally:
                 os._exit(2)
         assert os.waitpid(child, 0)[1] == 0

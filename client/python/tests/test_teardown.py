@@ -112,6 +112,8 @@ def test_a_gateway_lets_go_what_it_was_granted_unheard(fake: FakeNode, stops: bo
     def answer(peer: Peer, number: int, method: str, names: dict[str, Any]) -> object:
         if method == "claim" and "if_token" not in names:
             return len(fake.requests) == 1 and peer.grant(number)
+        if method == "renew":  # it may come before the shutdown, and would tell the keeper
+            return peer.refuse(number, "UNAVAILABLE", "LIMIT")
         token = names.get("if_token") or names["keys"][0]["if_token"]
         if token != 9:
             holder = {"owner": "me", "state": "own", "token": 9, "ms_left": LONG_MS}

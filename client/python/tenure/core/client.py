@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, AsyncIterator, Callable, Iterable, Sequence, T
 from tenure import answers, rules
 from tenure.answers import Leases, Members
 from tenure.call import Call
-from tenure.core.lock import Lock
+from tenure.core.lock import Lock, LockOwners
 from tenure.core.starting import Starting
 from tenure.core.teardown import Teardown
 from tenure.core.watch import Watch
@@ -66,6 +66,7 @@ class BaseClient:
         )
         self._pool = Pool(path, connections_idle_max, self.runtime)
         self._generated = GeneratedOwner()
+        self._lock_owners = LockOwners()
 
     async def __aenter__(self: _Client) -> _Client:
         return self

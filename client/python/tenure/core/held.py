@@ -113,7 +113,7 @@ class Held:
             if not is_answered:
                 pause_ns = self._ttl_ms * NS_PER_MS // _RETRY_PARTS
                 at_ns = min(at_ns, now_ns() + min(pause_ns, _RETRY_NS_MAX))
-        await self._release(end_ns)
+        await self._release(end_ns, self.outcome.token)
 
     def _note(self, number: int, called_ns: int, outcome: Outcome) -> None:
         sent_ns = sent_ns_of(outcome, self._ttl_ms, called_ns)
@@ -142,15 +142,15 @@ class Held:
         self._until_ns = self._holding.until_ns
         return False
 
-    async def _release(self, end_ns: int) -> None:
-        """Asks again where the answer was lost: it names the token, so that harms nobody. If it
+    async def _release(self, end_ns: int, token: int | None) -> None:
+        """Asks again where the answer was lost: it can end no other lease than ours. If it
         fails, the TTL ends the lease."""
         self._until_ns = 0
         while True:
             try:
                 self._release_outcome = await self._client.release(
                     self._key,
-                    if_token=self.outcome.token,
+                    if_token=token,
                     namespace=self._namespace,
                     owner=self._owner,
                     deadline_ms=left_ms(end_ns),

@@ -1,21 +1,28 @@
 """A distributed lock: wait for a key, renew it while the block runs, release it.
 
-Each acquisition claims under an owner of its own, the client's with a random suffix. So the node
+No two acquisitions share an owner at a time: each has the client's with a suffix. So the node
 excludes threads and tasks of one client as it excludes other processes, and all wait in one queue.
 """
 
 from __future__ import annotations
 
 import os
+import queue
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING
 
 from tenure import rules
 from tenure.core.held import PAUSE_NS, Held, left_ms
-from tenure.errors import LockLostError, LockTimeoutError, TenureError, UnknownError
+from tenure.errors import (
+    LockLostError,
+    LockTimeoutError,
+    TenureError,
+    UnavailableError,
+    UnknownError,
+)
 from tenure.holding import NEVER_NS
-from tenure.process import now_ns
+from tenure.process import now_ns, process_stamp
 from tenure.protocol import Request
 from tenure.results import Item, Kind, Outcome
 from tenure.session import NS_PER_MS, retryable
@@ -27,8 +34,37 @@ _WAIT_MS_MAX = 50_000  # of one claim: its deadline has room for the answer
 _RULE_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to wait for ever"
 
 
+class LockOwners:
+    """The owners of a client's locks. A cluster remembers each owner for minutes, so one that has
+    certainly nothing left is used again. A copy, a pickle and a forked child start with none."""
+
+    def __init__(self) -> None:
+        self._unused: dict[tuple[int, int], queue.SimpleQueue[str]] = {}  # by process
+
+    def __reduce__(self) -> tuple[type[LockOwners], tuple[()]]:
+        return LockOwners, ()
+
+    def take(self, client_owner: str) -> str:
+        """One that nobody else uses."""
+        try:
+            return self._of_this_process().get_nowait()
+        except queue.Empty:
+            suffix = f"/lock-{os.urandom(8).hex()}"
+            prefix = client_owner.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
+            return prefix.decode(errors="ignore") + suffix
+
+    def give(self, owner: str) -> None:
+        """It has no lease, and no claim of its is under way."""
+        self._of_this_process().put(owner)
+
+    def _of_this_process(self) -> queue.SimpleQueue[str]:
+        return self._unused.setdefault(process_stamp(), queue.SimpleQueue())
+
+
 class LockLease(Held):
     """One acquisition of a lock. It is renewed each third of its TTL until it is released."""
+
+    _may_be_granted = False  # by an earlier claim than the one under way
 
     @property
     def token(self) -> int:
@@ -82,8 +118,13 @@ class LockLease(Held):
             except TenureError as error:
                 if not retryable(error) and not isinstance(error, UnknownError):
                     raise
+                self._may_be_granted |= isinstance(error, UnknownError)
+                await self._claim_now(meta)
+            if self.outcome.ok and not self.holds():
                 await self._claim_now(meta)
         if not self.outcome.ok:
+            if not self._may_be_granted:
+                self._client._lock_owners.give(self._owner)
             holder = self.outcome.holder
             why = self.outcome.kind.value if holder is None else f"{holder.owner} holds it"
             raise LockTimeoutError(
@@ -91,14 +132,23 @@ class LockLease(Held):
             )
 
     async def _claim_now(self, meta: bytes | None) -> None:
-        """Asks again where the answer was lost: nobody else has this owner."""
+        """Asks again where the answer was lost, or came after the TTL, as it may in an election: no
+        block begins without its lease. Nobody else has this owner, so that harms nobody."""
         end_ns = now_ns() + self._client.deadline_ms * NS_PER_MS
         while True:
             try:
-                return await self._claim_once(meta, None, left_ms(end_ns))
-            except UnknownError:
-                if now_ns() + PAUSE_NS >= end_ns:
-                    raise
+                await self._claim_once(meta, None, left_ms(end_ns))
+                if not self.outcome.ok or self.holds():
+                    return
+                error: TenureError = UnavailableError(
+                    f"could not lock {self._key!r}: each grant arrived after its TTL of "
+                    f"{self._ttl_ms} ms had passed; raise ttl_ms",
+                    status="DEADLINE",
+                )
+            except UnknownError as unknown:
+                self._may_be_granted, error = True, unknown
+            if now_ns() + PAUSE_NS >= end_ns:
+                raise error
             await self._runtime.sleep_until(now_ns() + PAUSE_NS)
 
     async def _claim_once(self, meta: bytes | None, wait_ms: int | None, length_ms: int) -> None:
@@ -118,10 +168,12 @@ class LockLease(Held):
     async def _run(self) -> None:
         if self._turn.acquire(blocking=False):
             await self._hold()
+            if self._release_outcome is not None and not self._may_be_granted:
+                self._client._lock_owners.give(self._owner)
 
     async def _cancel_start(self, end_ns: int) -> None:
-        if self.outcome.ok:
-            await self._runtime.finish(self._release(end_ns))
+        if self.outcome.ok or self._may_be_granted:  # by whichever token: the owner is ours alone
+            await self._runtime.finish(self._release(end_ns, None))
 
     async def _extend(self, deadline_ms: int) -> Outcome:
         return await self._client.renew(
@@ -155,9 +207,8 @@ class Lock:
 
     async def acquire(self) -> LockLease:
         """Waits for the key. The caller must ``release`` the lease."""
-        suffix = f"/lock-{os.urandom(8).hex()}"
-        prefix = self._client.owner_id.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
-        lease = self._new_lease(self._ttl_ms, prefix.decode(errors="ignore") + suffix)
+        owner = self._client._lock_owners.take(self._client.owner_id)
+        lease = self._new_lease(self._ttl_ms, owner)
         await lease.begin(self._wait_ms, self._meta)
         return lease
 
