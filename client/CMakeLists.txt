@@ -50,6 +50,14 @@ tenure_program(tenure SOURCES
     cli/acquire_lock.c
     cli/commands/bulk.c
     cli/commands/cluster.c
+    cli/command_table.c
+    cli/help.c
+    cli/help_files.c
+    cli/key_input.c
+    cli/screen.c
+    cli/suggest.c
+    cli/commands/members.c
+    cli/commands/status_summary.c
     cli/deadline.c
     cli/default_ttl.c
     cli/commands/dev.c

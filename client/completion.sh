@@ -4,41 +4,61 @@
 
 # What may stand behind these words of a command. `=`: the option takes a value, and behind it how
 # that is completed: by one of some words, or, as is an argument, by the path of a FILE or DIR.
-# tests/client/test_manual.py compares it all with what the program accepts.
 _tenure_words()
 {
     case $1 in
-        '') echo take claim renew heartbeat release hold teardown owner list count watch renew-all \
-            release-all purge status metrics doctor cluster snapshot --version ;;
-        take) echo --namespace= --owner= --ttl= --wait= --meta= --identity= ;;
-        claim) echo --namespace= --owner= --ttl= --wait= --destroy --if-token= --adopt --grace= \
-            --meta= --identity= ;;
-        renew) echo --namespace= --owner= --ttl= --if-token= --reestablish --meta= --identity= ;;
-        heartbeat) echo --namespace= --owner= --ttl= --if-token= ;;
-        release) echo --namespace= --owner= --if-token= ;;
-        hold | teardown) echo --namespace= --owner= --ttl= --wait= --meta= --identity= ;;
-        owner) echo --namespace= --stale ;;
-        list) echo --namespace= --owner= --prefix= --state=own,del --after= --limit= --stale ;;
-        count) echo --namespace= --owner= --prefix= --state=own,del --stale ;;
-        watch) echo --namespace= --owner= --prefix= --from= ;;
-        renew-all) echo --namespace= --owner= --ttl= --set-version= ;;
-        release-all) echo --namespace= --owner= ;;
-        purge) echo --namespace= ;;
-        status) echo --ready --voter ;;
-        metrics | doctor) ;;
-        cluster) echo init members transfer remove replace leave settings set invite invites \
-            revoke rotate-keys rotate-authority dev recover ;;
-        'cluster init') echo --voters=1,3,5 --token-floor= --ca-cert=FILE --ca-key=FILE ;;
-        'cluster remove') echo --force --dry-run ;;
-        'cluster transfer' | 'cluster replace' | 'cluster leave') echo --dry-run ;;
-        'cluster invite') echo --uses= --ttl= ;;
+        # BEGIN generated from client/cli/command_table.c
+        '' | help) echo take claim renew heartbeat release \
+            hold teardown renew-all release-all purge owner \
+            list count watch status doctor members \
+            metrics cluster snapshot help --version ;;
+        'take') echo --owner= --ttl= --wait= --meta= --identity= \
+            --namespace= ;;
+        'claim') echo --owner= --ttl= --wait= --destroy --adopt \
+            --grace= --if-token= --meta= --identity= --stdin --namespace= ;;
+        'renew') echo --owner= --ttl= --reestablish --if-token= --meta= \
+            --identity= --stdin --namespace= ;;
+        'heartbeat') echo --owner= --ttl= --if-token= --namespace= ;;
+        'release') echo --owner= --if-token= --stdin --namespace= ;;
+        'hold') echo --owner= --ttl= --wait= --meta= --identity= \
+            --namespace= ;;
+        'teardown') echo --owner= --ttl= --wait= --meta= --identity= \
+            --namespace= ;;
+        'renew-all') echo --owner= --ttl= --set-version= --namespace= ;;
+        'release-all') echo --owner= --namespace= ;;
+        'purge') echo --dry-run --yes --namespace= ;;
+        'owner') echo --stdin --stale --namespace= ;;
+        'list') echo --owner= --prefix= --state=own,del --after= --limit= \
+            --stale --namespace= ;;
+        'count') echo --owner= --prefix= --state=own,del --stale --namespace= ;;
+        'watch') echo --owner= --prefix= --from= --namespace= ;;
+        'status') echo --all --ready --voter ;;
+        'doctor') echo ;;
+        'members') echo ;;
+        'metrics') echo ;;
+        'cluster' | 'help cluster') echo init members invite invites revoke \
+            transfer remove replace leave settings set \
+            rotate-keys rotate-authority recover dev ;;
+        'cluster init') echo --voters=1,3,5 --ca-cert=FILE --ca-key=FILE --token-floor= ;;
+        'cluster members') echo ;;
+        'cluster invite') echo --ttl= --uses= ;;
+        'cluster invites') echo ;;
+        'cluster revoke') echo ;;
+        'cluster transfer') echo --dry-run ;;
+        'cluster remove') echo --dry-run --force ;;
+        'cluster replace') echo --dry-run ;;
+        'cluster leave') echo --dry-run --yes ;;
+        'cluster settings') echo ;;
+        'cluster set') echo ;;
+        'cluster rotate-keys') echo ;;
+        'cluster rotate-authority') echo ;;
+        'cluster recover') echo --data=DIR --token-floor= --dry-run --force --yes-i-know ;;
         'cluster dev') echo --dir=DIR --no-tls --stop ;;
-        'cluster recover') echo --data=DIR --dry-run --yes-i-know --force --token-floor= ;;
-        'cluster members' | 'cluster settings' | 'cluster set' | 'cluster invites') ;;
-        'cluster revoke' | 'cluster rotate-keys' | 'cluster rotate-authority') ;;
-        snapshot) echo save inspect restore ;;
-        'snapshot save' | 'snapshot inspect') echo FILE ;;
+        'snapshot' | 'help snapshot') echo save inspect restore ;;
+        'snapshot save') echo FILE ;;
+        'snapshot inspect') echo FILE ;;
         'snapshot restore') echo FILE --data=DIR --token-floor= ;;
+        # END generated
         *) return 1 ;;
     esac
 }

@@ -14,11 +14,12 @@
 
 #include "client/tenure.h"
 #include "client/tenure_admin.h"
+#include "fsm/base/duration.h"
+#include "fsm/base/units.h"
 
 #define TTL_MS_DEFAULT  30000u
 #define DEADLINE_MS_MIN 10u /* this and the next: of one call */
 #define DEADLINE_MS_MAX 60000u
-#define NS_PER_MS       1000000ull
 #define CODE_SIGNALLED  128 /* plus the signal's number, as in shells */
 
 enum exit_code {
@@ -80,7 +81,11 @@ struct options {
     bool force;
     bool dry_run;
     bool yes_i_know;
+    bool yes;
+    bool all;
+    bool from_stdin;
     bool help;
+    char *input;       /* owned; with --stdin, the text that `args` point into */
     const char **args; /* what is no option, after the words of the command */
     size_t arg_count;
     char **behind; /* what stands behind `--`, as far as args; ended by NULL. NULL: no `--` */
@@ -125,6 +130,11 @@ enum option_group {
     OPTION_GROUP_RUN = 1 << 20, /* --wait; runs a command and ends with its exit code */
     OPTION_GROUP_WAIT = 1 << 21,
     OPTION_GROUP_WATCH = 1 << 22,
+    OPTION_GROUP_HOLDER = 1 << 23, /* --owner, of leases that exist already */
+    OPTION_GROUP_RENEW_TTL = 1 << 24,
+    OPTION_GROUP_KEYS = 1 << 25,    /* --stdin */
+    OPTION_GROUP_CONFIRM = 1 << 26, /* --yes */
+    OPTION_GROUP_OFFLINE = 1 << 27, /* has no option; asks no node */
 };
 
 /* Read options and arguments off argv (without the words of the command) into cli->options. False:
@@ -141,8 +151,8 @@ bool no_args(const struct cli *cli);
 /* A whole number in decimal digits and nothing else. */
 bool parse_u64(const char *text, uint64_t *out_value);
 
-/* "500ms", "30s", "5m" and nothing else. */
-bool parse_duration_ms(const char *text, uint64_t *out_ms);
+/* Fills options.args from standard input. Unless it returns EXIT_CODE_DONE it has said why. */
+enum exit_code keys_read_stdin(struct cli *cli);
 
 /* Where tenured is: beside this program, or by PATH; PATH_MAX bytes. False: why was said. */
 bool find_program(char *out);
@@ -203,6 +213,15 @@ void json_write(const json_t *value);
 /* The same on a line of its own, and free it. */
 void json_print(json_t *object);
 void json_print_to(FILE *out, json_t *object);
+
+/* The field of that name; NULL, "" and 0 where there is none. */
+const struct tenure_field *reply_field(const struct tenure_reply *reply, const char *name);
+const char *reply_text(const struct tenure_reply *reply, const char *name);
+uint64_t reply_number(const struct tenure_reply *reply, const char *name);
+
+/* The rows of a reply, each as a reply that borrows its fields. */
+size_t reply_row_count(const struct tenure_reply *reply);
+struct tenure_reply reply_row(const struct tenure_reply *reply, size_t idx);
 
 /* The named values of a reply, a line each, or as one object. */
 void show_fields(const struct cli *cli, const struct tenure_reply *reply);

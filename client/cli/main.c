@@ -14,116 +14,20 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/cli/help.h"
 #include "client/cli/run_child.h"
 
 #define OWN_CODE 120
 
-struct command {
-    const char *words[2]; /* the second may be NULL */
-    unsigned groups;      /* of options */
-    enum exit_code (*run)(struct cli *cli);
-    const char *help;
-};
-
-#define KEYED (OPTION_GROUP_WRITE | OPTION_GROUP_NAMESPACE)
-static const struct command commands[] = {
-    {{"take", NULL},
-     KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_WAIT,
-     command_take,
-     "KEY [--ttl T] [--wait T] [--meta TEXT] [--identity TEXT]"},
-    {{"claim", NULL},
-     KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_GUARD | OPTION_GROUP_CLAIM |
-         OPTION_GROUP_WAIT,
-     command_claim,
-     "KEY... [--ttl T] [--wait T] [--destroy [--if-token N]] [--adopt [--grace T]] [--meta TEXT]"},
-    {{"renew", NULL},
-     KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_GUARD | OPTION_GROUP_RENEW,
-     command_renew,
-     "KEY... [--ttl T] [--if-token N] [--reestablish [--meta TEXT]]"},
-    {{"heartbeat", NULL},
-     KEYED | OPTION_GROUP_TTL | OPTION_GROUP_GUARD,
-     command_heartbeat,
-     "KEY [--ttl T] [--if-token N]"},
-    {{"release", NULL}, KEYED | OPTION_GROUP_GUARD, command_release, "KEY... [--if-token N]"},
-    {{"owner", NULL},
-     OPTION_GROUP_READ | OPTION_GROUP_NAMESPACE,
-     command_owner,
-     "KEY... [--stale]"},
-    {{"list", NULL},
-     OPTION_GROUP_READ | OPTION_GROUP_FILTER | OPTION_GROUP_PAGE | OPTION_GROUP_NAMESPACE,
-     command_list,
-     "[--owner O] [--prefix P] [--state own|del] [--after KEY] [--limit N] [--stale]"},
-    {{"count", NULL},
-     OPTION_GROUP_READ | OPTION_GROUP_FILTER | OPTION_GROUP_NAMESPACE,
-     command_count,
-     "[--owner O] [--prefix P] [--state own|del] [--stale]"},
-    {{"watch", NULL},
-     OPTION_GROUP_WATCH | OPTION_GROUP_NAMESPACE,
-     command_watch,
-     "[KEY | --prefix P] [--owner O] [--from RESUME]"},
-    {{"hold", NULL},
-     KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_RUN,
-     command_hold,
-     "[--ttl T] [--wait T] [--meta TEXT] [--identity TEXT] KEY -- CMD [ARG...]"},
-    {{"teardown", NULL},
-     KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_RUN,
-     command_teardown,
-     "[--ttl T] [--wait T] [--meta TEXT] [--identity TEXT] KEY -- CMD [ARG...]"},
-    {{"renew-all", NULL},
-     KEYED | OPTION_GROUP_TTL | OPTION_GROUP_SET,
-     command_renew_all,
-     "[--ttl T] [--set-version N]"},
-    {{"release-all", NULL}, KEYED, command_release_all, ""},
-    {{"purge", NULL}, OPTION_GROUP_NAMESPACE, command_purge, ""},
-    {{"status", NULL}, OPTION_GROUP_READY, command_status, "[--ready [--voter]]"},
-    {{"metrics", NULL}, 0, command_metrics, ""},
-    {{"doctor", NULL}, 0, command_doctor, ""},
-    {{"cluster", "init"},
-     OPTION_GROUP_INIT | OPTION_GROUP_FLOOR,
-     command_cluster_init,
-     "[--voters N] [--token-floor N] [--ca-cert FILE --ca-key FILE]"},
-    {{"cluster", "members"}, 0, command_cluster_members, ""},
-    {{"cluster", "transfer"}, OPTION_GROUP_ORDER, command_cluster_transfer, "[NODE] [--dry-run]"},
-    {{"cluster", "remove"},
-     OPTION_GROUP_ORDER | OPTION_GROUP_FORCE,
-     command_cluster_remove,
-     "NODE [--force] [--dry-run]"},
-    {{"cluster", "replace"}, OPTION_GROUP_ORDER, command_cluster_replace, "NODE [--dry-run]"},
-    {{"cluster", "leave"}, OPTION_GROUP_ORDER, command_cluster_leave, "[--dry-run]"},
-    {{"cluster", "settings"}, 0, command_cluster_settings, ""},
-    {{"cluster", "set"}, 0, command_cluster_set, "NAME VALUE..."},
-    {{"cluster", "invite"}, OPTION_GROUP_INVITE, command_cluster_invite, "[--uses N] [--ttl T]"},
-    {{"cluster", "invites"}, 0, command_cluster_invites, ""},
-    {{"cluster", "revoke"}, 0, command_cluster_revoke, "INVITATION"},
-    {{"cluster", "rotate-keys"}, 0, command_cluster_rotate_keys, ""},
-    {{"cluster", "rotate-authority"}, 0, command_cluster_rotate_authority, ""},
-    {{"cluster", "dev"},
-     OPTION_GROUP_DEV,
-     command_cluster_dev,
-     "N [--dir DIR] [--no-tls] | --stop [--dir DIR]"},
-    {{"cluster", "recover"},
-     OPTION_GROUP_DATA | OPTION_GROUP_RECOVER | OPTION_GROUP_FLOOR | OPTION_GROUP_FORCE,
-     command_cluster_recover,
-     "[--data DIR] --dry-run | --yes-i-know [--force] [--token-floor N]"},
-    {{"snapshot", "save"}, 0, command_snapshot_save, "FILE"},
-    {{"snapshot", "inspect"}, 0, command_snapshot_inspect, "FILE | DIR"},
-    {{"snapshot", "restore"},
-     OPTION_GROUP_DATA | OPTION_GROUP_FLOOR,
-     command_snapshot_restore,
-     "FILE [--data DIR] [--token-floor N]"},
-};
-
-#define COMMAND_COUNT (sizeof commands / sizeof commands[0])
-
 static bool open_standard_files(void);
 static void reset_signals(void);
 static void on_ending_signal(int number);
-static void usage(FILE *out, const char *first);
+static int help(int argc, char **argv);
+static bool asks_for_help(int argc, char **argv);
 static bool runs_command(int argc, char **argv);
 static int dispatch(int argc, char **argv);
-static void refuse(int argc, char **argv);
-static const struct command *find(int argc, char **argv, int *out_words);
 static enum exit_code run(const struct command *command, struct cli *cli, int argc, char **argv);
+static enum exit_code run_with_client(const struct command *command, struct cli *cli);
 
 int main(int argc, char **argv)
 {
@@ -140,14 +44,13 @@ int main(int argc, char **argv)
     if (argc == 2 && strcmp(argv[1], "--version") == 0) {
         printf("tenure %s, protocol %u\n", TENURE_VERSION, TENURE_PROTOCOL_VERSION);
         code = EXIT_CODE_DONE;
-    } else if (argc == 2 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "help") == 0)) {
-        usage(stdout, NULL);
-        code = EXIT_CODE_DONE;
+    } else if (argc >= 2 && strcmp(argv[1], "help") == 0) {
+        code = help(argc - 2, argv + 2);
     } else {
         code = dispatch(argc - 1, argv + 1);
     }
     if (fflush(stdout) != 0 || ferror(stdout)) {
-        complain("INTERNAL: standard output", strerror(errno));
+        complain("INTERNAL: cannot write to standard output", strerror(errno));
         return EXIT_CODE_INTERNAL;
     }
     return code;
@@ -188,21 +91,33 @@ static void on_ending_signal(int number)
     _exit(CODE_SIGNALLED + number);
 }
 
-/* Of all commands, or of those that begin with that word. */
-static void usage(FILE *out, const char *first)
+/* `tenure help [COMMAND]`. --man and --completion are for tests/client/test_manual.py. */
+static int help(int argc, char **argv)
 {
-    fputs("usage: tenure COMMAND [--socket PATH] [--namespace NS] [--owner OWNER] [--deadline T] "
-          "[--json] ...\n",
-          out);
-    for (size_t i = 0; i < COMMAND_COUNT; i++) {
-        const struct command *command = &commands[i];
-        if (first != NULL && strcmp(first, command->words[0]) != 0) {
-            continue;
-        }
-        fprintf(out, "  tenure %s%s%s %s\n", command->words[0],
-                command->words[1] == NULL ? "" : " ",
-                command->words[1] == NULL ? "" : command->words[1], command->help);
+    int words = 0;
+    const struct command *command = command_find(argc, argv, &words);
+    bool is_command = command != NULL && command->run != NULL;
+    if (argc == 1 && strcmp(argv[0], "--man") == 0) {
+        help_print_man();
+    } else if (argc == 1 && strcmp(argv[0], "--completion") == 0) {
+        help_print_completion();
+    } else if (words == argc || is_command || asks_for_help(argc, argv)) {
+        help_print(stdout, command);
+    } else {
+        help_refuse(command, argv[words]);
+        return EXIT_CODE_USAGE;
     }
+    return EXIT_CODE_DONE;
+}
+
+static bool asks_for_help(int argc, char **argv)
+{
+    for (int i = 0; i < argc; i++) {
+        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* `hold` and `teardown` print nothing to standard output, so they work with a closed one. */
@@ -210,7 +125,7 @@ static bool runs_command(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);
     int words = 0;
-    const struct command *command = find(argc - leading, argv + leading, &words);
+    const struct command *command = command_find(argc - leading, argv + leading, &words);
     return command != NULL && (command->groups & OPTION_GROUP_RUN) != 0;
 }
 
@@ -220,13 +135,19 @@ static int dispatch(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);
     int words = 0;
-    const struct command *command = find(argc - leading, argv + leading, &words);
-    if (command == NULL) {
-        refuse(argc - leading, argv + leading);
+    const struct command *command = command_find(argc - leading, argv + leading, &words);
+    if (command == NULL || command->run == NULL) {
+        int rest = leading + words;
+        const char *typed = rest < argc && argv[rest][0] != '-' ? argv[rest] : NULL;
+        if (typed == NULL && asks_for_help(argc, argv)) {
+            help_print(stdout, command);
+            return EXIT_CODE_DONE;
+        }
+        help_refuse(command, typed);
         return EXIT_CODE_USAGE;
     }
     memmove(argv + words, argv, (size_t)leading * sizeof *argv);
-    struct cli cli = {.command = command->words[0]};
+    struct cli cli = {.command = command->name};
     enum exit_code code = run(command, &cli, argc - words, argv + words);
     if ((command->groups & OPTION_GROUP_RUN) == 0) {
         return (int)code;
@@ -234,69 +155,47 @@ static int dispatch(int argc, char **argv)
     return code == EXIT_CODE_DONE ? cli.own_code : OWN_CODE + (int)code;
 }
 
-/* What is no command; where its first word begins some, those are shown alone. */
-static void refuse(int argc, char **argv)
-{
-    const char *first = NULL;
-    for (size_t i = 0; i < COMMAND_COUNT && argc > 0; i++) {
-        first = strcmp(argv[0], commands[i].words[0]) == 0 ? argv[0] : first;
-    }
-    if (argc == 0) {
-        complain("name a command", NULL);
-    } else if (first == NULL) {
-        complain("unknown command", argv[0]);
-    } else if (argc == 1) {
-        complain("name one of the commands that begin so", first);
-    } else {
-        char both[128];
-        (void)snprintf(both, sizeof both, "%s %s", first, argv[1]);
-        complain("unknown command", both);
-    }
-    usage(stderr, first);
-}
-
-static const struct command *find(int argc, char **argv, int *out_words)
-{
-    for (size_t i = 0; i < COMMAND_COUNT; i++) {
-        const char *const *words = commands[i].words;
-        if (argc < 1 || strcmp(argv[0], words[0]) != 0) {
-            continue;
-        }
-        if (words[1] == NULL || (argc >= 2 && strcmp(argv[1], words[1]) == 0)) {
-            *out_words = words[1] == NULL ? 1 : 2;
-            return &commands[i];
-        }
-    }
-    return NULL;
-}
-
 static enum exit_code run(const struct command *command, struct cli *cli, int argc, char **argv)
 {
-    enum exit_code code = EXIT_CODE_USAGE;
+    enum exit_code code = EXIT_CODE_DONE;
     if (!options_parse(cli, command->groups, argc, argv)) {
         code = EXIT_CODE_USAGE;
     } else if (cli->options.help) {
-        usage(stdout, NULL);
-        code = EXIT_CODE_DONE;
+        help_print(stdout, command);
     } else {
-        const char *owner = getenv("TENURE_OWNER");
-        if (cli->options.owner != NULL) {
-            owner = cli->options.owner;
-        }
-        struct tenure_options options = {
-            .socket = cli->options.socket,
-            .ns = cli->options.ns,
-            .owner = owner != NULL && owner[0] == '\0' && cli->options.owner == NULL ? NULL : owner,
-            .deadline_ms = cli->options.deadline_ms,
-        };
-        struct tenure_failure failure;
-        if (tenure_client_create(&options, &cli->client, &failure) != TENURE_ERROR_NONE) {
-            code = report_failure(cli, &failure);
-        } else {
-            code = command->run(cli);
-            tenure_client_destroy(cli->client);
-        }
+        code = cli->options.from_stdin ? keys_read_stdin(cli) : EXIT_CODE_DONE;
+        code = code == EXIT_CODE_DONE ? run_with_client(command, cli) : code;
     }
     free(cli->options.args);
+    free(cli->options.input);
+    return code;
+}
+
+static enum exit_code run_with_client(const struct command *command, struct cli *cli)
+{
+    const char *variable = getenv("TENURE_OWNER");
+    struct tenure_options options = {
+        .socket = cli->options.socket,
+        .ns = cli->options.ns,
+        .owner = cli->options.owner,
+        .deadline_ms = cli->options.deadline_ms,
+    };
+    if (options.owner == NULL && variable != NULL && variable[0] != '\0') {
+        options.owner = variable;
+    }
+    struct tenure_failure failure;
+    if (tenure_client_create(&options, &cli->client, &failure) != TENURE_ERROR_NONE) {
+        return report_failure(cli, &failure);
+    }
+    enum exit_code code = command->run(cli);
+    tenure_client_destroy(cli->client);
+    /* Only a warning: scripts depend on the output and the exit code of such a call. */
+    bool needs_owner = (command->groups & OPTION_GROUP_HOLDER) != 0 && !cli->options.reestablish;
+    if (needs_owner && options.owner == NULL && code <= EXIT_CODE_REFUSED) {
+        fprintf(stderr,
+                "tenure: %s did nothing: no owner was given, so it ran as a new owner without "
+                "leases. Name the holder with --owner or TENURE_OWNER.\n",
+                command->name);
+    }
     return code;
 }

@@ -5,82 +5,115 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define MS_PER_SECOND 1000u
-#define MS_PER_MINUTE 60000u
+#include "client/cli/command_table.h"
+#include "client/cli/suggest.h"
 
-enum option_kind {
-    OPTION_KIND_FLAG,
-    OPTION_KIND_TEXT,
-    OPTION_KIND_NUMBER,
-    OPTION_KIND_DURATION,
+#define AT(member)         offsetof(struct options, member)
+#define FLAG(member)       .kind = OPTION_KIND_FLAG, .offset = AT(member)
+#define TEXT(word, member) .value = (word), .kind = OPTION_KIND_TEXT, .offset = AT(member)
+#define NUMBER(word, member, must)                                                                 \
+    .value = (word), .kind = OPTION_KIND_NUMBER, .offset = AT(member), .flag = AT(has_##member),   \
+    .rule = "must be " must
+#define DURATION(member, range)                                                                    \
+    .value = "DURATION", .kind = OPTION_KIND_DURATION, .offset = AT(member##_ms),                  \
+    .flag = AT(has_##member), .rule = "must be a duration such as 500ms, 30s or 1m30s" range
+#define ANY_NUMBER "a whole number in 0..18446744073709551615"
+
+/* In the order of the help. */
+const struct option option_table[] = {
+    {"--owner", TEXT("NAME", owner), .groups = OPTION_GROUP_WRITE,
+     .help = "Who acquires the lease (default: $TENURE_OWNER, or a new HOST:UUID for each call)"},
+    {"--owner", TEXT("NAME", owner), .groups = OPTION_GROUP_HOLDER,
+     .help = "Who holds the leases (needed, unless $TENURE_OWNER is set)"},
+    {"--owner", TEXT("NAME", owner), .groups = OPTION_GROUP_FILTER | OPTION_GROUP_WATCH,
+     .help = "Only the leases of this owner (default: all owners)"},
+    {"--ttl", DURATION(ttl, ", in 10ms..24h"), .groups = OPTION_GROUP_TTL,
+     .help = "How long the lease lasts without a renewal, 10ms..24h (default: 30s)"},
+    {"--ttl", DURATION(ttl, ", in 10ms..24h"), .groups = OPTION_GROUP_RENEW_TTL,
+     .help = "The new TTL, 10ms..24h (default: 30s, or the lease's own TTL if that is longer)"},
+    {"--ttl", DURATION(ttl, ", in 1s..30d"), .groups = OPTION_GROUP_INVITE,
+     .help = "How long the token is valid, 1s..30d (default: 1h)"},
+    {"--uses", NUMBER("N", uses, "a whole number in 1..1024"), .groups = OPTION_GROUP_INVITE,
+     .help = "How many nodes may join with it, 1..1024 (default: 1)"},
+    {"--wait", DURATION(wait, ""), .groups = OPTION_GROUP_WAIT,
+     .help = "Wait up to this long for one key, at most 1m (default: 0s)"},
+    {"--wait", DURATION(wait, ""), .groups = OPTION_GROUP_RUN,
+     .help = "Wait up to this long for the key; 0s tries once (default: hold waits forever, "
+             "teardown 0s)"},
+    {"--destroy", FLAG(destroy), .groups = OPTION_GROUP_CLAIM,
+     .help = "Set a teardown marker, which nobody can take over"},
+    {"--adopt", FLAG(adopt), .groups = OPTION_GROUP_CLAIM,
+     .help = "Only if the key has had no owner for the grace period"},
+    {"--grace", DURATION(grace, ""), .groups = OPTION_GROUP_CLAIM,
+     .help = "The grace period of --adopt (default: the TTL, at most 10m)"},
+    {"--reestablish", FLAG(reestablish), .groups = OPTION_GROUP_RENEW,
+     .help = "Acquire a lapsed key again, with a new fencing token"},
+    {"--if-token", NUMBER("N", if_token, ANY_NUMBER), .groups = OPTION_GROUP_GUARD,
+     .help = "Only if the lease has this fencing token"},
+    {"--meta", TEXT("TEXT", meta), .groups = OPTION_GROUP_META,
+     .help = "Metadata to store with a new lease, at most 1024 bytes"},
+    {"--identity", TEXT("TEXT", identity), .groups = OPTION_GROUP_META,
+     .help = "What the key stands for, at most 32 bytes; a different identity is a MISMATCH"},
+    {"--set-version", NUMBER("N", set_version, ANY_NUMBER), .groups = OPTION_GROUP_SET,
+     .help = "The set_version of the previous call; also lists the leases lost since then"},
+    {"--stdin", FLAG(from_stdin), .groups = OPTION_GROUP_KEYS,
+     .help = "Read the keys from standard input, one on each line"},
+    {"--prefix", TEXT("TEXT", prefix), .groups = OPTION_GROUP_FILTER | OPTION_GROUP_WATCH,
+     .help = "Only keys that start with this"},
+    {"--from", TEXT("RESUME", from), .groups = OPTION_GROUP_WATCH,
+     .help =
+         "Continue after this `resume` value of an earlier watch with --json (default: from now)"},
+    {"--state", TEXT("own|del", state), .groups = OPTION_GROUP_FILTER,
+     .help = "Only leases (own) or only teardown markers (del)"},
+    {"--after", TEXT("KEY", after), .groups = OPTION_GROUP_PAGE, .help = "Start after this key"},
+    {"--limit", NUMBER("N", limit, "a whole number in 1..1000"), .groups = OPTION_GROUP_PAGE,
+     .help = "At most this many, 1..1000 (default: all)"},
+    {"--stale", FLAG(stale), .groups = OPTION_GROUP_READ,
+     .help = "Read this node's copy without asking the leader"},
+    {"--all", FLAG(all), .groups = OPTION_GROUP_READY,
+     .help = "Print every field, also at a terminal"},
+    {"--ready", FLAG(ready), .groups = OPTION_GROUP_READY,
+     .help = "Exit with 1 unless the node is ready"},
+    {"--voter", FLAG(voter), .groups = OPTION_GROUP_READY,
+     .help = "With --ready: it must also be a voter"},
+    {"--voters", NUMBER("1|3|5", voters, "1, 3 or 5"), .groups = OPTION_GROUP_INIT,
+     .help = "How many voters the cluster should have (default: 3)"},
+    {"--ca-cert", TEXT("FILE", ca_cert), .groups = OPTION_GROUP_INIT,
+     .help = "The certificate of your own CA, in PEM (default: a new CA)"},
+    {"--ca-key", TEXT("FILE", ca_key), .groups = OPTION_GROUP_INIT,
+     .help = "The private key of that CA, in PEM"},
+    {"--data", TEXT("DIR", data), .groups = OPTION_GROUP_DATA,
+     .help = "The data directory (default: /var/lib/tenure)"},
+    {"--token-floor", NUMBER("N", token_floor, ANY_NUMBER), .groups = OPTION_GROUP_FLOOR,
+     .help = "Start fencing tokens at or above this (default: derived from the wall clock)"},
+    {"--dir", TEXT("DIR", dir), .groups = OPTION_GROUP_DEV,
+     .help = "Where the nodes keep their files (default: tenure-dev)"},
+    {"--no-tls", FLAG(no_tls), .groups = OPTION_GROUP_DEV,
+     .help = "Use plaintext between the nodes instead of mTLS"},
+    {"--stop", FLAG(stop), .groups = OPTION_GROUP_DEV, .help = "Stop the nodes; their data stays"},
+    {"--dry-run", FLAG(dry_run), .groups = OPTION_GROUP_RECOVER | OPTION_GROUP_ORDER,
+     .help = "Only show what would happen"},
+    {"--force", FLAG(force), .groups = OPTION_GROUP_FORCE,
+     .help = "Even if it is running, or fewer than a majority of the wanted voters would remain"},
+    {"--force", FLAG(force), .groups = OPTION_GROUP_RECOVER,
+     .help = "Even if something answers at the other voters' addresses"},
+    {"--yes-i-know", FLAG(yes_i_know), .groups = OPTION_GROUP_RECOVER,
+     .help = "Recover, and accept the loss of the latest writes"},
+    {"--yes", FLAG(yes), .groups = OPTION_GROUP_CONFIRM, .help = "Do not ask for confirmation",
+     .letter = "-y"},
+    {"--namespace", TEXT("NAME", ns), .groups = OPTION_GROUP_NAMESPACE,
+     .help = "The namespace of the keys (default: $TENURE_NAMESPACE, or `default`)"},
+    {"--socket", TEXT("FILE", socket),
+     .help = "The node's socket (default: $TENURE_SOCKET, or /run/tenure/api.sock)"},
+    {"--deadline", DURATION(deadline, ", in 10ms..1m"),
+     .help = "Give up after this long, 10ms..1m (default: 5s, plus any --wait; 30s for membership "
+             "changes)"},
+    {"--json", FLAG(json), .help = "Print JSON"},
+    {"--help", FLAG(help), .help = "Show the help of the command", .letter = "-h"},
+    {0},
 };
 
-struct option {
-    const char *name;
-    enum option_kind kind;
-    unsigned groups;  /* 0: all commands */
-    size_t offset;    /* of the value */
-    size_t flag;      /* of the bool that says it was given; of a flag: 0 */
-    const char *rule; /* of a number or duration */
-};
-
-#define AT(member) offsetof(struct options, member)
-static const struct option table[] = {
-    {"--socket", OPTION_KIND_TEXT, 0, AT(socket), 0, NULL},
-    {"--namespace", OPTION_KIND_TEXT, OPTION_GROUP_NAMESPACE, AT(ns), 0, NULL},
-    {"--deadline", OPTION_KIND_DURATION, 0, AT(deadline_ms), AT(has_deadline),
-     "must be a duration such as 500ms, 30s or 1m, in 10ms..60s"},
-    {"--json", OPTION_KIND_FLAG, 0, AT(json), 0, NULL},
-    {"--help", OPTION_KIND_FLAG, 0, AT(help), 0, NULL},
-    {"--owner", OPTION_KIND_TEXT, OPTION_GROUP_WRITE | OPTION_GROUP_FILTER | OPTION_GROUP_WATCH,
-     AT(owner), 0, NULL},
-    {"--ttl", OPTION_KIND_DURATION, OPTION_GROUP_TTL, AT(ttl_ms), AT(has_ttl),
-     "must be a duration such as 500ms, 30s or 5m, in 10ms..1440m"},
-    {"--ttl", OPTION_KIND_DURATION, OPTION_GROUP_INVITE, AT(ttl_ms), AT(has_ttl),
-     "must be a duration such as 30s or 60m, in 1s..43200m"},
-    {"--uses", OPTION_KIND_NUMBER, OPTION_GROUP_INVITE, AT(uses), AT(has_uses),
-     "must be a whole number in 1..1024"},
-    {"--meta", OPTION_KIND_TEXT, OPTION_GROUP_META, AT(meta), 0, NULL},
-    {"--identity", OPTION_KIND_TEXT, OPTION_GROUP_META, AT(identity), 0, NULL},
-    {"--wait", OPTION_KIND_DURATION, OPTION_GROUP_RUN | OPTION_GROUP_WAIT, AT(wait_ms),
-     AT(has_wait), "must be a duration such as 0s, 500ms or 5m"},
-    {"--if-token", OPTION_KIND_NUMBER, OPTION_GROUP_GUARD, AT(if_token), AT(has_if_token),
-     "must be a whole number in 0..18446744073709551615"},
-    {"--destroy", OPTION_KIND_FLAG, OPTION_GROUP_CLAIM, AT(destroy), 0, NULL},
-    {"--adopt", OPTION_KIND_FLAG, OPTION_GROUP_CLAIM, AT(adopt), 0, NULL},
-    {"--grace", OPTION_KIND_DURATION, OPTION_GROUP_CLAIM, AT(grace_ms), AT(has_grace),
-     "must be a duration such as 500ms, 30s or 5m, in 0ms..the retention of tombstones"},
-    {"--reestablish", OPTION_KIND_FLAG, OPTION_GROUP_RENEW, AT(reestablish), 0, NULL},
-    {"--set-version", OPTION_KIND_NUMBER, OPTION_GROUP_SET, AT(set_version), AT(has_set_version),
-     "must be a whole number in 0..18446744073709551615"},
-    {"--stale", OPTION_KIND_FLAG, OPTION_GROUP_READ, AT(stale), 0, NULL},
-    {"--prefix", OPTION_KIND_TEXT, OPTION_GROUP_FILTER | OPTION_GROUP_WATCH, AT(prefix), 0, NULL},
-    {"--from", OPTION_KIND_TEXT, OPTION_GROUP_WATCH, AT(from), 0, NULL},
-    {"--state", OPTION_KIND_TEXT, OPTION_GROUP_FILTER, AT(state), 0, NULL},
-    {"--after", OPTION_KIND_TEXT, OPTION_GROUP_PAGE, AT(after), 0, NULL},
-    {"--limit", OPTION_KIND_NUMBER, OPTION_GROUP_PAGE, AT(limit), AT(has_limit),
-     "must be a whole number in 1..1000"},
-    {"--ready", OPTION_KIND_FLAG, OPTION_GROUP_READY, AT(ready), 0, NULL},
-    {"--voter", OPTION_KIND_FLAG, OPTION_GROUP_READY, AT(voter), 0, NULL},
-    {"--voters", OPTION_KIND_NUMBER, OPTION_GROUP_INIT, AT(voters), AT(has_voters),
-     "must be 1, 3 or 5"},
-    {"--ca-cert", OPTION_KIND_TEXT, OPTION_GROUP_INIT, AT(ca_cert), 0, NULL},
-    {"--ca-key", OPTION_KIND_TEXT, OPTION_GROUP_INIT, AT(ca_key), 0, NULL},
-    {"--token-floor", OPTION_KIND_NUMBER, OPTION_GROUP_FLOOR, AT(token_floor), AT(has_token_floor),
-     "must be a whole number in 0..18446744073709551615"},
-    {"--dir", OPTION_KIND_TEXT, OPTION_GROUP_DEV, AT(dir), 0, NULL},
-    {"--stop", OPTION_KIND_FLAG, OPTION_GROUP_DEV, AT(stop), 0, NULL},
-    {"--no-tls", OPTION_KIND_FLAG, OPTION_GROUP_DEV, AT(no_tls), 0, NULL},
-    {"--force", OPTION_KIND_FLAG, OPTION_GROUP_FORCE, AT(force), 0, NULL},
-    {"--data", OPTION_KIND_TEXT, OPTION_GROUP_DATA, AT(data), 0, NULL},
-    {"--dry-run", OPTION_KIND_FLAG, OPTION_GROUP_RECOVER | OPTION_GROUP_ORDER, AT(dry_run), 0,
-     NULL},
-    {"--yes-i-know", OPTION_KIND_FLAG, OPTION_GROUP_RECOVER, AT(yes_i_know), 0, NULL},
-};
-#undef AT
-
-#define OPTION_COUNT (sizeof table / sizeof table[0])
-_Static_assert(OPTION_COUNT <= 64, "one bit each");
+_Static_assert(sizeof option_table / sizeof option_table[0] <= 64, "one bit each");
 
 /* argv while it is read. */
 struct reader {
@@ -89,10 +122,11 @@ struct reader {
     char **argv;
     int argc;
     int at;
-    uint64_t seen; /* bits of table */
+    uint64_t seen; /* bits of option_table */
 };
 
 static bool read_option(struct reader *reader);
+static bool refuse_unknown(const struct reader *reader, const char *text);
 static const struct option *find(const char *text, unsigned groups, const char **out_value);
 static bool store(struct cli *cli, const struct option *option, const char *value);
 static bool refuse(const struct cli *cli, const char *what, const char *value);
@@ -129,7 +163,7 @@ bool options_parse(struct cli *cli, unsigned groups, int argc, char **argv)
 int options_leading(int argc, char **argv)
 {
     int at = 0;
-    while (at < argc && argv[at][0] == '-' && argv[at][1] == '-') {
+    while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0') {
         const char *value = NULL;
         const struct option *option = find(argv[at], 0, &value);
         bool separate = option != NULL && option->kind != OPTION_KIND_FLAG && value == NULL;
@@ -141,7 +175,7 @@ int options_leading(int argc, char **argv)
 bool no_args(const struct cli *cli)
 {
     if (cli->options.arg_count > 0) {
-        (void)usage_error(cli, "takes no argument", cli->options.args[0]);
+        (void)usage_error(cli, "unexpected argument", cli->options.args[0]);
         return false;
     }
     return true;
@@ -163,43 +197,18 @@ bool parse_u64(const char *text, uint64_t *out_value)
     return true;
 }
 
-bool parse_duration_ms(const char *text, uint64_t *out_ms)
-{
-    static const struct {
-        const char *name;
-        uint64_t ms;
-    } units[] = {{"ms", 1}, {"s", MS_PER_SECOND}, {"m", MS_PER_MINUTE}};
-    size_t digits = strspn(text, "0123456789");
-    char number[24];
-    if (digits == 0 || digits >= sizeof number) {
-        return false;
-    }
-    memcpy(number, text, digits);
-    number[digits] = '\0';
-    uint64_t value = 0;
-    if (!parse_u64(number, &value)) {
-        return false;
-    }
-    for (size_t i = 0; i < sizeof units / sizeof units[0]; i++) {
-        if (strcmp(text + digits, units[i].name) == 0) {
-            return !__builtin_mul_overflow(value, units[i].ms, out_ms);
-        }
-    }
-    return false;
-}
-
 static bool read_option(struct reader *reader)
 {
     const char *text = reader->argv[reader->at];
     const char *value = NULL;
     const struct option *option = find(text, reader->groups, &value);
     if (option == NULL) {
-        return refuse(reader->cli, "unknown option", text);
+        return refuse_unknown(reader, text);
     }
     if (option->groups != 0 && (option->groups & reader->groups) == 0) {
         return refuse(reader->cli, "not an option of this command", option->name);
     }
-    uint64_t bit = 1ull << (unsigned)(option - table);
+    uint64_t bit = 1ull << (unsigned)(option - option_table);
     if ((reader->seen & bit) != 0) {
         return refuse(reader->cli, "option given twice", option->name);
     }
@@ -217,15 +226,33 @@ static bool read_option(struct reader *reader)
     return store(reader->cli, option, value);
 }
 
+static bool refuse_unknown(const struct reader *reader, const char *text)
+{
+    char name[64];
+    (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(text, "="), text);
+    struct suggestion suggestion = {.typed = name};
+    for (const struct option *row = option_table; row->name != NULL; row++) {
+        if (row->groups == 0 || (row->groups & reader->groups) != 0) {
+            suggestion_consider(&suggestion, row->name, row->name);
+        }
+    }
+    (void)refuse(reader->cli, "unknown option", text);
+    if (suggestion.best != NULL) {
+        fprintf(stderr, "Did you mean %s?\n", suggestion.best);
+    }
+    return false;
+}
+
 /* The option of "--name" or "--name=value"; of two of one name that of the command's groups. */
 static const struct option *find(const char *text, unsigned groups, const char **out_value)
 {
     size_t len = strcspn(text, "=");
     const struct option *found = NULL;
-    for (size_t i = 0; i < OPTION_COUNT; i++) {
-        bool named = strlen(table[i].name) == len && strncmp(table[i].name, text, len) == 0;
-        if (named && (found == NULL || (table[i].groups & groups) != 0)) {
-            found = &table[i];
+    for (const struct option *row = option_table; row->name != NULL; row++) {
+        bool named = (strlen(row->name) == len && strncmp(row->name, text, len) == 0) ||
+                     (row->letter != NULL && strcmp(row->letter, text) == 0);
+        if (named && (found == NULL || (row->groups & groups) != 0)) {
+            found = row;
         }
     }
     *out_value = found != NULL && text[len] == '=' ? text + len + 1 : NULL;
@@ -249,7 +276,7 @@ static bool store(struct cli *cli, const struct option *option, const char *valu
         valid = parse_u64(value, &number);
         break;
     case OPTION_KIND_DURATION:
-        valid = parse_duration_ms(value, &number);
+        valid = duration_parse(value, &number);
         break;
     }
     if (!valid) {
@@ -303,18 +330,17 @@ static bool ranges(const struct cli *cli)
 {
     const struct options *options = &cli->options;
     if (options->has_deadline && options->deadline_ms == 0) {
-        return refuse(
-            cli, "deadline_ms must be a whole number of milliseconds in 10..60000, got: 0", NULL);
+        return refuse(cli, "--deadline must be in 10ms..1m, got", "0s");
     }
     if (options->has_limit && options->limit == 0) {
-        return refuse(cli, "limit must be a whole number in 1..1000, got: 0", NULL);
+        return refuse(cli, "--limit must be a whole number in 1..1000, got: 0", NULL);
     }
     if (options->has_uses && options->uses == 0) {
-        return refuse(cli, "uses must be 1..1024, got: 0", NULL);
+        return refuse(cli, "--uses must be a whole number in 1..1024, got: 0", NULL);
     }
     if (options->has_voters && options->voters != 1 && options->voters != 3 &&
         options->voters != 5) {
-        return refuse(cli, "voters must be 1, 3 or 5", NULL);
+        return refuse(cli, "--voters must be 1, 3 or 5", NULL);
     }
     return true;
 }

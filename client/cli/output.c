@@ -11,6 +11,9 @@
 #define PEM_PREFIX        "-----BEGIN"
 #define SECRET_OMITTED    "(secret omitted)"
 
+static void print_complaint(const char *what, const char *value);
+static bool complain_of_duration(const struct cli *cli, const struct tenure_failure *failure);
+static const char *advice_for(const struct tenure_failure *failure);
 static size_t len_before_secret(const char *text);
 static void print_message(const char *text);
 static json_t *json_message(const char *text);
@@ -57,18 +60,14 @@ void print_key(FILE *out, const char *key)
 
 void complain(const char *what, const char *value)
 {
-    fputs("tenure: ", stderr);
-    print_message(what);
-    if (value != NULL) {
-        fputs(": ", stderr);
-        print_message(value);
-    }
+    print_complaint(what, value);
     fputc('\n', stderr);
 }
 
 enum exit_code usage_error(const struct cli *cli, const char *what, const char *value)
 {
-    complain(what, value);
+    print_complaint(what, value);
+    fprintf(stderr, " (see `tenure %s --help`)\n", cli->command);
     if (cli->options.json) {
         char message[512];
         (void)snprintf(message, sizeof message, "%s%s%s", what, value == NULL ? "" : ": ",
@@ -107,7 +106,10 @@ enum exit_code exit_code_of(enum tenure_error error)
 
 enum exit_code report_failure(const struct cli *cli, const struct tenure_failure *failure)
 {
-    complain(tenure_error_name(failure->error), failure->message);
+    if (!complain_of_duration(cli, failure)) {
+        complain(tenure_error_name(failure->error), failure->message);
+    }
+    fputs(advice_for(failure), stderr);
     if (cli->options.json) {
         json_t *error = json_object();
         json_set(error, "code", json_text(tenure_error_name(failure->error)));
@@ -212,6 +214,40 @@ void json_print_to(FILE *out, json_t *object)
     json_decref(object);
 }
 
+const struct tenure_field *reply_field(const struct tenure_reply *reply, const char *name)
+{
+    for (size_t i = 0; i < reply->field_count; i++) {
+        if (strcmp(reply->fields[i].name, name) == 0) {
+            return &reply->fields[i];
+        }
+    }
+    return NULL;
+}
+
+const char *reply_text(const struct tenure_reply *reply, const char *name)
+{
+    const struct tenure_field *field = reply_field(reply, name);
+    return field != NULL && field->text != NULL ? field->text : "";
+}
+
+uint64_t reply_number(const struct tenure_reply *reply, const char *name)
+{
+    const struct tenure_field *field = reply_field(reply, name);
+    return field != NULL ? field->number : 0;
+}
+
+size_t reply_row_count(const struct tenure_reply *reply)
+{
+    return reply->row_len == 0 ? 0 : reply->field_count / reply->row_len;
+}
+
+struct tenure_reply reply_row(const struct tenure_reply *reply, size_t idx)
+{
+    CHECK(idx < reply_row_count(reply));
+    return (struct tenure_reply){.fields = &reply->fields[idx * reply->row_len],
+                                 .field_count = reply->row_len};
+}
+
 void show_fields(const struct cli *cli, const struct tenure_reply *reply)
 {
     if (cli->options.json) {
@@ -239,6 +275,63 @@ void print_field_value(FILE *out, const struct tenure_field *field)
     } else {
         fprintf(out, "%llu", (unsigned long long)field->number);
     }
+}
+
+static void print_complaint(const char *what, const char *value)
+{
+    fputs("tenure: ", stderr);
+    print_message(what);
+    if (value != NULL) {
+        fputs(": ", stderr);
+        print_message(value);
+    }
+}
+
+/* The API speaks of fields and milliseconds; the user typed an option and a duration. */
+static bool complain_of_duration(const struct cli *cli, const struct tenure_failure *failure)
+{
+    bool invites = strcmp(cli->command, "cluster invite") == 0;
+    const char *const rules[][2] = {
+        {"ttl_ms", invites ? "--ttl must be in 1s..30d" : "--ttl must be in 10ms..24h"},
+        {"deadline_ms", "--deadline must be in 10ms..1m"},
+        {"wait_ms", "--wait works with one key only, and must be at most 1m and --deadline"},
+        {"grace_ms", "--grace must be at most the cluster's tombstone_retention"},
+        {"replace_after_ms", "replace_after must be in 1s..24h"},
+    };
+    uint64_t ms = 0;
+    for (size_t i = 0; i < sizeof rules / sizeof rules[0]; i++) {
+        if (strcmp(failure->field, rules[i][0]) == 0 && parse_u64(failure->value, &ms)) {
+            fprintf(stderr, "tenure: INVALID: %s, got: %s\n", rules[i][1], duration_exact(ms).text);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What to do next, as a line; "" where the message says it all. */
+static const char *advice_for(const struct tenure_failure *failure)
+{
+    static const char *const advice[][2] = {
+        {"NOT_CONNECTED", "Start tenured, or name its socket with --socket or TENURE_SOCKET.\n"},
+        {"DENIED", "Administration needs root or the node's own user; other commands need access "
+                   "to the socket (--socket, TENURE_SOCKET).\n"},
+        {"UNINITIALISED", "Join the node to a cluster, or run `tenure cluster init` if there is "
+                          "none yet.\n"},
+        {"NO_LEADER", "Nothing was changed. Run `tenure doctor` to find out why.\n"},
+        {"NO_QUORUM", "Nothing was changed. Run `tenure doctor` to find out why.\n"},
+        {"QUARANTINED", "Use another node, and run `tenure doctor` on this one.\n"},
+        {"DISK_FULL", "Free some space on the disk of the data directory.\n"},
+        {"LIMIT", "`tenure cluster settings` shows the limits.\n"},
+        {"DEADLINE", "Nothing was changed. Try a longer --deadline, or run `tenure doctor`.\n"},
+    };
+    for (size_t i = 0; i < sizeof advice / sizeof advice[0]; i++) {
+        if (strcmp(failure->status, advice[i][0]) == 0) {
+            return advice[i][1];
+        }
+    }
+    return failure->error == TENURE_ERROR_UNKNOWN
+               ? "The request may still have taken effect. Check before you repeat it.\n"
+               : "";
 }
 
 /* Errors repeat the argument that was wrong, which may be a secret given in the wrong place: a join

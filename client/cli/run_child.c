@@ -92,7 +92,7 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     struct run run = {.plan = plan, .signal_fd = -1, .gate_fd = -1, .guard = {.orders_fd = -1}};
     terminal_open(&run.terminal);
     if (!begin(&run)) {
-        complain("INTERNAL: no process or no descriptor is left", NULL);
+        complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
         run.unguarded = true;
     }
     while (goes_on(&run)) {
@@ -327,7 +327,8 @@ static void collect(struct run *run)
             run->guard.pid = 0;
             run->unguarded = !run->ended;
             if (goes_on(run)) {
-                complain("INTERNAL: the guard of the command was killed", NULL);
+                complain("INTERNAL: the watchdog process was killed, so the command is stopped",
+                         NULL);
                 (void)kill(-run->leader, SIGKILL);
             }
         }

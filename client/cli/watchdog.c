@@ -19,8 +19,6 @@
 
 #include "client/cli/cli.h"
 
-#define NS_PER_S 1000000000ull
-
 /* How the process ends. */
 enum verdict {
     VERDICT_IDLE,

@@ -1,11 +1,10 @@
 #!/usr/bin/python3
-"""Checks that completion and manual pages know what the programs accept and the headers declare.
+"""Checks that help, completion and manual pages know what the programs accept.
 
-Usage: test_manual.py BUILD_DIRECTORY
+Usage: test_manual.py BUILD_DIRECTORY [--update]
 
-`tenure --help` says which commands and options there are. Of the completion, whose words stand in a
-function that bash is asked for here, each option is tried on the program itself: given twice and
-without a value none gets further than the reading of options.
+It walks the commands that `tenure --help` and the help of each group list. --update first rewrites
+the parts of tenure.1 and completion.sh that are generated from the command table.
 """
 import os
 import re
@@ -24,12 +23,59 @@ def output(*command):
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def commands(tenure):
-    """Each command of `tenure --help` with its options there, and those of the first line, which
-    many commands take."""
-    first, *lines = output(tenure, "--help").splitlines()
-    return {re.match(r"  tenure ((?:[a-z][a-z-]*(?: |$))+)", line)[1].strip():
-            set(OPTION.findall(line)) for line in lines}, set(OPTION.findall(first))
+def commands(tenure, group=""):
+    """Each command in the help of a group, with the options in its own help."""
+    found = {}
+    listing = output(tenure, *group.split(), "--help").split("Example:")[0]
+    for word in re.findall(r"^  ([a-z][a-z-]*) +[A-Z]", listing, re.MULTILINE):
+        words = f"{group} {word}".strip()
+        text = output(tenure, "help", *words.split())
+        if "\nCommands:\n" in text:
+            found |= commands(tenure, words)
+        else:
+            found[words] = set(re.findall(r"^  (?:-., )?(--[a-z-]+)", text, re.MULTILINE))
+    return found
+
+
+def check_help(tenure, known):
+    """Yields what is wrong with the help of each command."""
+    for words in known:
+        text = output(tenure, "help", *words.split())
+        if any(output(tenure, *words.split(), flag) != text for flag in ("-h", "--help")):
+            yield f"`{words}`: -h, --help and help differ"
+        if not text.startswith(f"Usage: tenure {words} ") or "\nExit codes:\n" not in text:
+            yield f"`{words}` has no help of its own"
+        if max(map(len, text.splitlines())) > 80:
+            yield f"`{words}`: the help is wider than 80 columns"
+        examples = re.findall(rf"^  (tenure {words}(?: [^<>|\n]*)?)(?:$|[<>|])", text, re.MULTILINE)
+        if not examples:
+            yield f"`{words}` has no example"
+        for example in examples:  # with --help its options are parsed, and nothing is run
+            output(tenure, "--help", *example.split()[1:])
+
+
+def check_generated(tenure, update):
+    """Yields the files whose generated part is not what the command table gives."""
+    for name, option in (("man/tenure.1", "--man"), ("completion.sh", "--completion")):
+        with open(os.path.join(CLIENT, name), encoding="utf-8") as file:
+            parts = re.fullmatch(r"(.*BEGIN generated[^\n]*\n)(.*?)([^\n]*END generated.*)",
+                                 file.read(), re.DOTALL)
+        wanted = output(tenure, "help", option)
+        if update:
+            with open(os.path.join(CLIENT, name), "w", encoding="utf-8") as file:
+                file.write(parts[1] + wanted + parts[3])
+        elif parts[2] != wanted:
+            yield f"{name} differs from the command table: run this test with --update"
+
+
+def check_zsh(known):
+    """Yields the commands that zsh, if it is there, completes otherwise than bash."""
+    script = 'source <(sed "/^if /,\\$d" "$0"); for words; do _tenure_words "$words"; done'
+    if shutil.which("zsh"):
+        lines = output("zsh", "-fc", script, os.path.join(CLIENT, "completion.sh"), *known)
+        for words, line in zip(known, lines.splitlines(), strict=True):
+            if line.split() != completed(words):
+                yield f"zsh and bash do not agree about `{words}`"
 
 
 def completed(words):
@@ -56,9 +102,9 @@ def answer(tenure, words, option):
     return "flag" if "takes no value" in said else "value"
 
 
-def check_completion(tenure, known, shared):
+def check_completion(tenure, known):
     """Yields what completion offers and the program does not accept, or the other way round."""
-    offered = {word for word in completed("") if not word.startswith("-")}
+    offered = {word for word in completed("") if not word.startswith("-")} - {"help"}
     offered |= {f"{word} {second}" for word in offered for second in completed(word)
                 if re.match("[a-z]", second)}
     offered -= {words.split()[0] for words in known if " " in words}
@@ -67,7 +113,7 @@ def check_completion(tenure, known, shared):
     for words in sorted(offered & set(known)):
         own = {word.split("=")[0]: "value" if "=" in word else "flag"
                for word in completed(words) if word.startswith("-")}
-        for option in sorted((known[words] | shared | set(own)) - set(COMMON)):
+        for option in sorted((known[words] | {"--namespace", "--owner"} | set(own)) - set(COMMON)):
             said = answer(tenure, words, option)
             if said != own.get(option, "refused"):
                 yield f"`{words} {option}`: {said}, to completion {own.get(option, 'refused')}"
@@ -121,11 +167,14 @@ def check_format():
 
 
 def main():
-    if len(sys.argv) != 2:
+    if len(sys.argv) < 2 or sys.argv[2:] not in ([], ["--update"]):
         sys.exit(__doc__)
     tenure = f"{sys.argv[1]}/tenure"
-    known, shared = commands(tenure)
-    errors = [*check_completion(tenure, known, shared), *check_pages(sys.argv[1], known, shared),
+    known = commands(tenure)
+    shared = set().union(*known.values())
+    errors = [*check_generated(tenure, "--update" in sys.argv), *check_help(tenure, known),
+              *check_zsh(known),
+              *check_completion(tenure, known), *check_pages(sys.argv[1], known, shared),
               *check_functions("libtenure.3", ["tenure.h", "tenure_admin.h"]),
               *check_functions("libtenure-node.3", ["../node/tenure_node.h"]), *check_format()]
     print("\n".join(errors + [f"{len(known)} commands, {len(errors)} findings"]))

@@ -170,8 +170,8 @@ def check_links(files):
         check(os.stat(files.path("sub/target")).st_mode & 0o777 == 0o600, "only its owner reads it")
         files.expect_file("sub/target")
     os.symlink("loop", files.path("loop"))
-    for name in ("loop", "sub", "missing/file"):
-        check(name.encode() in files.run("save", name, code=8).stderr, f"{name} is named")
+    for name, code in (("loop", 8), ("sub", 8), ("missing/file", 2)):
+        check(name.encode() in files.run("save", name, code=code).stderr, f"{name} is named")
     files.run("save", "n" * 255)
     with open(files.path("open"), "w+b") as file:
         file.write(b"x" * 1000000)

@@ -2,8 +2,11 @@
 #include "client/cli/cli.h"
 
 #include "client/cli/default_ttl.h"
+#include "client/cli/screen.h"
 
-static enum exit_code show_count(const struct cli *cli, struct tenure_reply *reply);
+static enum exit_code preview_purge(const struct cli *cli);
+static enum exit_code show_count(const struct cli *cli, const char *label,
+                                 struct tenure_reply *reply);
 static json_t *json_of_departure(const struct tenure_departure *departure);
 
 enum exit_code command_renew_all(struct cli *cli)
@@ -66,7 +69,7 @@ enum exit_code command_release_all(struct cli *cli)
     if (tenure_release_all(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    return show_count(cli, reply);
+    return show_count(cli, "ended", reply);
 }
 
 enum exit_code command_purge(struct cli *cli)
@@ -77,14 +80,41 @@ enum exit_code command_purge(struct cli *cli)
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
+    if (cli->options.dry_run || screen_should_ask(cli)) {
+        enum exit_code code = preview_purge(cli);
+        if (code != EXIT_CODE_DONE || cli->options.dry_run) {
+            return code;
+        }
+    }
     if (tenure_purge(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    return show_count(cli, reply);
+    return show_count(cli, "ended", reply);
+}
+
+/* Counts what a purge would end. Prints that for --dry-run, and otherwise asks the user. */
+static enum exit_code preview_purge(const struct cli *cli)
+{
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    if (tenure_count(cli->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
+        return report_failure(cli, &failure);
+    }
+    if (cli->options.dry_run) {
+        return show_count(cli, "would_end", reply);
+    }
+    char question[256];
+    (void)snprintf(question, sizeof question,
+                   "End every lease and teardown marker in the namespace %s (%llu now)?",
+                   cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT,
+                   (unsigned long long)reply->count);
+    tenure_reply_free(reply);
+    return screen_confirm(question) ? EXIT_CODE_DONE : EXIT_CODE_REFUSED;
 }
 
 /* Takes the reply. */
-static enum exit_code show_count(const struct cli *cli, struct tenure_reply *reply)
+static enum exit_code show_count(const struct cli *cli, const char *label,
+                                 struct tenure_reply *reply)
 {
     if (cli->options.json) {
         json_t *object = json_object();
@@ -92,7 +122,7 @@ static enum exit_code show_count(const struct cli *cli, struct tenure_reply *rep
         json_set_position(object, reply);
         json_print(object);
     } else {
-        printf("ended=%llu\n", (unsigned long long)reply->count);
+        printf("%s=%llu\n", label, (unsigned long long)reply->count);
     }
     tenure_reply_free(reply);
     return EXIT_CODE_DONE;

@@ -1,9 +1,12 @@
-/* cluster init, members, and what is done to members. */
+/* cluster init, and what is done to members. */
 #include "client/cli/cli.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "client/cli/commands/members.h"
+#include "client/cli/screen.h"
 
 #define ID_LEN      16u /* hex digits, as members shows them */
 #define COLUMNS_MAX 32u /* of a table */
@@ -18,6 +21,7 @@ typedef enum tenure_error cluster_call(struct tenure_client *client,
                                        struct tenure_failure *out_failure);
 
 static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, size_t ids_max);
+static void print_next_after_init(const struct cli *cli);
 static char *read_text(const char *path);
 static void show_table(const struct tenure_reply *reply);
 static void print_cell(FILE *out, const struct tenure_field *field);
@@ -37,7 +41,7 @@ enum exit_code command_cluster_init(struct cli *cli)
         return EXIT_CODE_USAGE;
     }
     if ((options->ca_cert == NULL) != (options->ca_key == NULL)) {
-        return usage_error(cli, "--ca-cert and --ca-key go together", NULL);
+        return usage_error(cli, "give both --ca-cert and --ca-key, or neither", NULL);
     }
     char *cert = options->ca_cert == NULL ? NULL : read_text(options->ca_cert);
     char *key = cert == NULL ? NULL : read_text(options->ca_key);
@@ -53,6 +57,7 @@ enum exit_code command_cluster_init(struct cli *cli)
     } else {
         show_fields(cli, reply);
         tenure_reply_free(reply);
+        print_next_after_init(cli);
         code = EXIT_CODE_DONE;
     }
     if (key != NULL) {
@@ -61,6 +66,32 @@ enum exit_code command_cluster_init(struct cli *cli)
     free(cert);
     free(key);
     return code;
+}
+
+static void print_next_after_init(const struct cli *cli)
+{
+    struct tenure_reply *status = NULL;
+    if (cli->options.json || tenure_status(cli->client, NULL, &status, NULL) != TENURE_ERROR_NONE) {
+        return;
+    }
+    uint64_t wanted = reply_number(status, "voters_designed");
+    uint64_t missing = sub_or_zero_u64(wanted, max_u64(reply_number(status, "members"), 1));
+    (void)fflush(stdout);
+    if (missing == 0) {
+        fputs("Next, check the cluster:\n  tenure status\n", stderr);
+    } else if (reply_number(status, "tls") != 0) {
+        fprintf(stderr,
+                "Next, create a join token for the other nodes:\n"
+                "  tenure cluster invite --uses %llu > join-token\n",
+                (unsigned long long)missing);
+    } else {
+        fputs("Next, start the other nodes, with the --no-tls and any --insecure-network of this "
+              "one:\n  tenured --no-tls --join ",
+              stderr);
+        print_text(stderr, reply_text(status, "address"));
+        fputs(" --advertise ADDRESS:PORT\n", stderr);
+    }
+    tenure_reply_free(status);
 }
 
 /* NULL: why was said. */
@@ -84,22 +115,6 @@ static char *read_text(const char *path)
     return text;
 }
 
-enum exit_code command_cluster_members(struct cli *cli)
-{
-    struct tenure_call call = {0};
-    struct tenure_reply *reply = NULL;
-    struct tenure_failure failure;
-    if (!no_args(cli)) {
-        return EXIT_CODE_USAGE;
-    }
-    if (tenure_members(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return report_failure(cli, &failure);
-    }
-    show_rows(cli, "members", reply);
-    tenure_reply_free(reply);
-    return EXIT_CODE_DONE;
-}
-
 enum exit_code command_cluster_transfer(struct cli *cli)
 {
     return order(cli, tenure_cluster_transfer, 0, 1);
@@ -117,7 +132,12 @@ enum exit_code command_cluster_replace(struct cli *cli)
 
 enum exit_code command_cluster_leave(struct cli *cli)
 {
-    return order(cli, tenure_cluster_leave, 0, 0);
+    if (!no_args(cli)) {
+        return EXIT_CODE_USAGE;
+    }
+    bool asks = !cli->options.dry_run && screen_should_ask(cli);
+    enum exit_code code = asks ? members_confirm_leave(cli) : EXIT_CODE_DONE;
+    return code == EXIT_CODE_DONE ? order(cli, tenure_cluster_leave, 0, 0) : code;
 }
 
 /* What goes to the leader, with so many ids, and is answered with a sentence. */
@@ -132,17 +152,16 @@ static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, 
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (options->arg_count < ids_min) {
-        return usage_error(cli, "name a node by its id, as `cluster members` shows it", NULL);
+        return usage_error(cli, "name a member by its name or id", NULL);
     }
     if (options->arg_count > ids_max) {
-        return usage_error(cli,
-                           ids_max == 0 ? "takes no argument" : "takes one node id at most, not",
-                           options->args[ids_max]);
+        return usage_error(cli, "unexpected argument", options->args[ids_max]);
     }
-    if (options->arg_count == 1 && !parse_id(options->args[0], &call.node_id)) {
-        return usage_error(cli,
-                           "a node id must be 16 hex digits as `cluster members` shows them, got",
-                           options->args[0]);
+    enum exit_code code = options->arg_count == 1
+                              ? members_resolve(cli, options->args[0], &call.node_id)
+                              : EXIT_CODE_DONE;
+    if (code != EXIT_CODE_DONE) {
+        return code;
     }
     if (ask(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);

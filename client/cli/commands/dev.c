@@ -388,12 +388,12 @@ static bool node_await(struct dev *dev, struct node *node)
             if (!node->started && node_start(dev, node)) {
                 continue; /* it was ending while we took it for running */
             }
-            complain("the node ended, see", node->log);
+            complain("the node exited; its log is", node->log);
             show_log(node);
             return false;
         }
         if (tenure_now_ns() >= dev->until_ns) {
-            complain("the node does not answer, see", node->log);
+            complain("the node did not answer in time; its log is", node->log);
             show_log(node);
             return false;
         }
@@ -428,7 +428,7 @@ static bool cluster_await(struct dev *dev)
             continue;
         }
         if (!node_lives(node) || tenure_now_ns() >= dev->until_ns) {
-            complain("the node does not become ready, see", node->log);
+            complain("the node did not become ready in time; its log is", node->log);
             show_log(node);
             return false;
         }
@@ -436,7 +436,9 @@ static bool cluster_await(struct dev *dev)
     }
     while (voters_of(dev) < wanted) {
         if (tenure_now_ns() >= dev->until_ns) {
-            complain("fewer voters than wanted: see `tenure cluster members` and", dev->dir);
+            complain(
+                "the cluster has fewer voters than wanted; see `tenure members` and the logs in",
+                dev->dir);
             return false;
         }
         step_wait();

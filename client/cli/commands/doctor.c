@@ -3,14 +3,19 @@
  * It reads nothing but `status`. Each rule looks at one value of it; where a node does not say that
  * value (an older one, or a spare, which has no table) the rule has nothing to say either. The
  * node's own warnings (`warning_NAME` with `advice_NAME`) are findings as they stand. */
-#include "client/cli/cli.h"
+#include "client/cli/commands/doctor.h"
 
+#include <inttypes.h>
 #include <string.h>
+
+#include "client/cli/screen.h"
 
 #define CERTIFICATE_S_MIN (7 * 24 * 3600ull) /* by then it should have renewed itself long ago */
 #define GRACE_MS_MAX      600000u            /* the longest that tombstones are kept, by default */
 #define WARNING_PREFIX    "warning_"
 #define FIELD_NAME_LEN    128u
+#define SENTENCE_LEN      256u
+#define INDENT            4
 
 enum sign {
     SIGN_NO,
@@ -18,7 +23,8 @@ enum sign {
     SIGN_EMPTY,
     SIGN_FILLED,
     SIGN_NOT_ZERO,
-    SIGN_BELOW, /* `limit` */
+    SIGN_BELOW,  /* `limit` */
+    SIGN_RECENT, /* below `limit`, and later than the bootstrap of the cluster */
 };
 
 static const struct rule {
@@ -32,65 +38,69 @@ static const struct rule {
     const char *advice;
 } rules[] = {
     {"no_cluster", true, "cluster_id", SIGN_EMPTY, 0, "reason", "This node belongs to no cluster.",
-     "If a cluster exists, check --data, or start the node with a join token of a member. If it "
-     "has one, its log says as `join_unanswered` where it looks for members: they must be reached "
-     "there from this machine. Run `tenure cluster init` only if there is no cluster yet: a second "
-     "one would grant the same keys."},
+     "If a cluster exists, check --data, or start the node with a join token from `tenure cluster "
+     "invite`. If it has a token, the log event `join_unanswered` lists the addresses that it "
+     "cannot reach. Run `tenure cluster init` only if there is no cluster yet: a second cluster "
+     "would grant the same keys."},
     {"states_differ", true, "digest_equal", SIGN_NO, 0, "digest_compared_index",
-     "The states of the voters are not equal.",
-     "Keep copies of all data directories before anything else: operations.md, \"Do the replicas "
-     "agree?\"."},
-    {"degraded", true, "degraded", SIGN_YES, 0, "redundancy_left",
-     "Voters are missing, behind or out of this node's reach. As far as this node sees, so many "
-     "more may fail before the cluster stops.",
-     "Stop no healthy voter while that is 0. `tenure cluster members` shows who is down: start it, "
-     "or let a new node join. On the leader it shows who lags, too: look at its disk."},
+     "The voters' copies of the lease table differ.",
+     "Copy all data directories before you change anything. Then see troubleshooting.md, "
+     "\"Replicas differ\"."},
+    {"degraded", true, "degraded", SIGN_YES, 0, "redundancy_left", NULL /* describe_voters */,
+     "Run `tenure members`. Start the voters that are down, or add nodes with `tenure cluster "
+     "invite`; do not stop a healthy voter while redundancy_left is 0. On the leader the list also "
+     "shows which member lags: check its disk."},
     {"members_down", true, "members_down", SIGN_NOT_ZERO, 0, NULL,
-     "Members are down, or cut off from this node.",
-     "Look on their hosts, and start them. Take one out with `tenure cluster remove` only if it "
-     "will not come back."},
+     "Some members are down, or this node cannot reach them.",
+     "`tenure members` names them. Start them, or repair the network. Use `tenure cluster remove` "
+     "only for a member that will not come back."},
     {"members_full", true, "members_full", SIGN_YES, 0, "members",
-     "The cluster has as many members as it can have. A newcomer waits until a spare has been dead "
-     "for an hour.",
-     "Take out who will not come back with `tenure cluster remove`."},
+     "The cluster has its maximum number of members. A new node must wait until a spare has been "
+     "down for an hour.",
+     "Remove members that will not come back with `tenure cluster remove`."},
     {"members_isolated", true, "members_isolated", SIGN_NOT_ZERO, 0, NULL,
-     "Members live that most of the others don't reach.",
-     "Look at the network between them and the others: firewalls, routes, a broken port."},
+     "Some members are running, but most of the others cannot reach them.",
+     "`tenure members` shows them as isolated. Check the network between them and the others: "
+     "firewalls and routes."},
     {"one_way", true, "members_one_way", SIGN_NOT_ZERO, 0, NULL,
-     "Members are not found at the address that they advertise: they are not made voters, and are "
-     "lost when the connection breaks that they have made.",
-     "`tenure cluster members` shows who is one-way: correct its --advertise, or let TCP through."},
+     "Some members cannot be reached at the address that they advertise. They do not become "
+     "voters, and depend on the connections that they open themselves.",
+     "`tenure members` shows them as one-way. For each, correct its --advertise, or open its TCP "
+     "port."},
     {"name_shared", true, "name_shared", SIGN_FILLED, 0, NULL,
-     "Two members have one name. At its next start one of them may end with exit code 3.",
-     "Start one of them with another --name, or take it out with `tenure cluster remove`."},
+     "Two members have the same name. One of them may refuse its next start with exit code 3.",
+     "Restart one of them with another --name, or remove it with `tenure cluster remove`."},
     {"owner_shared", false, "owner_shared", SIGN_FILLED, 0, NULL,
-     "Processes on this host write under one owner's name at the same time, so that none of them "
-     "keeps the others out.",
-     "Unless that is meant, give each a name of its own, made after any fork, or leave the name to "
-     "the library."},
+     "Several processes on this host use the same owner name at once, so their leases do not "
+     "exclude each other.",
+     "Unless that is intended, give each process its own owner name (after any fork), or let the "
+     "client library generate it."},
     {"no_packets", true, "members_tcp_only", SIGN_NOT_ZERO, 0, NULL,
-     "Members are reached by TCP and not by UDP, so that deaths are found late.",
-     "Let UDP through on the port of the nodes."},
+     "Some members answer over TCP but not over UDP, so gossip detects their failure late.",
+     "Let UDP through the firewall on the nodes' port."},
     {"no_connections", true, "members_udp_only", SIGN_NOT_ZERO, 0, NULL,
-     "Members are reached by UDP and not by TCP, so that they take no part.",
-     "Let TCP through on the port of the nodes."},
+     "Some members answer over UDP but not over TCP, so they cannot replicate or forward requests.",
+     "Let TCP through the firewall on the nodes' port."},
     {"wall_clocks", true, "wall_clocks_agree", SIGN_NO, 0, "wall_clocks_differ_ms",
-     "Wall clocks differ. Leases don't mind; certificates and the tokens of a recovery do.",
-     "Let all hosts take their time from one source."},
+     "The hosts' wall clocks differ by more than a minute. Leases are not affected, but "
+     "certificates and the fencing tokens after a recovery depend on the wall clock.",
+     "Synchronise the clocks of all hosts, for example with NTP."},
     {"certificate", true, "certificate_left_s", SIGN_BELOW, CERTIFICATE_S_MIN, NULL,
-     "The node's certificate ends soon and was not renewed.",
-     "Look for a leader: it signs. Once it has ended the node can't speak with others."},
+     "This node's TLS certificate has less than 7 days left and was not renewed. With an expired "
+     "certificate it cannot connect to other nodes.",
+     "The leader renews certificates: check with `tenure status` that this node reaches one."},
     {"old_keys", false, "old_keys", SIGN_FILLED, 0, NULL,
-     "These members have not taken over the cluster's newest keys.",
-     "Start those that are down. A change of the authority waits for them; one that will not come "
-     "back is taken out with `tenure cluster remove`."},
+     "These members do not have the newest gossip key or CA yet. A CA rotation waits for them.",
+     "Start those that are down, or remove them with `tenure cluster remove` if they will not come "
+     "back."},
     {"insecure_network", true, "insecure_network", SIGN_YES, 0, NULL,
-     "Whoever reaches the port of this node can read and change what members say.",
-     "Leave out --insecure-network, unless the network is closed."},
-    {"state_lost", false, "state_lost_ago_ms", SIGN_BELOW, GRACE_MS_MAX, NULL,
-     "The cluster was born, restored or recovered a moment ago, or met a table that a recovery had "
-     "left behind. Nobody adopts what has no owner before a whole grace has passed since.",
-     "Nothing: owners establish their leases again by themselves."},
+     "The nodes talk in plaintext. Anyone who can reach this node's port can read and forge "
+     "cluster traffic.",
+     "Use TLS and drop --insecure-network, unless the network is trusted: see security.md."},
+    {"state_lost", false, "state_lost_ago_ms", SIGN_RECENT, GRACE_MS_MAX, NULL,
+     "The cluster was restored or recovered recently, or found a node that a recovery left behind, "
+     "so leases may be missing. `claim --adopt` waits a full grace period from that moment.",
+     "No action is needed: the owners re-establish their leases."},
 };
 
 #define RULE_COUNT (sizeof rules / sizeof rules[0])
@@ -106,46 +116,48 @@ static const struct outage {
     {"behind", "behind",
      "The cluster has a leader, but this node has not caught up with it. Calls through this node "
      "may be slow or time out.",
-     "Wait if it has just started. If `lag_ms` in `tenure status` does not fall, look at this "
-     "node's disk (`disk_write_last_us` in `tenure metrics`) and at its link to the leader."},
+     "Wait if it has just started. If `lag_ms` in `tenure status --all` does not fall, check this "
+     "node's disk (`disk_write_last_us` in `tenure metrics`) and its link to the leader."},
     {"cut_off", "cut_off",
      "The cluster has a leader, which other members reach and this node does not. Only calls "
      "through this node fail.",
      "Repair the network between this node and the leader. If a voter reaches everyone, leadership "
      "moves there by itself."},
     {"commit_stalled", "no_writes",
-     "The cluster has a leader, but it cannot commit, or only slowly. What is held stays held.",
+     "The cluster has a leader, but it cannot commit, or only slowly. No lease changes hands "
+     "meanwhile.",
      "Run `tenure doctor` on each voter and look for full, slow or hanging disks."},
     {"electing", "no_writes",
-     "A majority of the voters is running, but none of them leads. Nobody is granted anything; "
-     "what is held stays held.",
+     "A majority of the voters is running, but none of them leads. No lease is granted or renewed "
+     "until a leader is elected.",
      "An election takes a second or two. If this lasts, start the voters that are down, and run "
      "`tenure doctor` on the others."},
     {"no_quorum", "no_writes",
-     "The cluster has no quorum: too many voters are not running. Nobody is granted anything; what "
-     "is held stays held.",
-     "Start the nodes that are down. Only if you have seen on their hosts that the disks of most "
-     "voters are lost: operations.md, \"When a quorum is lost\"."},
+     "The cluster has no quorum: too many voters are down. No lease is granted or renewed until a "
+     "majority is back.",
+     "Start the nodes that are down. Only if you have confirmed on their hosts that most voters' "
+     "disks are lost, see backup.md, \"Recover from a lost quorum\"."},
     {"unknown", "no_writes",
      "This node hears no leader, and cannot tell whether it is cut off or most voters are down. "
      "The others may be serving.",
-     "Change no data on this node's word. Run `tenure doctor` on the hosts of the other voters: if "
-     "one of them has a leader, repair the network. See operations.md, \"When a node has no "
-     "leader\"."},
-    {"local", "no_writes", "Writes through this node cannot be expected to work.",
-     "See the reason and the other findings, and ask another node about the cluster."},
+     "Do not recover or delete anything yet. Run `tenure doctor` on the hosts of the other voters: "
+     "if one of them has a leader, repair the network. See troubleshooting.md, \"No leader\"."},
+    {"local", "no_writes", "Writes through this node are likely to fail.",
+     "See the reason and the other findings, and run `tenure doctor` on another node."},
 };
 
 #define OUTAGE_COUNT (sizeof outages / sizeof outages[0])
 
-static const struct tenure_field *field_of(const struct tenure_reply *reply, const char *name);
+static unsigned examine(const struct cli *cli, const struct tenure_reply *reply, json_t *findings);
+static void describe_voters(const struct tenure_reply *reply, char out_text[SENTENCE_LEN]);
 static bool applies(const struct rule *rule, const struct tenure_reply *reply);
 static struct rule rule_of_outage(const struct tenure_reply *reply);
 static bool rule_of_warning(const struct tenure_reply *reply, const struct tenure_field *field,
                             struct rule *out_rule);
 static void add_finding(const struct cli *cli, const struct rule *rule,
                         const struct tenure_field *shown, json_t *findings);
-static void show_finding(const struct rule *rule, const struct tenure_field *shown);
+static void show_finding(const struct cli *cli, const struct rule *rule,
+                         const struct tenure_field *shown);
 static json_t *json_of_finding(const struct rule *rule, const struct tenure_field *shown);
 
 enum exit_code command_doctor(struct cli *cli)
@@ -159,29 +171,9 @@ enum exit_code command_doctor(struct cli *cli)
     if (tenure_status(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    bool healthy = true;
     json_t *findings = json_array();
-    for (size_t i = 0; i < reply->field_count; i++) {
-        struct rule warning;
-        if (rule_of_warning(reply, &reply->fields[i], &warning)) {
-            healthy = false;
-            add_finding(cli, &warning, NULL, findings);
-        }
-    }
-    struct rule outage = rule_of_outage(reply);
-    if (applies(&outage, reply)) {
-        healthy = false;
-        add_finding(cli, &outage, field_of(reply, "reason"), findings);
-    }
-    for (size_t i = 0; i < RULE_COUNT; i++) {
-        if (!applies(&rules[i], reply)) {
-            continue;
-        }
-        const struct tenure_field *shown =
-            field_of(reply, rules[i].shown != NULL ? rules[i].shown : rules[i].field);
-        healthy = healthy && !rules[i].problem;
-        add_finding(cli, &rules[i], shown, findings);
-    }
+    unsigned problems = examine(cli, reply, findings);
+    bool healthy = problems == 0;
     tenure_reply_free(reply);
     json_t *object = json_object();
     json_set(object, "healthy", json_boolean(healthy));
@@ -190,24 +182,68 @@ enum exit_code command_doctor(struct cli *cli)
         json_print(object);
     } else {
         json_decref(object);
-        printf("%s\n", healthy ? "Nothing is wrong." : "See above.");
+        if (healthy || !screen_is_used(cli)) {
+            puts(healthy ? "Nothing is wrong." : "See above.");
+        } else {
+            printf("Found %u problem%s.\n", problems, problems == 1 ? "" : "s");
+        }
     }
     return healthy ? EXIT_CODE_DONE : EXIT_CODE_REFUSED;
 }
 
-static const struct tenure_field *field_of(const struct tenure_reply *reply, const char *name)
+unsigned doctor_problem_count(const struct tenure_reply *status)
 {
+    return examine(NULL, status, NULL);
+}
+
+/* Returns the number of problems. Reports each finding, unless `cli` is NULL. */
+static unsigned examine(const struct cli *cli, const struct tenure_reply *reply, json_t *findings)
+{
+    unsigned problems = 0;
     for (size_t i = 0; i < reply->field_count; i++) {
-        if (strcmp(reply->fields[i].name, name) == 0) {
-            return &reply->fields[i];
+        struct rule warning;
+        if (rule_of_warning(reply, &reply->fields[i], &warning)) {
+            problems++;
+            add_finding(cli, &warning, NULL, findings);
         }
     }
-    return NULL;
+    struct rule outage = rule_of_outage(reply);
+    if (applies(&outage, reply)) {
+        problems++;
+        add_finding(cli, &outage, reply_field(reply, "reason"), findings);
+    }
+    char voters[SENTENCE_LEN];
+    describe_voters(reply, voters);
+    for (size_t i = 0; i < RULE_COUNT; i++) {
+        struct rule rule = rules[i];
+        if (applies(&rule, reply)) {
+            rule.what = rule.what != NULL ? rule.what : voters;
+            problems += rule.problem ? 1 : 0;
+            add_finding(cli, &rule,
+                        reply_field(reply, rule.shown != NULL ? rule.shown : rule.field), findings);
+        }
+    }
+    return problems;
+}
+
+static void describe_voters(const struct tenure_reply *reply, char out_text[SENTENCE_LEN])
+{
+    uint64_t up = reply_number(reply, "voters_up");
+    uint64_t voters = reply_number(reply, "voters");
+    uint64_t left = reply_number(reply, "redundancy_left");
+    const char *risk = left > 0           ? "The cluster can still survive the loss of a voter."
+                       : up <= voters / 2 ? "That is less than a quorum."
+                                          : "If one more fails, the cluster loses its quorum and "
+                                            "stops granting leases.";
+    (void)snprintf(out_text, SENTENCE_LEN,
+                   "This node sees %" PRIu64 " of %" PRIu64 " voters up and in sync (%" PRIu64
+                   " wanted). %s",
+                   up, voters, reply_number(reply, "voters_designed"), risk);
 }
 
 static bool applies(const struct rule *rule, const struct tenure_reply *reply)
 {
-    const struct tenure_field *field = field_of(reply, rule->field);
+    const struct tenure_field *field = reply_field(reply, rule->field);
     if (field == NULL) {
         return false;
     }
@@ -224,6 +260,8 @@ static bool applies(const struct rule *rule, const struct tenure_reply *reply)
         return field->number != 0;
     case SIGN_BELOW:
         return field->number < rule->limit;
+    case SIGN_RECENT: /* the cluster clock starts at the bootstrap, and a restore keeps it */
+        return field->number < rule->limit && field->number != reply_number(reply, "clock_ms");
     }
     return false;
 }
@@ -231,8 +269,8 @@ static bool applies(const struct rule *rule, const struct tenure_reply *reply)
 /* Of a node of a release without `diagnosis` only its leader says anything. */
 static struct rule rule_of_outage(const struct tenure_reply *reply)
 {
-    const struct tenure_field *field = field_of(reply, "diagnosis");
-    const struct tenure_field *leader = field_of(reply, "leader_id");
+    const struct tenure_field *field = reply_field(reply, "diagnosis");
+    const struct tenure_field *leader = reply_field(reply, "leader_id");
     bool has_leader = leader != NULL && leader->text != NULL && leader->text[0] != '\0';
     const char *diagnosis = has_leader ? "local" : "unknown";
     if (field != NULL && field->text != NULL) {
@@ -262,7 +300,7 @@ static bool rule_of_warning(const struct tenure_reply *reply, const struct tenur
     const char *name = field->name + strlen(WARNING_PREFIX);
     char advice_name[FIELD_NAME_LEN];
     (void)snprintf(advice_name, sizeof advice_name, "advice_%s", name);
-    const struct tenure_field *advice = field_of(reply, advice_name);
+    const struct tenure_field *advice = reply_field(reply, advice_name);
     *out_rule = (struct rule){
         .name = name,
         .problem = true,
@@ -275,28 +313,39 @@ static bool rule_of_warning(const struct tenure_reply *reply, const struct tenur
 static void add_finding(const struct cli *cli, const struct rule *rule,
                         const struct tenure_field *shown, json_t *findings)
 {
+    if (cli == NULL) {
+        return;
+    }
     if (cli->options.json) {
         json_array_append_new(findings, json_of_finding(rule, shown));
     } else {
-        show_finding(rule, shown);
+        show_finding(cli, rule, shown);
     }
 }
 
 /* One paragraph: a name to search for, the value, what it means, what to do. */
-static void show_finding(const struct rule *rule, const struct tenure_field *shown)
+static void show_finding(const struct cli *cli, const struct rule *rule,
+                         const struct tenure_field *shown)
 {
-    printf("%s ", rule->problem ? "problem" : "note");
+    screen_print(rule->problem ? COLOUR_RED : COLOUR_YELLOW, rule->problem ? "problem" : "note");
+    putchar(' ');
     print_text(stdout, rule->name);
     if (shown != NULL) {
         printf(" (%s: ", shown->name);
         print_field_value(stdout, shown);
         fputc(')', stdout);
     }
-    fputs("\n    ", stdout);
-    print_text(stdout, rule->what);
-    fputs("\n    ", stdout);
-    print_text(stdout, rule->advice);
-    fputc('\n', stdout);
+    putchar('\n');
+    const char *const paragraphs[] = {rule->what, rule->advice};
+    for (size_t i = 0; i < sizeof paragraphs / sizeof paragraphs[0]; i++) {
+        printf("%*s", INDENT, "");
+        if (screen_is_used(cli)) {
+            screen_wrap(stdout, paragraphs[i], INDENT);
+        } else {
+            print_text(stdout, paragraphs[i]);
+            putchar('\n');
+        }
+    }
 }
 
 static json_t *json_of_finding(const struct rule *rule, const struct tenure_field *shown)

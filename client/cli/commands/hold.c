@@ -21,7 +21,6 @@
 #define ANSWER_MS_MIN  1000u  /* for a call at the end of the wait */
 #define WAIT_MS_MAX    55000u /* in one call, which has 5 s more to get its answer */
 #define END_MS_MIN     100u
-#define NS_PER_S       1000000000ull
 
 /* A key that we want or have: through a keeper, or as the marker of a teardown. */
 struct held {
@@ -106,7 +105,7 @@ static enum exit_code run(struct cli *cli, bool destroys)
         .news_fd = -1,
     };
     if (!start(held, options->owner != NULL || (given != NULL && given[0] != '\0'))) {
-        complain("INTERNAL: no thread or no descriptor is left", NULL);
+        complain("INTERNAL: out of threads or file descriptors; check `ulimit -u -n`", NULL);
         return EXIT_CODE_INTERNAL;
     }
     bool obtained = obtain(held, &code);
@@ -142,10 +141,11 @@ static enum exit_code check(const struct cli *cli)
         words++;
     }
     if (words == 0 || options->arg_count != words + 1) {
-        return usage_error(cli, "takes one key, then -- and a command: KEY -- CMD [ARG...]", NULL);
+        return usage_error(cli, "expected one key, then -- and a command", NULL);
     }
-    return options->json ? usage_error(cli, "--json: standard output is the command's", NULL)
-                         : EXIT_CODE_DONE;
+    return options->json
+               ? usage_error(cli, "--json is not possible: standard output belongs to CMD", NULL)
+               : EXIT_CODE_DONE;
 }
 
 static bool start(struct held *held, bool named)
@@ -364,7 +364,7 @@ static struct answer read_answer(struct held *held, const struct tenure_outcome 
         /* A caller that takes no lock came between the read and the claim. It stops when it hears
          * of that, at the latest with its lease; we must not begin before, so ours is left to end.
          */
-        complain("REFUSED: somebody else has it under this owner's name", outcome->key);
+        complain("REFUSED: another process holds the key under the same owner name", outcome->key);
         tenure_keeper_destroy(held->keeper);
         held->keeper = NULL;
         answer.code = EXIT_CODE_REFUSED;
@@ -381,7 +381,8 @@ static struct answer give_back(struct held *held)
         .key = held->item.key, .has_if_token = true, .if_token = held->token};
     const struct tenure_call call = {.cancel_fd = held->signal_fd, .items = &item, .item_count = 1};
     struct tenure_reply *reply = NULL;
-    complain("LOST: it had ended before the answer came", held->item.key);
+    complain("LOST: the lease expired before the grant arrived; use a longer --ttl",
+             held->item.key);
     if (held->destroys) {
         (void)tenure_teardown_end(held->teardown, END_MS_MIN, NULL);
         held->teardown = NULL;
@@ -415,7 +416,7 @@ static enum exit_code run_under(struct held *held)
     };
     enum exit_code code = run_child(&plan, &cli->own_code);
     if (code == EXIT_CODE_LOST) {
-        complain("LOST: the command had to end with its lease", held->item.key);
+        complain("LOST: the lease ended, so the command was stopped", held->item.key);
     }
     return code;
 }
@@ -470,7 +471,7 @@ static bool let_go(struct held *held)
         there = false;
     }
     if (left) {
-        complain("not released, it ends with its TTL", held->item.key);
+        complain("could not release the key; it stays held until its TTL runs out", held->item.key);
     }
     if (there) {
         *client = NULL;

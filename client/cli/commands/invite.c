@@ -1,5 +1,4 @@
-/* cluster invite, invites, revoke, rotate-keys, rotate-authority: who may join, and who may speak.
- */
+/* cluster invite, invites, revoke, rotate-keys, rotate-authority: join tokens, keys and the CA. */
 #include "client/cli/cli.h"
 
 #include <string.h>
@@ -33,7 +32,7 @@ enum exit_code command_cluster_invite(struct cli *cli)
         return EXIT_CODE_USAGE;
     }
     if (options->has_ttl && options->ttl_ms == 0) { /* which the node would take for none given */
-        return usage_error(cli, "--ttl must be a duration in 1s..43200m, got: 0", NULL);
+        return usage_error(cli, "--ttl must be a duration in 1s..30d, got: 0s", NULL);
     }
     bool here = is_reached_here_only(cli);
     if (tenure_cluster_invite(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
@@ -45,6 +44,15 @@ enum exit_code command_cluster_invite(struct cli *cli)
         /* The token alone and first, so that it can be handed on as it is printed. */
         print_field_value(stdout, &reply->fields[0]);
         putchar('\n');
+    }
+    (void)fflush(stdout);
+    if (!options->json) {
+        fprintf(stderr,
+                "This secret token admits %llu node%s within %s. Save it as the file join-token on "
+                "the new host, and run there:\n"
+                "  tenured --join-file join-token --advertise ADDRESS:PORT\n",
+                (unsigned long long)max_u64(options->uses, 1), options->uses > 1 ? "s" : "",
+                options->has_ttl ? duration_exact(options->ttl_ms).text : "1h");
     }
     if (here) {
         fputs("tenure: this token is for nodes on this machine only: others can't reach this node. "
@@ -77,7 +85,7 @@ enum exit_code command_cluster_revoke(struct cli *cli)
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (options->arg_count != 1) {
-        return usage_error(cli, "takes one invitation, as `cluster invites` shows it", NULL);
+        return usage_error(cli, "name one invitation by its id in `tenure cluster invites`", NULL);
     }
     if (!parse_id(options->args[0], &call.invite_id)) {
         return usage_error(

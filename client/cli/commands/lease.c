@@ -107,7 +107,7 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
         return usage_error(cli, "name at least one key", NULL);
     }
     if (options->has_grace && !options->adopt) {
-        return usage_error(cli, "--grace goes with --adopt only", NULL);
+        return usage_error(cli, "--grace needs --adopt", NULL);
     }
     struct tenure_item *items = calloc(options->arg_count, sizeof *items);
     if (items == NULL) {

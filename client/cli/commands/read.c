@@ -4,6 +4,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/cli/screen.h"
+
+static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
+                                 struct table *table);
+static struct table *lease_table_if_terminal(const struct cli *cli);
+static void add_lease_row(struct table *table, const struct tenure_lease *lease, uint64_t clock_ms);
 static bool filter_of(const struct cli *cli, struct tenure_call *out_call);
 static void show_lease(const struct tenure_lease *lease);
 static json_t *json_of_lease(const struct tenure_lease *lease);
@@ -33,15 +39,19 @@ enum exit_code command_owner(struct cli *cli)
         return report_failure(cli, &failure);
     }
     json_t *leases = options->json ? json_array() : NULL;
+    struct table *table = lease_table_if_terminal(cli);
     for (size_t i = 0; i < reply->lease_count && i < options->arg_count; i++) {
         struct tenure_lease lease = reply->leases[i];
         lease.key = options->args[i];
         if (leases != NULL) {
             json_array_append_new(leases, json_of_lease(&lease));
+        } else if (table != NULL) {
+            add_lease_row(table, &lease, reply->clock_ms);
         } else {
             show_lease(&lease);
         }
     }
+    table_destroy(table);
     if (leases != NULL) {
         json_t *object = json_object();
         json_set(object, "leases", leases);
@@ -52,7 +62,6 @@ enum exit_code command_owner(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* Page by page to the end, or one page of --limit; each lease is printed as it comes. */
 enum exit_code command_list(struct cli *cli)
 {
     const struct options *options = &cli->options;
@@ -60,45 +69,10 @@ enum exit_code command_list(struct cli *cli)
     if (!filter_of(cli, &call)) {
         return EXIT_CODE_USAGE;
     }
-    char *after = NULL;
-    bool first = true;
-    bool more = true;
-    while (more) {
-        struct tenure_reply *reply = NULL;
-        struct tenure_failure failure;
-        if (tenure_list(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-            free(after);
-            return report_failure(cli, &failure);
-        }
-        for (size_t i = 0; i < reply->lease_count; i++) {
-            if (!options->json) {
-                show_lease(&reply->leases[i]);
-                continue;
-            }
-            fputs(first ? "{\"leases\": [" : ", ", stdout);
-            first = false;
-            json_t *lease = json_of_lease(&reply->leases[i]);
-            json_write(lease);
-            json_decref(lease);
-        }
-        more = reply->more && reply->lease_count > 0 && !options->has_limit && !ferror(stdout);
-        if (more) {
-            free(after);
-            after = strdup(reply->leases[reply->lease_count - 1].key);
-            call.after = after;
-        } else if (options->json) {
-            json_t *position = json_object();
-            json_set(position, "more", json_boolean(reply->more));
-            json_set_position(position, reply);
-            char *tail = json_dumps(position, JSON_ENSURE_ASCII);
-            printf("%s], %s\n", first ? "{\"leases\": [" : "", tail == NULL ? "}" : tail + 1);
-            free(tail);
-            json_decref(position);
-        }
-        tenure_reply_free(reply);
-    }
-    free(after);
-    return EXIT_CODE_DONE;
+    struct table *table = lease_table_if_terminal(cli);
+    enum exit_code code = list_pages(cli, call, table);
+    table_destroy(table);
+    return code;
 }
 
 enum exit_code command_count(struct cli *cli)
@@ -124,11 +98,96 @@ enum exit_code command_count(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
+/* Page by page to the end, or one page of --limit; each page is printed as it comes. */
+static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
+                                 struct table *table)
+{
+    const struct options *options = &cli->options;
+    char *after = NULL;
+    bool first = true;
+    bool more = true;
+    while (more) {
+        struct tenure_reply *reply = NULL;
+        struct tenure_failure failure;
+        if (tenure_list(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+            free(after);
+            return report_failure(cli, &failure);
+        }
+        for (size_t i = 0; i < reply->lease_count; i++) {
+            if (table != NULL) {
+                add_lease_row(table, &reply->leases[i], reply->clock_ms);
+                continue;
+            }
+            if (!options->json) {
+                show_lease(&reply->leases[i]);
+                continue;
+            }
+            fputs(first ? "{\"leases\": [" : ", ", stdout);
+            first = false;
+            json_t *lease = json_of_lease(&reply->leases[i]);
+            json_write(lease);
+            json_decref(lease);
+        }
+        if (table != NULL) {
+            table_flush(table);
+        }
+        if (table != NULL && reply->lease_count == 0 && after == NULL) {
+            complain("no matching leases in the namespace",
+                     options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT);
+        }
+        more = reply->more && reply->lease_count > 0 && !options->has_limit && !ferror(stdout);
+        if (more) {
+            free(after);
+            after = strdup(reply->leases[reply->lease_count - 1].key);
+            call.after = after;
+        } else if (options->json) {
+            json_t *position = json_object();
+            json_set(position, "more", json_boolean(reply->more));
+            json_set_position(position, reply);
+            char *tail = json_dumps(position, JSON_ENSURE_ASCII);
+            printf("%s], %s\n", first ? "{\"leases\": [" : "", tail == NULL ? "}" : tail + 1);
+            free(tail);
+            json_decref(position);
+        }
+        tenure_reply_free(reply);
+    }
+    free(after);
+    return EXIT_CODE_DONE;
+}
+
+static struct table *lease_table_if_terminal(const struct cli *cli)
+{
+    static const char *const headings[] = {
+        "KEY", "STATE", "OWNER", "TOKEN", "EXPIRES", "TTL", "HELD", "META", "IDENTITY", NULL,
+    };
+    return screen_is_used(cli) ? table_create(headings) : NULL;
+}
+
+static void add_lease_row(struct table *table, const struct tenure_lease *lease, uint64_t clock_ms)
+{
+    table_add(table, COLOUR_NONE, lease->key);
+    if (lease->owner == NULL) {
+        table_add(table, COLOUR_NONE, "none");
+        table_end_row(table);
+        return;
+    }
+    table_add(table, lease->state == TENURE_STATE_DEL ? COLOUR_YELLOW : COLOUR_GREEN,
+              tenure_state_name(lease->state));
+    table_add(table, COLOUR_NONE, lease->owner);
+    table_add_number(table, lease->token);
+    table_add(table, COLOUR_NONE, duration_rough(lease->ms_left).text);
+    table_add(table, COLOUR_NONE, duration_exact(lease->ttl_ms).text);
+    table_add(table, COLOUR_NONE, duration_rough(sub_or_zero_u64(clock_ms, lease->since_ms)).text);
+    table_add_bytes(table, lease->meta, lease->meta_len);
+    table_add_bytes(table, lease->identity, lease->identity_len);
+}
+
 static bool filter_of(const struct cli *cli, struct tenure_call *out_call)
 {
     const struct options *options = &cli->options;
     if (options->arg_count > 0) {
-        (void)usage_error(cli, "takes no argument", options->args[0]);
+        (void)usage_error(cli, "unexpected argument; to filter by key use --prefix",
+                          options->args[0]);
         return false;
     }
     if (options->state != NULL) {
@@ -137,7 +196,7 @@ static bool filter_of(const struct cli *cli, struct tenure_call *out_call)
         } else if (strcmp(options->state, "del") == 0) {
             out_call->state = TENURE_STATE_DEL;
         } else {
-            (void)usage_error(cli, "state must be own or del, got", options->state);
+            (void)usage_error(cli, "--state must be own or del, got", options->state);
             return false;
         }
     }

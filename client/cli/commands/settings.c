@@ -3,9 +3,11 @@
 
 #include <string.h>
 
+#include "client/cli/screen.h"
+
 #define SETTINGS_MAX 32u /* in one call; there are fewer */
 
-/* How people call the design. What is not listed has the name that `cluster settings` shows. */
+/* Short names. What is not listed has the name that `cluster settings` shows. */
 static const struct {
     const char *word;
     const char *name;
@@ -14,8 +16,11 @@ static const struct {
     {"voters", "voters_wanted", false},
     {"standbys", "standbys_wanted", false},
     {"replace_after", "replace_after_ms", true},
+    {"tombstone_retention", "tombstone_retention_ms", true},
+    {"origin_retention", "origin_retention_ms", true},
 };
 
+static void print_settings(const struct tenure_reply *reply);
 static enum exit_code read_setting(const struct cli *cli, const char *name, const char *value,
                                    struct tenure_setting *out_setting);
 
@@ -29,7 +34,11 @@ enum exit_code command_cluster_settings(struct cli *cli)
     if (tenure_cluster_settings(cli->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    show_fields(cli, reply);
+    if (screen_is_used(cli)) {
+        print_settings(reply);
+    } else {
+        show_fields(cli, reply);
+    }
     tenure_reply_free(reply);
     return EXIT_CODE_DONE;
 }
@@ -43,7 +52,7 @@ enum exit_code command_cluster_set(struct cli *cli)
     struct tenure_failure failure;
     if (options->arg_count == 0 || options->arg_count % 2 != 0 ||
         options->arg_count / 2 > SETTINGS_MAX) {
-        return usage_error(cli, "takes names and values: cluster set voters 5", NULL);
+        return usage_error(cli, "expected pairs of NAME and VALUE, such as `voters 5`", NULL);
     }
     for (size_t i = 0; i < options->arg_count; i += 2) {
         enum exit_code code = read_setting(cli, options->args[i], options->args[i + 1],
@@ -65,6 +74,21 @@ enum exit_code command_cluster_set(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
+static void print_settings(const struct tenure_reply *reply)
+{
+    for (size_t i = 0; i < reply->field_count; i++) {
+        const struct tenure_field *field = &reply->fields[i];
+        const char *unit = strrchr(field->name, '_');
+        print_text(stdout, field->name);
+        fputs(": ", stdout);
+        print_field_value(stdout, field);
+        if (unit != NULL && strcmp(unit, "_ms") == 0) {
+            printf(" (%s)", duration_exact(field->number).text);
+        }
+        putchar('\n');
+    }
+}
+
 static enum exit_code read_setting(const struct cli *cli, const char *name, const char *value,
                                    struct tenure_setting *out_setting)
 {
@@ -74,10 +98,12 @@ static enum exit_code read_setting(const struct cli *cli, const char *name, cons
         if (strcmp(name, words[i].word) == 0) {
             out_setting->name = words[i].name;
             duration = words[i].duration;
+        } else if (strcmp(name, words[i].name) == 0) { /* a bare number is milliseconds */
+            duration = words[i].duration && !parse_u64(value, &out_setting->value);
         }
     }
     if (duration) {
-        return parse_duration_ms(value, &out_setting->value)
+        return duration_parse(value, &out_setting->value)
                    ? EXIT_CODE_DONE
                    : usage_error(cli, "the value must be a duration such as 60s or 5m, got", value);
     }

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "client/cli/output_file.h"
+#include "client/cli/screen.h"
 
 struct saving {
     struct cli *cli;
@@ -18,7 +19,6 @@ struct saving {
 
 static enum exit_code fetch(struct saving *saving);
 static void print_summary(const struct saving *saving, FILE *out);
-static uint64_t number_of(const struct tenure_reply *reply, const char *name);
 static enum exit_code fail(const struct saving *saving);
 
 enum exit_code command_snapshot_save(struct cli *cli)
@@ -57,21 +57,28 @@ static enum exit_code fetch(struct saving *saving)
         struct tenure_failure failure;
         call.offset = saving->len;
         if (tenure_snapshot(saving->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+            screen_progress_end(saving->len > 0);
             return report_failure(saving->cli, &failure);
         }
         bool written = output_file_write(saving->file, reply->data, reply->data_len);
         bool empty = reply->data_len == 0;
-        call.snapshot = number_of(reply, "snapshot");
-        whole = number_of(reply, "bytes");
+        call.snapshot = reply_number(reply, "snapshot");
+        whole = reply_number(reply, "bytes");
         saving->len += reply->data_len;
         saving->index = reply->index;
         saving->clock_ms = reply->clock_ms;
         tenure_reply_free(reply);
         if (!written || empty) {
-            errno = empty ? EPROTO : errno;
+            int error = empty ? EPROTO : errno;
+            screen_progress_end(call.offset > 0);
+            errno = error;
             return fail(saving);
         }
+        if (call.offset > 0 || saving->len < whole) { /* one part needs no progress */
+            screen_progress("Saving the snapshot", saving->len, whole);
+        }
     } while (saving->len < whole);
+    screen_progress_end(call.offset > 0);
     return EXIT_CODE_DONE;
 }
 
@@ -91,22 +98,16 @@ static void print_summary(const struct saving *saving, FILE *out)
     json_print_to(out, object);
 }
 
-/* 0 where there is none. */
-static uint64_t number_of(const struct tenure_reply *reply, const char *name)
-{
-    for (size_t i = 0; i < reply->field_count; i++) {
-        if (strcmp(reply->fields[i].name, name) == 0) {
-            return reply->fields[i].number;
-        }
-    }
-    return 0;
-}
-
 /* Of a file, with errno. */
 static enum exit_code fail(const struct saving *saving)
 {
+    int error = errno;
+    bool is_missing = error == ENOENT || error == ENOTDIR;
     struct tenure_failure failure = {.error = TENURE_ERROR_INTERNAL, .status = "IO"};
-    (void)snprintf(failure.message, sizeof failure.message, "%.300s: %s", saving->path,
-                   strerror(errno));
+    if (is_missing) {
+        failure = (struct tenure_failure){.error = TENURE_ERROR_INVALID, .status = "INVALID"};
+    }
+    (void)snprintf(failure.message, sizeof failure.message, "cannot write %.300s: %s", saving->path,
+                   is_missing ? "its directory does not exist; create it first" : strerror(error));
     return report_failure(saving->cli, &failure);
 }

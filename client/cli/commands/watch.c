@@ -9,7 +9,8 @@ enum exit_code command_watch(struct cli *cli)
 {
     const struct options *options = &cli->options;
     if (options->arg_count > 1) {
-        return usage_error(cli, "takes one key at most", options->args[1]);
+        return usage_error(cli, "expected at most one key; use --prefix in place of",
+                           options->args[1]);
     }
     const struct tenure_watch_options wanted = {
         .key = options->arg_count > 0 ? options->args[0] : NULL,
@@ -33,7 +34,7 @@ enum exit_code command_watch(struct cli *cli)
         } else if (change != NULL && change->kind != TENURE_CHANGE_LIST_AGAIN) {
             show(change);
         } else if (change != NULL && begun) {
-            complain("changes were missed, `tenure list` shows what there is", NULL);
+            complain("some changes were missed; run `tenure list` for the current leases", NULL);
         }
         begun = begun || change != NULL;
         (void)fflush(stdout);

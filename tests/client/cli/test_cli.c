@@ -260,7 +260,8 @@ static void test_cli__no_node_is_unavailable(void **state)
     struct ran *ran = RUN(fixture, "take", "k", "--socket", "/nowhere", "--deadline", "50ms");
     assert_int_equal(ran->code, 3);
     assert_string_equal(ran->out, "");
-    assert_string_equal(ran->err, "tenure: UNAVAILABLE: not connected: /nowhere\n");
+    assert_non_null(strstr(ran->err, "tenure: UNAVAILABLE: not connected: /nowhere"));
+    assert_non_null(strstr(ran->err, "--socket or TENURE_SOCKET"));
 }
 
 /* --- options */
@@ -276,8 +277,8 @@ static const char *const unusable[][6] = {
     {"take", "k", "--ttl", "5"},
     {"take", "k", "--ttl", "5 sec"},
     {"take", "k", "--ttl", "5M"},
-    {"take", "k", "--ttl", "5h"},
-    {"take", "k", "--ttl", "0.5s"},
+    {"take", "k", "--ttl", "5w"},
+    {"take", "k", "--ttl", "0.5ms"},
     {"take", "k", "--ttl", "-5s"},
     {"take", "k", "--ttl", "+5s"},
     {"take", "k", "--ttl", " 5s"},
@@ -302,10 +303,10 @@ static const char *const unusable[][6] = {
     {"list", "k"},
     {"status", "--voter"},
     {"cluster", "init", "--voters", "2"},
-    {"cluster", "transfer", "5"},
+    {"cluster", "transfer", ""},
     {"cluster", "transfer", "--force"},
     {"cluster", "remove"},
-    {"cluster", "remove", "5"},
+    {"cluster", "remove", ""},
     {"cluster", "replace", "00000000000000ab", "00000000000000cd"},
     {"cluster", "leave", "00000000000000ab"},
     {"cluster", "set"},
@@ -349,15 +350,15 @@ static void test_cli__half_a_command_is_told_how_it_goes_on(void **state)
 {
     struct fixture *fixture = *state;
     struct ran *ran = RUN(fixture, "cluster", "frobnicate");
-    assert_memory_equal(ran->err, "tenure: unknown command: cluster frobnicate\n", 44);
-    assert_non_null(strstr(ran->err, "  tenure cluster members"));
-    assert_null(strstr(ran->err, "  tenure take"));
+    assert_memory_equal(ran->err, "tenure: unknown cluster command: frobnicate\n", 44);
+    assert_non_null(strstr(ran->err, "\n  invites "));
+    assert_null(strstr(ran->err, "\n  take "));
     ran = RUN(fixture, "snapshot");
-    assert_non_null(strstr(ran->err, "begin so: snapshot\n"));
-    assert_null(strstr(ran->err, "  tenure cluster members"));
+    assert_non_null(strstr(ran->err, "missing snapshot command\n"));
+    assert_null(strstr(ran->err, "\n  invites "));
     ran = RUN(fixture, "frobnicate");
     assert_non_null(strstr(ran->err, "unknown command: frobnicate\n"));
-    assert_non_null(strstr(ran->err, "  tenure take"));
+    assert_non_null(strstr(ran->err, "\n  take "));
 }
 
 /* What hold and teardown fail of can't be taken for the exit code of a command. */
@@ -505,8 +506,9 @@ static void test_cli__a_bad_number_is_told_in_one_line(void **state)
 {
     struct fixture *fixture = *state;
     struct ran *ran = RUN(fixture, "take", "k", "--ttl", "1e300");
-    assert_string_equal(ran->err, "tenure: --ttl must be a duration such as 500ms, 30s or 5m, in "
-                                  "10ms..1440m, got: 1e300\n");
+    assert_string_equal(ran->err,
+                        "tenure: --ttl must be a duration such as 500ms, 30s or 1m30s, in "
+                        "10ms..24h, got: 1e300 (see `tenure take --help`)\n");
     ran = RUN(fixture, "take", "k", "--ttl", "\x1b[2J");
     assert_null(strchr(ran->err, '\x1b'));
     /* what the node has escaped is not escaped once more */

@@ -170,11 +170,11 @@ static void test_doctor__advises_recovery_only_without_a_quorum(void **state)
         const struct proto_field fields[] = {FLAG("write", 0), rows[i].field};
         assert_int_equal(ask_with(fields, 2, ""), 1);
         assert_non_null(strstr(output, rows[i].said));
-        assert_null(strstr(output, "When a quorum is lost"));
+        assert_null(strstr(output, "Recover from a lost quorum"));
     }
     const struct proto_field lost[] = {FLAG("write", 0), TEXT("diagnosis", "no_quorum")};
     assert_int_equal(ask_with(lost, 2, ""), 1);
-    assert_non_null(strstr(output, "When a quorum is lost"));
+    assert_non_null(strstr(output, "Recover from a lost quorum"));
 }
 
 static void test_doctor__a_warning_of_the_node_is_a_finding(void **state)

@@ -1,0 +1,411 @@
+/* The table of commands. After a change, `tests/client/test_manual.py BUILD --update` rewrites the
+ * generated parts of the manual page and the completion. */
+#include "client/cli/command_table.h"
+
+#include <string.h>
+
+#define KEYED    (OPTION_GROUP_WRITE | OPTION_GROUP_NAMESPACE)
+#define RENEWING (OPTION_GROUP_HOLDER | OPTION_GROUP_NAMESPACE | OPTION_GROUP_RENEW_TTL)
+#define READING  (OPTION_GROUP_READ | OPTION_GROUP_NAMESPACE)
+#define RUNNING  (KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_RUN)
+
+#define ADMIN " Needs root or the node's own user."
+#define NODE  " NODE is a member's name or id, or a unique prefix of either."
+
+#define ERRORS                                                                                     \
+    "2 invalid usage, 3 unavailable (not done), 4 unknown (may have been done), 6 denied, "        \
+    "7 incompatible, 8 internal error."
+#define EXITS_RUN                                                                                  \
+    "That of CMD: 128+N after signal N, 126 if it cannot be run, 127 if it is not found. "         \
+    "121 key not acquired, 122 invalid usage, 123 unavailable, 124 unknown, 125 lease lost and "   \
+    "CMD stopped."
+#define EXITS_OFFLINE                                                                              \
+    "0 done, 2 invalid usage, 3 refused (missing, damaged or in use), 4 failed (such as a full "   \
+    "disk), 8 tenured could not be run."
+
+const char command_exit_codes_usual[] = "0 done, " ERRORS;
+
+const struct command command_table[] = {
+    {
+        .name = "take",
+        .section = "Leases",
+        .arguments = "KEY",
+        .groups = KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_WAIT,
+        .run = command_take,
+        .summary = "Acquire a key, even from another owner",
+        .description = "The lease gets a new fencing token, and the previous owner loses the key. "
+                       "Only a teardown marker refuses a take. To acquire a key only if it is "
+                       "free, use `tenure claim`.",
+        .example = "tenure take box-1 --owner gateway-a --ttl 1m30s",
+        .exit_codes = "0 granted, 1 refused (TEARDOWN), " ERRORS,
+    },
+    {
+        .name = "claim",
+        .arguments = "KEY...",
+        .groups = KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_GUARD |
+                  OPTION_GROUP_CLAIM | OPTION_GROUP_WAIT | OPTION_GROUP_KEYS,
+        .run = command_claim,
+        .summary = "Acquire keys that no other owner holds",
+        .description = "Each key has its own outcome, and the worst decides the exit code.",
+        .example = "tenure claim box-1 --owner gateway-b --wait 10s",
+        .exit_codes = "0 granted, 1 refused (such as HELD, TEARDOWN or GRACE), " ERRORS,
+    },
+    {
+        .name = "renew",
+        .arguments = "KEY...",
+        .groups = RENEWING | OPTION_GROUP_META | OPTION_GROUP_GUARD | OPTION_GROUP_RENEW |
+                  OPTION_GROUP_KEYS,
+        .run = command_renew,
+        .summary = "Extend an owner's leases",
+        .description = "A renewal keeps the fencing token. LAPSED means that nobody holds the key, "
+                       "LOST that another owner does.",
+        .example = "tenure renew box-1 box-2 --owner gateway-a",
+        .exit_codes = "0 renewed, 1 refused (such as LAPSED, LOST or STALE), " ERRORS,
+    },
+    {
+        .name = "heartbeat",
+        .arguments = "KEY",
+        .groups = RENEWING | OPTION_GROUP_GUARD,
+        .run = command_heartbeat,
+        .summary = "Extend an owner's teardown marker",
+        .description = "The marker comes from `tenure claim --destroy`.",
+        .example = "tenure heartbeat box-1 --owner gateway-a",
+        .exit_codes = "0 renewed, 1 refused (such as LAPSED, LOST or STALE), " ERRORS,
+    },
+    {
+        .name = "release",
+        .arguments = "KEY...",
+        .groups =
+            OPTION_GROUP_HOLDER | OPTION_GROUP_NAMESPACE | OPTION_GROUP_GUARD | OPTION_GROUP_KEYS,
+        .run = command_release,
+        .summary = "End an owner's leases or teardown markers",
+        .example = "tenure release box-1 --owner gateway-a\n"
+                   "tenure release --stdin --owner gateway-a < keys.txt",
+        .exit_codes = "0 released, 1 refused (such as NOT_OWNER or STALE), " ERRORS,
+    },
+    {
+        .name = "hold",
+        .arguments = "KEY -- CMD [ARG...]",
+        .groups = RUNNING,
+        .run = command_hold,
+        .summary = "Run a command while holding a key, like flock",
+        .description = "Waits until the key is free, renews the lease while CMD runs, and releases "
+                       "it afterwards. If the lease is lost, CMD's process group is killed. CMD "
+                       "gets TENURE_KEY, TENURE_TOKEN and TENURE_OWNER in its environment.",
+        .example = "tenure hold nightly --wait 0s -- ./backup.sh",
+        .exit_codes = EXITS_RUN,
+    },
+    {
+        .name = "teardown",
+        .arguments = "KEY -- CMD [ARG...]",
+        .groups = RUNNING,
+        .run = command_teardown,
+        .summary = "Run a command that destroys what a key stands for",
+        .description = "Like `tenure hold`, but with a teardown marker, so that nobody can take "
+                       "the key while CMD runs.",
+        .example = "tenure teardown box-1 --owner gateway-a -- docker rm -f box-1",
+        .exit_codes = EXITS_RUN,
+    },
+    {
+        .name = "renew-all",
+        .groups = RENEWING | OPTION_GROUP_SET,
+        .run = command_renew_all,
+        .summary = "Extend all leases of an owner",
+        .description = "Acts on one namespace. Teardown markers are not extended.",
+        .example = "tenure renew-all --owner gateway-a",
+    },
+    {
+        .name = "release-all",
+        .groups = OPTION_GROUP_HOLDER | OPTION_GROUP_NAMESPACE,
+        .run = command_release_all,
+        .summary = "End all leases of an owner",
+        .description = "Acts on one namespace. Teardown markers stay.",
+        .example = "tenure release-all --owner gateway-a",
+    },
+    {
+        .name = "purge",
+        .groups = OPTION_GROUP_NAMESPACE | OPTION_GROUP_ORDER | OPTION_GROUP_CONFIRM,
+        .run = command_purge,
+        .summary = "End every lease and teardown marker of a namespace",
+        .description = "Asks first if standard input and output are a terminal." ADMIN,
+        .example = "tenure purge --namespace staging --dry-run",
+        .exit_codes = "0 done, 1 not confirmed, " ERRORS,
+    },
+    {
+        .name = "owner",
+        .section = "Queries",
+        .arguments = "KEY...",
+        .groups = READING | OPTION_GROUP_KEYS,
+        .run = command_owner,
+        .summary = "Show who holds keys",
+        .description = "A key that nobody holds is shown as `none`, and is no error.",
+        .example = "tenure owner box-1 box-2",
+    },
+    {
+        .name = "list",
+        .groups = READING | OPTION_GROUP_FILTER | OPTION_GROUP_PAGE,
+        .run = command_list,
+        .summary = "List the leases of a namespace",
+        .description = "In key order: a table at a terminal, one line for each lease in a pipe.",
+        .example = "tenure list --owner gateway-a --prefix box-",
+    },
+    {
+        .name = "count",
+        .groups = READING | OPTION_GROUP_FILTER,
+        .run = command_count,
+        .summary = "Count the leases of a namespace",
+        .example = "tenure count --state del",
+    },
+    {
+        .name = "watch",
+        .arguments = "[KEY]",
+        .groups = OPTION_GROUP_WATCH | OPTION_GROUP_NAMESPACE,
+        .run = command_watch,
+        .summary = "Print lease changes as they happen",
+        .description = "Runs until it is interrupted, and resumes after a restart of the node. It "
+                       "gives up when the node is unavailable for longer than --deadline.",
+        .example = "tenure watch --prefix box-",
+    },
+    {
+        .name = "status",
+        .section = "Health",
+        .groups = OPTION_GROUP_READY,
+        .run = command_status,
+        .summary = "Show the state of this node and its cluster",
+        .description = "A summary at a terminal; every field in a pipe, with --all or with --json.",
+        .example = "tenure status\ntenure status --ready > /dev/null && echo ready",
+        .exit_codes = "0 done, 1 not ready (with --ready), " ERRORS,
+    },
+    {
+        .name = "doctor",
+        .run = command_doctor,
+        .summary = "Find problems and say how to fix them",
+        .description = "Reports what this node sees. During an outage, run it on each host.",
+        .example = "tenure doctor",
+        .exit_codes = "0 no problem, 1 problems found, " ERRORS,
+    },
+    {
+        .name = "members",
+        .run = command_cluster_members,
+        .summary = "Short for `tenure cluster members`",
+        .example = "tenure members",
+    },
+    {
+        .name = "metrics",
+        .run = command_metrics,
+        .summary = "Print this node's counters and gauges",
+        .example = "tenure metrics --json",
+    },
+    {
+        .name = "cluster",
+        .section = "Administration",
+        .summary = "Create a cluster; manage members, settings and keys",
+        .example = "tenure cluster init\ntenure cluster invite --uses 2\ntenure cluster members",
+    },
+    {
+        .name = "cluster init",
+        .groups = OPTION_GROUP_INIT | OPTION_GROUP_FLOOR,
+        .run = command_cluster_init,
+        .summary = "Bootstrap a new cluster on this node",
+        .description = "Run it once, on one node; the others join with a token from `tenure "
+                       "cluster invite`. On a node that is in a cluster it changes nothing." ADMIN,
+        .example = "tenure cluster init --voters 5",
+    },
+    {
+        .name = "cluster members",
+        .run = command_cluster_members,
+        .summary = "List the nodes with their roles and states",
+        .description = "Only the leader knows how far each member lags behind.",
+        .example = "tenure cluster members",
+    },
+    {
+        .name = "cluster invite",
+        .groups = OPTION_GROUP_INVITE,
+        .run = command_cluster_invite,
+        .summary = "Print a join token for new nodes",
+        .description = "The token is a secret and cannot be shown again." ADMIN,
+        .example = "tenure cluster invite --uses 2 --ttl 15m > join-token",
+    },
+    {
+        .name = "cluster invites",
+        .run = command_cluster_invites,
+        .summary = "List the invitations",
+        .description = "Their join tokens are not shown." ADMIN,
+        .example = "tenure cluster invites",
+    },
+    {
+        .name = "cluster revoke",
+        .arguments = "INVITATION",
+        .run = command_cluster_revoke,
+        .summary = "Revoke an invitation",
+        .description = "INVITATION is an id from `tenure cluster invites`. Nodes that have joined "
+                       "with it remain members." ADMIN,
+        .example = "tenure cluster revoke 5f0c2a9e41d7b386",
+    },
+    {
+        .name = "cluster transfer",
+        .arguments = "[NODE]",
+        .groups = OPTION_GROUP_ORDER,
+        .run = command_cluster_transfer,
+        .summary = "Move leadership to another voter",
+        .description = "Without NODE the leader chooses its successor." NODE ADMIN,
+        .example = "tenure cluster transfer node2",
+    },
+    {
+        .name = "cluster remove",
+        .arguments = "NODE",
+        .groups = OPTION_GROUP_ORDER | OPTION_GROUP_FORCE,
+        .run = command_cluster_remove,
+        .summary = "Remove a dead member for good",
+        .description =
+            "It can only come back as a new node, with an empty data directory." NODE ADMIN,
+        .example = "tenure cluster remove node3 --dry-run",
+    },
+    {
+        .name = "cluster replace",
+        .arguments = "NODE",
+        .groups = OPTION_GROUP_ORDER,
+        .run = command_cluster_replace,
+        .summary = "Promote a standby in place of a dead voter now",
+        .description = "The leader does this by itself after the time in the setting "
+                       "replace_after." NODE ADMIN,
+        .example = "tenure cluster replace node3",
+    },
+    {
+        .name = "cluster leave",
+        .groups = OPTION_GROUP_ORDER | OPTION_GROUP_CONFIRM,
+        .run = command_cluster_leave,
+        .summary = "Remove this node from the cluster and stop it",
+        .description = "If that takes three voters down to one, it asks first where standard input "
+                       "and output are a terminal." ADMIN,
+        .example = "tenure cluster leave --dry-run",
+        .exit_codes = "0 done, 1 not confirmed, " ERRORS,
+    },
+    {
+        .name = "cluster settings",
+        .run = command_cluster_settings,
+        .summary = "Show the cluster's settings and limits",
+        .example = "tenure cluster settings",
+    },
+    {
+        .name = "cluster set",
+        .arguments = "NAME VALUE [NAME VALUE]...",
+        .run = command_cluster_set,
+        .summary = "Change settings, all or none",
+        .description = "NAME is one that `tenure cluster settings` shows, or voters or standbys. "
+                       "A name that ends in _ms takes a duration, and the _ms may be left "
+                       "out." ADMIN,
+        .example = "tenure cluster set voters 5 replace_after 1m30s",
+    },
+    {
+        .name = "cluster rotate-keys",
+        .run = command_cluster_rotate_keys,
+        .summary = "Replace the gossip encryption key",
+        .description = "Returns when every running member has the new key." ADMIN,
+        .example = "tenure cluster rotate-keys",
+    },
+    {
+        .name = "cluster rotate-authority",
+        .run = command_cluster_rotate_authority,
+        .summary = "Replace the cluster's certificate authority (CA)",
+        .description = "Returns when every member has a certificate from the new CA. After exit "
+                       "code 4 the rotation continues; `tenure doctor` names the members that it "
+                       "waits for." ADMIN,
+        .example = "tenure cluster rotate-authority --deadline 1m",
+    },
+    {
+        .name = "cluster recover",
+        .groups = OPTION_GROUP_DATA | OPTION_GROUP_RECOVER | OPTION_GROUP_FLOOR,
+        .run = command_cluster_recover,
+        .summary = "Rebuild a cluster from one survivor after quorum loss",
+        .description = "Turns the data directory of a stopped node into a cluster of one. Writes "
+                       "that only the lost nodes had are gone, and the other survivors must join "
+                       "as new nodes. Compare all survivors with --dry-run first.",
+        .example = "tenure cluster recover --data /var/lib/tenure --dry-run",
+        .exit_codes = EXITS_OFFLINE,
+    },
+    {
+        .name = "cluster dev",
+        .arguments = "[N]",
+        .groups = OPTION_GROUP_DEV,
+        .run = command_cluster_dev,
+        .summary = "Run a development cluster on this machine",
+        .description = "Starts N nodes (1..15) in the background, with the sockets DIR/1/api.sock, "
+                       "DIR/2/api.sock and so on. Run again, it starts those that have stopped.",
+        .example = "tenure cluster dev 3\ntenure cluster dev --stop",
+    },
+    {
+        .name = "snapshot",
+        .summary = "Back up and restore the lease table",
+        .example = "tenure snapshot save backup.snap\ntenure snapshot inspect backup.snap",
+    },
+    {
+        .name = "snapshot save",
+        .arguments = "FILE",
+        .run = command_snapshot_save,
+        .summary = "Save a consistent snapshot of the lease table",
+        .description = "A regular file is replaced atomically; - is standard output." ADMIN,
+        .example = "tenure snapshot save backup.snap\ntenure snapshot save - | gzip > backup.gz",
+    },
+    {
+        .name = "snapshot inspect",
+        .arguments = "FILE|DIR",
+        .groups = OPTION_GROUP_OFFLINE,
+        .run = command_snapshot_inspect,
+        .summary = "Verify and describe a snapshot or a data directory",
+        .description = "The node of a data directory must be stopped; - is standard input.",
+        .example = "tenure snapshot inspect backup.snap",
+        .exit_codes = EXITS_OFFLINE,
+    },
+    {
+        .name = "snapshot restore",
+        .arguments = "FILE",
+        .groups = OPTION_GROUP_DATA | OPTION_GROUP_FLOOR,
+        .run = command_snapshot_restore,
+        .summary = "Create a new cluster from a snapshot",
+        .description = "Writes a cluster of one into an empty data directory. Every lease in the "
+                       "snapshot ends, except teardown markers; settings are kept, and fencing "
+                       "tokens keep rising. - is standard input.",
+        .example = "tenure snapshot restore backup.snap --data /var/lib/tenure",
+        .exit_codes = EXITS_OFFLINE,
+    },
+    {0},
+};
+
+const struct command *command_find(int argc, char **argv, int *out_words)
+{
+    const struct command *found = NULL;
+    int words = 0;
+    /* The commands of a group stand behind it, so one pass descends. */
+    for (const struct command *row = command_table; row->name != NULL && words < argc; row++) {
+        const char *word = command_word_in(row, found);
+        if (word != NULL && strcmp(word, argv[words]) == 0) {
+            found = row;
+            words++;
+        }
+    }
+    *out_words = words;
+    return found;
+}
+
+const char *command_word_in(const struct command *command, const struct command *group)
+{
+    if (group == NULL) {
+        return strchr(command->name, ' ') == NULL ? command->name : NULL;
+    }
+    size_t len = strlen(group->name);
+    bool is_inside = strncmp(command->name, group->name, len) == 0 && command->name[len] == ' ';
+    return is_inside ? command->name + len + 1 : NULL;
+}
+
+bool command_shows_option(const struct command *command, const struct option *option)
+{
+    if (option->groups != 0) {
+        return (option->groups & command->groups) != 0;
+    }
+    if (strcmp(option->name, "--json") == 0) {
+        return (command->groups & OPTION_GROUP_RUN) == 0;
+    }
+    unsigned without_socket = OPTION_GROUP_DATA | OPTION_GROUP_OFFLINE | OPTION_GROUP_DEV;
+    return (command->groups & without_socket) == 0 || strcmp(option->name, "--help") == 0;
+}

@@ -1,0 +1,135 @@
+/* `tenure help`, -h and --help, and the answer to a mistyped command. */
+#include "client/cli/help.h"
+
+#include <string.h>
+
+#include "client/cli/screen.h"
+#include "client/cli/suggest.h"
+
+#define OPTION_COLUMN 22
+
+static void print_overview(FILE *out);
+static void print_commands(FILE *out, const struct command *group);
+static void print_options(FILE *out, const struct command *command);
+static void print_example(FILE *out, const char *example);
+static const char *closest_command(const struct command *group, const char *typed);
+
+void help_print(FILE *out, const struct command *command)
+{
+    if (command == NULL) {
+        print_overview(out);
+        return;
+    }
+    const char *arguments = command->arguments != NULL ? command->arguments : "";
+    fprintf(out, "Usage: tenure %s%s [OPTIONS]%s%s\n\n%s.\n", command->name,
+            command->run == NULL ? " COMMAND" : "", arguments[0] == '\0' ? "" : " ", arguments,
+            command->summary);
+    if (command->description != NULL) {
+        fputc('\n', out);
+        screen_wrap(out, command->description, 0);
+    }
+    if (command->run == NULL) {
+        fputs("\nCommands:\n", out);
+        print_commands(out, command);
+        print_example(out, command->example);
+        fprintf(out, "\nRun `tenure help %s COMMAND` for options and exit codes.\n", command->name);
+        return;
+    }
+    print_options(out, command);
+    print_example(out, command->example);
+    fputs("\nExit codes:\n  ", out);
+    screen_wrap(out, command->exit_codes != NULL ? command->exit_codes : command_exit_codes_usual,
+                2);
+}
+
+void help_refuse(const struct command *group, const char *typed)
+{
+    char what[64];
+    (void)snprintf(what, sizeof what, "%s %s%scommand", typed == NULL ? "missing" : "unknown",
+                   group == NULL ? "" : group->name, group == NULL ? "" : " ");
+    complain(what, typed);
+    const char *closest = typed == NULL ? NULL : closest_command(group, typed);
+    if (closest != NULL) {
+        fprintf(stderr, "Did you mean `tenure %s`?\n", closest);
+    } else {
+        help_print(stderr, group);
+    }
+}
+
+static void print_overview(FILE *out)
+{
+    fputs("Usage: tenure COMMAND [OPTIONS] [ARGUMENTS]\n\n"
+          "Acquire, renew and inspect ownership leases, and manage a Tenure cluster.\n"
+          "Talks to the node on this host through its Unix socket (--socket, TENURE_SOCKET).\n",
+          out);
+    print_commands(out, NULL);
+    fputs("\nRun `tenure help COMMAND` for options, an example and exit codes, and\n"
+          "`tenure --version` for the version. To try it out: `tenure cluster dev 3`.\n",
+          out);
+}
+
+static void print_commands(FILE *out, const struct command *group)
+{
+    for (const struct command *row = command_table; row->name != NULL; row++) {
+        const char *word = command_word_in(row, group);
+        if (word != NULL && row->section != NULL) {
+            fprintf(out, "\n%s:\n", row->section);
+        }
+        if (word != NULL) {
+            fprintf(out, "  %-17s %s\n", word, row->summary);
+        }
+    }
+}
+
+static void print_options(FILE *out, const struct command *command)
+{
+    fputs("\nOptions:\n", out);
+    for (const struct option *option = option_table; option->name != NULL; option++) {
+        if (!command_shows_option(command, option)) {
+            continue;
+        }
+        char label[48];
+        (void)snprintf(label, sizeof label, "%s%s%s %s", option->letter ? option->letter : "",
+                       option->letter ? ", " : "", option->name,
+                       option->value ? option->value : "");
+        fprintf(out, "  %-*s", OPTION_COLUMN - 2, label);
+        screen_wrap(out, option->help, OPTION_COLUMN);
+    }
+}
+
+static void print_example(FILE *out, const char *example)
+{
+    fputs("\nExample:\n", out);
+    for (const char *line = example; *line != '\0'; line += strspn(line, "\n")) {
+        size_t len = strcspn(line, "\n");
+        fprintf(out, "  %.*s\n", (int)len, line);
+        line += len;
+    }
+}
+
+/* Looks in all groups, so that `tenure init` leads to `tenure cluster init`; of two that are as
+ * close the one in `group` wins. */
+static const char *closest_command(const struct command *group, const char *typed)
+{
+    /* What other tools call it. */
+    static const char *const synonyms[][2] = {
+        {"lock", "hold"}, {"unlock", "release"},       {"acquire", "claim"},
+        {"get", "owner"}, {"health", "doctor"},        {"join", "cluster invite"},
+        {"ls", "list"},   {"backup", "snapshot save"}, {"version", "--version"},
+    };
+    struct suggestion suggestion = {.typed = typed};
+    for (const struct command *row = command_table; row->name != NULL; row++) {
+        const char *word = command_word_in(row, group);
+        if (word != NULL) {
+            suggestion_consider(&suggestion, word, row->name);
+        }
+    }
+    for (const struct command *row = command_table; row->name != NULL; row++) {
+        const char *blank = strchr(row->name, ' ');
+        suggestion_consider(&suggestion, blank != NULL ? blank + 1 : row->name, row->name);
+    }
+    for (size_t i = 0; i < sizeof synonyms / sizeof synonyms[0]; i++) {
+        suggestion_consider(&suggestion, synonyms[i][0], synonyms[i][1]);
+    }
+    return suggestion.best;
+}

@@ -1,0 +1,238 @@
+/* Output for a person at a terminal. */
+#include "client/cli/screen.h"
+
+#include <inttypes.h>
+#include <locale.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+#include <wchar.h>
+
+#include "fsm/base/units.h"
+
+#define LINE_WIDTH  80
+#define COLUMNS_MAX 12u
+#define COLUMN_GAP  2u
+
+struct cell {
+    char *text; /* owned; escaped */
+    size_t width;
+    enum colour colour;
+};
+
+struct table {
+    const char *const *headings;
+    size_t column_count;
+    size_t widths[COLUMNS_MAX]; /* 0: the column has had no text yet */
+    bool needs_headings;
+    struct cell *cells; /* owned; those not printed yet */
+    size_t cell_count;
+    size_t cell_cap;
+    locale_t utf8; /* owned; 0: the system has no such locale */
+};
+
+static void add_cell(struct table *table, enum colour colour, const void *bytes, size_t len);
+static size_t width_on_screen(const struct table *table, const char *text);
+static void print_row(const struct table *table, const struct cell *cells);
+static void *allocated(void *memory);
+
+bool screen_is_used(const struct cli *cli)
+{
+    return !cli->options.json && isatty(STDOUT_FILENO);
+}
+
+void screen_print(enum colour colour, const char *text)
+{
+    const char *no_color = getenv("NO_COLOR");
+    const char *term = getenv("TERM");
+    if (colour == COLOUR_NONE || (no_color != NULL && no_color[0] != '\0') ||
+        (term != NULL && strcmp(term, "dumb") == 0) || !isatty(STDOUT_FILENO)) {
+        fputs(text, stdout);
+    } else {
+        printf("\033[%dm%s\033[0m", (int)colour, text);
+    }
+}
+
+void screen_wrap(FILE *out, const char *text, int indent)
+{
+    int column = indent;
+    for (const char *word = text; *word != '\0'; word += strspn(word, " ")) {
+        int len = (int)strcspn(word, " ");
+        if (column > indent && column + 1 + len > LINE_WIDTH) {
+            fprintf(out, "\n%*s", indent, "");
+            column = indent;
+        } else if (column > indent) {
+            fputc(' ', out);
+            column++;
+        }
+        print_bytes(out, word, (size_t)len);
+        column += len;
+        word += len;
+    }
+    fputc('\n', out);
+}
+
+bool screen_should_ask(const struct cli *cli)
+{
+    return !cli->options.yes && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
+}
+
+bool screen_confirm(const char *question)
+{
+    /* With standard error redirected the person would wait for a question that is not shown. */
+    FILE *out = isatty(STDERR_FILENO) ? stderr : stdout;
+    print_text(out, question);
+    fputs(" [y/N] ", out);
+    (void)fflush(out);
+    char answer[64];
+    if (fgets(answer, sizeof answer, stdin) == NULL) {
+        fputc('\n', out);
+    } else if (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0) {
+        return true;
+    }
+    complain("not confirmed; nothing was changed", NULL);
+    return false;
+}
+
+void screen_progress(const char *what, uint64_t done_len, uint64_t total_len)
+{
+    if (isatty(STDERR_FILENO) && total_len > 0) {
+        fprintf(stderr, "\r%s: %3" PRIu64 "%% of %.1f MiB", what, done_len * 100 / total_len,
+                (double)total_len / (double)MIB);
+    }
+}
+
+void screen_progress_end(bool was_shown)
+{
+    if (was_shown && isatty(STDERR_FILENO)) {
+        fputc('\n', stderr);
+    }
+}
+
+struct table *table_create(const char *const *headings)
+{
+    struct table *table = allocated(calloc(1, sizeof *table));
+    table->headings = headings;
+    while (headings[table->column_count] != NULL) {
+        table->column_count++;
+    }
+    CHECK(table->column_count > 0 && table->column_count <= COLUMNS_MAX);
+    table->utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
+    return table;
+}
+
+void table_add(struct table *table, enum colour colour, const char *text)
+{
+    add_cell(table, colour, text, strlen(text));
+}
+
+void table_add_bytes(struct table *table, const void *bytes, size_t len)
+{
+    add_cell(table, COLOUR_NONE, bytes, len);
+}
+
+void table_add_number(struct table *table, uint64_t number)
+{
+    char digits[24];
+    (void)snprintf(digits, sizeof digits, "%" PRIu64, number);
+    table_add(table, COLOUR_NONE, digits);
+}
+
+void table_end_row(struct table *table)
+{
+    while (table->cell_count % table->column_count != 0) {
+        table_add(table, COLOUR_NONE, "");
+    }
+}
+
+void table_flush(struct table *table)
+{
+    CHECK(table->cell_count % table->column_count == 0);
+    if (table->needs_headings) {
+        struct cell headings[COLUMNS_MAX] = {{0}};
+        for (size_t i = 0; i < table->column_count; i++) {
+            headings[i] = (struct cell){allocated(strdup(table->headings[i])),
+                                        strlen(table->headings[i]), COLOUR_BOLD};
+        }
+        print_row(table, headings);
+        table->needs_headings = false;
+    }
+    for (size_t at = 0; at < table->cell_count; at += table->column_count) {
+        print_row(table, &table->cells[at]);
+    }
+    table->cell_count = 0;
+}
+
+void table_destroy(struct table *table)
+{
+    if (table == NULL) {
+        return;
+    }
+    table_flush(table);
+    if (table->utf8 != (locale_t)0) {
+        freelocale(table->utf8);
+    }
+    free(table->cells);
+    free(table);
+}
+
+static void add_cell(struct table *table, enum colour colour, const void *bytes, size_t len)
+{
+    if (table->cell_count == table->cell_cap) {
+        table->cell_cap = 2 * table->cell_cap + COLUMNS_MAX;
+        table->cells = allocated(reallocarray(table->cells, table->cell_cap, sizeof *table->cells));
+    }
+    char *text = NULL;
+    size_t text_len = 0;
+    FILE *memory = allocated(open_memstream(&text, &text_len));
+    print_name_bytes(memory, bytes, len);
+    (void)fclose(memory);
+    size_t width = width_on_screen(table, allocated(text));
+    size_t column = table->cell_count % table->column_count;
+    table->cells[table->cell_count++] = (struct cell){text, width, colour};
+    if (width > table->widths[column]) {
+        table->widths[column] = max_u64(width, strlen(table->headings[column]));
+        table->needs_headings = true;
+    }
+}
+
+/* Keys are UTF-8 whatever the user's locale is, and a character may take no, one or two columns. */
+static size_t width_on_screen(const struct table *table, const char *text)
+{
+    size_t len = strlen(text);
+    if (table->utf8 == (locale_t)0) {
+        return len;
+    }
+    wchar_t *wide = allocated(calloc(len + 1, sizeof *wide));
+    locale_t before = uselocale(table->utf8);
+    int width = mbstowcs(wide, text, len) == (size_t)-1 ? -1 : wcswidth(wide, len);
+    (void)uselocale(before);
+    free(wide);
+    return width > 0 ? (size_t)width : len;
+}
+
+/* Frees the texts. Padding is printed only before text, so that no line ends in blanks. */
+static void print_row(const struct table *table, const struct cell *cells)
+{
+    size_t padding = 0;
+    for (size_t i = 0; i < table->column_count; i++) {
+        if (table->widths[i] > 0 && cells[i].width > 0) {
+            printf("%*s", (int)padding, "");
+            screen_print(cells[i].colour, cells[i].text);
+            padding = 0;
+        }
+        padding += table->widths[i] > 0 ? table->widths[i] - cells[i].width + COLUMN_GAP : 0;
+        free(cells[i].text);
+    }
+    putchar('\n');
+}
+
+static void *allocated(void *memory)
+{
+    if (memory == NULL) {
+        complain("out of memory", NULL);
+        exit(EXIT_CODE_INTERNAL);
+    }
+    return memory;
+}

@@ -1,0 +1,17 @@
+/* "Did you mean ...?": picks the candidate that is closest to a mistyped word. */
+#ifndef CLIENT_CLI_SUGGEST_H_
+#define CLIENT_CLI_SUGGEST_H_
+
+#include <stddef.h>
+
+/* Start with {.typed = word}. All texts are borrowed. */
+struct suggestion {
+    const char *typed;
+    const char *best; /* NULL: nothing was close enough */
+    size_t distance;  /* of `best` */
+};
+
+/* Makes `name` the best if `word` is close to what was typed, and closer than all before it. */
+void suggestion_consider(struct suggestion *suggestion, const char *word, const char *name);
+
+#endif
