@@ -67,7 +67,7 @@ def refusals(folder, running, token):
         ({"--socket": running.socket_path}, 2, "another process listens"),
         ({"--socket": folder / "plain"}, 2, "not a socket"),
         ({"--socket": folder / "plain" / "api.sock"}, 2, "Not a directory"),
-        ({"--socket": folder / "open" / "api.sock"}, 2, "everybody"),
+        ({"--socket": folder / "open" / "api.sock"}, 2, "any user"),
         ({"--socket": folder / "no" / "parent" / "api.sock"}, 2, "create this folder"),
         ({"--socket-group": "no-such-group"}, 2, "no such group"),
         ({"--join-file": folder / "cut"}, 2, "incomplete"),

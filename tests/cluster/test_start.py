@@ -96,7 +96,7 @@ def refused_sockets(cluster, place):
     os.mkdir(open_to_all)
     os.chmod(open_to_all, 0o777)
     expect_refusal(cluster, place.options(socket=os.path.join(open_to_all, "api.sock")), 2,
-                   [open_to_all, "everybody"])
+                   [open_to_all, "any user"])
     expect_refusal(cluster, place.options(**{"socket-group": "no-such-group"}), 2,
                    ["no-such-group"])
     check(running.is_ready(), "the one that runs serves on")
