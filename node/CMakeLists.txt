@@ -46,6 +46,7 @@ tenure_library(node-gossip SOURCES
     LIBS node-os PkgConfig::SODIUM
 )
 tenure_library(node-net SOURCES
+    net/outbox.c
     net/peer_frame.c
     LIBS fsm tenure-protocol
 )
@@ -80,8 +81,10 @@ tenure_library(node-membership SOURCES
     membership/peer_table.c
     membership/reconfig.c
     membership/reconfig_plan.c
+    membership/role_notice.c
     membership/roles.c
-    LIBS node-router node-net node-gossip raft-side node-dispatch
+    membership/view.c
+    LIBS node-router node-net node-gossip raft-side
 )
 tenure_library(node-dispatch SOURCES
     dispatch/change_feed.c

@@ -12,7 +12,7 @@
  * How long the answer is waited for follows from how long the last one took, since behind a slow or
  * far link an impatient spare would pass over all that it is sent. The leader counts what waits for
  * the link over all streams of a peer, so that asking again does not fill it up. */
-#include "node/dispatch/dispatch_internal.h"
+#include "node/dispatch/change_feed.h"
 
 #include <stdlib.h>
 
@@ -21,11 +21,30 @@
 #define PATIENCE_TIMES  4u /* as long as the last answer took */
 #define STREAM_TIMES    4u /* as long as the first answer is waited for */
 
+struct change_feed {
+    struct dispatch_deps deps;
+    struct watch_hub *hub;
+    struct list feedings; /* peers without a table, for this leader to feed */
+
+    /* What a node without a table hears of the leader's changes. */
+    struct change_source source;
+    uint64_t ticket;  /* of the last asking */
+    uint64_t peer_id; /* who was asked; 0: nobody */
+    uint64_t term;
+    uint64_t asked_ns;
+    uint64_t patience_ns; /* the first answer is waited for so long */
+    bool answered;
+    uint64_t took_ns;      /* until it came */
+    uint64_t ask_at_ns;    /* again */
+    uint64_t entry_index;  /* of the one that is not whole yet; 0: none */
+    struct changes *entry; /* owned: its changes so far */
+};
+
 /* At the leader: the stream of one peer. */
 struct feeding {
     struct dispatch_watch watch;
     struct list link;
-    struct dispatch *dispatch;
+    struct change_feed *feed;
     uint64_t peer_id;
     uint64_t ticket;
     uint64_t until_ns;
@@ -34,28 +53,53 @@ struct feeding {
 
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part);
 static void on_end(struct dispatch_watch *watch, bool slow);
-static bool answer(struct feeding *feeding);
+static bool answer(struct feeding *feeding, const struct buf *message);
 static void feeding_end(struct feeding *feeding);
-static void see_source(struct dispatch *dispatch);
-static void ask(struct dispatch *dispatch);
-static uint64_t next_patience_ns(const struct dispatch *dispatch);
-static void begin(struct dispatch *dispatch, const struct watch_position *position);
-static void take(struct dispatch *dispatch, const struct change *change);
-static void finish_entry(struct dispatch *dispatch, uint64_t index);
-static void feed_watchers(struct dispatch *dispatch, uint64_t index);
+static void see_source(struct change_feed *feed);
+static void ask(struct change_feed *feed);
+static uint64_t next_patience_ns(const struct change_feed *feed);
+static void begin(struct change_feed *feed, const struct watch_position *position);
+static void take(struct change_feed *feed, const struct change *change);
+static void finish_entry(struct change_feed *feed, uint64_t index);
+static void feed_watchers(struct change_feed *feed, uint64_t index);
+
+struct change_feed *change_feed_create(const struct dispatch_deps *deps, struct watch_hub *hub,
+                                       uint64_t ticket)
+{
+    struct change_feed *feed = calloc(1, sizeof *feed);
+    CHECK(feed != NULL);
+    feed->deps = *deps;
+    feed->hub = hub;
+    list_init(&feed->feedings);
+    feed->ticket = ticket;
+    feed->ask_at_ns = UINT64_MAX;
+    feed->entry = changes_create();
+    watch_hub_set_source(hub, &feed->source);
+    return feed;
+}
+
+void change_feed_destroy(struct change_feed *feed)
+{
+    struct list *link;
+    while ((link = list_first(&feed->feedings)) != NULL) {
+        feeding_end(CONTAINER_OF(link, struct feeding, link));
+    }
+    changes_destroy(feed->entry);
+    free(feed);
+}
 
 /* --- the leader */
 
-enum status dispatch_feed_peer(struct dispatch *dispatch, const struct remote_query *query,
-                               uint32_t left_ms)
+enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
+                              const struct frame_query *frame, const struct proto_request *request)
 {
     struct list *link;
     struct list *after;
     uint64_t unread_len = 0;
-    LIST_FOR_EACH(link, after, &dispatch->feedings)
+    LIST_FOR_EACH(link, after, &feed->feedings)
     {
         struct feeding *older = CONTAINER_OF(link, struct feeding, link);
-        if (older->peer_id == query->peer_id) {
+        if (older->peer_id == peer_id) {
             unread_len += older->watch.reader.unread_len;
             feeding_end(older);
         }
@@ -64,49 +108,42 @@ enum status dispatch_feed_peer(struct dispatch *dispatch, const struct remote_qu
     CHECK(feeding != NULL);
     *feeding = (struct feeding){
         .watch = {.on_changes = on_changes, .on_end = on_end, .peer = true},
-        .dispatch = dispatch,
-        .peer_id = query->peer_id,
-        .ticket = query->ticket,
-        .until_ns = dispatch->now_ns + min_u64(ms_to_ns(left_ms), STREAM_TIMES * PATIENCE_NS_MAX),
+        .feed = feed,
+        .peer_id = peer_id,
+        .ticket = frame->ticket,
+        .until_ns = view_now_ns(feed->deps.view) +
+                    min_u64(ms_to_ns(frame->left_ms), STREAM_TIMES * PATIENCE_NS_MAX),
     };
     list_init(&feeding->link);
-    enum status st = dispatch_watch(dispatch, &feeding->watch, &query->request, dispatch->now_ns);
+    enum status st =
+        watch_hub_add(feed->hub, &feeding->watch, request, view_now_ns(feed->deps.view));
     if (st != STATUS_OK) {
         free(feeding);
         return st;
     }
-    watchers_sent(dispatch->watchers, &feeding->watch.reader, unread_len, dispatch->now_ns);
-    list_append(&dispatch->feedings, &feeding->link);
+    watch_hub_queued(feed->hub, &feeding->watch, unread_len);
+    list_append(&feed->feedings, &feeding->link);
     return STATUS_OK;
 }
 
-void dispatch_feed_end(struct dispatch *dispatch)
-{
-    struct list *link;
-    while ((link = list_first(&dispatch->feedings)) != NULL) {
-        feeding_end(CONTAINER_OF(link, struct feeding, link));
-    }
-    changes_destroy(dispatch->feed.entry);
-}
-
-void dispatch_feed_peer_down(struct dispatch *dispatch, uint64_t peer_id)
+void change_feed_peer_down(struct change_feed *feed, uint64_t peer_id)
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &dispatch->feedings)
+    LIST_FOR_EACH(link, after, &feed->feedings)
     {
         struct feeding *feeding = CONTAINER_OF(link, struct feeding, link);
         feeding->lost = feeding->lost || feeding->peer_id == peer_id;
     }
-    if (dispatch->feed.peer_id == peer_id) {
-        dispatch->feed.peer_id = 0;
+    if (feed->peer_id == peer_id) {
+        feed->peer_id = 0;
     }
 }
 
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part)
 {
     struct feeding *feeding = CONTAINER_OF(watch, struct feeding, watch);
-    struct buf *message = &feeding->dispatch->message;
+    struct buf *message = outbox_message(feeding->feed->deps.outbox);
     uint8_t resume[WATCH_POSITION_LEN];
     watch_position_write(&part->position, resume);
     const struct proto_changes changes = {
@@ -115,9 +152,8 @@ static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *
         .changes = part->changes,
         .change_count = part->change_count,
     };
-    buf_clear(message);
     proto_encode_changes(&changes, message);
-    feeding->lost = feeding->lost || !answer(feeding);
+    feeding->lost = feeding->lost || !answer(feeding, message);
     return feeding->lost ? 0 : message->len;
 }
 
@@ -125,172 +161,171 @@ static void on_end(struct dispatch_watch *watch, bool slow)
 {
     struct feeding *feeding = CONTAINER_OF(watch, struct feeding, watch);
     if (!slow) {
-        struct buf *message = &feeding->dispatch->message;
-        buf_clear(message);
+        struct buf *message = outbox_message(feeding->feed->deps.outbox);
         proto_encode_reply(
             &(struct proto_reply){.id = 1, .method = PROTO_METHOD_WATCH, .list_again = true},
             message);
-        (void)answer(feeding);
+        (void)answer(feeding, message);
     }
     feeding_end(feeding);
 }
 
-/* What stands in `message`. */
-static bool answer(struct feeding *feeding)
+static bool answer(struct feeding *feeding, const struct buf *message)
 {
-    struct dispatch *dispatch = feeding->dispatch;
+    struct change_feed *feed = feeding->feed;
     const struct frame_query_reply frame = {
         .ticket = feeding->ticket,
         .status = STATUS_OK,
-        .reply = buf_slice(&dispatch->message),
+        .reply = buf_slice(message),
     };
-    buf_clear(&dispatch->frame);
-    frame_query_reply_encode(&frame, &dispatch->frame);
-    return dispatch_send_frame(dispatch, feeding->peer_id, FRAME_TYPE_QUERY_REPLY, false);
+    frame_query_reply_encode(&frame, outbox_frame(feed->deps.outbox));
+    return outbox_send(feed->deps.outbox, feeding->peer_id, FRAME_TYPE_QUERY_REPLY, false);
 }
 
 static void feeding_end(struct feeding *feeding)
 {
-    dispatch_unwatch(feeding->dispatch, &feeding->watch);
+    watch_hub_remove(feeding->feed->hub, &feeding->watch);
     list_remove(&feeding->link);
     free(feeding);
 }
 
 /* --- both */
 
-void dispatch_feed_turn(struct dispatch *dispatch)
+void change_feed_turn(struct change_feed *feed)
 {
     struct list *link;
     struct list *after;
-    const struct transport *transport = &dispatch->transport;
-    const struct route *route = &dispatch->route;
-    LIST_FOR_EACH(link, after, &dispatch->feedings)
+    const struct route *route = view_route(feed->deps.view);
+    LIST_FOR_EACH(link, after, &feed->feedings)
     {
         struct feeding *feeding = CONTAINER_OF(link, struct feeding, link);
         uint64_t unread_len = feeding->watch.reader.unread_len;
-        if (feeding->lost || dispatch->now_ns >= feeding->until_ns ||
+        if (feeding->lost || view_now_ns(feed->deps.view) >= feeding->until_ns ||
             route->kind != ROUTE_KIND_SELF) {
             feeding_end(feeding);
         } else if (unread_len > 0) {
             /* A slow link is not a peer that does not read: whether it lives the link knows. */
-            bool waits = transport->waits(transport->ctx, feeding->peer_id);
-            dispatch_watch_written(dispatch, &feeding->watch, waits ? 0 : unread_len,
-                                   dispatch->now_ns);
+            bool waits = outbox_is_backlogged(feed->deps.outbox, feeding->peer_id);
+            watch_hub_written(feed->hub, &feeding->watch, waits ? 0 : unread_len,
+                              view_now_ns(feed->deps.view));
         }
     }
-    see_source(dispatch);
-    struct feed *feed = &dispatch->feed;
+    see_source(feed);
     struct waiters_stats waiters;
-    waiters_stats(router_waiters(dispatch->router), &waiters);
-    bool wanted = feed->on && (waiters.waiting > 0 || dispatch->watchers != NULL);
+    waiters_stats(router_waiters(feed->deps.router), &waiters);
+    bool wanted = feed->source.remote && (waiters.waiting > 0 || watch_hub_has_history(feed->hub));
     if (!wanted || route->kind != ROUTE_KIND_PEER) {
-        feed->begun = feed->begun && wanted;
+        feed->source.begun = feed->source.begun && wanted;
         feed->peer_id = 0;
         feed->ask_at_ns = UINT64_MAX;
     } else if (feed->peer_id != route->peer_id || feed->term != route->term ||
-               dispatch->now_ns >= feed->ask_at_ns) {
-        ask(dispatch);
+               view_now_ns(feed->deps.view) >= feed->ask_at_ns) {
+        ask(feed);
     }
+}
+
+uint64_t change_feed_next_timer_ns(const struct change_feed *feed)
+{
+    return feed->ask_at_ns;
 }
 
 /* --- the node without a table */
 
-void dispatch_feed_receive(struct dispatch *dispatch, const struct frame_query_reply *frame)
+bool change_feed_expects(const struct change_feed *feed, const struct frame_query_reply *frame)
 {
-    struct feed *feed = &dispatch->feed;
+    return feed->source.remote && frame->ticket == feed->ticket;
+}
+
+void change_feed_receive(struct change_feed *feed, const struct frame_query_reply *frame)
+{
+    CHECK(change_feed_expects(feed, frame));
     struct proto_changes changes;
     struct proto_reply ended;
     struct watch_position next;
     if (!feed->answered) {
         feed->answered = true;
-        feed->took_ns = dispatch->now_ns - feed->asked_ns;
+        feed->took_ns = view_now_ns(feed->deps.view) - feed->asked_ns;
     }
     if (frame->status != STATUS_OK) {
-        feed->ask_at_ns = min_u64(feed->ask_at_ns, dispatch->now_ns + PATIENCE_NS_MIN);
+        feed->ask_at_ns = min_u64(feed->ask_at_ns, view_now_ns(feed->deps.view) + PATIENCE_NS_MIN);
         return;
     }
-    feed->ask_at_ns = min_u64(dispatch->now_ns + feed->patience_ns,
+    feed->ask_at_ns = min_u64(view_now_ns(feed->deps.view) + feed->patience_ns,
                               feed->asked_ns + (STREAM_TIMES - 1) * feed->patience_ns);
-    if (proto_decode_changes(dispatch->decoder, frame->reply, &changes) != STATUS_OK) {
+    if (proto_decode_changes(feed->deps.decoder, frame->reply, &changes) != STATUS_OK) {
         enum status st =
-            proto_decode_reply(dispatch->decoder, frame->reply, PROTO_METHOD_WATCH, &ended);
+            proto_decode_reply(feed->deps.decoder, frame->reply, PROTO_METHOD_WATCH, &ended);
         if (st == STATUS_OK) { /* it does not know any more what was missed here */
-            feed->begun = false;
-            feed->ask_at_ns = dispatch->now_ns;
+            feed->source.begun = false;
+            feed->ask_at_ns = view_now_ns(feed->deps.view);
         }
         return;
     }
     if (!watch_position_read(changes.resume, &next) || next.index == 0) {
         return;
     }
-    if (!feed->begun || !watch_cluster_equal(&next.cluster, &feed->next.cluster)) {
+    if (!feed->source.begun || !watch_cluster_equal(&next.cluster, &feed->source.next.cluster)) {
         struct watch_position first = next;
         if (changes.change_count > 0) {
             first.index = min_u64(next.index, changes.changes[0].position.index);
         }
-        begin(dispatch, &first);
+        begin(feed, &first);
     }
     for (uint32_t i = 0; i < changes.change_count; i++) {
-        take(dispatch, &changes.changes[i]);
+        take(feed, &changes.changes[i]);
     }
     if (next.index > feed->entry_index) {
-        finish_entry(dispatch, next.index - 1);
+        finish_entry(feed, next.index - 1);
     }
-    feed->next = next;
+    feed->source.next = next;
 }
 
 /* Where changes come from here: the table, or the leader. */
-static void see_source(struct dispatch *dispatch)
+static void see_source(struct change_feed *feed)
 {
-    struct feed *feed = &dispatch->feed;
-    if (feed->on != dispatch->route.has_table) {
+    if (feed->source.remote != view_route(feed->deps.view)->has_table) {
         return;
     }
-    feed->on = !dispatch->route.has_table;
-    feed->begun = false;
-    if (!feed->on && dispatch->watchers != NULL) {
-        dispatch_watch_begin(dispatch);
-    }
+    feed->source.remote = !view_route(feed->deps.view)->has_table;
+    feed->source.begun = false;
+    watch_hub_set_source(feed->hub, &feed->source);
 }
 
-static void ask(struct dispatch *dispatch)
+static void ask(struct change_feed *feed)
 {
-    struct feed *feed = &dispatch->feed;
     uint8_t from[WATCH_POSITION_LEN];
     struct proto_request request = {.id = 1, .method = PROTO_METHOD_WATCH};
-    if (feed->begun) {
-        watch_position_write(&feed->next, from);
+    if (feed->source.begun) {
+        watch_position_write(&feed->source.next, from);
         request.from = slice_from(from, sizeof from);
     }
-    feed->patience_ns = next_patience_ns(dispatch);
+    feed->patience_ns = next_patience_ns(feed);
     feed->answered = false;
-    feed->peer_id = dispatch->route.peer_id;
-    feed->term = dispatch->route.term;
-    feed->asked_ns = dispatch->now_ns;
-    feed->ask_at_ns = dispatch->now_ns + feed->patience_ns;
+    feed->peer_id = view_route(feed->deps.view)->peer_id;
+    feed->term = view_route(feed->deps.view)->term;
+    feed->asked_ns = view_now_ns(feed->deps.view);
+    feed->ask_at_ns = view_now_ns(feed->deps.view) + feed->patience_ns;
     feed->entry_index = 0; /* it comes again whole */
     changes_clear(feed->entry);
-    buf_clear(&dispatch->message);
-    proto_encode_request(&request, &dispatch->message);
+    struct buf *message = outbox_message(feed->deps.outbox);
+    proto_encode_request(&request, message);
     const struct frame_query frame = {
         .ticket = ++feed->ticket,
         .term = feed->term,
         .left_ms = (uint32_t)ns_to_ms_floor(STREAM_TIMES * feed->patience_ns),
-        .request = buf_slice(&dispatch->message),
+        .request = buf_slice(message),
     };
-    buf_clear(&dispatch->frame);
-    frame_query_encode(&frame, &dispatch->frame);
-    if (!dispatch_send_frame(dispatch, feed->peer_id, FRAME_TYPE_QUERY, false)) {
-        feed->ask_at_ns = dispatch->now_ns + PATIENCE_NS_MIN;
+    frame_query_encode(&frame, outbox_frame(feed->deps.outbox));
+    if (!outbox_send(feed->deps.outbox, feed->peer_id, FRAME_TYPE_QUERY, false)) {
+        feed->ask_at_ns = view_now_ns(feed->deps.view) + PATIENCE_NS_MIN;
         feed->patience_ns = 0; /* that says nothing of the leader */
     }
 }
 
 /* How long the next first answer is waited for. */
-static uint64_t next_patience_ns(const struct dispatch *dispatch)
+static uint64_t next_patience_ns(const struct change_feed *feed)
 {
-    const struct feed *feed = &dispatch->feed;
-    if (feed->term != dispatch->route.term) {
+    if (feed->term != view_route(feed->deps.view)->term) {
         return PATIENCE_NS_MIN;
     }
     uint64_t wanted_ns = feed->answered ? PATIENCE_TIMES * feed->took_ns : 2 * feed->patience_ns;
@@ -298,28 +333,24 @@ static uint64_t next_patience_ns(const struct dispatch *dispatch)
 }
 
 /* This entry is the first that is heard of. */
-static void begin(struct dispatch *dispatch, const struct watch_position *position)
+static void begin(struct change_feed *feed, const struct watch_position *position)
 {
-    struct feed *feed = &dispatch->feed;
-    feed->begun = true;
-    feed->next = *position;
-    feed->done_index = position->index - 1;
+    feed->source.begun = true;
+    feed->source.next = *position;
+    feed->source.done_index = position->index - 1;
     feed->entry_index = 0;
     changes_clear(feed->entry);
-    waiters_changed_all(router_waiters(dispatch->router), feed->done_index);
-    if (dispatch->watchers != NULL) {
-        watchers_begin(dispatch->watchers, &position->cluster, feed->done_index);
-    }
+    waiters_changed_all(router_waiters(feed->deps.router), feed->source.done_index);
+    watch_hub_set_source(feed->hub, &feed->source);
 }
 
-static void take(struct dispatch *dispatch, const struct change *change)
+static void take(struct change_feed *feed, const struct change *change)
 {
-    struct feed *feed = &dispatch->feed;
     uint64_t index = change->position.index;
     if (index != feed->entry_index) {
-        finish_entry(dispatch, feed->entry_index);
+        finish_entry(feed, feed->entry_index);
     }
-    if (index <= feed->done_index || changes_count(feed->entry) >= WATCHERS_HISTORY_MAX) {
+    if (index <= feed->source.done_index || changes_count(feed->entry) >= WATCHERS_HISTORY_MAX) {
         return; /* it was sent before; or no leader remembers an entry like this */
     }
     feed->entry_index = index;
@@ -327,24 +358,21 @@ static void take(struct dispatch *dispatch, const struct change *change)
 }
 
 /* What has come of an entry is all of it, and nothing else has changed up to this index. */
-static void finish_entry(struct dispatch *dispatch, uint64_t index)
+static void finish_entry(struct change_feed *feed, uint64_t index)
 {
-    struct feed *feed = &dispatch->feed;
     if (feed->entry_index != 0) {
-        waiters_changed(router_waiters(dispatch->router), feed->entry);
-        feed_watchers(dispatch, feed->entry_index);
+        waiters_changed(router_waiters(feed->deps.router), feed->entry);
+        feed_watchers(feed, feed->entry_index);
         feed->entry_index = 0;
         changes_clear(feed->entry);
     }
-    if (index > feed->done_index) {
-        feed_watchers(dispatch, index);
+    if (index > feed->source.done_index) {
+        feed_watchers(feed, index);
     }
 }
 
-static void feed_watchers(struct dispatch *dispatch, uint64_t index)
+static void feed_watchers(struct change_feed *feed, uint64_t index)
 {
-    if (dispatch->watchers != NULL) {
-        watchers_applied(dispatch->watchers, index, dispatch->feed.entry);
-    }
-    dispatch->feed.done_index = index;
+    watch_hub_received(feed->hub, index, feed->entry);
+    feed->source.done_index = index;
 }

@@ -3,31 +3,56 @@
  *
  * Replies are handed out only while effects are carried out, at the end of a turn, so that a caller
  * may submit again from inside on_done. The replica's callbacks only write down; whatever they
- * cause happens in the same turn's end. Memory of proposals, remote reads and remote points is
- * pooled: each lives until the replica has completed it, however long ago its request was answered.
+ * cause happens in the same turn's end.
  *
- * Here are its life, its turns and what is known of peers and leader; what becomes of commands is
- * in proposer.c, of reads in reader.c. Whether the state here may be believed at all
- * is found in consistency.c, and who votes is seen to in autopilot.c. */
-#include "node/dispatch/dispatch_internal.h"
+ * This file owns the modules, gives each frame and effect to the one that it is for, and sets their
+ * order in a turn. A module calls only those that stand before it in struct dispatch. */
+#include "node/dispatch/dispatch.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/rng.h"
+#include "node/dispatch/proposer.h"
+#include "node/dispatch/reader.h"
+#include "node/membership/autopilot.h"
+#include "node/membership/role_notice.h"
 
-/* A spare hears of its leader this often; below LEADERSHIP_HEARD_NS / 2. */
-#define TELL_NS (400u * NS_PER_MS)
-
-#define PROBE_NS           (100u * NS_PER_MS)
-#define FRAME_OVERHEAD_MAX 64u
+#define PROBE_NS (100u * NS_PER_MS)
 
 /* Effects that cause effects within one turn; the rest waits for the next. */
 #define PASSES_MAX 4u
 
-static void see_time(struct dispatch *dispatch, uint64_t now_ns);
+struct dispatch {
+    struct replica *replica; /* borrowed; all that follows is owned */
+    struct router *router;
+    struct forward_gate *gate;
+    struct proto_decoder *decoder;
+    struct dispatch_stats stats;
+
+    struct outbox *outbox;
+    struct view *view;
+    struct role_notice *notice;
+    struct autopilot *autopilot;
+    struct health_monitor *monitor;
+    struct reconfig *reconfig;
+    struct consistency *consistency;
+    struct proposer *proposer;
+    struct watch_hub *hub;
+    struct change_feed *feed;
+    struct reader *reader;
+
+    bool applied;    /* an entry, since the reads were last told */
+    bool unfinished; /* the last turn left something to do */
+    uint64_t probe_at_ns;
+    void (*drain_cb)(void *ctx);
+    void *drain_ctx;
+    uint64_t drain_deadline_ns;
+};
+
+static void create_membership(struct dispatch *dispatch, const struct dispatch_config *config);
+static void refresh_view(void *ctx);
 static bool carry_out(struct dispatch *dispatch);
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload);
-static void tell_peers(struct dispatch *dispatch);
 static bool wants_probe(const struct dispatch *dispatch);
 static void probe(struct dispatch *dispatch);
 static void drain_turn(struct dispatch *dispatch);
@@ -37,58 +62,42 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     struct dispatch *dispatch = calloc(1, sizeof *dispatch);
     CHECK(dispatch != NULL);
     dispatch->replica = config->replica;
-    dispatch->transport = config->transport;
-    dispatch->clock_ns = config->clock_ns;
-    dispatch->clock_ctx = config->clock_ctx;
     struct rng rng;
     rng_init(&rng, config->seed);
-    dispatch->router = router_create(rng_next(&rng), dispatch_withdraw, dispatch);
-    /* Half of the range: it only grows, and must not wrap. */
-    dispatch->forward_number = rng_next(&rng) / 2;
-    dispatch->feed.ticket = rng_next(&rng) / 2;
-    dispatch->feed.entry = changes_create();
-    dispatch->feed.ask_at_ns = UINT64_MAX;
-    list_init(&dispatch->feedings);
-    dispatch->forwarder = forward_gate_create();
-    leadership_init(&dispatch->leadership);
-    dispatch->health = health_create();
-    list_init(&dispatch->free_proposals);
-    list_init(&dispatch->free_points);
-    list_init(&dispatch->points);
-    list_init(&dispatch->queries);
-    list_init(&dispatch->orders);
-    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
-        dispatch->own_points[i].dispatch = dispatch;
-        dispatch->own_points[i].round = i;
-        list_init(&dispatch->own_points[i].read.link);
-    }
-    buf_init(&dispatch->command, ENTRY_LEN_MAX);
-    buf_init(&dispatch->frame, FRAME_LEN_MAX);
-    buf_init(&dispatch->message, FRAME_LEN_MAX - FRAME_OVERHEAD_MAX);
+    dispatch->router = router_create(rng_next(&rng), proposer_withdraw, NULL);
+    dispatch->gate = forward_gate_create();
     dispatch->decoder = proto_decoder_create();
-    read_reply_init(&dispatch->answer);
-    const struct fsm *fsm = replica_fsm(config->replica);
-    digest_vote_init(&dispatch->agreement, fsm == NULL ? 0 : fsm_index(fsm));
-    dispatch->digests_at_ns = UINT64_MAX;
-    dispatch->view_changed = true;
-    dispatch->format = FORMAT_VERSION;
-    dispatch->tell_at_ns = UINT64_MAX;
+    dispatch->outbox = outbox_create(&config->transport);
+    create_membership(dispatch, config);
+    const struct dispatch_deps deps = {
+        .replica = dispatch->replica,
+        .outbox = dispatch->outbox,
+        .view = dispatch->view,
+        .router = dispatch->router,
+        .gate = dispatch->gate,
+        .decoder = dispatch->decoder,
+        .stats = &dispatch->stats,
+    };
+    dispatch->consistency = consistency_create(&deps);
+    /* Half of the range: it only grows, and must not wrap. */
+    dispatch->proposer = proposer_create(&deps, rng_next(&rng) / 2);
+    dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
+    dispatch->feed = change_feed_create(&deps, dispatch->hub, rng_next(&rng) / 2);
+    dispatch->reader = reader_create(&deps, dispatch->consistency, dispatch->feed);
     dispatch->drain_deadline_ns = UINT64_MAX;
     return dispatch;
 }
 
 void dispatch_set_format(struct dispatch *dispatch, uint32_t format)
 {
-    dispatch->format = format;
+    view_set_format(dispatch->view, format);
 }
 
 enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
-    if (dispatch->view_changed) {
-        dispatch_see_view(dispatch);
-    }
-    switch (dispatch->view.state) {
+    view_advance(dispatch->view, now_ns);
+    view_sync(dispatch->view);
+    switch (view_replica(dispatch->view)->state) {
     case REPLICA_STATE_EMPTY:
         return STATUS_UNINITIALISED;
     case REPLICA_STATE_RUNNING:
@@ -97,20 +106,20 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
     case REPLICA_STATE_CLOSED:
         return STATUS_CLOSING;
     }
-    if (!dispatch_is_sound(dispatch)) {
+    if (!consistency_is_ok(dispatch->consistency)) {
         return STATUS_QUARANTINED;
     }
-    if (op_kind_format(call->request->op.kind) > dispatch_format(dispatch)) {
+    if (op_kind_format(call->request->op.kind) > view_command_format(dispatch->view)) {
         return STATUS_INCOMPATIBLE;
     }
     /* Who watches wants to hear of a takeover at once, also beside his own renewals. */
-    router_cut_finely(dispatch->router, dispatch_is_watched(dispatch));
+    router_cut_finely(dispatch->router, watch_hub_is_watched(dispatch->hub));
     struct request *request = NULL;
     enum status st =
         router_submit(dispatch->router, call->request, call->deadline_ns, call, &request);
     if (st == STATUS_OK) {
         if (call->request->wait_ms > 0) {
-            router_await(dispatch->router, request, dispatch->now_ns);
+            router_await(dispatch->router, request, view_now_ns(dispatch->view));
         }
         call->internal = request;
         dispatch->stats.calls++;
@@ -121,62 +130,81 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,
                         uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
+    view_advance(dispatch->view, now_ns);
     CHECK(call->internal != NULL);
     struct request *request = call->internal;
     call->internal = NULL;
-    router_delivered(dispatch->router, request, wholly, dispatch->now_ns);
+    router_delivered(dispatch->router, request, wholly, view_now_ns(dispatch->view));
 }
 
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
+    view_advance(dispatch->view, now_ns);
     CHECK(call->internal != NULL);
     struct request *request = call->internal;
     call->internal = NULL;
-    router_abandon(dispatch->router, request, dispatch->now_ns);
+    router_abandon(dispatch->router, request, view_now_ns(dispatch->view));
+}
+
+enum status dispatch_watch(struct dispatch *dispatch, struct dispatch_watch *watch,
+                           const struct proto_request *asked, uint64_t now_ns)
+{
+    return watch_hub_add(dispatch->hub, watch, asked, now_ns);
+}
+
+void dispatch_watch_written(struct dispatch *dispatch, struct dispatch_watch *watch, size_t len,
+                            uint64_t now_ns)
+{
+    watch_hub_written(dispatch->hub, watch, len, now_ns);
+}
+
+void dispatch_unwatch(struct dispatch *dispatch, struct dispatch_watch *watch)
+{
+    watch_hub_remove(dispatch->hub, watch);
 }
 
 void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_type type,
                       struct slice payload, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
+    view_advance(dispatch->view, now_ns);
     switch (type) {
     case FRAME_TYPE_REPLICA:
-        replica_receive(dispatch->replica, peer_id, payload, dispatch->now_ns);
+        replica_receive(dispatch->replica, peer_id, payload, view_now_ns(dispatch->view));
         return;
     case FRAME_TYPE_FORWARD:
-        dispatch_receive_forward(dispatch, peer_id, payload);
+        proposer_receive_forward(dispatch->proposer, peer_id, payload);
         return;
     case FRAME_TYPE_FORWARD_REPLY:
-        dispatch_receive_forward_reply(dispatch, payload);
+        proposer_receive_reply(dispatch->proposer, payload);
         return;
     case FRAME_TYPE_READ_POINT:
-        dispatch_receive_read_point(dispatch, peer_id, payload);
+        reader_receive_point(dispatch->reader, peer_id, payload);
         return;
     case FRAME_TYPE_READ_POINT_REPLY:
-        dispatch_receive_read_point_reply(dispatch, payload);
+        reader_receive_point_reply(dispatch->reader, payload);
         return;
     case FRAME_TYPE_QUERY:
-        dispatch_receive_query(dispatch, peer_id, payload);
+        reader_receive_query(dispatch->reader, peer_id, payload);
         return;
     case FRAME_TYPE_QUERY_REPLY:
-        dispatch_receive_query_reply(dispatch, payload);
+        reader_receive_query_reply(dispatch->reader, payload);
         return;
     case FRAME_TYPE_LEADER:
         receive_leader(dispatch, peer_id, payload);
         return;
     case FRAME_TYPE_DIGEST:
-        dispatch_receive_digest(dispatch, peer_id, payload);
+        consistency_receive(dispatch->consistency, peer_id, payload);
         return;
     case FRAME_TYPE_ORDER:
-        dispatch_receive_order(dispatch, peer_id, payload);
+        reconfig_receive_request(dispatch->reconfig, peer_id, payload);
         return;
     case FRAME_TYPE_ORDER_REPLY:
-        dispatch_receive_order_reply(dispatch, payload);
+        reconfig_receive_reply(dispatch->reconfig, payload);
         return;
     case FRAME_TYPE_ROLE:
-        dispatch_receive_role(dispatch, payload);
+        if (role_notice_receive(dispatch->notice, payload)) {
+            reconfig_on_removed(dispatch->reconfig);
+        }
         return;
     case FRAME_TYPE_HELLO:
     case FRAME_TYPE_WELCOME:
@@ -198,111 +226,134 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
 
 void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
-    if (!dispatch_is_linked(dispatch, peer_id) && dispatch->peer_count < PEERS_UP_MAX) {
-        dispatch->peers_up[dispatch->peer_count++] = peer_id;
-    }
-    forward_gate_peer_up(dispatch->forwarder, peer_id);
-    health_peer_up(dispatch->health);
+    view_advance(dispatch->view, now_ns);
+    outbox_peer_up(dispatch->outbox, peer_id);
+    forward_gate_peer_up(dispatch->gate, peer_id);
+    health_peer_up(health_monitor_reports(dispatch->monitor));
     replica_link_up(dispatch->replica, peer_id);
-    dispatch->look_at_ns = 0;
-    dispatch_agreement_meet(dispatch, peer_id);
-    if (dispatch->route.kind == ROUTE_KIND_SELF) {
-        dispatch_tell_leader(dispatch, peer_id);
-        dispatch->tell_at_ns = min_u64(dispatch->tell_at_ns, dispatch->now_ns + TELL_NS);
-    }
+    autopilot_wake(dispatch->autopilot);
+    consistency_peer_up(dispatch->consistency, peer_id);
+    role_notice_peer_up(dispatch->notice, peer_id);
 }
 
 void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
-    for (uint32_t i = 0; i < dispatch->peer_count; i++) {
-        if (dispatch->peers_up[i] == peer_id) {
-            dispatch->peers_up[i] = dispatch->peers_up[--dispatch->peer_count];
-            break;
-        }
+    view_advance(dispatch->view, now_ns);
+    outbox_peer_down(dispatch->outbox, peer_id);
+    replica_link_down(dispatch->replica, peer_id, view_now_ns(dispatch->view));
+    leadership_peer_down(view_leadership(dispatch->view), peer_id);
+    health_peer_down(health_monitor_reports(dispatch->monitor), peer_id);
+    role_notice_peer_down(dispatch->notice, peer_id);
+    change_feed_peer_down(dispatch->feed, peer_id);
+    if (view_route(dispatch->view)->peer_id == peer_id) {
+        reconfig_retry_now(dispatch->reconfig);
     }
-    replica_link_down(dispatch->replica, peer_id, dispatch->now_ns);
-    leadership_peer_down(&dispatch->leadership, peer_id);
-    health_peer_down(dispatch->health, peer_id);
-    dispatch_strangers_lost(dispatch, peer_id);
-    dispatch_feed_peer_down(dispatch, peer_id);
-    if (dispatch->route.peer_id == peer_id) {
-        dispatch_orders_hasten(dispatch);
-    }
-    dispatch_see_view(dispatch);
-    router_peer_down(dispatch->router, peer_id, dispatch->now_ns);
+    refresh_view(dispatch);
+    router_peer_down(dispatch->router, peer_id, view_now_ns(dispatch->view));
 }
 
 void dispatch_peer_silent(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
-    replica_link_silent(dispatch->replica, peer_id, dispatch->now_ns);
-    health_peer_silent(dispatch->health, peer_id, true);
-    dispatch->look_at_ns = 0;
+    view_advance(dispatch->view, now_ns);
+    replica_link_silent(dispatch->replica, peer_id, view_now_ns(dispatch->view));
+    health_peer_silent(health_monitor_reports(dispatch->monitor), peer_id, true);
+    autopilot_wake(dispatch->autopilot);
 }
 
 /* A spare sends no message of a replica that would say so. */
 void dispatch_peer_heard(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
+    view_advance(dispatch->view, now_ns);
     replica_link_up(dispatch->replica, peer_id);
-    health_peer_silent(dispatch->health, peer_id, false);
-    dispatch->look_at_ns = 0;
+    health_peer_silent(health_monitor_reports(dispatch->monitor), peer_id, false);
+    autopilot_wake(dispatch->autopilot);
+}
+
+void dispatch_set_gossip(struct dispatch *dispatch, const struct swim *swim)
+{
+    autopilot_set_gossip(dispatch->autopilot, swim);
+}
+
+void dispatch_admitted(struct dispatch *dispatch)
+{
+    role_notice_admitted(dispatch->notice);
+}
+
+void dispatch_begin_anew(struct dispatch *dispatch)
+{
+    role_notice_reset(dispatch->notice);
+    leadership_init(view_leadership(dispatch->view));
+    refresh_view(dispatch);
+}
+
+enum status dispatch_order(struct dispatch *dispatch, struct dispatch_order *order)
+{
+    return reconfig_submit(dispatch->reconfig, order);
+}
+
+uint64_t dispatch_who_makes_room(struct dispatch *dispatch)
+{
+    return reconfig_eviction_candidate(dispatch->reconfig);
+}
+
+void dispatch_end_orders(struct dispatch *dispatch)
+{
+    reconfig_abort(dispatch->reconfig);
 }
 
 void dispatch_on_view(struct dispatch *dispatch)
 {
-    dispatch->view_changed = true;
+    view_invalidate(dispatch->view);
 }
 
 void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct changes *changes)
 {
-    dispatch_agreement_applied(dispatch, index, changes == NULL);
+    consistency_applied(dispatch->consistency, index, changes == NULL);
     struct waiters *waiters = router_waiters(dispatch->router);
     if (changes == NULL) {
         waiters_changed_all(waiters, index);
     } else {
         waiters_changed(waiters, changes);
     }
-    dispatch_watch_applied(dispatch, index, changes);
+    watch_hub_applied(dispatch->hub, index, changes);
     dispatch->applied = true;
 }
 
 void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
+    view_advance(dispatch->view, now_ns);
     dispatch->unfinished = true;
-    dispatch->reading_ns = 0;
-    read_queue_rest(router_reads(dispatch->router), false);
-    dispatch_agreement_turn(dispatch);
+    reader_begin_turn(dispatch->reader);
+    consistency_turn(dispatch->consistency);
     for (unsigned pass = 0; pass < PASSES_MAX && dispatch->unfinished; pass++) {
-        if (dispatch->view_changed) {
-            dispatch_see_view(dispatch);
-        }
+        view_sync(dispatch->view);
         if (dispatch->applied) {
             dispatch->applied = false;
             read_queue_applied(router_reads(dispatch->router));
         }
-        router_tick(dispatch->router, dispatch->now_ns);
-        if (dispatch->now_ns >= dispatch->tell_at_ns) {
-            tell_peers(dispatch);
-        }
+        router_tick(dispatch->router, view_now_ns(dispatch->view));
+        role_notice_turn(dispatch->notice);
         probe(dispatch);
-        dispatch_members_turn(dispatch);
-        dispatch_orders_turn(dispatch);
+        autopilot_turn(dispatch->autopilot);
+        reconfig_turn(dispatch->reconfig);
         bool worked = carry_out(dispatch);
         if (pass > 0 && !worked) {
             dispatch->unfinished = false;
         } else {
-            replica_turn(dispatch->replica, dispatch->now_ns);
+            replica_turn(dispatch->replica, view_now_ns(dispatch->view));
         }
     }
     dispatch->unfinished =
         dispatch->unfinished || read_queue_kept_waiting(router_reads(dispatch->router));
-    dispatch_health_turn(dispatch);
-    dispatch_feed_turn(dispatch);
-    dispatch_watch_turn(dispatch);
+    bool unfit = !consistency_is_ok(dispatch->consistency) || dispatch->drain_cb != NULL;
+    if (health_monitor_turn(dispatch->monitor, unfit)) {
+        dispatch->stats.connectivity_transfers++;
+        dispatch->unfinished = true;
+    }
+    change_feed_turn(dispatch->feed);
+    if (watch_hub_turn(dispatch->hub)) {
+        dispatch->unfinished = true;
+    }
     drain_turn(dispatch);
 }
 
@@ -310,18 +361,17 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
 {
     uint64_t next_ns =
         min_u64(router_next_timer_ns(dispatch->router), replica_next_timer_ns(dispatch->replica));
-    next_ns = min_u64(next_ns, dispatch->tell_at_ns);
+    next_ns = min_u64(next_ns, role_notice_next_timer_ns(dispatch->notice));
     next_ns = min_u64(next_ns, dispatch->drain_deadline_ns);
-    next_ns = min_u64(next_ns, dispatch_agreement_timer_ns(dispatch));
-    next_ns = min_u64(next_ns, dispatch->look_at_ns);
-    next_ns = min_u64(next_ns, dispatch->feed.ask_at_ns);
-    next_ns = min_u64(next_ns, dispatch_orders_timer_ns(dispatch));
-    next_ns = min_u64(next_ns, leadership_ready_until_ns(&dispatch->leadership, dispatch->now_ns));
-    if (dispatch->watchers != NULL) {
-        next_ns = min_u64(next_ns, watchers_next_timer_ns(dispatch->watchers));
-    }
+    next_ns = min_u64(next_ns, consistency_next_timer_ns(dispatch->consistency));
+    next_ns = min_u64(next_ns, autopilot_next_timer_ns(dispatch->autopilot));
+    next_ns = min_u64(next_ns, change_feed_next_timer_ns(dispatch->feed));
+    next_ns = min_u64(next_ns, reconfig_next_timer_ns(dispatch->reconfig));
+    next_ns = min_u64(next_ns, leadership_ready_until_ns(view_leadership(dispatch->view),
+                                                         view_now_ns(dispatch->view)));
+    next_ns = min_u64(next_ns, watch_hub_next_timer_ns(dispatch->hub));
     if (dispatch->unfinished) {
-        next_ns = min_u64(next_ns, dispatch->now_ns);
+        next_ns = min_u64(next_ns, view_now_ns(dispatch->view));
     }
     if (wants_probe(dispatch)) {
         next_ns = min_u64(next_ns, dispatch->probe_at_ns);
@@ -331,28 +381,50 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
 
 void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now_ns)
 {
-    see_time(dispatch, now_ns);
-    forward_gate_stalled(dispatch->forwarder, stall_ns, dispatch->now_ns);
-    leadership_paused(&dispatch->leadership, stall_ns);
+    view_advance(dispatch->view, now_ns);
+    forward_gate_stalled(dispatch->gate, stall_ns, view_now_ns(dispatch->view));
+    leadership_paused(view_leadership(dispatch->view), stall_ns);
 }
 
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view)
 {
-    *out_view = (struct dispatch_view){.now_ns = dispatch->now_ns};
-    out_view->leader_id =
-        leadership_leader(&dispatch->leadership, &out_view->leader_term, &out_view->leader_serving);
-    out_view->ready =
-        leadership_ready(&dispatch->leadership, dispatch->now_ns, &out_view->ready_checked_ns) &&
-        dispatch_is_sound(dispatch);
-    out_view->format = dispatch->format;
-    out_view->spare = dispatch_is_spare(dispatch);
-    out_view->removed = dispatch->removed;
-    out_view->left = dispatch->left;
+    *out_view = (struct dispatch_view){.now_ns = view_now_ns(dispatch->view)};
+    out_view->leader_id = leadership_leader(view_leadership(dispatch->view), &out_view->leader_term,
+                                            &out_view->leader_serving);
+    out_view->ready = leadership_ready(view_leadership(dispatch->view), view_now_ns(dispatch->view),
+                                       &out_view->ready_checked_ns) &&
+                      consistency_is_ok(dispatch->consistency);
+    out_view->format = view_format(dispatch->view);
+    out_view->spare = role_notice_is_spare(dispatch->notice);
+    out_view->removed = role_notice_is_removed(dispatch->notice);
+    out_view->left = reconfig_has_left(dispatch->reconfig);
+}
+
+void dispatch_health(const struct dispatch *dispatch, struct dispatch_health *out_health)
+{
+    health_monitor_summary(dispatch->monitor, out_health);
+}
+
+bool dispatch_peer_is_leaderless(const struct dispatch *dispatch, uint64_t peer_id)
+{
+    const struct frame_health *report =
+        health_report_of(health_monitor_reports(dispatch->monitor), peer_id);
+    return report != NULL && report->leader_id == 0;
+}
+
+uint64_t dispatch_transfer_target(struct dispatch *dispatch)
+{
+    return health_monitor_transfer_target(dispatch->monitor);
+}
+
+unsigned dispatch_voters_up(struct dispatch *dispatch)
+{
+    return autopilot_voters_up(dispatch->autopilot);
 }
 
 const struct digest_vote *dispatch_agreement(const struct dispatch *dispatch)
 {
-    return &dispatch->agreement;
+    return consistency_vote(dispatch->consistency);
 }
 
 void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_stats)
@@ -368,9 +440,7 @@ void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_
     out_stats->settling = router.settling;
     out_stats->origins = router.origins;
     waiters_stats(router_waiters(dispatch->router), &out_stats->waiters);
-    if (dispatch->watchers != NULL) {
-        watchers_stats(dispatch->watchers, &out_stats->watchers);
-    }
+    watch_hub_stats(dispatch->hub, &out_stats->watchers);
 }
 
 void dispatch_drain(struct dispatch *dispatch, uint64_t deadline_ns, void (*cb)(void *ctx),
@@ -389,76 +459,61 @@ void dispatch_destroy(struct dispatch *dispatch)
         return;
     }
     /* The replica was closed first: it has completed all that it was given. */
-    CHECK(dispatch->proposals == 0);
-    struct list *link;
-    while ((link = list_pop(&dispatch->free_proposals)) != NULL) {
-        free(CONTAINER_OF(link, struct proposal, link));
-    }
-    while ((link = list_pop(&dispatch->free_points)) != NULL) {
-        free(CONTAINER_OF(link, struct remote_point, link));
-    }
-    CHECK(list_empty(&dispatch->points));
-    while ((link = list_first(&dispatch->queries)) != NULL) {
-        dispatch_query_free(CONTAINER_OF(link, struct remote_query, link));
-    }
-    dispatch_feed_end(dispatch);
-    router_destroy(dispatch->router);
-    watchers_destroy(dispatch->watchers);
-    forward_gate_destroy(dispatch->forwarder);
-    health_destroy(dispatch->health);
+    reader_destroy(dispatch->reader);
+    change_feed_destroy(dispatch->feed);
+    watch_hub_destroy(dispatch->hub);
+    proposer_destroy(dispatch->proposer);
+    consistency_destroy(dispatch->consistency);
+    reconfig_destroy(dispatch->reconfig);
+    health_monitor_destroy(dispatch->monitor);
+    autopilot_destroy(dispatch->autopilot);
+    role_notice_destroy(dispatch->notice);
+    view_destroy(dispatch->view);
+    outbox_destroy(dispatch->outbox);
     proto_decoder_destroy(dispatch->decoder);
-    read_reply_deinit(&dispatch->answer);
-    buf_deinit(&dispatch->command);
-    buf_deinit(&dispatch->frame);
-    buf_deinit(&dispatch->message);
+    forward_gate_destroy(dispatch->gate);
+    router_destroy(dispatch->router);
     free(dispatch);
 }
 
-static void see_time(struct dispatch *dispatch, uint64_t now_ns)
+static void create_membership(struct dispatch *dispatch, const struct dispatch_config *config)
 {
-    dispatch->now_ns = max_u64(dispatch->now_ns, now_ns);
+    struct replica *replica = dispatch->replica;
+    struct outbox *outbox = dispatch->outbox;
+    struct view *view = view_create(&(struct view_config){
+        .replica = replica,
+        .outbox = outbox,
+        .clock_ns = config->clock_ns,
+        .clock_ctx = config->clock_ctx,
+        .refresh = refresh_view,
+        .refresh_ctx = dispatch,
+    });
+    dispatch->view = view;
+    dispatch->notice = role_notice_create(replica, outbox, view);
+    dispatch->autopilot = autopilot_create(replica, outbox, view);
+    dispatch->monitor = health_monitor_create(replica, outbox, view, dispatch->autopilot);
+    dispatch->reconfig = reconfig_create(&(struct reconfig_deps){
+        .replica = replica,
+        .outbox = outbox,
+        .view = view,
+        .notice = dispatch->notice,
+        .autopilot = dispatch->autopilot,
+        .monitor = dispatch->monitor,
+    });
 }
 
 /* Ask the replica again what it is, and tell the router where the leader is. */
-void dispatch_see_view(struct dispatch *dispatch)
+static void refresh_view(void *ctx)
 {
-    dispatch->view_changed = false;
-    dispatch->look_at_ns = 0;
-    replica_view_told(dispatch->replica, &dispatch->view);
-    const struct replica_view *view = &dispatch->view;
-    struct leadership_replica replica = {
-        .node_id = view->node_id,
-        .running = view->state == REPLICA_STATE_RUNNING,
-        .has_table = (view->role == REPLICA_MEMBER_ROLE_VOTER ||
-                      view->role == REPLICA_MEMBER_ROLE_STANDBY) &&
-                     !dispatch_is_spare(dispatch),
-        .leader = view->leader,
-        .serving = view->serving && !view->transferring,
-        .term = view->term,
-        .leader_id = view->leader_id,
-    };
-    leadership_set_replica(&dispatch->leadership, &replica);
-    dispatch_agreement_voters(dispatch);
-    struct route old = dispatch->route;
-    dispatch->route = leadership_route(&dispatch->leadership);
-    if (dispatch->route.kind != old.kind || dispatch->route.peer_id != old.peer_id ||
-        dispatch->route.term != old.term) {
-        dispatch_orders_hasten(dispatch);
+    struct dispatch *dispatch = ctx;
+    autopilot_wake(dispatch->autopilot);
+    view_load_replica(dispatch->view, role_notice_is_spare(dispatch->notice));
+    consistency_update_voters(dispatch->consistency); /* first: it may end a quarantine */
+    if (view_update_route(dispatch->view, consistency_is_ok(dispatch->consistency))) {
+        reconfig_retry_now(dispatch->reconfig);
     }
-    /* What was asked before is answered by the leader, as for a node without a table. */
-    dispatch->route.has_table = dispatch->route.has_table && dispatch_is_sound(dispatch);
-    router_set_route(dispatch->router, &dispatch->route, dispatch->now_ns);
-    if (dispatch->route.kind != ROUTE_KIND_SELF) {
-        dispatch->tell_at_ns = UINT64_MAX;
-    } else if (dispatch->told_term != dispatch->route.term) {
-        dispatch->told_term = dispatch->route.term;
-        for (uint32_t i = 0; i < dispatch->peer_count; i++) {
-            dispatch_tell_leader(dispatch, dispatch->peers_up[i]);
-        }
-        dispatch->tell_at_ns = dispatch->now_ns + TELL_NS;
-    } else {
-        dispatch->tell_at_ns = min_u64(dispatch->tell_at_ns, dispatch->now_ns + TELL_NS);
-    }
+    router_set_route(dispatch->router, view_route(dispatch->view), view_now_ns(dispatch->view));
+    role_notice_on_view(dispatch->notice);
 }
 
 /* True when there was anything to do. */
@@ -466,41 +521,28 @@ static bool carry_out(struct dispatch *dispatch)
 {
     bool worked = false;
     struct router_effect effect;
-    const struct transport *transport = &dispatch->transport;
+    const struct route *route = view_route(dispatch->view);
     router_hold_forwards(dispatch->router,
-                         dispatch->route.kind == ROUTE_KIND_PEER &&
-                             transport->waits(transport->ctx, dispatch->route.peer_id));
-    while (router_next_effect(dispatch->router, dispatch->now_ns, &effect)) {
+                         route->kind == ROUTE_KIND_PEER &&
+                             outbox_is_backlogged(dispatch->outbox, route->peer_id));
+    while (router_next_effect(dispatch->router, view_now_ns(dispatch->view), &effect)) {
         worked = true;
         switch (effect.kind) {
         case ROUTER_EFFECT_KIND_PROPOSE:
-            dispatch_propose(dispatch, &effect);
+            proposer_propose(dispatch->proposer, &effect);
             break;
         case ROUTER_EFFECT_KIND_FORWARD:
-            dispatch_forward(dispatch, &effect);
+            proposer_forward(dispatch->proposer, &effect);
             break;
         case ROUTER_EFFECT_KIND_REPLY:
-            dispatch_reply(dispatch, effect.request, &effect.reply);
+            reader_reply(dispatch->reader, effect.request, &effect.reply);
             break;
         case ROUTER_EFFECT_KIND_READ:
-            dispatch_read(dispatch, &effect.read);
+            reader_run_effect(dispatch->reader, &effect.read);
             break;
         }
     }
     return worked;
-}
-
-/* The request has been handed over to whoever asked; a peer's read is delivered by that. */
-void dispatch_reply(struct dispatch *dispatch, struct request *request,
-                    const struct proto_reply *content)
-{
-    struct dispatch_call *call = request->owner;
-    bool of_peer = request->no_hop;
-    call->on_done(call, content);
-    if (of_peer) {
-        router_delivered(dispatch->router, request, true, dispatch->now_ns);
-        dispatch_query_free(CONTAINER_OF(call, struct remote_query, call));
-    }
 }
 
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload)
@@ -508,7 +550,7 @@ static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct s
     struct frame_health report;
     struct frame_leader frame;
     if (frame_health_decode(payload, &report) == STATUS_OK) {
-        health_receive(dispatch->health, peer_id, &report);
+        health_receive(health_monitor_reports(dispatch->monitor), peer_id, &report);
     } else if (frame_leader_decode(payload, &frame) == STATUS_OK) {
         struct leadership_news news = {
             .peer_id = peer_id,
@@ -516,72 +558,23 @@ static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct s
             .leader_id = frame.leader_id,
             .serving = frame.serving,
         };
-        leadership_heard(&dispatch->leadership, &news, dispatch->now_ns);
-        dispatch_see_view(dispatch);
+        leadership_heard(view_leadership(dispatch->view), &news, view_now_ns(dispatch->view));
+        refresh_view(dispatch);
     }
-}
-
-bool dispatch_is_linked(const struct dispatch *dispatch, uint64_t peer_id)
-{
-    bool linked = false;
-    for (uint32_t i = 0; i < dispatch->peer_count; i++) {
-        linked = linked || dispatch->peers_up[i] == peer_id;
-    }
-    return linked;
-}
-
-/* What stands in `frame`. */
-bool dispatch_send_frame(struct dispatch *dispatch, uint64_t peer_id, enum frame_type type,
-                         bool bulk)
-{
-    CHECK(!buf_overflown(&dispatch->frame));
-    return dispatch->transport.send(dispatch->transport.ctx, peer_id, type, bulk,
-                                    buf_slice(&dispatch->frame));
-}
-
-/* What is known here of who leads. */
-void dispatch_tell_leader(struct dispatch *dispatch, uint64_t peer_id)
-{
-    struct frame_leader frame = {0};
-    frame.leader_id = leadership_leader(&dispatch->leadership, &frame.term, &frame.serving);
-    if (frame.leader_id == 0 || frame.leader_id == peer_id) {
-        return;
-    }
-    buf_clear(&dispatch->frame);
-    frame_leader_encode(&frame, &dispatch->frame);
-    (void)dispatch_send_frame(dispatch, peer_id, FRAME_TYPE_LEADER, false);
-}
-
-/* Peers without a log hear of their leader in no other way, nor of what they are to the cluster;
- * members do by their log. */
-static void tell_peers(struct dispatch *dispatch)
-{
-    struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned member_count = replica_members(dispatch->replica, members);
-    dispatch->tell_at_ns = UINT64_MAX;
-    for (uint32_t i = 0; i < dispatch->peer_count; i++) {
-        uint64_t peer_id = dispatch->peers_up[i];
-        enum replica_member_role role = dispatch_role_of(members, member_count, peer_id);
-        if (role == REPLICA_MEMBER_ROLE_NONE || role == REPLICA_MEMBER_ROLE_SPARE) {
-            dispatch_tell_leader(dispatch, peer_id);
-            dispatch_tell_role(dispatch, peer_id, role == REPLICA_MEMBER_ROLE_SPARE);
-            dispatch->tell_at_ns = dispatch->now_ns + TELL_NS;
-        }
-    }
-    dispatch_prove_strangers(dispatch);
 }
 
 /* How far the table is says nothing while it is not to be believed. */
 static bool wants_probe(const struct dispatch *dispatch)
 {
-    return dispatch_is_sound(dispatch) && leadership_wants_probe(&dispatch->leadership);
+    return consistency_is_ok(dispatch->consistency) &&
+           leadership_wants_probe(view_leadership(dispatch->view));
 }
 
 /* Not ready yet: is the table as far as the leader's? */
 static void probe(struct dispatch *dispatch)
 {
-    if (wants_probe(dispatch) && dispatch->now_ns >= dispatch->probe_at_ns) {
-        dispatch->probe_at_ns = dispatch->now_ns + PROBE_NS;
+    if (wants_probe(dispatch) && view_now_ns(dispatch->view) >= dispatch->probe_at_ns) {
+        dispatch->probe_at_ns = view_now_ns(dispatch->view) + PROBE_NS;
         read_queue_want_probe(router_reads(dispatch->router));
     }
 }
@@ -591,8 +584,8 @@ static void drain_turn(struct dispatch *dispatch)
     if (dispatch->drain_cb == NULL) {
         return;
     }
-    if (dispatch->now_ns >= dispatch->drain_deadline_ns) {
-        router_end(dispatch->router, dispatch->now_ns);
+    if (view_now_ns(dispatch->view) >= dispatch->drain_deadline_ns) {
+        router_end(dispatch->router, view_now_ns(dispatch->view));
         (void)carry_out(dispatch);
     } else if (!router_idle(dispatch->router)) {
         return;

@@ -11,37 +11,16 @@
 #ifndef NODE_DISPATCH_DISPATCH_H_
 #define NODE_DISPATCH_DISPATCH_H_
 
-#include "client/protocol/protocol.h"
-#include "fsm/base/list.h"
 #include "fsm/fsm.h"
-#include "node/membership/reconfig_plan.h"
+#include "node/dispatch/call.h"
+#include "node/membership/health_monitor.h"
+#include "node/membership/reconfig.h"
 #include "node/net/transport.h"
-#include "node/router/waiters.h"
-#include "node/router/watchers.h"
 
 struct digest_vote;
 struct dispatch;
 struct replica;
 struct swim;
-
-/* One call of a client. Embedded in the caller's own struct, which must live until
- * dispatch_delivered has returned. */
-struct dispatch_call {
-    /* Set by the caller. `request` (and all it points to) must stay as it is until on_done. Only
-     * methods with a proto_method_op or that read the table; op_validate has said OK for the
-     * operation with the repeats joined. One with wait_ms is submitted at the clock of that moment,
-     * not of the turn's beginning (router_await). A node that lets another one in submits an
-     * operation ADMIT under the method CLUSTER_INVITE: the reply has the state machine's status. */
-    const struct proto_request *request;
-    uint64_t deadline_ns;
-
-    /* Exactly once, never inside dispatch_submit. The reply and what it points to are valid during
-     * the call. */
-    void (*on_done)(struct dispatch_call *call, const struct proto_reply *reply);
-    void *ctx;
-
-    void *internal; /* the dispatcher's own */
-};
 
 struct dispatch_config {
     struct replica *replica;
@@ -72,23 +51,6 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
 
 /* Before on_done: the caller is gone. No on_done any more; a grant is settled. */
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns);
-
-/* One stream of changes (watchers.h) for somebody on a connection of his own. Embedded in the
- * caller's own struct, which must live until dispatch_unwatch or on_end. */
-struct dispatch_watch {
-    /* Set by the caller. Both are called inside dispatch_turn only. */
-
-    /* Carry these away; returns how many bytes were queued for that. */
-    size_t (*on_changes)(struct dispatch_watch *watch, const struct watch_part *part);
-
-    /* The stream has ended. `slow`: too much of it is not read, and the connection is to end too;
-     * else what comes next is not remembered here, and whoever watches has to list again. */
-    void (*on_end)(struct dispatch_watch *watch, bool slow);
-
-    bool peer; /* see struct watch */
-
-    struct watch_reader reader; /* the dispatcher's own */
-};
 
 /* Watch as `asked` says, a valid request of that method; its names are copied. Refused: OVERLOADED,
  * CLOSING, UNINITIALISED, QUARANTINED; NO_LEADER by a node without a table whose leader has not
@@ -124,30 +86,9 @@ void dispatch_admitted(struct dispatch *dispatch);
  * led the old one is forgotten: terms may be earlier now. */
 void dispatch_begin_anew(struct dispatch *dispatch);
 
-/* Something that an administrator wants done to a member (reconfig_plan.h). Embedded in the
- * caller's own struct, which must live until on_done. */
-struct dispatch_order {
-    /* Set by the caller; of the order kind, id, force and dry_run. */
-    struct order order;
-    uint64_t deadline_ns;
-
-    /* Exactly once, never inside dispatch_order(). OK: done, or it can be; INVALID, with the rule
-     * that the member breaks; UNKNOWN: it may have begun, or be done; others: not begun. `text`
-     * is a sentence or empty, valid during the call. */
-    void (*on_done)(struct dispatch_order *order, enum status status, const char *text);
-    void *ctx;
-
-    /* The dispatcher's own. */
-    struct list link;
-    uint64_t ticket;
-    uint64_t ask_at_ns;
-    uint64_t unheard; /* so many askings were sent to others and never answered */
-    bool answered;
-    struct order_verdict verdict; /* the last one */
-};
-
-/* Have it done by whoever leads. A node that is still joining leaves once it is a member; HINDERED:
- * it was none by the deadline. Refused at once: OVERLOADED, CLOSING, UNINITIALISED. */
+/* Have it done by whoever leads (reconfig.h). A node that is still joining leaves once it is a
+ * member; HINDERED: it was none by the deadline. Refused at once: OVERLOADED, CLOSING,
+ * UNINITIALISED. */
 NODISCARD enum status dispatch_order(struct dispatch *dispatch, struct dispatch_order *order);
 
 /* The cluster is full, and somebody would join: whom to remove for it (order_room). 0: nobody, or
@@ -177,23 +118,14 @@ struct dispatch_view {
     bool spare;   /* the leader says that the log here is no longer kept up */
     bool removed; /* the leader says that this node is no member any more: stop it */
     bool left;    /* it is none since it was asked to leave: stop it */
-    bool ready; /* caught up now, see leadership.h. Never while the state differs */
+    bool ready;   /* caught up now, see leadership.h. Never while the state differs */
     uint64_t ready_checked_ns;
     uint32_t format; /* as it was set */
     uint64_t now_ns; /* at which this holds: the latest time that the dispatcher was given */
 };
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view);
 
-/* What this node has measured, and what its peers report (health.h). */
-struct dispatch_health {
-    uint64_t leader_id;       /* that this node hears now, or itself; 0: none */
-    uint64_t leader_of_peers; /* that a linked peer hears; 0: none */
-    bool commit_stalled;      /* the leader cannot commit */
-    unsigned voters_missing;  /* on a follower: out of reach or behind, as the leader reports */
-    bool behind;              /* a follower with a log that lags (lag.h); by so much: */
-    uint64_t lag_entries;
-    uint64_t lag_ms;
-};
+/* What this node has measured, and what its peers report. */
 void dispatch_health(const struct dispatch *dispatch, struct dispatch_health *out_health);
 
 /* True if that peer is linked and reports that it hears no leader. */
@@ -209,24 +141,6 @@ unsigned dispatch_voters_up(struct dispatch *dispatch);
 /* How this node's state compares with that of the other voters. */
 const struct digest_vote *dispatch_agreement(const struct dispatch *dispatch);
 
-struct dispatch_stats {
-    uint64_t calls;
-    uint64_t calls_waiting;  /* gauge */
-    uint64_t calls_unknown;  /* ended UNKNOWN */
-    uint64_t calls_unavailable;
-    uint64_t forwards_sent;
-    uint64_t forwards_received;
-    uint64_t forwards_refused;
-    uint64_t resubmissions;
-    uint64_t settles;
-    uint64_t settling; /* gauge */
-    uint64_t origins;  /* opened by this node */
-    uint64_t reads;
-    uint64_t reads_waited_due;
-    uint64_t connectivity_transfers; /* of leadership to a better connected voter, begun here */
-    struct waiters_stats waiters;
-    struct watchers_stats watchers;
-};
 void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_stats);
 
 /* Refuse new calls; `cb` once nothing waits any more or at `deadline_ns`, when the rest is

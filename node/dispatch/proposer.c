@@ -1,6 +1,6 @@
 /* Commands: what the router wants done is proposed to the replica here or forwarded to the leader,
  * and what peers forward is proposed for them. */
-#include "node/dispatch/dispatch_internal.h"
+#include "node/dispatch/proposer.h"
 
 #include <stdlib.h>
 
@@ -8,71 +8,114 @@
 
 #define POOL_MAX 4096u /* free proposals that are kept */
 
-static enum status propose_bytes(struct dispatch *dispatch, struct slice command,
+/* One command handed to the replica: of this node's router, or of a peer's. */
+struct proposal {
+    struct replica_proposal replica;
+    struct list link; /* in the pool */
+    struct proposer *proposer;
+    struct router_ticket ticket;
+    uint64_t peer_id; /* 0: of this node */
+};
+
+struct proposer {
+    struct dispatch_deps deps;
+    struct list free_proposals;
+    uint32_t free_proposal_count;
+    uint32_t proposals; /* with the replica */
+    uint64_t forward_number;
+    struct buf command;
+};
+
+static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal);
 static uint64_t deadline_ns_of(uint32_t left_ms, uint64_t now_ns);
 static void on_proposal(struct replica_proposal *replica, enum status status, struct slice result);
-static void send_forward_reply(struct dispatch *dispatch, uint64_t peer_id,
+static void send_forward_reply(struct proposer *proposer, uint64_t peer_id,
                                const struct frame_forward_reply *frame);
-static struct proposal *proposal_take(struct dispatch *dispatch);
-static void proposal_put(struct dispatch *dispatch, struct proposal *proposal);
+static struct proposal *proposal_take(struct proposer *proposer);
+static void proposal_put(struct proposer *proposer, struct proposal *proposal);
 
-void dispatch_propose(struct dispatch *dispatch, const struct router_effect *effect)
+struct proposer *proposer_create(const struct dispatch_deps *deps, uint64_t forward_number)
 {
-    buf_clear(&dispatch->command);
-    command_encode(&effect->command, &dispatch->command);
-    struct proposal *proposal = proposal_take(dispatch);
+    struct proposer *proposer = calloc(1, sizeof *proposer);
+    CHECK(proposer != NULL);
+    proposer->deps = *deps;
+    proposer->forward_number = forward_number;
+    list_init(&proposer->free_proposals);
+    buf_init(&proposer->command, ENTRY_LEN_MAX);
+    return proposer;
+}
+
+void proposer_destroy(struct proposer *proposer)
+{
+    CHECK(proposer->proposals == 0);
+    struct list *link;
+    while ((link = list_pop(&proposer->free_proposals)) != NULL) {
+        free(CONTAINER_OF(link, struct proposal, link));
+    }
+    buf_deinit(&proposer->command);
+    free(proposer);
+}
+
+void proposer_propose(struct proposer *proposer, const struct router_effect *effect)
+{
+    buf_clear(&proposer->command);
+    command_encode(&effect->command, &proposer->command);
+    struct proposal *proposal = proposal_take(proposer);
     proposal->ticket = effect->ticket;
     proposal->replica.deadline_ns = effect->deadline_ns;
-    enum status st = propose_bytes(dispatch, buf_slice(&dispatch->command), proposal);
+    enum status st = propose_bytes(proposer, buf_slice(&proposer->command), proposal);
     if (st == STATUS_OK) {
-        router_proposed(dispatch->router, effect->ticket, proposal);
+        router_proposed(proposer->deps.router, effect->ticket, proposal);
     } else {
-        router_answered(dispatch->router, effect->ticket, st, (struct slice){0}, dispatch->now_ns);
+        router_answered(proposer->deps.router, effect->ticket, st, (struct slice){0},
+                        view_now_ns(proposer->deps.view));
     }
 }
 
-void dispatch_forward(struct dispatch *dispatch, const struct router_effect *effect)
+void proposer_forward(struct proposer *proposer, const struct router_effect *effect)
 {
-    uint32_t left = dispatch_left_ms(effect->deadline_ns, dispatch->now_ns);
+    uint32_t left = proposer_left_ms(effect->deadline_ns, view_now_ns(proposer->deps.view));
     enum status st = STATUS_DEADLINE;
     if (left > 0) {
-        buf_clear(&dispatch->command);
-        command_encode(&effect->command, &dispatch->command);
+        buf_clear(&proposer->command);
+        command_encode(&effect->command, &proposer->command);
         struct frame_forward frame = {
-            .number = ++dispatch->forward_number,
+            .number = ++proposer->forward_number,
             .ticket = effect->ticket.id,
             .attempt = effect->ticket.attempt,
             .term = effect->term,
             .left_ms = left,
-            .command = buf_slice(&dispatch->command),
+            .command = buf_slice(&proposer->command),
         };
-        buf_clear(&dispatch->frame);
-        frame_forward_encode(&frame, &dispatch->frame);
-        dispatch->stats.forwards_sent++;
-        st = dispatch_send_frame(dispatch, effect->peer_id, FRAME_TYPE_FORWARD, false)
+        frame_forward_encode(&frame, outbox_frame(proposer->deps.outbox));
+        proposer->deps.stats->forwards_sent++;
+        st = outbox_send(proposer->deps.outbox, effect->peer_id, FRAME_TYPE_FORWARD, false)
                  ? STATUS_OK
                  : STATUS_NOT_CONNECTED;
     }
     if (st != STATUS_OK) {
-        router_answered(dispatch->router, effect->ticket, st, (struct slice){0}, dispatch->now_ns);
+        router_answered(proposer->deps.router, effect->ticket, st, (struct slice){0},
+                        view_now_ns(proposer->deps.view));
     }
 }
 
-bool dispatch_withdraw(void *ctx, void *proposal_ctx)
+bool proposer_withdraw(void *ctx, void *proposal_ctx)
 {
-    struct dispatch *dispatch = ctx;
+    (void)ctx;
     struct proposal *proposal = proposal_ctx;
-    bool gone = replica_proposal_cancel(dispatch->replica, &proposal->replica);
+    struct proposer *proposer = proposal->proposer;
+    bool gone = replica_proposal_cancel(proposer->deps.replica, &proposal->replica);
     if (gone) {
-        proposal_put(dispatch, proposal);
-        dispatch->proposals--;
+        CHECK(proposer->proposals > 0 && proposal->peer_id == 0);
+        proposal_put(proposer, proposal);
+        proposer->proposals--;
     }
     return gone;
 }
 
 /* Fractions are cut, so that nobody has more time than there is. */
-uint32_t dispatch_left_ms(uint64_t deadline_ns, uint64_t now_ns)
+uint32_t proposer_left_ms(uint64_t deadline_ns, uint64_t now_ns)
 {
     if (deadline_ns == UINT64_MAX) {
         return PEER_FRAME_NO_DEADLINE;
@@ -81,74 +124,75 @@ uint32_t dispatch_left_ms(uint64_t deadline_ns, uint64_t now_ns)
     return (uint32_t)min_u64(left, PEER_FRAME_NO_DEADLINE - 1);
 }
 
-void dispatch_receive_forward(struct dispatch *dispatch, uint64_t peer_id, struct slice payload)
+void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struct slice payload)
 {
     struct frame_forward frame;
     if (frame_forward_decode(payload, &frame) != STATUS_OK) {
-        dispatch->stats.forwards_refused++;
+        proposer->deps.stats->forwards_refused++;
         return;
     }
-    dispatch->stats.forwards_received++;
-    if (dispatch->view_changed) {
-        dispatch_see_view(dispatch);
-    }
+    proposer->deps.stats->forwards_received++;
+    view_sync(proposer->deps.view);
     struct forward_gate_self self = {
-        .leader = dispatch->view.leader,
-        .serving = dispatch->view.serving,
-        .term = dispatch->view.term,
-        .format = dispatch_format(dispatch),
+        .leader = view_replica(proposer->deps.view)->leader,
+        .serving = view_replica(proposer->deps.view)->serving,
+        .term = view_replica(proposer->deps.view)->term,
+        .format = view_command_format(proposer->deps.view),
     };
     enum status st = STATUS_OK;
-    switch (forward_gate_judge(dispatch->forwarder, peer_id, &frame, &self, dispatch->now_ns)) {
+    switch (forward_gate_judge(proposer->deps.gate, peer_id, &frame, &self,
+                               view_now_ns(proposer->deps.view))) {
     case FORWARD_VERDICT_DROP:
-        dispatch->stats.forwards_refused++;
+        proposer->deps.stats->forwards_refused++;
         return;
     case FORWARD_VERDICT_REFUSE:
-        st = forward_gate_why(dispatch->forwarder);
+        st = forward_gate_why(proposer->deps.gate);
         break;
     case FORWARD_VERDICT_ACCEPT: {
-        struct proposal *proposal = proposal_take(dispatch);
+        struct proposal *proposal = proposal_take(proposer);
         proposal->ticket = (struct router_ticket){.id = frame.ticket, .attempt = frame.attempt};
         proposal->peer_id = peer_id;
-        proposal->replica.deadline_ns = deadline_ns_of(frame.left_ms, dispatch->now_ns);
-        st = propose_bytes(dispatch, frame.command, proposal);
+        proposal->replica.deadline_ns =
+            deadline_ns_of(frame.left_ms, view_now_ns(proposer->deps.view));
+        st = propose_bytes(proposer, frame.command, proposal);
         if (st == STATUS_OK) {
             return;
         }
-        forward_gate_done(dispatch->forwarder, peer_id);
+        forward_gate_done(proposer->deps.gate, peer_id);
         break;
     }
     }
-    dispatch->stats.forwards_refused++;
+    proposer->deps.stats->forwards_refused++;
     struct frame_forward_reply refused = {
         .ticket = frame.ticket,
         .attempt = frame.attempt,
         .status = st,
     };
-    send_forward_reply(dispatch, peer_id, &refused);
+    send_forward_reply(proposer, peer_id, &refused);
     if (st == STATUS_NOT_LEADER || st == STATUS_WRONG_TERM) {
-        dispatch_tell_leader(dispatch, peer_id);
+        view_send_leader(proposer->deps.view, peer_id);
     }
 }
 
-void dispatch_receive_forward_reply(struct dispatch *dispatch, struct slice payload)
+void proposer_receive_reply(struct proposer *proposer, struct slice payload)
 {
     struct frame_forward_reply frame;
     if (frame_forward_reply_decode(payload, &frame) == STATUS_OK) {
         struct router_ticket ticket = {.id = frame.ticket, .attempt = frame.attempt};
-        router_answered(dispatch->router, ticket, frame.status, frame.result, dispatch->now_ns);
+        router_answered(proposer->deps.router, ticket, frame.status, frame.result,
+                        view_now_ns(proposer->deps.view));
     }
 }
 
 /* The proposal is in the pool again unless the replica took it. */
-static enum status propose_bytes(struct dispatch *dispatch, struct slice command,
+static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal)
 {
-    enum status st = replica_propose(dispatch->replica, command, &proposal->replica);
+    enum status st = replica_propose(proposer->deps.replica, command, &proposal->replica);
     if (st == STATUS_OK) {
-        dispatch->proposals++;
+        proposer->proposals++;
     } else {
-        proposal_put(dispatch, proposal);
+        proposal_put(proposer, proposal);
     }
     return st;
 }
@@ -162,57 +206,57 @@ static uint64_t deadline_ns_of(uint32_t left, uint64_t now_ns)
 static void on_proposal(struct replica_proposal *replica, enum status status, struct slice result)
 {
     struct proposal *proposal = CONTAINER_OF(replica, struct proposal, replica);
-    struct dispatch *dispatch = proposal->dispatch;
+    struct proposer *proposer = proposal->proposer;
     struct router_ticket ticket = proposal->ticket;
     uint64_t peer_id = proposal->peer_id;
-    proposal_put(dispatch, proposal);
-    dispatch->proposals--;
+    proposal_put(proposer, proposal);
+    proposer->proposals--;
     if (peer_id == 0) {
-        router_answered(dispatch->router, ticket, status, result, dispatch->now_ns);
+        router_answered(proposer->deps.router, ticket, status, result,
+                        view_now_ns(proposer->deps.view));
         return;
     }
-    forward_gate_done(dispatch->forwarder, peer_id);
+    forward_gate_done(proposer->deps.gate, peer_id);
     struct frame_forward_reply frame = {
         .ticket = ticket.id,
         .attempt = ticket.attempt,
         .status = status,
         .result = result,
     };
-    send_forward_reply(dispatch, peer_id, &frame);
+    send_forward_reply(proposer, peer_id, &frame);
 }
 
 /* A reply that cannot be sent is lost, as if the network had lost it: the asker asks again. */
-static void send_forward_reply(struct dispatch *dispatch, uint64_t peer_id,
+static void send_forward_reply(struct proposer *proposer, uint64_t peer_id,
                                const struct frame_forward_reply *frame)
 {
-    buf_clear(&dispatch->frame);
-    frame_forward_reply_encode(frame, &dispatch->frame);
-    (void)dispatch_send_frame(dispatch, peer_id, FRAME_TYPE_FORWARD_REPLY, false);
+    frame_forward_reply_encode(frame, outbox_frame(proposer->deps.outbox));
+    (void)outbox_send(proposer->deps.outbox, peer_id, FRAME_TYPE_FORWARD_REPLY, false);
 }
 
-static struct proposal *proposal_take(struct dispatch *dispatch)
+static struct proposal *proposal_take(struct proposer *proposer)
 {
-    struct list *link = list_pop(&dispatch->free_proposals);
+    struct list *link = list_pop(&proposer->free_proposals);
     struct proposal *proposal = NULL;
     if (link != NULL) {
         proposal = CONTAINER_OF(link, struct proposal, link);
-        dispatch->free_proposal_count--;
+        proposer->free_proposal_count--;
     } else {
         proposal = calloc(1, sizeof *proposal);
         CHECK(proposal != NULL);
         list_init(&proposal->link);
         proposal->replica.cb = on_proposal;
     }
-    proposal->dispatch = dispatch;
+    proposal->proposer = proposer;
     proposal->peer_id = 0;
     return proposal;
 }
 
-static void proposal_put(struct dispatch *dispatch, struct proposal *proposal)
+static void proposal_put(struct proposer *proposer, struct proposal *proposal)
 {
-    if (dispatch->free_proposal_count < POOL_MAX) {
-        dispatch->free_proposal_count++;
-        list_append(&dispatch->free_proposals, &proposal->link);
+    if (proposer->free_proposal_count < POOL_MAX) {
+        proposer->free_proposal_count++;
+        list_append(&proposer->free_proposals, &proposal->link);
     } else {
         free(proposal);
     }

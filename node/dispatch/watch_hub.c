@@ -1,28 +1,63 @@
-/* Streams of changes: watchers.h decides who gets what, here it is carried to them.
- *
- * Nothing is remembered until somebody watches, so that a node on which nobody does pays nothing.
- * It goes on for a while after the last one has left, who may come back. */
-#include "node/dispatch/dispatch_internal.h"
+/* Streams of changes: watchers.h decides who gets what, here it is carried to them. */
+#include "node/dispatch/watch_hub.h"
+
+#include <stdlib.h>
+
+#include "fsm/fsm.h"
 
 #define KEPT_NS (600u * NS_PER_S) /* the history, while nobody watches */
 #define TURN_NS (5u * NS_PER_MS)  /* for streams in one turn; the rest waits */
 
-static enum status may_watch(struct dispatch *dispatch);
-static void carry(struct dispatch *dispatch, enum watch_step step, const struct watch_part *part);
+struct watch_hub {
+    struct dispatch_deps deps;
+    const struct consistency *consistency;
+    const struct change_source *source;
+    struct watchers *watchers; /* owned; NULL: nobody has watched for long */
+    uint64_t watched_ns;       /* when somebody did last */
+};
 
-enum status dispatch_watch(struct dispatch *dispatch, struct dispatch_watch *watch,
-                           const struct proto_request *asked, uint64_t now_ns)
+static void begin_history(struct watch_hub *hub);
+static enum status may_watch(struct watch_hub *hub);
+static void carry(struct watch_hub *hub, enum watch_step step, const struct watch_part *part);
+
+struct watch_hub *watch_hub_create(const struct dispatch_deps *deps,
+                                   const struct consistency *consistency)
 {
-    enum status st = may_watch(dispatch);
+    struct watch_hub *hub = calloc(1, sizeof *hub);
+    CHECK(hub != NULL);
+    hub->deps = *deps;
+    hub->consistency = consistency;
+    return hub;
+}
+
+void watch_hub_destroy(struct watch_hub *hub)
+{
+    watchers_destroy(hub->watchers);
+    free(hub);
+}
+
+void watch_hub_set_source(struct watch_hub *hub, const struct change_source *source)
+{
+    CHECK(source->remote || !source->begun);
+    hub->source = source;
+    if (hub->watchers != NULL) {
+        begin_history(hub);
+    }
+}
+
+enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
+                          const struct proto_request *asked, uint64_t now_ns)
+{
+    enum status st = may_watch(hub);
     if (st != STATUS_OK) {
         return st;
     }
-    dispatch->watched_ns = max_u64(dispatch->now_ns, now_ns);
-    if (dispatch->watchers == NULL) {
-        dispatch->watchers = watchers_create();
-        dispatch_watch_begin(dispatch);
+    hub->watched_ns = max_u64(view_now_ns(hub->deps.view), now_ns);
+    if (hub->watchers == NULL) {
+        hub->watchers = watchers_create();
+        begin_history(hub);
     }
-    if (dispatch->feed.on && !dispatch->feed.begun) {
+    if (hub->source->remote && !hub->source->begun) {
         return STATUS_NO_LEADER; /* that has answered; it is asked from now on */
     }
     struct watch_position from;
@@ -36,112 +71,143 @@ enum status dispatch_watch(struct dispatch *dispatch, struct dispatch_watch *wat
         .stream = watch,
     };
     watch_reader_init(&watch->reader);
-    return watchers_add(dispatch->watchers, &watch->reader, &wanted) == NULL ? STATUS_OVERLOADED
-                                                                             : STATUS_OK;
+    return watchers_add(hub->watchers, &watch->reader, &wanted) == NULL ? STATUS_OVERLOADED
+                                                                        : STATUS_OK;
 }
 
-void dispatch_watch_written(struct dispatch *dispatch, struct dispatch_watch *watch, size_t len,
-                            uint64_t now_ns)
+void watch_hub_written(struct watch_hub *hub, struct dispatch_watch *watch, size_t len,
+                       uint64_t now_ns)
 {
-    if (dispatch->watchers != NULL) {
-        watchers_written(dispatch->watchers, &watch->reader, len, now_ns);
+    if (hub->watchers != NULL) {
+        watchers_written(hub->watchers, &watch->reader, len, now_ns);
     }
 }
 
-void dispatch_unwatch(struct dispatch *dispatch, struct dispatch_watch *watch)
+void watch_hub_remove(struct watch_hub *hub, struct dispatch_watch *watch)
 {
-    if (dispatch->watchers != NULL) {
-        watchers_leave(dispatch->watchers, &watch->reader);
+    if (hub->watchers != NULL) {
+        watchers_leave(hub->watchers, &watch->reader);
     }
 }
 
-bool dispatch_is_watched(const struct dispatch *dispatch)
+void watch_hub_queued(struct watch_hub *hub, struct dispatch_watch *watch, size_t len)
 {
-    struct watchers_stats stats = {0};
-    if (dispatch->watchers != NULL) {
-        watchers_stats(dispatch->watchers, &stats);
-    }
+    CHECK(hub->watchers != NULL);
+    watchers_sent(hub->watchers, &watch->reader, len, view_now_ns(hub->deps.view));
+}
+
+bool watch_hub_is_watched(const struct watch_hub *hub)
+{
+    struct watchers_stats stats;
+    watch_hub_stats(hub, &stats);
     return stats.watchers > 0;
 }
 
-void dispatch_watch_applied(struct dispatch *dispatch, uint64_t index,
-                            const struct changes *changes)
+bool watch_hub_has_history(const struct watch_hub *hub)
 {
-    if (dispatch->watchers == NULL || dispatch->feed.on) {
+    return hub->watchers != NULL;
+}
+
+void watch_hub_applied(struct watch_hub *hub, uint64_t index, const struct changes *changes)
+{
+    if (hub->watchers == NULL || hub->source->remote) {
         return;
     }
     if (changes == NULL) {
-        watchers_begin(dispatch->watchers, fsm_identity(replica_fsm(dispatch->replica)), index);
+        watchers_begin(hub->watchers, fsm_identity(replica_fsm(hub->deps.replica)), index);
     } else {
-        watchers_applied(dispatch->watchers, index, changes);
+        watchers_applied(hub->watchers, index, changes);
     }
 }
 
-void dispatch_watch_begin(struct dispatch *dispatch)
+void watch_hub_received(struct watch_hub *hub, uint64_t index, const struct changes *changes)
 {
-    const struct feed *feed = &dispatch->feed;
-    const struct fsm *fsm = replica_fsm(dispatch->replica);
-    if (!feed->on) {
-        watchers_begin(dispatch->watchers, fsm_identity(fsm), fsm_index(fsm));
-    } else if (feed->begun) {
-        watchers_begin(dispatch->watchers, &feed->next.cluster, feed->done_index);
+    CHECK(hub->source->remote);
+    if (hub->watchers != NULL) {
+        watchers_applied(hub->watchers, index, changes);
     }
 }
 
-void dispatch_watch_turn(struct dispatch *dispatch)
+bool watch_hub_turn(struct watch_hub *hub)
 {
-    if (dispatch->watchers == NULL) {
-        return;
+    if (hub->watchers == NULL) {
+        return false;
     }
-    uint64_t end_ns = dispatch->clock_ns(dispatch->clock_ctx) + TURN_NS;
+    bool unfinished = false;
+    uint64_t end_ns = view_clock_ns(hub->deps.view) + TURN_NS;
     struct watch_part part;
     enum watch_step step;
-    while ((step = watchers_next(dispatch->watchers, dispatch->now_ns, &part)) != WATCH_STEP_NONE) {
-        carry(dispatch, step, &part);
-        if (dispatch->clock_ns(dispatch->clock_ctx) >= end_ns) {
-            dispatch->unfinished = true;
+    while ((step = watchers_next(hub->watchers, view_now_ns(hub->deps.view), &part)) !=
+           WATCH_STEP_NONE) {
+        carry(hub, step, &part);
+        if (view_clock_ns(hub->deps.view) >= end_ns) {
+            unfinished = true;
             break;
         }
     }
-    if (dispatch_is_watched(dispatch)) {
-        dispatch->watched_ns = dispatch->now_ns;
-    } else if (dispatch->now_ns - dispatch->watched_ns >= KEPT_NS) {
-        watchers_destroy(dispatch->watchers);
-        dispatch->watchers = NULL;
+    if (watch_hub_is_watched(hub)) {
+        hub->watched_ns = view_now_ns(hub->deps.view);
+    } else if (view_now_ns(hub->deps.view) - hub->watched_ns >= KEPT_NS) {
+        watchers_destroy(hub->watchers);
+        hub->watchers = NULL;
+    }
+    return unfinished;
+}
+
+uint64_t watch_hub_next_timer_ns(const struct watch_hub *hub)
+{
+    return hub->watchers == NULL ? UINT64_MAX : watchers_next_timer_ns(hub->watchers);
+}
+
+void watch_hub_stats(const struct watch_hub *hub, struct watchers_stats *out_stats)
+{
+    *out_stats = (struct watchers_stats){0};
+    if (hub->watchers != NULL) {
+        watchers_stats(hub->watchers, out_stats);
     }
 }
 
-static enum status may_watch(struct dispatch *dispatch)
+/* The history begins with the state that there is. */
+static void begin_history(struct watch_hub *hub)
 {
-    if (dispatch->view_changed) {
-        dispatch_see_view(dispatch);
+    const struct change_source *source = hub->source;
+    const struct fsm *fsm = replica_fsm(hub->deps.replica);
+    if (!source->remote) {
+        watchers_begin(hub->watchers, fsm_identity(fsm), fsm_index(fsm));
+    } else if (source->begun) {
+        watchers_begin(hub->watchers, &source->next.cluster, source->done_index);
     }
-    if (dispatch->view.state == REPLICA_STATE_EMPTY) {
+}
+
+static enum status may_watch(struct watch_hub *hub)
+{
+    view_sync(hub->deps.view);
+    if (view_replica(hub->deps.view)->state == REPLICA_STATE_EMPTY) {
         return STATUS_UNINITIALISED;
     }
-    const struct fsm *fsm = replica_fsm(dispatch->replica);
-    if (dispatch->view.state != REPLICA_STATE_RUNNING || fsm == NULL) {
+    const struct fsm *fsm = replica_fsm(hub->deps.replica);
+    if (view_replica(hub->deps.view)->state != REPLICA_STATE_RUNNING || fsm == NULL) {
         return STATUS_CLOSING;
     }
-    if (!dispatch_is_sound(dispatch)) {
+    if (!consistency_is_ok(hub->consistency)) {
         return STATUS_QUARANTINED;
     }
     /* A voter that was started again has a log, and a table once a leader has told it what of that
      * is committed. */
-    return fsm_born(fsm) || !dispatch->route.has_table ? STATUS_OK : STATUS_NO_LEADER;
+    return fsm_born(fsm) || !view_route(hub->deps.view)->has_table ? STATUS_OK : STATUS_NO_LEADER;
 }
 
-static void carry(struct dispatch *dispatch, enum watch_step step, const struct watch_part *part)
+static void carry(struct watch_hub *hub, enum watch_step step, const struct watch_part *part)
 {
     struct dispatch_watch *watch = CONTAINER_OF(part->reader, struct dispatch_watch, reader);
     switch (step) {
     case WATCH_STEP_PART:
-        watchers_sent(dispatch->watchers, part->reader, watch->on_changes(watch, part),
-                      dispatch->now_ns);
+        watchers_sent(hub->watchers, part->reader, watch->on_changes(watch, part),
+                      view_now_ns(hub->deps.view));
         return;
     case WATCH_STEP_LIST_AGAIN:
     case WATCH_STEP_SLOW:
-        watchers_leave(dispatch->watchers, part->reader);
+        watchers_leave(hub->watchers, part->reader);
         watch->on_end(watch, step == WATCH_STEP_SLOW);
         return;
     case WATCH_STEP_NONE:

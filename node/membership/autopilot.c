@@ -1,7 +1,11 @@
 /* Members: while this node leads, it takes one step after the other towards the voters and standbys
  * that the cluster was designed for. roles.h says which, the replica whether now; here is when to
  * ask. */
-#include "node/dispatch/dispatch_internal.h"
+#include "node/membership/autopilot.h"
+
+#include <stdlib.h>
+
+#include "fsm/fsm.h"
 
 /* What is not looked at did not happen, as members.h has it. */
 #define LOOK_NS (1000u * NS_PER_MS)
@@ -19,109 +23,122 @@
 /* Who did not catch up within this is not waited for. */
 #define SOON_NS (10ull * NS_PER_S)
 
+/* A member keeps its vote unless the leader is asked again within this. */
+#define RELIEF_NS (1000u * NS_PER_MS)
+
 _Static_assert(REPLICA_MEMBERS_MAX <= MEMBERS_SEATS_MAX, "every member has a seat");
 
-static void look(struct dispatch *dispatch);
-static void see_design(const struct dispatch *dispatch, struct roles_view *out_view);
+/* A member that is asked to give up its vote, for a moment. */
+struct relief {
+    uint64_t id;
+    uint64_t until_ns;
+};
+
+struct autopilot {
+    struct replica *replica;
+    struct outbox *outbox;
+    struct view *view;
+    const struct swim *swim; /* borrowed; NULL: no gossip */
+    struct members members;
+    struct roles roles;
+    uint64_t look_term; /* in which members and roles began */
+    uint64_t look_at_ns;
+    uint32_t heirs;      /* that leadership was offered to, because this node may not vote */
+    uint64_t heir_at_ns; /* not again before */
+    struct relief reliefs[REPLICA_MEMBERS_MAX];
+};
+
+static void look(struct autopilot *autopilot);
+static bool is_relieved(const struct autopilot *autopilot, uint64_t id);
+static void see_design(const struct autopilot *autopilot, struct roles_view *out_view);
 static bool waits_for_standby(const struct roles_view *view);
-static bool take_step(struct dispatch *dispatch, const struct roles_view *view,
+static bool take_step(struct autopilot *autopilot, const struct roles_view *view,
                       const struct roles_step *step);
 static void on_changed(void *ctx, enum status status);
-static void on_transferred(void *ctx, enum status status);
-static void on_leads(struct replica_read *read, enum status status, struct read_point point);
 static enum role role_from_replica(enum replica_member_role role);
 static enum replica_member_role role_to_replica(enum role role);
 
-void dispatch_set_gossip(struct dispatch *dispatch, const struct swim *swim)
+struct autopilot *autopilot_create(struct replica *replica, struct outbox *outbox,
+                                   struct view *view)
 {
-    dispatch->swim = swim;
-    dispatch->look_at_ns = 0;
+    struct autopilot *autopilot = calloc(1, sizeof *autopilot);
+    CHECK(autopilot != NULL);
+    autopilot->replica = replica;
+    autopilot->outbox = outbox;
+    autopilot->view = view;
+    return autopilot;
 }
 
-void dispatch_admitted(struct dispatch *dispatch)
+void autopilot_destroy(struct autopilot *autopilot)
 {
-    dispatch->admitted = true;
+    free(autopilot);
 }
 
-void dispatch_begin_anew(struct dispatch *dispatch)
+void autopilot_set_gossip(struct autopilot *autopilot, const struct swim *swim)
 {
-    dispatch->admitted = false;
-    dispatch->spare_index = 0;
-    leadership_init(&dispatch->leadership);
-    dispatch_see_view(dispatch);
+    autopilot->swim = swim;
+    autopilot->look_at_ns = 0;
 }
 
-void dispatch_members_turn(struct dispatch *dispatch)
+void autopilot_wake(struct autopilot *autopilot)
 {
-    const struct replica_view *view = &dispatch->view;
+    autopilot->look_at_ns = 0;
+}
+
+void autopilot_turn(struct autopilot *autopilot)
+{
+    const struct replica_view *view = view_replica(autopilot->view);
     if (!view->serving || view->transferring) {
-        dispatch->look_at_ns = UINT64_MAX;
+        autopilot->look_at_ns = UINT64_MAX;
         return;
     }
-    if (dispatch->look_term != view->term) {
-        dispatch->look_term = view->term;
-        dispatch->members = (struct members){0};
-        dispatch->roles = (struct roles){0};
+    if (autopilot->look_term != view->term) {
+        autopilot->look_term = view->term;
+        autopilot->members = (struct members){0};
+        autopilot->roles = (struct roles){0};
     }
-    if (dispatch->now_ns >= dispatch->look_at_ns) {
-        look(dispatch);
+    if (view_now_ns(autopilot->view) >= autopilot->look_at_ns) {
+        look(autopilot);
     }
 }
 
-/* Take a step if there is one, and say when to look again. */
-static void look(struct dispatch *dispatch)
+uint64_t autopilot_next_timer_ns(const struct autopilot *autopilot)
 {
-    struct roles_member members[MEMBERS_SEATS_MAX];
-    struct roles_view view;
-    dispatch_see_members(dispatch, members, &view);
-    uint64_t heir_id = roles_heir(&view, dispatch->heirs);
-    if (heir_id != 0 && dispatch->now_ns >= dispatch->heir_at_ns &&
-        replica_transfer(dispatch->replica, heir_id, on_transferred, dispatch) == STATUS_OK) {
-        dispatch->heirs++;
-        dispatch->heir_at_ns = dispatch->now_ns + (view.isolated ? HEIR_ISOLATED_NS : HEIR_NS);
-        dispatch->view_changed = true;
-        dispatch->look_at_ns = UINT64_MAX;
-        return;
-    }
-    struct roles_step step = roles_next(&dispatch->roles, &view);
-    bool soon = step.id != 0 ? !take_step(dispatch, &view, &step) : waits_for_standby(&view);
-    dispatch->look_at_ns = min_u64(dispatch->now_ns + (soon ? LOOK_SOON_NS : LOOK_NS),
-                                   roles_timer_ns(&dispatch->roles, &view));
+    return autopilot->look_at_ns;
 }
 
-void dispatch_see_members(struct dispatch *dispatch,
-                          struct roles_member out_members[MEMBERS_SEATS_MAX],
-                          struct roles_view *out_view)
+void autopilot_members(struct autopilot *autopilot,
+                       struct roles_member out_members[MEMBERS_SEATS_MAX],
+                       struct roles_view *out_view)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = replica_members(dispatch->replica, members);
+    unsigned count = replica_members(autopilot->replica, members);
     struct members_seat seats[REPLICA_MEMBERS_MAX];
-    const struct transport *transport = &dispatch->transport;
+    CHECK(count <= MEMBERS_SEATS_MAX && replica_fsm(autopilot->replica) != NULL);
     for (unsigned i = 0; i < count; i++) {
         seats[i] = (struct members_seat){
             .id = members[i].id,
             .role = role_from_replica(members[i].role),
             .match_index = members[i].match_index,
             .link_up = members[i].link_up,
-            .one_way =
-                transport->one_way != NULL && transport->one_way(transport->ctx, members[i].id),
+            .one_way = outbox_is_one_way(autopilot->outbox, members[i].id),
         };
     }
     struct replica_view replica;
-    replica_view(dispatch->replica, &replica);
+    replica_view(autopilot->replica, &replica);
     struct members_view seen = {
-        .swim = dispatch->swim,
+        .swim = autopilot->swim,
         .self_id = replica.node_id,
         .seats = seats,
         .seat_count = count,
         .last_index = replica.last_index,
         .commit_index = replica.commit_index,
-        .format = fsm_format(replica_fsm(dispatch->replica)),
-        .now_ns = dispatch->now_ns,
+        .format = fsm_format(replica_fsm(autopilot->replica)),
+        .now_ns = view_now_ns(autopilot->view),
     };
-    members_for_roles(&dispatch->members, &seen, out_members);
+    members_for_roles(&autopilot->members, &seen, out_members);
     for (unsigned i = 0; i < count; i++) {
-        bool relieved = dispatch_relieved(dispatch, out_members[i].id);
+        bool relieved = is_relieved(autopilot, out_members[i].id);
         out_members[i].may_vote = out_members[i].may_vote && !relieved;
     }
     *out_view = (struct roles_view){
@@ -129,19 +146,19 @@ void dispatch_see_members(struct dispatch *dispatch,
         .isolated = members_self_isolated(&seen),
         .members = out_members,
         .count = count,
-        .now_ns = dispatch->now_ns,
+        .now_ns = view_now_ns(autopilot->view),
     };
-    see_design(dispatch, out_view);
+    see_design(autopilot, out_view);
 }
 
-unsigned dispatch_voters_up(struct dispatch *dispatch)
+unsigned autopilot_voters_up(struct autopilot *autopilot)
 {
-    if (!dispatch->view.serving) {
+    if (!view_replica(autopilot->view)->serving) {
         return 0;
     }
     struct roles_member members[MEMBERS_SEATS_MAX];
     struct roles_view view;
-    dispatch_see_members(dispatch, members, &view);
+    autopilot_members(autopilot, members, &view);
     unsigned voters_up = 0;
     for (unsigned i = 0; i < view.count; i++) {
         voters_up += members[i].role == ROLE_VOTER && roles_keeps_up(&members[i]) ? 1 : 0;
@@ -149,10 +166,56 @@ unsigned dispatch_voters_up(struct dispatch *dispatch)
     return voters_up;
 }
 
-/* What the cluster was designed for, the same on every node that comes to lead it. */
-static void see_design(const struct dispatch *dispatch, struct roles_view *out_view)
+/* In its own place, or in the first that is free or over: there is one for each member. */
+void autopilot_demote(struct autopilot *autopilot, uint64_t id)
 {
-    const struct settings *settings = fsm_settings(replica_fsm(dispatch->replica));
+    struct relief *found = &autopilot->reliefs[0];
+    for (unsigned i = 0; i < REPLICA_MEMBERS_MAX && found->id != id; i++) {
+        struct relief *relief = &autopilot->reliefs[i];
+        if (relief->id == id || found->until_ns > view_now_ns(autopilot->view)) {
+            found = relief;
+        }
+    }
+    *found = (struct relief){.id = id, .until_ns = view_now_ns(autopilot->view) + RELIEF_NS};
+    autopilot->look_at_ns = 0;
+}
+
+/* Take a step if there is one, and say when to look again. */
+static void look(struct autopilot *autopilot)
+{
+    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_view view;
+    autopilot_members(autopilot, members, &view);
+    uint64_t heir_id = roles_heir(&view, autopilot->heirs);
+    if (heir_id != 0 && view_now_ns(autopilot->view) >= autopilot->heir_at_ns &&
+        view_transfer_leadership(autopilot->view, heir_id) == STATUS_OK) {
+        autopilot->heirs++;
+        autopilot->heir_at_ns =
+            view_now_ns(autopilot->view) + (view.isolated ? HEIR_ISOLATED_NS : HEIR_NS);
+        autopilot->look_at_ns = UINT64_MAX;
+        return;
+    }
+    struct roles_step step = roles_next(&autopilot->roles, &view);
+    bool soon = step.id != 0 ? !take_step(autopilot, &view, &step) : waits_for_standby(&view);
+    autopilot->look_at_ns = min_u64(view_now_ns(autopilot->view) + (soon ? LOOK_SOON_NS : LOOK_NS),
+                                    roles_timer_ns(&autopilot->roles, &view));
+}
+
+static bool is_relieved(const struct autopilot *autopilot, uint64_t id)
+{
+    for (unsigned i = 0; i < REPLICA_MEMBERS_MAX; i++) {
+        if (autopilot->reliefs[i].id == id &&
+            autopilot->reliefs[i].until_ns > view_now_ns(autopilot->view)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What the cluster was designed for, the same on every node that comes to lead it. */
+static void see_design(const struct autopilot *autopilot, struct roles_view *out_view)
+{
+    const struct settings *settings = fsm_settings(replica_fsm(autopilot->replica));
     out_view->voters_wanted = (unsigned)settings->voters_wanted;
     out_view->standbys_wanted = (unsigned)settings->standbys_wanted;
     out_view->replace_after_ns = ms_to_ns(settings->replace_after_ms);
@@ -170,7 +233,7 @@ static bool waits_for_standby(const struct roles_view *view)
 }
 
 /* A voter becomes a spare by way of standby, so that its log tells it. */
-static bool take_step(struct dispatch *dispatch, const struct roles_view *view,
+static bool take_step(struct autopilot *autopilot, const struct roles_view *view,
                       const struct roles_step *step)
 {
     enum role role = step->role;
@@ -180,143 +243,16 @@ static bool take_step(struct dispatch *dispatch, const struct roles_view *view,
             role = ROLE_STANDBY;
         }
     }
-    return replica_assign(dispatch->replica, step->id, role_to_replica(role), on_changed,
-                          dispatch) == STATUS_OK;
+    return replica_assign(autopilot->replica, step->id, role_to_replica(role), on_changed,
+                          autopilot) == STATUS_OK;
 }
 
 /* Whether it was done shows in the members. */
 static void on_changed(void *ctx, enum status status)
 {
-    struct dispatch *dispatch = ctx;
+    struct autopilot *autopilot = ctx;
     (void)status;
-    dispatch->look_at_ns = 0;
-}
-
-static void on_transferred(void *ctx, enum status status)
-{
-    struct dispatch *dispatch = ctx;
-    (void)status;
-    dispatch->view_changed = true;
-}
-
-/* --- those who don't hear it from the log */
-
-/* A spare may have been more before; then it has a log that says so, and ends there. While a change
- * is under way spares are told nothing: it may be lost with this leader, and would leave a standby
- * that takes itself for a spare. */
-void dispatch_tell_role(struct dispatch *dispatch, uint64_t peer_id, bool member)
-{
-    struct strangers *strangers = &dispatch->strangers;
-    struct replica_view replica;
-    replica_view(dispatch->replica, &replica);
-    if (member && replica.changing) {
-        return;
-    }
-    if (member) {
-        struct frame_role_told frame = {.term = dispatch->view.term, .member = true};
-        buf_clear(&dispatch->frame);
-        frame_role_encode(&frame, &dispatch->frame);
-        (void)dispatch_send_frame(dispatch, peer_id, FRAME_TYPE_ROLE, false);
-    } else if (!strangers->reading && strangers->count < STRANGERS_MAX) {
-        strangers->ids[strangers->count++] = peer_id;
-    }
-}
-
-/* Whoever is told that it is no member ends for good, so this must be true (hazard M11). A leader
- * that was replaced may not know of somebody whom the next one has added. A round that confirms
- * this one, begun when the peer's link was there, and without a change under way, shows that there
- * was no next one before. */
-void dispatch_prove_strangers(struct dispatch *dispatch)
-{
-    struct strangers *strangers = &dispatch->strangers;
-    if (strangers->reading || strangers->count == 0) {
-        return;
-    }
-    strangers->read = (struct replica_read){.cb = on_leads, .ctx = dispatch};
-    list_init(&strangers->read.link);
-    strangers->reading = replica_read_start(dispatch->replica, &strangers->read) == STATUS_OK;
-    strangers->count = strangers->reading ? strangers->count : 0;
-}
-
-/* It may come back as somebody's new member. */
-void dispatch_strangers_lost(struct dispatch *dispatch, uint64_t peer_id)
-{
-    struct strangers *strangers = &dispatch->strangers;
-    for (uint32_t i = 0; i < strangers->count; i++) {
-        if (strangers->ids[i] == peer_id) {
-            strangers->ids[i] = strangers->ids[--strangers->count];
-            return;
-        }
-    }
-}
-
-static void on_leads(struct replica_read *read, enum status status, struct read_point point)
-{
-    (void)point;
-    struct dispatch *dispatch = read->ctx;
-    struct strangers *strangers = &dispatch->strangers;
-    struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned member_count = replica_members(dispatch->replica, members);
-    struct replica_view view;
-    replica_view(dispatch->replica, &view);
-    struct frame_role_told frame = {.term = view.term};
-    for (uint32_t i = 0; i < strangers->count && status == STATUS_OK && !view.changing; i++) {
-        if (dispatch_role_of(members, member_count, strangers->ids[i]) ==
-            REPLICA_MEMBER_ROLE_NONE) {
-            buf_clear(&dispatch->frame);
-            frame_role_encode(&frame, &dispatch->frame);
-            (void)dispatch_send_frame(dispatch, strangers->ids[i], FRAME_TYPE_ROLE, false);
-        }
-    }
-    strangers->reading = false;
-    strangers->count = 0;
-}
-
-bool dispatch_has_joined(const struct dispatch *dispatch)
-{
-    struct replica_view view;
-    replica_view(dispatch->replica, &view);
-    return dispatch->admitted || view.role != REPLICA_MEMBER_ROLE_NONE;
-}
-
-bool dispatch_is_spare(const struct dispatch *dispatch)
-{
-    struct replica_view view;
-    replica_view(dispatch->replica, &view);
-    return dispatch->spare_index == view.last_index + 1;
-}
-
-/* Of two leaders the one of the later term is right. After a start this node has heard of none, but
- * an entry in its log says that there was one. Its own term says that only while it has a leader:
- * it may have stood for election in vain. */
-void dispatch_receive_role(struct dispatch *dispatch, struct slice payload)
-{
-    struct frame_role_told frame;
-    struct replica_view view;
-    replica_view(dispatch->replica, &view);
-    if (frame_role_decode(payload, &frame) != STATUS_OK ||
-        frame.term < dispatch->leadership.heard_term || frame.term < view.last_term ||
-        (view.leader_id != 0 && view.term > frame.term)) {
-        return;
-    }
-    if (frame.member) {
-        dispatch->view_changed = dispatch->view_changed || !dispatch_is_spare(dispatch);
-        dispatch->spare_index = view.last_index + 1;
-    } else if (dispatch_has_joined(dispatch)) {
-        dispatch->removed = true;
-        dispatch_orders_removed(dispatch);
-    }
-}
-
-enum replica_member_role dispatch_role_of(const struct replica_member *members, unsigned count,
-                                          uint64_t id)
-{
-    for (unsigned i = 0; i < count; i++) {
-        if (members[i].id == id) {
-            return members[i].role;
-        }
-    }
-    return REPLICA_MEMBER_ROLE_NONE;
+    autopilot->look_at_ns = 0;
 }
 
 static enum role role_from_replica(enum replica_member_role role)

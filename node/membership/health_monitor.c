@@ -1,18 +1,52 @@
-/* Health: measures this node's lag, exchanges reports with peers (health.h), and moves leadership
- * to a better connected voter.
+/* Builds this node's health report and acts on those of its peers.
  *
  * It has no timer. The replica's tick brings a turn every 300 ms at the latest, and a wake-up of
  * its own would cost an idle node more than all the rest. */
-#include "node/dispatch/dispatch_internal.h"
+#include "node/membership/health_monitor.h"
 
-static void add_connectivity(const struct dispatch *dispatch, struct frame_health *report);
+#include <stdlib.h>
+
+#include "node/membership/autopilot.h"
+
+struct health_monitor {
+    struct replica *replica;
+    struct outbox *outbox;
+    struct view *view;
+    struct autopilot *autopilot;
+    struct health *health; /* owned */
+};
+
+static void add_connectivity(const struct health_monitor *monitor, struct frame_health *report);
 static uint8_t count_voters_missing(const struct roles_view *view);
-static void on_transferred(void *ctx, enum status status);
 
-void dispatch_health_turn(struct dispatch *dispatch)
+struct health_monitor *health_monitor_create(struct replica *replica, struct outbox *outbox,
+                                             struct view *view, struct autopilot *autopilot)
+{
+    struct health_monitor *monitor = calloc(1, sizeof *monitor);
+    CHECK(monitor != NULL);
+    monitor->replica = replica;
+    monitor->outbox = outbox;
+    monitor->view = view;
+    monitor->autopilot = autopilot;
+    monitor->health = health_create();
+    return monitor;
+}
+
+void health_monitor_destroy(struct health_monitor *monitor)
+{
+    health_destroy(monitor->health);
+    free(monitor);
+}
+
+struct health *health_monitor_reports(struct health_monitor *monitor)
+{
+    return monitor->health;
+}
+
+bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
 {
     struct replica_view replica;
-    replica_view(dispatch->replica, &replica);
+    replica_view(monitor->replica, &replica);
     struct leadership_progress progress = {
         .target_index = replica.leader ? replica.last_index : replica.leader_commit_index,
         .index = replica.leader ? replica.applied_index
@@ -20,86 +54,79 @@ void dispatch_health_turn(struct dispatch *dispatch)
         .leader_silent = replica.leader_silent,
         .append_refused = replica.append_refused,
     };
-    leadership_set_progress(&dispatch->leadership, &progress, dispatch->now_ns);
+    leadership_set_progress(view_leadership(monitor->view), &progress, view_now_ns(monitor->view));
     if (replica.state != REPLICA_STATE_RUNNING ||
-        !health_tick(dispatch->health, dispatch->now_ns)) {
-        return;
+        !health_tick(monitor->health, view_now_ns(monitor->view))) {
+        return false;
     }
     struct frame_health own = {
-        .term = dispatch->route.term,
-        .leader_id = leadership_live_leader(&dispatch->leadership, dispatch->now_ns),
-        .unfit = replica.disk_low || !dispatch_is_sound(dispatch) || dispatch->drain_cb != NULL ||
-                 dispatch->leadership.lag.behind,
+        .term = view_route(monitor->view)->term,
+        .leader_id =
+            leadership_live_leader(view_leadership(monitor->view), view_now_ns(monitor->view)),
+        .unfit = replica.disk_low || unfit || view_leadership(monitor->view)->lag.behind,
     };
     if (replica.role == REPLICA_MEMBER_ROLE_VOTER) {
-        add_connectivity(dispatch, &own);
+        add_connectivity(monitor, &own);
     }
+    bool transferring = false;
     if (replica.serving && !replica.transferring) {
         struct roles_member members[MEMBERS_SEATS_MAX];
         struct roles_view view;
-        dispatch_see_members(dispatch, members, &view);
-        own.stalled = leadership_commit_stalled(&dispatch->leadership);
+        autopilot_members(monitor->autopilot, members, &view);
+        own.stalled = leadership_commit_stalled(view_leadership(monitor->view));
         own.voters_missing = count_voters_missing(&view);
-        uint64_t better_id = health_better_leader(dispatch->health, &view, replica.term);
-        if (better_id != 0 &&
-            replica_transfer(dispatch->replica, better_id, on_transferred, dispatch) == STATUS_OK) {
-            dispatch->stats.connectivity_transfers++;
-            dispatch->view_changed = true;
-            dispatch->unfinished = true;
+        uint64_t better_id = health_better_leader(monitor->health, &view, replica.term);
+        transferring =
+            better_id != 0 && view_transfer_leadership(monitor->view, better_id) == STATUS_OK;
+    }
+    if (health_publish(monitor->health, &own, view_now_ns(monitor->view))) {
+        frame_health_encode(&own, outbox_frame(monitor->outbox));
+        for (uint32_t i = 0; i < outbox_peer_count(monitor->outbox); i++) {
+            (void)outbox_send(monitor->outbox, outbox_peer(monitor->outbox, i), FRAME_TYPE_LEADER,
+                              false);
         }
     }
-    if (health_publish(dispatch->health, &own, dispatch->now_ns)) {
-        buf_clear(&dispatch->frame);
-        frame_health_encode(&own, &dispatch->frame);
-        for (uint32_t i = 0; i < dispatch->peer_count; i++) {
-            (void)dispatch_send_frame(dispatch, dispatch->peers_up[i], FRAME_TYPE_LEADER, false);
-        }
-    }
+    return transferring;
 }
 
-void dispatch_health(const struct dispatch *dispatch, struct dispatch_health *out_health)
+void health_monitor_summary(const struct health_monitor *monitor,
+                            struct dispatch_health *out_health)
 {
-    const struct leadership *leadership = &dispatch->leadership;
-    uint64_t self_id = dispatch->view.node_id;
+    const struct leadership *leadership = view_leadership(monitor->view);
+    uint64_t self_id = view_replica(monitor->view)->node_id;
     *out_health = (struct dispatch_health){
-        .leader_id = leadership_live_leader(leadership, dispatch->now_ns),
-        .leader_of_peers = health_leader_of_peers(dispatch->health, self_id),
+        .leader_id = leadership_live_leader(leadership, view_now_ns(monitor->view)),
+        .leader_of_peers = health_leader_of_peers(monitor->health, self_id),
         .commit_stalled = leadership_commit_stalled(leadership),
     };
     if (leadership->replica.has_table && !leadership->replica.leader) {
         out_health->behind = leadership->lag.behind;
         out_health->lag_entries =
             sub_or_zero_u64(leadership->progress.target_index, leadership->progress.index);
-        out_health->lag_ms = ns_to_ms_floor(lag_ns(&leadership->lag, dispatch->now_ns));
+        out_health->lag_ms = ns_to_ms_floor(lag_ns(&leadership->lag, view_now_ns(monitor->view)));
     }
-    const struct frame_health *leader = health_report_of(dispatch->health, out_health->leader_id);
+    const struct frame_health *leader = health_report_of(monitor->health, out_health->leader_id);
     if (leader != NULL) {
         out_health->commit_stalled = leader->stalled;
         out_health->voters_missing = leader->voters_missing;
     }
 }
 
-bool dispatch_peer_is_leaderless(const struct dispatch *dispatch, uint64_t peer_id)
-{
-    const struct frame_health *report = health_report_of(dispatch->health, peer_id);
-    return report != NULL && report->leader_id == 0;
-}
-
-uint64_t dispatch_transfer_target(struct dispatch *dispatch)
+uint64_t health_monitor_transfer_target(struct health_monitor *monitor)
 {
     struct replica_view replica;
-    replica_view(dispatch->replica, &replica);
+    replica_view(monitor->replica, &replica);
     if (!replica.serving) {
         return 0;
     }
     struct roles_member members[MEMBERS_SEATS_MAX];
     struct roles_view view;
-    dispatch_see_members(dispatch, members, &view);
+    autopilot_members(monitor->autopilot, members, &view);
     struct replica_member logs[REPLICA_MEMBERS_MAX];
-    CHECK(replica_members(dispatch->replica, logs) == view.count); /* in the same order */
+    CHECK(replica_members(monitor->replica, logs) == view.count); /* in the same order */
     const struct replica_member *best = NULL;
     for (unsigned i = 0; i < view.count; i++) {
-        if (health_may_lead(dispatch->health, &view, &members[i]) &&
+        if (health_may_lead(monitor->health, &view, &members[i]) &&
             (best == NULL || logs[i].match_index > best->match_index)) {
             best = &logs[i];
         }
@@ -107,10 +134,10 @@ uint64_t dispatch_transfer_target(struct dispatch *dispatch)
     return best == NULL ? 0 : best->id;
 }
 
-static void add_connectivity(const struct dispatch *dispatch, struct frame_health *report)
+static void add_connectivity(const struct health_monitor *monitor, struct frame_health *report)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = replica_members(dispatch->replica, members);
+    unsigned count = replica_members(monitor->replica, members);
     for (unsigned i = 0; i < count; i++) {
         if (members[i].link_up) {
             report->members_linked++;
@@ -130,12 +157,4 @@ static uint8_t count_voters_missing(const struct roles_view *view)
         }
     }
     return missing;
-}
-
-/* The view shows how it ended. */
-static void on_transferred(void *ctx, enum status status)
-{
-    struct dispatch *dispatch = ctx;
-    (void)status;
-    dispatch->view_changed = true;
 }

@@ -47,8 +47,7 @@ BELOW = {
 }
 
 # Headers that folders below their own still include.
-OPEN_UPWARD = ("node/server/node_internal.h", "node/dispatch/dispatch_internal.h",
-               "node/membership/reconfig_plan.h")
+OPEN_UPWARD = ("node/server/node_internal.h",)
 
 # (headers, the only files outside their own top folder that may include them); the first row that
 # matches a header decides.

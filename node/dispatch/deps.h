@@ -1,0 +1,21 @@
+/* The handles that dispatch.c lends to the modules of this folder. Each module keeps a copy; the
+ * objects outlive it. A module's own state never goes here. */
+#ifndef NODE_DISPATCH_DEPS_H_
+#define NODE_DISPATCH_DEPS_H_
+
+#include "node/dispatch/call.h"
+#include "node/dispatch/forward_gate.h"
+#include "node/membership/view.h"
+#include "node/router/router.h"
+
+struct dispatch_deps {
+    struct replica *replica;
+    struct outbox *outbox;
+    struct view *view;
+    struct router *router;
+    struct forward_gate *gate;
+    struct proto_decoder *decoder; /* what it decodes is valid until any module uses it again */
+    struct dispatch_stats *stats;
+};
+
+#endif

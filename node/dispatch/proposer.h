@@ -1,0 +1,34 @@
+/* The write path. Proposes the router's commands to the local replica or forwards them to the
+ * leader, and on the leader proposes what peers forward. Each outcome goes to router_answered(),
+ * or back to the peer; the router resends when a frame is lost.
+ *
+ * Proposals are pooled. Each lives until the replica completes it, even if its request was
+ * answered long before. */
+#ifndef NODE_DISPATCH_PROPOSER_H_
+#define NODE_DISPATCH_PROPOSER_H_
+
+#include "node/dispatch/deps.h"
+
+struct proposer;
+
+/* FORWARD frames are numbered upwards from `forward_number`, which must leave room to grow. */
+struct proposer *proposer_create(const struct dispatch_deps *deps, uint64_t forward_number);
+
+/* Close the replica first, so that no proposal is pending. */
+void proposer_destroy(struct proposer *proposer);
+
+/* The router's PROPOSE and FORWARD effects. */
+void proposer_propose(struct proposer *proposer, const struct router_effect *effect);
+void proposer_forward(struct proposer *proposer, const struct router_effect *effect);
+
+/* A router_withdraw_cb that needs no `ctx`. True: the proposal never reached the log. */
+bool proposer_withdraw(void *ctx, void *proposal_ctx);
+
+/* The time until a deadline, as frames carry it; UINT64_MAX gives PEER_FRAME_NO_DEADLINE. */
+uint32_t proposer_left_ms(uint64_t deadline_ns, uint64_t now_ns);
+
+/* FORWARD and FORWARD_REPLY frames. Malformed ones are dropped. */
+void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struct slice payload);
+void proposer_receive_reply(struct proposer *proposer, struct slice payload);
+
+#endif

@@ -1,0 +1,57 @@
+/* Watch streams. Records changes of leases and delivers them to each watch; watchers.h decides who
+ * gets what. The changes come from the local table or, on a node without one, from the leader.
+ *
+ * The history starts with the first watch, so a node without watches pays nothing. It is kept for
+ * ten minutes after the last one ends, since that client may resume. */
+#ifndef NODE_DISPATCH_WATCH_HUB_H_
+#define NODE_DISPATCH_WATCH_HUB_H_
+
+#include "node/dispatch/consistency.h"
+
+struct watch_hub;
+
+/* Where changes come from. */
+struct change_source {
+    bool remote; /* from the leader, since there is no table here */
+    bool begun;  /* remote, and the leader has answered: the rest is known */
+    struct watch_position next;
+    uint64_t done_index; /* entries up to this one were delivered */
+};
+
+/* Set a source before the first watch is added. */
+struct watch_hub *watch_hub_create(const struct dispatch_deps *deps,
+                                   const struct consistency *consistency);
+void watch_hub_destroy(struct watch_hub *hub);
+
+/* Borrows `source`, and restarts the history at its position if that is known. Call it again when
+ * the source switches or skips entries. */
+void watch_hub_set_source(struct watch_hub *hub, const struct change_source *source);
+
+/* As dispatch_watch(), dispatch_watch_written() and dispatch_unwatch(). */
+NODISCARD enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
+                                    const struct proto_request *asked, uint64_t now_ns);
+void watch_hub_written(struct watch_hub *hub, struct dispatch_watch *watch, size_t len,
+                       uint64_t now_ns);
+void watch_hub_remove(struct watch_hub *hub, struct dispatch_watch *watch);
+
+/* Counts `len` bytes as queued for an added watch and not yet written. */
+void watch_hub_queued(struct watch_hub *hub, struct dispatch_watch *watch, size_t len);
+
+bool watch_hub_is_watched(const struct watch_hub *hub);
+bool watch_hub_has_history(const struct watch_hub *hub);
+
+/* An entry was applied to the local table; NULL: a snapshot replaced it. Ignored while the source
+ * is remote. */
+void watch_hub_applied(struct watch_hub *hub, uint64_t index, const struct changes *changes);
+
+/* An entry has arrived from the remote source. */
+void watch_hub_received(struct watch_hub *hub, uint64_t index, const struct changes *changes);
+
+/* At the end of a turn: calls on_changes and on_end. Returns true if it ran out of time, and needs
+ * another turn at once. */
+bool watch_hub_turn(struct watch_hub *hub);
+uint64_t watch_hub_next_timer_ns(const struct watch_hub *hub);
+
+void watch_hub_stats(const struct watch_hub *hub, struct watchers_stats *out_stats);
+
+#endif

@@ -1,0 +1,37 @@
+/* Keeps the configured number of voters and standbys. While this node leads and serves, it
+ * promotes or demotes one member at a time, and transfers leadership if it may not vote itself.
+ * roles.h chooses the step. What it has observed of the members is forgotten with each new term. */
+#ifndef NODE_MEMBERSHIP_AUTOPILOT_H_
+#define NODE_MEMBERSHIP_AUTOPILOT_H_
+
+#include "node/membership/members.h"
+#include "node/membership/view.h"
+
+struct autopilot;
+
+/* Borrows its arguments. */
+struct autopilot *autopilot_create(struct replica *replica, struct outbox *outbox,
+                                   struct view *view);
+void autopilot_destroy(struct autopilot *autopilot);
+
+/* Borrows `swim` until the next call; NULL: no gossip, only the links count. Also wakes. */
+void autopilot_set_gossip(struct autopilot *autopilot, const struct swim *swim);
+
+/* A member or its link has changed: the next turn checks the members again. */
+void autopilot_wake(struct autopilot *autopilot);
+void autopilot_turn(struct autopilot *autopilot);
+uint64_t autopilot_next_timer_ns(const struct autopilot *autopilot);
+
+/* On the leader: the members now, in the order of replica_members(). `out_view` borrows the array.
+ */
+void autopilot_members(struct autopilot *autopilot,
+                       struct roles_member out_members[MEMBERS_SEATS_MAX],
+                       struct roles_view *out_view);
+
+/* The number of voters that keep up; 0 unless this node leads and serves. */
+unsigned autopilot_voters_up(struct autopilot *autopilot);
+
+/* Treats the member as unfit to vote for one second. Repeat it until the member is demoted. */
+void autopilot_demote(struct autopilot *autopilot, uint64_t id);
+
+#endif

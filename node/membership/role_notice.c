@@ -1,0 +1,252 @@
+/* LEADER and ROLE frames for those who don't hear it from the log. */
+#include "node/membership/role_notice.h"
+
+#include <stdlib.h>
+
+#include "node/net/peer_frame.h"
+
+/* A spare hears of its leader this often; below LEADERSHIP_HEARD_NS / 2. */
+#define TELL_NS (400u * NS_PER_MS)
+
+#define STRANGERS_MAX 16u
+
+/* Peers that are no members, while it is made sure that this node leads. */
+struct strangers {
+    struct replica_read read;
+    bool reading;
+    uint64_t ids[STRANGERS_MAX];
+    uint32_t count;
+};
+
+struct role_notice {
+    struct replica *replica;
+    struct outbox *outbox;
+    struct view *view;
+
+    uint64_t told_term;  /* the last term of its own that this node told its peers of */
+    uint64_t tell_at_ns; /* spares are told again; UINT64_MAX: there are none */
+    struct strangers strangers;
+
+    bool admitted;        /* a leader has added this node */
+    bool removed;         /* and one has said since that it is no member */
+    uint64_t spare_index; /* where its log ended when it was told that it is a spare; 0: not */
+};
+
+static void tell_peers(struct role_notice *notice);
+static void tell_role(struct role_notice *notice, uint64_t peer_id, bool member);
+static void prove_strangers(struct role_notice *notice);
+static void on_leads(struct replica_read *read, enum status status, struct read_point point);
+static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
+                                        uint64_t id);
+
+struct role_notice *role_notice_create(struct replica *replica, struct outbox *outbox,
+                                       struct view *view)
+{
+    struct role_notice *notice = calloc(1, sizeof *notice);
+    CHECK(notice != NULL);
+    notice->replica = replica;
+    notice->outbox = outbox;
+    notice->view = view;
+    notice->tell_at_ns = UINT64_MAX;
+    return notice;
+}
+
+void role_notice_destroy(struct role_notice *notice)
+{
+    free(notice);
+}
+
+void role_notice_on_view(struct role_notice *notice)
+{
+    if (view_route(notice->view)->kind != ROUTE_KIND_SELF) {
+        notice->tell_at_ns = UINT64_MAX;
+    } else if (notice->told_term != view_route(notice->view)->term) {
+        notice->told_term = view_route(notice->view)->term;
+        for (uint32_t i = 0; i < outbox_peer_count(notice->outbox); i++) {
+            view_send_leader(notice->view, outbox_peer(notice->outbox, i));
+        }
+        notice->tell_at_ns = view_now_ns(notice->view) + TELL_NS;
+    } else {
+        notice->tell_at_ns = min_u64(notice->tell_at_ns, view_now_ns(notice->view) + TELL_NS);
+    }
+}
+
+void role_notice_peer_up(struct role_notice *notice, uint64_t peer_id)
+{
+    if (view_route(notice->view)->kind == ROUTE_KIND_SELF) {
+        view_send_leader(notice->view, peer_id);
+        notice->tell_at_ns = min_u64(notice->tell_at_ns, view_now_ns(notice->view) + TELL_NS);
+    }
+}
+
+/* It may come back as somebody's new member. */
+void role_notice_peer_down(struct role_notice *notice, uint64_t peer_id)
+{
+    struct strangers *strangers = &notice->strangers;
+    for (uint32_t i = 0; i < strangers->count; i++) {
+        if (strangers->ids[i] == peer_id) {
+            strangers->ids[i] = strangers->ids[--strangers->count];
+            return;
+        }
+    }
+}
+
+void role_notice_turn(struct role_notice *notice)
+{
+    if (view_now_ns(notice->view) >= notice->tell_at_ns) {
+        tell_peers(notice);
+    }
+}
+
+uint64_t role_notice_next_timer_ns(const struct role_notice *notice)
+{
+    return notice->tell_at_ns;
+}
+
+void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id)
+{
+    tell_role(notice, peer_id, false);
+    prove_strangers(notice);
+}
+
+/* Of two leaders the one of the later term is right. After a start this node has heard of none, but
+ * an entry in its log says that there was one. Its own term says that only while it has a leader:
+ * it may have stood for election in vain. */
+bool role_notice_receive(struct role_notice *notice, struct slice payload)
+{
+    struct frame_role_told frame;
+    struct replica_view view;
+    replica_view(notice->replica, &view);
+    if (frame_role_decode(payload, &frame) != STATUS_OK ||
+        frame.term < view_leadership(notice->view)->heard_term || frame.term < view.last_term ||
+        (view.leader_id != 0 && view.term > frame.term)) {
+        return false;
+    }
+    if (frame.member) {
+        if (!role_notice_is_spare(notice)) {
+            view_invalidate(notice->view);
+        }
+        notice->spare_index = view.last_index + 1;
+    } else if (role_notice_has_joined(notice)) {
+        notice->removed = true;
+        return true;
+    }
+    return false;
+}
+
+void role_notice_admitted(struct role_notice *notice)
+{
+    notice->admitted = true;
+}
+
+void role_notice_reset(struct role_notice *notice)
+{
+    notice->admitted = false;
+    notice->spare_index = 0;
+}
+
+bool role_notice_has_joined(const struct role_notice *notice)
+{
+    struct replica_view view;
+    replica_view(notice->replica, &view);
+    return notice->admitted || view.role != REPLICA_MEMBER_ROLE_NONE;
+}
+
+bool role_notice_is_spare(const struct role_notice *notice)
+{
+    struct replica_view view;
+    replica_view(notice->replica, &view);
+    return notice->spare_index == view.last_index + 1;
+}
+
+bool role_notice_is_removed(const struct role_notice *notice)
+{
+    return notice->removed;
+}
+
+/* Peers without a log hear of their leader in no other way, nor of what they are to the cluster;
+ * members do by their log. */
+static void tell_peers(struct role_notice *notice)
+{
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned member_count = replica_members(notice->replica, members);
+    notice->tell_at_ns = UINT64_MAX;
+    for (uint32_t i = 0; i < outbox_peer_count(notice->outbox); i++) {
+        uint64_t peer_id = outbox_peer(notice->outbox, i);
+        enum replica_member_role role = role_of(members, member_count, peer_id);
+        if (role == REPLICA_MEMBER_ROLE_NONE || role == REPLICA_MEMBER_ROLE_SPARE) {
+            view_send_leader(notice->view, peer_id);
+            tell_role(notice, peer_id, role == REPLICA_MEMBER_ROLE_SPARE);
+            notice->tell_at_ns = view_now_ns(notice->view) + TELL_NS;
+        }
+    }
+    prove_strangers(notice);
+}
+
+/* A spare may have been more before; then it has a log that says so, and ends there. While a change
+ * is under way spares are told nothing: it may be lost with this leader, and would leave a standby
+ * that takes itself for a spare. */
+static void tell_role(struct role_notice *notice, uint64_t peer_id, bool member)
+{
+    struct strangers *strangers = &notice->strangers;
+    struct replica_view replica;
+    replica_view(notice->replica, &replica);
+    if (member && replica.changing) {
+        return;
+    }
+    if (member) {
+        struct frame_role_told frame = {.term = view_replica(notice->view)->term, .member = true};
+        frame_role_encode(&frame, outbox_frame(notice->outbox));
+        (void)outbox_send(notice->outbox, peer_id, FRAME_TYPE_ROLE, false);
+    } else if (!strangers->reading && strangers->count < STRANGERS_MAX) {
+        strangers->ids[strangers->count++] = peer_id;
+    }
+}
+
+/* Whoever is told that it is no member ends for good, so this must be true. A leader that was
+ * replaced may not know of somebody whom the next one has added. A round that confirms this one,
+ * begun when the peer's link was there, and without a change under way, shows that there was no
+ * next one before. */
+static void prove_strangers(struct role_notice *notice)
+{
+    struct strangers *strangers = &notice->strangers;
+    if (strangers->reading || strangers->count == 0) {
+        return;
+    }
+    strangers->read = (struct replica_read){.cb = on_leads, .ctx = notice};
+    list_init(&strangers->read.link);
+    strangers->reading = replica_read_start(notice->replica, &strangers->read) == STATUS_OK;
+    strangers->count = strangers->reading ? strangers->count : 0;
+}
+
+static void on_leads(struct replica_read *read, enum status status, struct read_point point)
+{
+    (void)point;
+    struct role_notice *notice = read->ctx;
+    struct strangers *strangers = &notice->strangers;
+    CHECK(strangers->reading && strangers->count <= STRANGERS_MAX);
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned member_count = replica_members(notice->replica, members);
+    struct replica_view view;
+    replica_view(notice->replica, &view);
+    struct frame_role_told frame = {.term = view.term};
+    for (uint32_t i = 0; i < strangers->count && status == STATUS_OK && !view.changing; i++) {
+        if (role_of(members, member_count, strangers->ids[i]) == REPLICA_MEMBER_ROLE_NONE) {
+            frame_role_encode(&frame, outbox_frame(notice->outbox));
+            (void)outbox_send(notice->outbox, strangers->ids[i], FRAME_TYPE_ROLE, false);
+        }
+    }
+    strangers->reading = false;
+    strangers->count = 0;
+}
+
+static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
+                                        uint64_t id)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (members[i].id == id) {
+            return members[i].role;
+        }
+    }
+    return REPLICA_MEMBER_ROLE_NONE;
+}

@@ -1,0 +1,148 @@
+/* The cached state of the replica, joined with what peers report about the leader. */
+#include "node/membership/view.h"
+
+#include <stdlib.h>
+
+#include "node/net/peer_frame.h"
+
+struct view {
+    uint64_t now_ns;
+    bool stale;
+    uint32_t format;
+    struct replica_view replica;
+    struct route route;
+    struct leadership leadership;
+    struct view_config config;
+};
+
+static void on_transferred(void *ctx, enum status status);
+
+struct view *view_create(const struct view_config *config)
+{
+    CHECK(config->refresh != NULL);
+    struct view *view = calloc(1, sizeof *view);
+    CHECK(view != NULL);
+    view->config = *config;
+    view->stale = true;
+    view->format = FORMAT_VERSION;
+    leadership_init(&view->leadership);
+    return view;
+}
+
+void view_destroy(struct view *view)
+{
+    free(view);
+}
+
+void view_advance(struct view *view, uint64_t now_ns)
+{
+    view->now_ns = max_u64(view->now_ns, now_ns);
+}
+
+uint64_t view_now_ns(const struct view *view)
+{
+    return view->now_ns;
+}
+
+uint64_t view_clock_ns(const struct view *view)
+{
+    return view->config.clock_ns(view->config.clock_ctx);
+}
+
+void view_invalidate(struct view *view)
+{
+    view->stale = true;
+}
+
+void view_sync(struct view *view)
+{
+    if (view->stale) {
+        view->config.refresh(view->config.refresh_ctx);
+    }
+}
+
+void view_load_replica(struct view *view, bool spare)
+{
+    view->stale = false;
+    replica_view_told(view->config.replica, &view->replica);
+    const struct replica_view *told = &view->replica;
+    struct leadership_replica replica = {
+        .node_id = told->node_id,
+        .running = told->state == REPLICA_STATE_RUNNING,
+        .has_table = (told->role == REPLICA_MEMBER_ROLE_VOTER ||
+                      told->role == REPLICA_MEMBER_ROLE_STANDBY) &&
+                     !spare,
+        .leader = told->leader,
+        .serving = told->serving && !told->transferring,
+        .term = told->term,
+        .leader_id = told->leader_id,
+    };
+    leadership_set_replica(&view->leadership, &replica);
+}
+
+bool view_update_route(struct view *view, bool consistent)
+{
+    CHECK(!view->stale);
+    struct route old = view->route;
+    view->route = leadership_route(&view->leadership);
+    /* What was asked before is answered by the leader, as for a node without a table. */
+    view->route.has_table = view->route.has_table && consistent;
+    return view->route.kind != old.kind || view->route.peer_id != old.peer_id ||
+           view->route.term != old.term;
+}
+
+const struct replica_view *view_replica(const struct view *view)
+{
+    return &view->replica;
+}
+
+const struct route *view_route(const struct view *view)
+{
+    return &view->route;
+}
+
+struct leadership *view_leadership(struct view *view)
+{
+    return &view->leadership;
+}
+
+void view_set_format(struct view *view, uint32_t format)
+{
+    view->format = format;
+}
+
+uint32_t view_format(const struct view *view)
+{
+    return view->format;
+}
+
+/* A cluster is bootstrapped with the first format, so no member has to report that it knows it. */
+uint32_t view_command_format(const struct view *view)
+{
+    return view->format == 0 ? FORMAT_FIRST : view->format;
+}
+
+void view_send_leader(struct view *view, uint64_t peer_id)
+{
+    struct frame_leader frame = {0};
+    frame.leader_id = leadership_leader(&view->leadership, &frame.term, &frame.serving);
+    if (frame.leader_id == 0 || frame.leader_id == peer_id) {
+        return;
+    }
+    frame_leader_encode(&frame, outbox_frame(view->config.outbox));
+    (void)outbox_send(view->config.outbox, peer_id, FRAME_TYPE_LEADER, false);
+}
+
+enum status view_transfer_leadership(struct view *view, uint64_t target_id)
+{
+    enum status st = replica_transfer(view->config.replica, target_id, on_transferred, view);
+    view->stale = view->stale || st == STATUS_OK;
+    return st;
+}
+
+/* The next refresh shows how it ended. */
+static void on_transferred(void *ctx, enum status status)
+{
+    (void)status;
+    view_invalidate(ctx);
+}

@@ -1,0 +1,37 @@
+/* The sending side of the transport: which peers are linked, and the buffers that frames are
+ * encoded in. Encode into outbox_frame(), then call outbox_send() once for each receiver. The
+ * buffers are reused, so finish one frame before calling anything that may send another. */
+#ifndef NODE_NET_OUTBOX_H_
+#define NODE_NET_OUTBOX_H_
+
+#include "fsm/base/buf.h"
+#include "node/net/transport.h"
+
+struct outbox;
+
+struct outbox *outbox_create(const struct transport *transport);
+void outbox_destroy(struct outbox *outbox);
+
+/* A link came up or broke. Both may be repeated. */
+void outbox_peer_up(struct outbox *outbox, uint64_t peer_id);
+void outbox_peer_down(struct outbox *outbox, uint64_t peer_id);
+bool outbox_is_linked(const struct outbox *outbox, uint64_t peer_id);
+
+/* The ids of the linked peers. Their order changes when a link breaks. */
+uint32_t outbox_peer_count(const struct outbox *outbox);
+uint64_t outbox_peer(const struct outbox *outbox, uint32_t idx);
+
+/* Clears and returns the buffer for the next frame's payload. */
+struct buf *outbox_frame(struct outbox *outbox);
+
+/* Likewise a second buffer, for an API message that the next frame will contain. */
+struct buf *outbox_message(struct outbox *outbox);
+
+/* Sends the payload in the frame buffer. False: no link or a full queue; the frame is dropped. */
+bool outbox_send(struct outbox *outbox, uint64_t peer_id, enum frame_type type, bool bulk);
+
+/* The transport's `waits` and `one_way`. */
+bool outbox_is_backlogged(const struct outbox *outbox, uint64_t peer_id);
+bool outbox_is_one_way(const struct outbox *outbox, uint64_t peer_id);
+
+#endif
