@@ -98,23 +98,31 @@ tenure_library(node-dispatch SOURCES
     dispatch/watch_hub.c
     LIBS node-membership
 )
+tenure_library(node-cluster-base SOURCES
+    cluster/base/address_book.c
+    cluster/base/context.c
+    cluster/base/discovery.c
+    cluster/base/roster.c
+    LIBS node-dispatch node-link node-config
+)
 tenure_library(node-trust SOURCES
     cluster/trust/credentials.c
     cluster/trust/keyring.c
     cluster/trust/majority_clock.c
     cluster/trust/rotation.c
-    LIBS node-dispatch node-link node-config node-server
+    cluster/trust/trust_sync.c
+    LIBS node-cluster-base
 )
 tenure_library(node-cluster SOURCES
+    cluster/admission.c
+    cluster/bootstrap.c
     cluster/cluster.c
-    cluster/discovery.c
-    cluster/discovery_resend.c
     cluster/dns.c
     cluster/generation.c
     cluster/join.c
-    cluster/node_twin.c
-    cluster/roster.c
+    cluster/seeds.c
     cluster/superseded.c
+    cluster/twin_guard.c
     LIBS node-trust
 )
 tenure_library(node-api SOURCES
@@ -200,7 +208,7 @@ install(FILES tenure-node-config.cmake
 # reproducible; whole days, so that configuring anew compiles nothing anew.
 string(TIMESTAMP build_unix_s "%s" UTC)
 math(EXPR build_unix_s "${build_unix_s} / 86400 * 86400")
-set_property(SOURCE main.c server/node.c cluster/discovery.c server/status.c APPEND
+set_property(SOURCE main.c server/node.c cluster/base/discovery.c server/status.c APPEND
     PROPERTY COMPILE_DEFINITIONS TENURE_VERSION="${PROJECT_VERSION}")
 set_property(SOURCE os/wall_clock.c APPEND PROPERTY COMPILE_DEFINITIONS
     TENURE_BUILD_UNIX_S=${build_unix_s}u)

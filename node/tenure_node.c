@@ -21,10 +21,11 @@
 #include "client/rpc/sleeper.h"
 #include "fsm/base/units.h"
 #include "node/api/inproc.h"
+#include "node/cluster/base/context.h"
 #include "node/config/options.h"
 #include "node/os/exit_hook.h"
 #include "node/os/process.h"
-#include "node/server/node_internal.h"
+#include "node/server/node.h"
 
 _Static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
                    (int)TENURE_NODE_END_FAILED == (int)NODE_EXIT_FAILED &&
@@ -254,11 +255,11 @@ static void *run(void *ctx)
 
 static void open_ways_in(struct tenure_node *node)
 {
-    struct loop *loop = node->core->loop;
+    struct loop *loop = node_context(node->core)->loop;
     CHECK(uv_async_init(loop_uv(loop), &node->bell, on_bell) == 0);
     node->bell.data = node;
     loop_add_turn_end(loop, on_turn_end, node);
-    node->direct = inproc_create(loop, node->core->api);
+    node->direct = inproc_create(loop, node_api(node->core));
 }
 
 static void close_ways_in(struct tenure_node *node)
@@ -280,7 +281,7 @@ static void enter(struct tenure_node *node, enum phase phase, enum node_exit cod
 static void on_bell(uv_async_t *bell)
 {
     struct tenure_node *node = bell->data;
-    if (node->core->phase == NODE_PHASE_RUNNING) { /* else it is told already */
+    if (node_context(node->core)->phase == NODE_PHASE_RUNNING) { /* else it is told already */
         node_stop(node->core);
     }
 }
@@ -289,12 +290,12 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     (void)now_ns;
     struct tenure_node *node = ctx;
-    bool closing = node->core->phase == NODE_PHASE_CLOSING;
+    bool closing = node_context(node->core)->phase == NODE_PHASE_CLOSING;
     struct dispatch_view view = {0};
     if (closing) {
         inproc_end(node->direct, STATUS_NODE_ENDED); /* the API is still there */
     } else {
-        dispatch_view(node->core->dispatch, &view);
+        dispatch_view(node_context(node->core)->dispatch, &view);
     }
     if (view.ready != node->ready) { /* nobody else writes it */
         (void)pthread_mutex_lock(&node->mutex);
@@ -326,7 +327,7 @@ static void on_stuck(void *ctx, enum node_exit code)
     bool started = node->direct != NULL;
     if (started) {
         enter(node, PHASE_ENDING, code);
-        uv_walk(loop_uv(node->core->loop), hang_up, NULL);
+        uv_walk(loop_uv(node_context(node->core)->loop), hang_up, NULL);
         inproc_end(node->direct, STATUS_NODE_FAILED);
     }
     if (started && !atomic_load(&node->stops) && node->options.on_end != NULL) {

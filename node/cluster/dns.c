@@ -9,14 +9,17 @@
  * This node speaks with others only once it can say where it is reached. Where its own name can't
  * be looked up that is where it was last: a name server that is down must not keep a cluster from
  * coming back whose nodes are where they were. */
+#include "node/cluster/dns.h"
+
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "node/server/node_internal.h"
+#include "node/os/resolver.h"
 
 #define OWN      0u                /* place of this node's own name */
 #define AGAIN_NS (500 * NS_PER_MS) /* between two rounds */
@@ -27,41 +30,72 @@
 #define SETTLES_NS (10 * NS_PER_S)
 #define CHECK_NS   (60 * NS_PER_S) /* from then on, between two looks at the own name */
 
+#define NAMES_MAX (1u + 2u * CONFIG_JOIN_MAX) /* its own, those of `join`, those of a token */
+
+struct host_name {
+    struct endpoint endpoint;
+    uint64_t said_ns; /* when the log last said that it does not resolve; 0: never */
+};
+
+struct dns {
+    struct context *context;
+    struct address_book *book;
+    struct dns_callbacks callbacks;
+    struct resolver *resolver; /* NULL: closed */
+    struct loop_timer *timer;
+    uint64_t at_ns;                    /* when the timer is due; UINT64_MAX: it is off */
+    struct host_name items[NAMES_MAX]; /* first this node's own, empty if it has none */
+    unsigned count;
+    unsigned next;     /* in the round that is under way */
+    bool found_itself; /* at the last look-up of its own name */
+    uint64_t moved_ns; /* when the advertised address last changed */
+};
+
 static bool lacks_ipv6(void);
 static bool same_endpoint(const struct endpoint *a, const struct endpoint *b);
+static void wake(struct dns *dns, uint64_t at_ns);
 static void on_timer(void *ctx, uint64_t now_ns);
+static void go_on(struct dns *dns);
+static bool seeks_leader(const struct dns *dns);
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why);
-static void go_on(struct node *node);
-static bool seeks_leader(const struct node *node);
-static void wake(struct node *node, uint64_t at_ns);
-static void try_all(struct node *node, struct node_name *name, const struct address *found,
+static void try_all(struct dns *dns, struct host_name *name, const struct address *found,
                     unsigned count);
-static void find_itself(struct node *node, const struct address *found, unsigned count);
-static bool choose_own(const struct node *node, const struct address *found, unsigned count,
+static void find_itself(struct dns *dns, const struct address *found, unsigned count);
+static bool choose_own(const struct dns *dns, const struct address *found, unsigned count,
                        const struct address *present, struct address *out_address);
-static void complain_unreachable(struct node *node, const struct address *first);
-static bool move(struct node *node, const char *address);
-static void complain(struct node *node, struct node_name *name, const char *why);
+static void complain_unreachable(struct dns *dns, const struct address *first);
+static bool move(struct dns *dns, const char *address);
+static void complain(struct dns *dns, struct host_name *name, const char *why);
 
 /* --- life */
 
-void node_open_names(struct node *node)
+struct dns *dns_create(struct context *context, struct address_book *book,
+                       const struct dns_callbacks *callbacks)
 {
-    struct node_names *names = &node->names;
-    names->resolver = resolver_create(node->loop, on_found, node);
-    names->timer = loop_timer_create(node->loop, on_timer, node);
-    names->at_ns = UINT64_MAX;
-    names->count = 1;
-    if (node->config.advertise[0] != '\0') {
+    struct dns *dns = malloc(sizeof *dns);
+    CHECK(dns != NULL);
+    *dns = (struct dns){.context = context, .book = book, .callbacks = *callbacks};
+    dns->resolver = resolver_create(context->loop, on_found, dns);
+    dns->timer = loop_timer_create(context->loop, on_timer, dns);
+    dns->at_ns = UINT64_MAX;
+    dns->count = 1;
+    if (context->config.advertise[0] != '\0') {
         enum status st =
-            endpoint_parse(slice_text(node->config.advertise), &names->items[OWN].endpoint);
+            endpoint_parse(slice_text(context->config.advertise), &dns->items[OWN].endpoint);
         CHECK(st == STATUS_OK); /* the configuration was judged */
     }
-    if (node->config.listen_both_families && lacks_ipv6()) {
-        node->config.listen_both_families = false;
-        (void)snprintf(node->config.listen, sizeof node->config.listen, "0.0.0.0:%u",
-                       (unsigned)names->items[OWN].endpoint.address.port);
+    if (context->config.listen_both_families && lacks_ipv6()) {
+        context->config.listen_both_families = false;
+        (void)snprintf(context->config.listen, sizeof context->config.listen, "0.0.0.0:%u",
+                       (unsigned)dns->items[OWN].endpoint.address.port);
     }
+    return dns;
+}
+
+void dns_destroy(struct dns *dns)
+{
+    CHECK(dns->resolver == NULL);
+    free(dns);
 }
 
 /* The kernel was built or started without it, or a sandbox forbids the family. */
@@ -74,48 +108,47 @@ static bool lacks_ipv6(void)
     return fd < 0;
 }
 
-void node_start_names(struct node *node)
+void dns_start(struct dns *dns)
 {
-    if (node_has_name(node)) {
-        wake(node, loop_now_ns(node->loop));
+    if (dns_has_own_name(dns)) {
+        wake(dns, loop_now_ns(dns->context->loop));
     }
 }
 
-void node_close_names(struct node *node)
+void dns_close(struct dns *dns)
 {
-    loop_timer_destroy(node->names.timer);
-    node->names.timer = NULL;
-    resolver_close(node->names.resolver);
-    node->names.resolver = NULL;
+    loop_timer_destroy(dns->timer);
+    dns->timer = NULL;
+    resolver_close(dns->resolver);
+    dns->resolver = NULL;
 }
 
-bool node_has_name(const struct node *node)
+bool dns_has_own_name(const struct dns *dns)
 {
-    return node->names.items[OWN].endpoint.name[0] != '\0';
+    return dns->items[OWN].endpoint.name[0] != '\0';
 }
 
 /* --- seeds */
 
 /* A list may be everybody's, and then has this node as well. */
-void node_add_seed(struct node *node, const char *text)
+void dns_add_seed(struct dns *dns, const char *text)
 {
-    struct node_names *names = &node->names;
     struct endpoint endpoint;
-    if (strcmp(text, links_address(node->links)) == 0 ||
-        strcmp(text, node->config.advertise) == 0) {
+    if (strcmp(text, links_address(dns->context->links)) == 0 ||
+        strcmp(text, dns->context->config.advertise) == 0) {
         return;
     }
     if (endpoint_parse(slice_text(text), &endpoint) != STATUS_OK || endpoint.name[0] == '\0') {
-        links_add_seed(node->links, text); /* which says what it can't use */
+        links_add_seed(dns->context->links, text); /* which says what it can't use */
         return;
     }
     unsigned idx = OWN + 1;
-    while (idx < names->count && !same_endpoint(&names->items[idx].endpoint, &endpoint)) {
+    while (idx < dns->count && !same_endpoint(&dns->items[idx].endpoint, &endpoint)) {
         idx++;
     }
-    if (idx == names->count && names->count < NODE_NAMES_MAX) {
-        names->items[names->count++] = (struct node_name){.endpoint = endpoint};
-        wake(node, loop_now_ns(node->loop));
+    if (idx == dns->count && dns->count < NAMES_MAX) {
+        dns->items[dns->count++] = (struct host_name){.endpoint = endpoint};
+        wake(dns, loop_now_ns(dns->context->loop));
     }
 }
 
@@ -124,127 +157,127 @@ static bool same_endpoint(const struct endpoint *a, const struct endpoint *b)
     return strcmp(a->name, b->name) == 0 && address_equal(&a->address, &b->address);
 }
 
-void node_doubt_names(struct node *node)
+void dns_refresh(struct dns *dns)
 {
-    if (node_has_name(node) || node->names.count > OWN + 1) {
-        wake(node, loop_now_ns(node->loop) + AGAIN_NS);
+    if (dns_has_own_name(dns) || dns->count > OWN + 1) {
+        wake(dns, loop_now_ns(dns->context->loop) + AGAIN_NS);
     }
 }
 
 /* --- rounds */
 
-static void wake(struct node *node, uint64_t at_ns)
+static void wake(struct dns *dns, uint64_t at_ns)
 {
-    struct node_names *names = &node->names;
-    if (names->timer != NULL && at_ns < names->at_ns) {
-        names->at_ns = at_ns;
-        loop_timer_set(names->timer, at_ns);
+    if (dns->timer != NULL && at_ns < dns->at_ns) {
+        dns->at_ns = at_ns;
+        loop_timer_set(dns->timer, at_ns);
     }
 }
 
 static void on_timer(void *ctx, uint64_t now_ns)
 {
-    struct node *node = ctx;
-    node->names.at_ns = UINT64_MAX;
-    if (resolver_is_busy(node->names.resolver)) {
-        wake(node, now_ns + AGAIN_NS); /* what it has asked already may be out of date */
+    struct dns *dns = ctx;
+    dns->at_ns = UINT64_MAX;
+    if (resolver_is_busy(dns->resolver)) {
+        wake(dns, now_ns + AGAIN_NS); /* what it has asked already may be out of date */
         return;
     }
-    node->names.next = OWN;
-    go_on(node);
+    dns->next = OWN;
+    go_on(dns);
 }
 
-static void go_on(struct node *node)
+static void go_on(struct dns *dns)
 {
-    struct node_names *names = &node->names;
-    uint64_t now_ns = loop_now_ns(node->loop);
-    bool seeks = seeks_leader(node);
-    if (names->next == OWN && !node_has_name(node)) {
-        names->next++;
+    uint64_t now_ns = loop_now_ns(dns->context->loop);
+    bool seeks = seeks_leader(dns);
+    if (dns->next == OWN && !dns_has_own_name(dns)) {
+        dns->next++;
     }
-    if (names->next < names->count && (names->next == OWN || seeks)) {
-        resolver_look_up(names->resolver, &names->items[names->next].endpoint);
-    } else if ((seeks && names->count > OWN + 1) || (node_has_name(node) && !names->found_itself)) {
-        wake(node, now_ns + AGAIN_NS);
-    } else if (node_has_name(node)) {
-        uint64_t settled_ns = names->moved_ns + SETTLES_NS;
-        wake(node, now_ns < settled_ns ? settled_ns : now_ns + CHECK_NS);
+    if (dns->next < dns->count && (dns->next == OWN || seeks)) {
+        resolver_look_up(dns->resolver, &dns->items[dns->next].endpoint);
+    } else if ((seeks && dns->count > OWN + 1) || (dns_has_own_name(dns) && !dns->found_itself)) {
+        wake(dns, now_ns + AGAIN_NS);
+    } else if (dns_has_own_name(dns)) {
+        uint64_t settled_ns = dns->moved_ns + SETTLES_NS;
+        wake(dns, now_ns < settled_ns ? settled_ns : now_ns + CHECK_NS);
     }
 }
 
-/* Without the token that it waits for it could say nothing to a leader. */
-static bool seeks_leader(const struct node *node)
+static bool seeks_leader(const struct dns *dns)
 {
     struct dispatch_view known;
-    dispatch_view(node->dispatch, &known);
-    return known.leader_id == 0 && !node->awaits_token;
+    dispatch_view(dns->context->dispatch, &known);
+    return known.leader_id == 0 && dns->callbacks.wants_seeds(dns->callbacks.ctx);
 }
 
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why)
 {
-    struct node *node = ctx;
-    struct node_name *name = &node->names.items[node->names.next];
-    if (node->phase != NODE_PHASE_RUNNING || node->failed) {
+    struct dns *dns = ctx;
+    CHECK(dns->next < dns->count);
+    struct host_name *name = &dns->items[dns->next];
+    if (dns->context->phase != NODE_PHASE_RUNNING || dns->context->failed) {
         return; /* whoever stops needs nobody any more */
     }
     if (count == 0) {
-        complain(node, name, why);
+        complain(dns, name, why);
     }
-    if (node->names.next == OWN) {
-        find_itself(node, found, count);
+    if (dns->next == OWN) {
+        find_itself(dns, found, count);
     } else {
-        try_all(node, name, found, count);
+        try_all(dns, name, found, count);
     }
-    node->names.next++;
-    go_on(node);
+    dns->next++;
+    go_on(dns);
 }
 
-static void try_all(struct node *node, struct node_name *name, const struct address *found,
+static void try_all(struct dns *dns, struct host_name *name, const struct address *found,
                     unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
         char text[ADDRESS_TEXT_LEN];
         address_format(&found[i], text);
-        if (strcmp(text, links_address(node->links)) != 0 && !links_try_seed(node->links, text)) {
-            complain(node, name, "it is not on loopback: needs TLS, or insecure_network");
+        if (strcmp(text, links_address(dns->context->links)) != 0 &&
+            !links_try_seed(dns->context->links, text)) {
+            complain(dns, name, "it is not on loopback: needs TLS, or insecure_network");
         }
     }
 }
 
 /* --- this node */
 
-static void find_itself(struct node *node, const struct address *found, unsigned count)
+static void find_itself(struct dns *dns, const struct address *found, unsigned count)
 {
-    if (node->names.found_itself && loop_now_ns(node->loop) - node->names.moved_ns < SETTLES_NS) {
+    if (dns->found_itself && loop_now_ns(dns->context->loop) - dns->moved_ns < SETTLES_NS) {
         return;
     }
     struct address present;
     struct address chosen;
     char text[ADDRESS_TEXT_LEN];
-    bool known = address_parse(slice_text(links_address(node->links)), &present) == STATUS_OK;
-    node->names.found_itself = false;
-    if (choose_own(node, found, count, known ? &present : NULL, &chosen)) {
+    bool known =
+        address_parse(slice_text(links_address(dns->context->links)), &present) == STATUS_OK;
+    dns->found_itself = false;
+    if (choose_own(dns, found, count, known ? &present : NULL, &chosen)) {
         address_format(&chosen, text);
-        node->names.found_itself = move(node, text);
+        dns->found_itself = move(dns, text);
     }
-    if (count > 0 && !node->names.found_itself) {
-        complain_unreachable(node, &found[0]);
-    } else if (!known && !node->names.found_itself) {
-        (void)move(node, node->peers.self_address);
+    if (count > 0 && !dns->found_itself) {
+        complain_unreachable(dns, &found[0]);
+    } else if (!known && !dns->found_itself) {
+        (void)move(dns, address_book_peers(dns->book)->self_address);
     }
 }
 
 /* Where the choice of family was left to the node, IPv4 comes first: peers that listen on it alone
  * can't send datagrams over IPv6. And a name that stands for ::1 alone is no accident, as a host's
  * own name for 127.0.1.1 is. */
-static bool choose_own(const struct node *node, const struct address *found, unsigned count,
+static bool choose_own(const struct dns *dns, const struct address *found, unsigned count,
                        const struct address *present, struct address *out_address)
 {
     const struct address any_v4 = {0};
     struct address listen;
-    enum status st = address_parse(slice_text(node->config.listen), &listen);
+    enum status st = address_parse(slice_text(dns->context->config.listen), &listen);
     CHECK(st == STATUS_OK);
-    if (node->config.listen_both_families) {
+    if (dns->context->config.listen_both_families) {
         if (endpoint_choose(found, count, &any_v4, present, out_address)) {
             return true;
         }
@@ -255,7 +288,7 @@ static bool choose_own(const struct node *node, const struct address *found, uns
     return endpoint_choose(found, count, &listen, present, out_address);
 }
 
-static void complain_unreachable(struct node *node, const struct address *first)
+static void complain_unreachable(struct dns *dns, const struct address *first)
 {
     char text[ADDRESS_TEXT_LEN];
     char why[ADDRESS_TEXT_LEN + CONFIG_ADDRESS_LEN_MAX + 128];
@@ -263,33 +296,35 @@ static void complain_unreachable(struct node *node, const struct address *first)
     (void)snprintf(why, sizeof why,
                    "no other node could reach this one there: the name stands for %s, and this "
                    "node listens on %s; change the name or --listen",
-                   text, node->config.listen);
-    complain(node, &node->names.items[OWN], why);
+                   text, dns->context->config.listen);
+    complain(dns, &dns->items[OWN], why);
 }
 
 /* False: where this node may not be reached. */
-static bool move(struct node *node, const char *address)
+static bool move(struct dns *dns, const char *address)
 {
-    if (strcmp(address, links_address(node->links)) == 0) {
+    struct context *context = dns->context;
+    if (strcmp(address, links_address(context->links)) == 0) {
         return true;
     }
-    if (!links_move(node->links, address)) {
+    if (!links_move(context->links, address)) {
         return false;
     }
-    LOG_EVENT(node->log, LOG_LEVEL_INFO, "reached_at", log_text("name", node->config.advertise),
-              log_text("address", links_address(node->links)));
-    node->names.moved_ns = loop_now_ns(node->loop);
-    node->peers_unsaved = true;
-    node_announce_self(node);
+    LOG_EVENT(context->log, LOG_LEVEL_INFO, "reached_at",
+              log_text("name", context->config.advertise),
+              log_text("address", links_address(context->links)));
+    dns->moved_ns = loop_now_ns(context->loop);
+    address_book_mark_dirty(dns->book);
+    dns->callbacks.on_moved(dns->callbacks.ctx);
     return true;
 }
 
-static void complain(struct node *node, struct node_name *name, const char *why)
+static void complain(struct dns *dns, struct host_name *name, const char *why)
 {
-    uint64_t now_ns = loop_now_ns(node->loop);
+    uint64_t now_ns = loop_now_ns(dns->context->loop);
     if (name->said_ns == 0 || now_ns - name->said_ns >= SAID_NS) {
         name->said_ns = now_ns;
-        LOG_EVENT(node->log, LOG_LEVEL_WARN, "name_unresolved",
+        LOG_EVENT(dns->context->log, LOG_LEVEL_WARN, "name_unresolved",
                   log_text("name", name->endpoint.name), log_text("why", why));
     }
 }

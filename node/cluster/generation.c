@@ -10,110 +10,147 @@
  *
  * Of two clusters of one generation several nodes may be left that met nobody, and go on. They have
  * outlived another table as well: so who stops says that first. */
-#include <string.h>
+#include "node/cluster/generation.h"
 
+#include <stdlib.h>
+
+#include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/cluster/superseded.h"
 #include "node/os/wall_clock.h"
-#include "node/server/node_internal.h"
 
 /* So long an older node may go on after we met it: until it has read our answer, and its turn has
  * ended. A link gives it as much to take the answer. */
 #define ENDS_NS (1000 * NS_PER_MS)
 #define LOSS_NS (5000 * NS_PER_MS) /* to be known to the cluster; then it is said again */
 
-static bool follow(struct node *node, const struct cluster_identity *theirs);
-static void stop_superseded(struct node *node, const struct cluster_identity *theirs);
+struct generation {
+    struct context *context;
+    struct roster *roster;
+    struct seeds *seeds;
+    bool unreported; /* the cluster has to be told of a loss, or told again */
+    bool submitted;  /* the call is under way */
+    bool delays_stop;
+    uint64_t ends_ns; /* until then an older node that was met may still serve */
+    struct dispatch_call call;
+    struct proto_request request;
+};
+
+static bool follow(struct generation *generation, const struct cluster_identity *theirs);
+static void stop_superseded(struct generation *generation, const struct cluster_identity *theirs);
 static void on_loss_noted(struct dispatch_call *call, const struct proto_reply *reply);
 
-void node_on_generation(void *ctx, const struct cluster_identity *theirs)
+struct generation *generation_create(struct context *context, struct roster *roster,
+                                     struct seeds *seeds)
 {
-    struct node *node = ctx;
-    if (node->phase == NODE_PHASE_CLOSING || node->failed || node->superseded) {
+    struct generation *generation = malloc(sizeof *generation);
+    CHECK(generation != NULL);
+    *generation = (struct generation){.context = context, .roster = roster, .seeds = seeds};
+    return generation;
+}
+
+void generation_destroy(struct generation *generation)
+{
+    free(generation);
+}
+
+void generation_on_met(struct generation *generation, const struct cluster_identity *theirs)
+{
+    struct context *context = generation->context;
+    if (context->phase == NODE_PHASE_CLOSING || context->failed || context->superseded) {
         return;
     }
     struct replica_view view;
-    replica_view(node->replica, &view);
+    replica_view(context->replica, &view);
     if (theirs->generation < view.identity.generation) {
-        uint64_t now_ns = loop_now_ns(node->loop);
-        LOG_EVENT(node->log, LOG_LEVEL_WARN, "older_generation_met",
+        uint64_t now_ns = loop_now_ns(context->loop);
+        LOG_EVENT(context->log, LOG_LEVEL_WARN, "older_generation_met",
                   log_u64("generation", view.identity.generation),
                   log_u64("met", theirs->generation));
-        node->loss.unsaid = true;
-        node->loss.ends_ns = now_ns + ENDS_NS;
-        node_note_loss(node, now_ns);
-    } else if (!follow(node, theirs) && !node->failed) {
-        stop_superseded(node, theirs);
+        generation->unreported = true;
+        generation->ends_ns = now_ns + ENDS_NS;
+        generation_tick(generation, now_ns);
+    } else if (!follow(generation, theirs) && !context->failed) {
+        stop_superseded(generation, theirs);
     }
 }
 
 /* A node without a log has nothing that belongs to the old generation, and asks to be admitted to
  * the new one. */
-static bool follow(struct node *node, const struct cluster_identity *theirs)
+static bool follow(struct generation *generation, const struct cluster_identity *theirs)
 {
+    struct context *context = generation->context;
     struct replica_view view;
-    replica_view(node->replica, &view);
-    if (replica_follow_generation(node->replica, theirs) != STATUS_OK) {
+    replica_view(context->replica, &view);
+    if (replica_follow_generation(context->replica, theirs) != STATUS_OK) {
         return false;
     }
-    LOG_EVENT(node->log, LOG_LEVEL_INFO, "generation_followed",
+    LOG_EVENT(context->log, LOG_LEVEL_INFO, "generation_followed",
               log_u64("from", view.identity.generation), log_u64("to", theirs->generation));
-    node->admitted = false;
-    node->told_count = 0;
-    node_announce_self(node);
-    dispatch_begin_anew(node->dispatch); /* behind the last word of the old links */
-    if (node->phase == NODE_PHASE_RUNNING) {
-        loop_timer_set(node->upkeep, loop_now_ns(node->loop));
-    }
+    roster_set_admitted(generation->roster, false);
+    roster_forget_announced(generation->roster);
+    seeds_announce_self(generation->seeds);
+    dispatch_begin_anew(context->dispatch); /* behind the last word of the old links */
+    context_wake(context);
     return true;
 }
 
-static void stop_superseded(struct node *node, const struct cluster_identity *theirs)
+static void stop_superseded(struct generation *generation, const struct cluster_identity *theirs)
 {
+    struct context *context = generation->context;
     struct replica_view view;
-    replica_view(node->replica, &view);
+    replica_view(context->replica, &view);
     enum superseded how =
         theirs->generation > view.identity.generation ? SUPERSEDED_OLDER : SUPERSEDED_TWICE;
-    LOG_EVENT(node->log, LOG_LEVEL_ERROR, "superseded",
+    LOG_EVENT(context->log, LOG_LEVEL_ERROR, "superseded",
               log_u64("generation", view.identity.generation), log_u64("met", theirs->generation),
               log_text("why", superseded_why(how)));
-    node->superseded = true;
-    node->exit = NODE_EXIT_REFUSED;
-    superseded_mark(node->config.data, how, theirs->generation);
+    context->superseded = true;
+    context->exit = NODE_EXIT_REFUSED;
+    superseded_mark(context->config.data, how, theirs->generation);
     if (how == SUPERSEDED_TWICE) {
-        node->loss.unsaid = true;
-        node_note_loss(node, loop_now_ns(node->loop));
-        node->loss.keeps = node->loss.asked;
+        generation->unreported = true;
+        generation_tick(generation, loop_now_ns(context->loop));
+        generation->delays_stop = generation->submitted;
     }
 }
 
-void node_note_loss(struct node *node, uint64_t now_ns)
+void generation_tick(struct generation *generation, uint64_t now_ns)
 {
-    struct node_loss *loss = &node->loss;
-    if (!loss->unsaid || loss->asked || node->phase != NODE_PHASE_RUNNING) {
+    if (!generation->unreported || generation->submitted ||
+        generation->context->phase != NODE_PHASE_RUNNING) {
         return;
     }
-    loss->request = (struct proto_request){
+    generation->request = (struct proto_request){
         .method = PROTO_METHOD_CLUSTER_INVITE, /* as dispatch.h says */
         .op = {.kind = OP_KIND_LOSS, .token_floor = token_floor_now()},
     };
-    loss->call = (struct dispatch_call){
-        .request = &loss->request,
+    generation->call = (struct dispatch_call){
+        .request = &generation->request,
         .deadline_ns = now_ns + LOSS_NS,
         .on_done = on_loss_noted,
-        .ctx = node,
+        .ctx = generation,
     };
-    loss->asked = dispatch_submit(node->dispatch, &loss->call, now_ns) == STATUS_OK;
-    loss->unsaid = !loss->asked || now_ns < loss->ends_ns; /* once more, behind its very end */
-    loop_timer_set(node->upkeep, now_ns + ENDS_NS);
+    generation->submitted =
+        dispatch_submit(generation->context->dispatch, &generation->call, now_ns) == STATUS_OK;
+    generation->unreported =
+        !generation->submitted || now_ns < generation->ends_ns; /* once more, behind its very end */
+    loop_timer_set(generation->context->tick, now_ns + ENDS_NS);
 }
 
 static void on_loss_noted(struct dispatch_call *call, const struct proto_reply *reply)
 {
-    struct node *node = call->ctx;
-    node->loss.asked = node->loss.keeps = false;
-    node->loss.unsaid = node->loss.unsaid || reply->status != STATUS_OK;
-    LOG_EVENT(node->log, LOG_LEVEL_INFO, "loss_noted",
+    struct generation *generation = call->ctx;
+    CHECK(generation->submitted);
+    generation->submitted = generation->delays_stop = false;
+    generation->unreported = generation->unreported || reply->status != STATUS_OK;
+    LOG_EVENT(generation->context->log, LOG_LEVEL_INFO, "loss_noted",
               log_text("status", status_name(reply->status)));
-    dispatch_delivered(node->dispatch, call, true, loop_now_ns(node->loop));
+    dispatch_delivered(generation->context->dispatch, call, true,
+                       loop_now_ns(generation->context->loop));
+}
+
+bool generation_delays_stop(const struct generation *generation)
+{
+    return generation->delays_stop;
 }

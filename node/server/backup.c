@@ -3,59 +3,83 @@
  *
  * A caller that went away in the middle keeps the next one waiting for PAUSE_NS only; one that is
  * merely slow finds its snapshot for KEPT_NS, unless another was begun since. */
+#include "node/server/backup.h"
+
+#include <stdlib.h>
 #include <sys/random.h>
 
+#include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/snapshot.h"
-#include "node/server/node_internal.h"
 
 #define PAUSE_NS (2000 * NS_PER_MS)
 #define KEPT_NS  (10000 * NS_PER_MS)
 
-static enum status begin(struct node *node, uint64_t index);
+struct backup {
+    struct context *context;
+    struct buf bytes;
+    uint64_t number; /* of the snapshot; 0: there is none */
+    uint64_t index;
+    uint64_t clock_ms;
+    uint64_t used_ns;
+    bool fetched; /* to its end */
+};
 
-enum status node_snapshot_part(void *ctx, const struct proto_request *request, uint64_t index,
-                               struct service_part *out_part)
+static enum status begin(struct backup *backup, uint64_t index);
+
+struct backup *backup_create(struct context *context)
 {
-    struct node *node = ctx;
-    struct kept_snapshot *kept = &node->snapshot;
+    struct backup *backup = malloc(sizeof *backup);
+    CHECK(backup != NULL);
+    *backup = (struct backup){.context = context};
+    return backup;
+}
+
+void backup_destroy(struct backup *backup)
+{
+    buf_deinit(&backup->bytes);
+    free(backup);
+}
+
+enum status backup_part(struct backup *backup, const struct proto_request *request, uint64_t index,
+                        struct service_part *out_part)
+{
     if (request->snapshot == 0) {
-        enum status st = begin(node, index);
+        enum status st = begin(backup, index);
         if (st != STATUS_OK) {
             return st;
         }
-    } else if (request->snapshot != kept->number || request->offset >= kept->bytes.len) {
+    } else if (request->snapshot != backup->number || request->offset >= backup->bytes.len) {
         return STATUS_INVALID;
     }
-    size_t left = kept->bytes.len - request->offset;
+    CHECK(backup->number != 0);
+    size_t left = backup->bytes.len - request->offset;
     size_t len = left < PROTO_PART_LEN_MAX ? left : PROTO_PART_LEN_MAX;
-    kept->used_ns = loop_now_ns(node->loop);
-    kept->fetched = len == left;
+    backup->used_ns = loop_now_ns(backup->context->loop);
+    backup->fetched = len == left;
     *out_part = (struct service_part){
-        .snapshot = kept->number,
-        .snapshot_len = kept->bytes.len,
-        .index = kept->index,
-        .clock_ms = kept->clock_ms,
-        .bytes = slice_from(kept->bytes.base + request->offset, len),
+        .snapshot = backup->number,
+        .snapshot_len = backup->bytes.len,
+        .index = backup->index,
+        .clock_ms = backup->clock_ms,
+        .bytes = slice_from(backup->bytes.base + request->offset, len),
     };
     return STATUS_OK;
 }
 
-void node_forget_snapshot(struct node *node, uint64_t now_ns)
+void backup_tick(struct backup *backup, uint64_t now_ns)
 {
-    struct kept_snapshot *kept = &node->snapshot;
-    if (kept->number != 0 && now_ns - kept->used_ns >= KEPT_NS) {
-        buf_deinit(&kept->bytes);
-        *kept = (struct kept_snapshot){0};
+    if (backup->number != 0 && now_ns - backup->used_ns >= KEPT_NS) {
+        buf_deinit(&backup->bytes);
+        *backup = (struct backup){.context = backup->context};
     }
 }
 
-static enum status begin(struct node *node, uint64_t index)
+static enum status begin(struct backup *backup, uint64_t index)
 {
-    struct kept_snapshot *kept = &node->snapshot;
-    const struct fsm *fsm = replica_fsm(node->replica);
-    uint64_t now_ns = loop_now_ns(node->loop);
-    if (kept->number != 0 && !kept->fetched && now_ns - kept->used_ns < PAUSE_NS) {
+    const struct fsm *fsm = replica_fsm(backup->context->replica);
+    uint64_t now_ns = loop_now_ns(backup->context->loop);
+    if (backup->number != 0 && !backup->fetched && now_ns - backup->used_ns < PAUSE_NS) {
         return STATUS_BUSY;
     }
     if (fsm == NULL || fsm_index(fsm) < index) {
@@ -67,13 +91,14 @@ static enum status begin(struct node *node, uint64_t index)
             return STATUS_IO;
         }
     }
-    buf_deinit(&kept->bytes);
-    *kept = (struct kept_snapshot){
+    buf_deinit(&backup->bytes);
+    *backup = (struct backup){
+        .context = backup->context,
         .number = number,
         .index = fsm_index(fsm),
         .clock_ms = fsm_clock_ms(fsm),
     };
-    buf_init(&kept->bytes, snapshot_len_estimate(fsm));
-    snapshot_encode(fsm, &kept->bytes);
+    buf_init(&backup->bytes, snapshot_len_estimate(fsm));
+    snapshot_encode(fsm, &backup->bytes);
     return STATUS_OK;
 }

@@ -21,29 +21,40 @@
 #include "node/config/options.h"
 #include "node/net/tls/self_test.h"
 #include "node/os/close_on_fork.h"
+#include "node/os/descriptors.h"
 #include "node/os/wall_clock.h"
-#include "node/server/node_internal.h"
+#include "node/server/backup.h"
 #include "node/server/preflight.h"
+#include "node/server/status.h"
 
-#define WHY_LEN 512u
-#define UPKEEP_NS (200 * NS_PER_MS)       /* while this node is not a member yet */
-#define UPKEEP_SLOW_NS (5000 * NS_PER_MS) /* afterwards nothing here is urgent */
-#define TRANSFER_NS (1500 * NS_PER_MS)    /* three election time-outs */
-#define DRAIN_NS (2000 * NS_PER_MS)
-#define PORTS_TRIED    16u /* that are free for links, until one is for gossip as well */
+#define WHY_LEN     512u
+#define TRANSFER_NS (1500 * NS_PER_MS) /* three election time-outs */
+#define DRAIN_NS    (2000 * NS_PER_MS)
+#define PORTS_TRIED 16u /* that are free for links, until one is for gossip as well */
 
 /* The two are written alike today, in headers that do not know each other. */
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 _Static_assert(FRAME_REPLICA_LEN_MAX == REPLICA_MESSAGE_LEN_MAX,
                "what a replica sends fits a frame, or libraft sends it again for ever");
 
+struct node {
+    struct context context;
+    struct node_callbacks callbacks;
+    struct descriptors descriptors;
+    struct cluster *cluster; /* NULL without a loop */
+    struct backup *backup;
+    struct status_log *status_log;
+    struct api *api;
+    struct service *service;
+    struct loop_timer *timer; /* whatever dispatcher and replica want next */
+    unsigned parts_open;      /* that close_all waits for */
+};
+
 static bool check_machine(struct node *node);
 static enum node_exit open_all(struct node *node);
 static enum node_exit check_start(struct node *node);
-static enum node_exit check_directory(struct node *node);
 static enum node_exit check_addresses(struct node *node);
-static enum status configure_api(const struct node *node, struct api_config *out_config,
-                                 char *out_why);
+static enum node_exit check_directory(struct node *node);
 static enum node_exit open_directory(struct node *node);
 static enum node_exit open_replica(struct node *node);
 static enum node_exit open_links(struct node *node);
@@ -51,12 +62,14 @@ static bool listens_at_any_port(const struct node *node);
 static enum status open_port(struct node *node, const char *listen, char *out_why);
 static enum node_exit open_trust(struct node *node);
 static enum node_exit open_api(struct node *node);
+static enum status configure_api(const struct node *node, struct api_config *out_config,
+                                 char *out_why);
 static enum node_exit refuse(struct node *node, const char *event, enum status status,
                              const char *why);
-static void on_view(void *ctx);
 static void on_turn_end(void *ctx, uint64_t now_ns);
 static void on_timer(void *ctx, uint64_t now_ns);
-static void on_upkeep(void *ctx, uint64_t now_ns);
+static void on_tick(void *ctx, uint64_t now_ns);
+static void on_stop(void *ctx);
 static void on_signal(void *ctx, int signal_number);
 static void on_transferred(void *ctx, enum status status);
 static bool is_succeeded(const struct node *node);
@@ -67,6 +80,7 @@ static void on_links_closed(void *ctx);
 static void on_part_closed(void *ctx);
 static uint64_t on_now(void *ctx);
 static struct replica_callbacks replica_callbacks_of(struct node *node);
+static struct service_node service_node_of(struct node *node);
 
 /* --- life */
 
@@ -75,85 +89,94 @@ enum node_exit node_create(const struct config *config, const struct node_callba
 {
     struct node *node = calloc(1, sizeof *node);
     CHECK(node != NULL);
-    node->config = *config;
+    node->context.config = *config;
     node->callbacks = *callbacks;
-    node->start_ns = loop_clock_ns();
-    node->log = log_create(&(struct log_config){
+    node->context.start_ns = loop_clock_ns();
+    node->context.log = log_create(&(struct log_config){
         .level = (enum log_level)config->log_level,
         .sink = callbacks->on_log,
         .ctx = callbacks->ctx,
     });
-    peer_table_init(&node->peers);
-    credentials_init(&node->credentials);
-    list_init(&node->founders);
-    list_init(&node->guests);
-    for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
-        list_init(&node->rotations[kind].callers);
-    }
+    node->context.stop = on_stop;
+    node->context.owner = node;
+    node->backup = backup_create(&node->context);
+    node->status_log = status_log_create(&node->context);
     if (!check_machine(node)) {
-        node->exit = NODE_EXIT_CONFIG;
-    } else if (loop_create(&node->loop) != STATUS_OK) {
-        node->exit = NODE_EXIT_FAILED;
+        node->context.exit = NODE_EXIT_CONFIG;
+    } else if (loop_create(&node->context.loop) != STATUS_OK) {
+        node->context.exit = NODE_EXIT_FAILED;
     } else {
-        node->exit = open_all(node);
+        node->context.exit = open_all(node);
     }
-    if (node->exit != NODE_EXIT_STOPPED || callbacks->checks_only) {
-        enum node_exit code = node->exit;
-        if (node->loop != NULL) {
+    if (node->context.exit != NODE_EXIT_STOPPED || callbacks->checks_only) {
+        enum node_exit code = node->context.exit;
+        if (node->context.loop != NULL) {
             close_all(node);
-            loop_run(node->loop);
+            loop_run(node->context.loop);
         }
         node_destroy(node);
         return code;
     }
-    node->phase = NODE_PHASE_RUNNING;
-    LOG_EVENT(node->log, LOG_LEVEL_INFO, "started", log_text("version", TENURE_VERSION),
-              log_text("data", node->config.data), log_text("socket", node->config.socket),
-              log_text("address", links_address(node->links)));
+    node->context.phase = NODE_PHASE_RUNNING;
+    LOG_EVENT(node->context.log, LOG_LEVEL_INFO, "started", log_text("version", TENURE_VERSION),
+              log_text("data", node->context.config.data),
+              log_text("socket", node->context.config.socket),
+              log_text("address", links_address(node->context.links)));
     *out_node = node;
     return NODE_EXIT_STOPPED;
 }
 
 enum node_exit node_run(struct node *node)
 {
-    loop_run(node->loop);
-    return node->exit;
+    loop_run(node->context.loop);
+    return node->context.exit;
 }
 
 void node_stop(struct node *node)
 {
-    if (node->phase == NODE_PHASE_CLOSING) {
+    if (node->context.phase == NODE_PHASE_CLOSING) {
         return;
     }
-    if (node->phase != NODE_PHASE_RUNNING) {
+    if (node->context.phase != NODE_PHASE_RUNNING) {
         close_all(node);
         return;
     }
-    log_event(node->log, LOG_LEVEL_INFO, "stopping");
+    log_event(node->context.log, LOG_LEVEL_INFO, "stopping");
     struct replica_view view;
-    replica_view(node->replica, &view);
-    node->phase = NODE_PHASE_TRANSFERRING;
-    if (!view.leader || replica_transfer(node->replica, dispatch_transfer_target(node->dispatch),
-                                         on_transferred, node) != STATUS_OK) {
+    replica_view(node->context.replica, &view);
+    node->context.phase = NODE_PHASE_TRANSFERRING;
+    if (!view.leader ||
+        replica_transfer(node->context.replica, dispatch_transfer_target(node->context.dispatch),
+                         on_transferred, node) != STATUS_OK) {
         drain(node);
     } else {
-        loop_timer_set(node->upkeep, loop_now_ns(node->loop) + TRANSFER_NS);
+        loop_timer_set(node->context.tick, loop_now_ns(node->context.loop) + TRANSFER_NS);
     }
 }
 
 void node_destroy(struct node *node)
 {
-    if (node->loop != NULL) {
-        loop_close(node->loop);
-        loop_destroy(node->loop);
+    if (node->context.loop != NULL) {
+        loop_close(node->context.loop);
+        loop_destroy(node->context.loop);
     }
-    peer_table_deinit(&node->peers);
-    credentials_deinit(&node->credentials);
-    explicit_bzero(node->gossip_keys, sizeof node->gossip_keys);
-    buf_deinit(&node->snapshot.bytes);
-    explicit_bzero(&node->token, sizeof node->token);
-    log_destroy(node->log);
+    if (node->cluster != NULL) {
+        cluster_destroy(node->cluster);
+    }
+    status_log_destroy(node->status_log);
+    backup_destroy(node->backup);
+    log_destroy(node->context.log);
     free(node);
+}
+
+const struct context *node_context(const struct node *node)
+{
+    return &node->context;
+}
+
+struct api *node_api(const struct node *node)
+{
+    return node->api;
 }
 
 /* Before the loop, which needs descriptors itself. */
@@ -164,7 +187,7 @@ static bool check_machine(struct node *node)
         (void)refuse(node, "open_files_refused", STATUS_LIMIT, why);
         return false;
     }
-    if (!self_test_openssl(node_config_sealed(&node->config), why)) {
+    if (!self_test_openssl(node_config_sealed(&node->context.config), why)) {
         (void)refuse(node, "openssl_refused", STATUS_INVALID, why);
         return false;
     }
@@ -173,10 +196,10 @@ static bool check_machine(struct node *node)
 
 static enum node_exit open_all(struct node *node)
 {
-    node->timer = loop_timer_create(node->loop, on_timer, node);
-    node->upkeep = loop_timer_create(node->loop, on_upkeep, node);
-    loop_add_turn_end(node->loop, on_turn_end, node);
-    node_open_names(node);
+    node->timer = loop_timer_create(node->context.loop, on_timer, node);
+    node->context.tick = loop_timer_create(node->context.loop, on_tick, node);
+    loop_add_turn_end(node->context.loop, on_turn_end, node);
+    node->cluster = cluster_create(&node->context);
     enum node_exit code = check_start(node);
     if (code != NODE_EXIT_STOPPED || node->callbacks.checks_only) {
         return code;
@@ -194,35 +217,27 @@ static enum node_exit open_all(struct node *node)
     if (code != NODE_EXIT_STOPPED) {
         return code;
     }
-    if (!node_twin_check(node)) {
+    if (!twin_guard_check(node->cluster->twin_guard)) {
         return NODE_EXIT_REFUSED;
     }
-    node_count_start(node);
-    node->dispatch = dispatch_create(&(struct dispatch_config){
-        .replica = node->replica,
-        .transport = links_transport(node->links),
-        .seed = node->start_ns,
+    address_book_count_start(node->cluster->book);
+    node->context.dispatch = dispatch_create(&(struct dispatch_config){
+        .replica = node->context.replica,
+        .transport = links_transport(node->context.links),
+        .seed = node->context.start_ns,
         .clock_ns = on_now,
         .clock_ctx = node,
     });
-    if (node->admitted) {
-        dispatch_admitted(node->dispatch);
-    }
-    on_view(node);
-    node_note_founding(node);
+    status_log_view(node->status_log);
+    cluster_attach(node->cluster);
     code = open_api(node);
     if (code != NODE_EXIT_STOPPED) {
         return code;
     }
     if (node->callbacks.catches_signals) {
-        loop_catch_signals(node->loop, on_signal, node);
+        loop_catch_signals(node->context.loop, on_signal, node);
     }
-    node_start_names(node);
-    node_announce_self(node);
-    for (uint32_t i = 0; i < node->peers.count; i++) {
-        links_add_peer(node->links, node->peers.items[i].id, node->peers.items[i].address);
-    }
-    loop_timer_set(node->upkeep, loop_now_ns(node->loop));
+    cluster_start(node->cluster);
     return NODE_EXIT_STOPPED;
 }
 
@@ -231,7 +246,8 @@ static enum node_exit open_all(struct node *node)
 static enum node_exit check_start(struct node *node)
 {
     char why[WHY_LEN] = "";
-    enum status st = node_check_join(node, preflight_is_new(node->config.data), why, sizeof why);
+    enum status st = join_check(node->cluster->join, preflight_is_new(node->context.config.data),
+                                why, sizeof why);
     if (st != STATUS_OK) {
         enum node_exit code = refuse(node, "join_refused", st, why);
         return st == STATUS_INCOMPATIBLE ? code : NODE_EXIT_CONFIG;
@@ -245,14 +261,13 @@ static enum node_exit check_start(struct node *node)
 static enum node_exit check_addresses(struct node *node)
 {
     char why[WHY_LEN] = "";
-    enum status st = open_port(node, node->config.listen, why);
+    enum status st = open_port(node, node->context.config.listen, why);
     if (st == STATUS_OK) {
-        gossip_close(node->gossip, NULL, NULL);
-        links_close(node->links, NULL, NULL);
-        node->gossip = NULL;
-        node->links = NULL;
+        discovery_close(node->cluster->discovery, NULL, NULL);
+        links_close(node->context.links, NULL, NULL);
+        node->context.links = NULL;
     } else if (st != STATUS_IN_USE ||
-               !(listens_at_any_port(node) || preflight_is_locked(node->config.data))) {
+               !(listens_at_any_port(node) || preflight_is_locked(node->context.config.data))) {
         (void)refuse(node, "address_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
@@ -261,8 +276,8 @@ static enum node_exit check_addresses(struct node *node)
     if (st == STATUS_OK) {
         st = api_socket_check(&config, why);
     }
-    if (st != STATUS_OK &&
-        !(preflight_is_socket(node->config.socket) && preflight_is_locked(node->config.data))) {
+    if (st != STATUS_OK && !(preflight_is_socket(node->context.config.socket) &&
+                             preflight_is_locked(node->context.config.data))) {
         (void)refuse(node, "socket_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
@@ -272,12 +287,12 @@ static enum node_exit check_addresses(struct node *node)
 /* The directory itself, which no recovery may have left behind; its parent must be there. */
 static enum node_exit check_directory(struct node *node)
 {
-    int error = preflight_directory_error(node->config.data);
+    int error = preflight_directory_error(node->context.config.data);
     if (error != 0) {
         return refuse(node, "no_data_directory", STATUS_IO, strerror(error));
     }
     uint64_t generation = 0;
-    enum superseded how = superseded_read(node->config.data, &generation);
+    enum superseded how = superseded_read(node->context.config.data, &generation);
     if (how != SUPERSEDED_NOT) {
         char why[WHY_LEN];
         (void)snprintf(why, sizeof why, "superseded by generation %" PRIu64 ": %s", generation,
@@ -289,7 +304,7 @@ static enum node_exit check_directory(struct node *node)
 
 static enum node_exit open_directory(struct node *node)
 {
-    if (mkdir(node->config.data, 0700) != 0 && errno != EEXIST) {
+    if (mkdir(node->context.config.data, 0700) != 0 && errno != EEXIST) {
         return refuse(node, "no_data_directory", STATUS_IO, strerror(errno));
     }
     return NODE_EXIT_STOPPED;
@@ -304,28 +319,27 @@ static enum node_exit open_replica(struct node *node)
         return refuse(node, "no_randomness", STATUS_IO, strerror(errno));
     }
     struct replica_config config = {
-        .dir = node->config.data,
-        .loop = loop_uv(node->loop),
+        .dir = node->context.config.data,
+        .loop = loop_uv(node->context.loop),
         .seed = seed,
         .hash_key = hash_key,
-        .tick_ms = (unsigned)node->config.tick_ms,
-        .election_ms = (unsigned)node->config.election_ms,
-        .voters_wanted = (unsigned)node->config.voters,
+        .tick_ms = (unsigned)node->context.config.tick_ms,
+        .election_ms = (unsigned)node->context.config.election_ms,
+        .voters_wanted = (unsigned)node->context.config.voters,
         .token_floor = token_floor_now(),
-        .snapshot_entries = node->config.snapshot_entries,
-        .snapshot_bytes = node->config.snapshot_bytes,
-        .reserve_len = node->config.reserve_bytes,
+        .snapshot_entries = node->context.config.snapshot_entries,
+        .snapshot_bytes = node->context.config.snapshot_bytes,
+        .reserve_len = node->context.config.reserve_bytes,
     };
     struct replica_callbacks callbacks = replica_callbacks_of(node);
     char why[WHY_LEN] = "";
-    enum status st = replica_open(&config, &callbacks, why, &node->replica);
+    enum status st = replica_open(&config, &callbacks, why, &node->context.replica);
     if (st != STATUS_OK) {
         return refuse(node, "data_refused", st, why);
     }
-    close_on_fork_add(replica_lock_fd(node->replica));
+    close_on_fork_add(replica_lock_fd(node->context.replica));
     /* Only now: the lock says that nobody else writes here. */
-    node_read_peers(node);
-    node_read_membership(node);
+    cluster_load(node->cluster);
     return NODE_EXIT_STOPPED;
 }
 
@@ -333,33 +347,34 @@ static enum node_exit open_replica(struct node *node)
 static enum node_exit open_links(struct node *node)
 {
     char why[WHY_LEN] = "";
-    size_t listen_len = strlen(node->config.listen);
+    size_t listen_len = strlen(node->context.config.listen);
     bool any_port = listens_at_any_port(node);
-    bool same_host = strncmp(node->peers.self_address, node->config.listen, listen_len - 1) == 0;
+    const char *last_address = address_book_peers(node->cluster->book)->self_address;
+    bool same_host = strncmp(last_address, node->context.config.listen, listen_len - 1) == 0;
     enum status st = STATUS_IN_USE;
     if (any_port && same_host) {
-        st = open_port(node, node->peers.self_address, why);
+        st = open_port(node, last_address, why);
     }
     for (unsigned i = 0; st != STATUS_OK && i < (any_port ? PORTS_TRIED : 1); i++) {
-        st = open_port(node, node->config.listen, why);
+        st = open_port(node, node->context.config.listen, why);
     }
     if (st != STATUS_OK) {
         return refuse(node, "address_refused", st, why);
     }
-    if (node->config.insecure_network) {
-        log_event(node->log, LOG_LEVEL_WARN, "insecure_network");
+    if (node->context.config.insecure_network) {
+        log_event(node->context.log, LOG_LEVEL_WARN, "insecure_network");
     }
-    if (node_config_needs_proxy(&node->config)) {
-        LOG_EVENT(node->log, LOG_LEVEL_WARN, "listens_on_loopback",
-                  log_text("listen", node->config.listen),
-                  log_text("advertise", node->config.advertise));
+    if (node_config_needs_proxy(&node->context.config)) {
+        LOG_EVENT(node->context.log, LOG_LEVEL_WARN, "listens_on_loopback",
+                  log_text("listen", node->context.config.listen),
+                  log_text("advertise", node->context.config.advertise));
     }
     return NODE_EXIT_STOPPED;
 }
 
 static bool listens_at_any_port(const struct node *node)
 {
-    const char *port = strrchr(node->config.listen, ':');
+    const char *port = strrchr(node->context.config.listen, ':');
     return port != NULL && strcmp(port, ":0") == 0;
 }
 
@@ -368,21 +383,23 @@ static enum status open_port(struct node *node, const char *listen, char *out_wh
 {
     struct link_config config = {
         .listen = listen,
-        .advertise = node->config.advertise[0] != '\0' ? node->config.advertise : NULL,
-        .moves = node_has_name(node),
-        .sealed = node_config_sealed(&node->config),
-        .insecure_network = node->config.insecure_network,
+        .advertise =
+            node->context.config.advertise[0] != '\0' ? node->context.config.advertise : NULL,
+        .moves = dns_has_own_name(node->cluster->dns),
+        .sealed = node_config_sealed(&node->context.config),
+        .insecure_network = node->context.config.insecure_network,
         .connections_max = node->descriptors.links,
     };
-    struct link_callbacks callbacks = node_link_callbacks(node);
-    enum status st = links_open(node->loop, &config, &callbacks, out_why, &node->links);
+    struct link_callbacks callbacks = cluster_link_callbacks(node->cluster);
+    enum status st =
+        links_open(node->context.loop, &config, &callbacks, out_why, &node->context.links);
     if (st != STATUS_OK) {
         return st;
     }
-    st = node_gossip_open(node, listen, out_why);
+    st = discovery_open(node->cluster->discovery, listen, out_why);
     if (st != STATUS_OK) {
-        links_close(node->links, NULL, NULL);
-        node->links = NULL;
+        links_close(node->context.links, NULL, NULL);
+        node->context.links = NULL;
     }
     return st;
 }
@@ -390,20 +407,17 @@ static enum status open_port(struct node *node, const char *listen, char *out_wh
 static enum node_exit open_trust(struct node *node)
 {
     char why[WHY_LEN] = "";
-    enum status st = node_open_trust(node, why, sizeof why);
-    if (st != STATUS_OK) {
-        return refuse(node, "credentials_refused", st, why);
-    }
-    st = node_open_join(node, why, sizeof why);
-    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "join_refused", st, why);
+    const char *event = NULL;
+    enum status st = cluster_open(node->cluster, &event, why, sizeof why);
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, event, st, why);
 }
 
 static enum node_exit open_api(struct node *node)
 {
     node->service = service_create(&(struct service_config){
-        .loop = node->loop,
-        .dispatch = node->dispatch,
-        .node = node_service_node(node),
+        .loop = node->context.loop,
+        .dispatch = node->context.dispatch,
+        .node = service_node_of(node),
         .admin_uid = (uint32_t)geteuid(),
     });
     struct api_config config;
@@ -411,7 +425,7 @@ static enum node_exit open_api(struct node *node)
     char why[WHY_LEN] = "";
     enum status st = configure_api(node, &config, why);
     if (st == STATUS_OK) {
-        st = api_open(node->loop, &config, &callbacks, why, &node->api);
+        st = api_open(node->context.loop, &config, &callbacks, why, &node->api);
     }
     if (st != STATUS_OK) {
         return refuse(node, "socket_refused", st, why);
@@ -425,19 +439,20 @@ static enum status configure_api(const struct node *node, struct api_config *out
 {
     int64_t gid = -1;
     struct config_error error;
-    if (options_group(&node->config, &gid, &error) != STATUS_OK) {
+    if (options_group(&node->context.config, &gid, &error) != STATUS_OK) {
         (void)snprintf(out_why, WHY_LEN, "%s", error.text);
         return STATUS_INVALID;
     }
-    uint64_t callers =
-        node->config.connections_max > 0 ? node->config.connections_max : API_CONNECTIONS_MAX;
+    uint64_t callers = node->context.config.connections_max > 0
+                           ? node->context.config.connections_max
+                           : API_CONNECTIONS_MAX;
     *out_config = (struct api_config){
-        .path = node->config.socket,
-        .mode = node->config.socket_mode,
+        .path = node->context.config.socket,
+        .mode = node->context.config.socket_mode,
         .gid = gid,
         .connections_max = (uint32_t)min_u64(callers, node->descriptors.callers),
-        .insecure_folder = node->config.insecure_socket_folder,
-        .log = node->log,
+        .insecure_folder = node->context.config.insecure_socket_folder,
+        .log = node->context.log,
     };
     return STATUS_OK;
 }
@@ -445,8 +460,8 @@ static enum status configure_api(const struct node *node, struct api_config *out
 static enum node_exit refuse(struct node *node, const char *event, enum status status,
                              const char *why)
 {
-    LOG_EVENT(node->log, LOG_LEVEL_ERROR, event, log_text("status", status_name(status)),
-              log_text("data", node->config.data), log_text("why", why));
+    LOG_EVENT(node->context.log, LOG_LEVEL_ERROR, event, log_text("status", status_name(status)),
+              log_text("data", node->context.config.data), log_text("why", why));
     /* Somebody will make room; nothing is wrong with the node. */
     return status == STATUS_DISK_FULL ? NODE_EXIT_FAILED : NODE_EXIT_REFUSED;
 }
@@ -456,44 +471,36 @@ static enum node_exit refuse(struct node *node, const char *event, enum status s
 static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     struct node *node = ctx;
-    if (node->dispatch == NULL || node->failed || node->phase == NODE_PHASE_CLOSING) {
-        if (node->links != NULL && !node->failed) {
-            links_flush(node->links);
+    if (node->context.dispatch == NULL || node->context.failed ||
+        node->context.phase == NODE_PHASE_CLOSING) {
+        if (node->context.links != NULL && !node->context.failed) {
+            links_flush(node->context.links);
         }
         return;
     }
-    node_tell_stall(node);
-    dispatch_turn(node->dispatch, now_ns);
-    node_log_agreement(node);
-    node_answer_founders(node);
-    node_check_membership(node);
-    if (node->phase == NODE_PHASE_TRANSFERRING && is_succeeded(node)) {
+    context_report_stall(&node->context);
+    dispatch_turn(node->context.dispatch, now_ns);
+    status_log_consistency(node->status_log);
+    cluster_turn(node->cluster);
+    if (node->context.phase == NODE_PHASE_TRANSFERRING && is_succeeded(node)) {
         drain(node);
     }
-    bool rests = replica_quiet(node->replica);
-    loop_rest(node->loop, rests);
-    links_rest(node->links, rests);
-    links_flush(node->links);
+    bool rests = replica_quiet(node->context.replica);
+    loop_rest(node->context.loop, rests);
+    links_rest(node->context.links, rests);
+    links_flush(node->context.links);
     if (node->api != NULL) {
         api_flush(node->api);
     }
-    if (node->superseded && !node->loss.keeps && node->phase != NODE_PHASE_CLOSING) {
+    if (node->context.superseded && !generation_delays_stop(node->cluster->generation) &&
+        node->context.phase != NODE_PHASE_CLOSING) {
         close_all(node); /* nothing is handed over or drained: there is another table now */
     }
-    if (node->phase == NODE_PHASE_CLOSING || node->failed) {
+    if (node->context.phase == NODE_PHASE_CLOSING || node->context.failed) {
         return; /* this very turn ended the last call, and the timers with it */
     }
-    loop_timer_set(node->timer, min_u64(dispatch_next_timer_ns(node->dispatch),
-                                        replica_next_timer_ns(node->replica)));
-}
-
-/* The loop did not run for a while, and the dispatcher has not heard of it yet. */
-void node_tell_stall(struct node *node)
-{
-    uint64_t stall_ns = loop_stall_ns(node->loop);
-    if (stall_ns > 0) {
-        dispatch_stalled(node->dispatch, stall_ns, loop_now_ns(node->loop));
-    }
+    loop_timer_set(node->timer, min_u64(dispatch_next_timer_ns(node->context.dispatch),
+                                        replica_next_timer_ns(node->context.replica)));
 }
 
 /* The turn's end does the work. */
@@ -503,44 +510,26 @@ static void on_timer(void *ctx, uint64_t now_ns)
     (void)now_ns;
 }
 
-static void on_upkeep(void *ctx, uint64_t now_ns)
+static void on_tick(void *ctx, uint64_t now_ns)
 {
     struct node *node = ctx;
-    if (node->phase == NODE_PHASE_TRANSFERRING) {
+    if (node->context.phase == NODE_PHASE_TRANSFERRING) {
         drain(node);
         return;
     }
-    if (node->phase != NODE_PHASE_RUNNING || node->failed) {
-        return;
-    }
-    node_gossip_upkeep(node, now_ns);
-    if (node->peers_unsaved) {
-        node_save_peers(node);
-    }
-    node_forget_snapshot(node, now_ns);
-    node_note_loss(node, now_ns);
-    struct replica_view view;
-    replica_view(node->replica, &view);
-    bool member = view.role != REPLICA_MEMBER_ROLE_NONE || node->admitted;
-    if (view.state == REPLICA_STATE_RUNNING && !member && node_gossip_may_join(node)) {
-        node_ask_to_be_admitted(node);
-    }
-    node_tend_trust(node);
-    node_tell_again(node, now_ns);
-    node_await_token(node);
-    node_seek_members(node);
-    node_tell_unanswered(node, now_ns);
-    if (node->phase != NODE_PHASE_RUNNING) {
-        return; /* its name was taken, or its token is of no use */
-    }
-    bool slow = member && node_knows_time(node);
-    loop_timer_set(node->upkeep, now_ns + (slow ? UPKEEP_SLOW_NS : UPKEEP_NS));
+    backup_tick(node->backup, now_ns);
+    cluster_tick(node->cluster, now_ns);
+}
+
+static void on_stop(void *ctx)
+{
+    node_stop(ctx);
 }
 
 static void on_signal(void *ctx, int signal_number)
 {
     struct node *node = ctx;
-    LOG_EVENT(node->log, LOG_LEVEL_INFO, "signal", log_i64("number", signal_number));
+    LOG_EVENT(node->context.log, LOG_LEVEL_INFO, "signal", log_i64("number", signal_number));
     node_stop(node);
 }
 
@@ -549,7 +538,7 @@ static void on_signal(void *ctx, int signal_number)
 static void on_transferred(void *ctx, enum status status)
 {
     struct node *node = ctx;
-    LOG_EVENT(node->log, LOG_LEVEL_INFO, "leadership_handed_over",
+    LOG_EVENT(node->context.log, LOG_LEVEL_INFO, "leadership_handed_over",
               log_text("status", status_name(status)));
 }
 
@@ -558,22 +547,23 @@ static bool is_succeeded(const struct node *node)
 {
     struct replica_view view;
     struct link_stats stats;
-    replica_view(node->replica, &view);
-    link_stats(node->links, &stats);
+    replica_view(node->context.replica, &view);
+    link_stats(node->context.links, &stats);
     bool alone = stats.up == 0; /* everybody else has stopped */
     return view.leader ? !view.transferring : view.leader_id != 0 || alone;
 }
 
 static void drain(struct node *node)
 {
-    node->phase = NODE_PHASE_DRAINING;
-    dispatch_drain(node->dispatch, loop_now_ns(node->loop) + DRAIN_NS, on_drained, node);
+    node->context.phase = NODE_PHASE_DRAINING;
+    dispatch_drain(node->context.dispatch, loop_now_ns(node->context.loop) + DRAIN_NS, on_drained,
+                   node);
 }
 
 static void on_drained(void *ctx)
 {
     struct node *node = ctx;
-    if (node->phase == NODE_PHASE_DRAINING) {
+    if (node->context.phase == NODE_PHASE_DRAINING) {
         close_all(node);
     }
 }
@@ -581,51 +571,29 @@ static void on_drained(void *ctx)
 /* Everything that was opened, each on its own; the loop stops when the last one is gone. */
 static void close_all(struct node *node)
 {
-    node->phase = NODE_PHASE_CLOSING;
+    node->context.phase = NODE_PHASE_CLOSING;
     node->parts_open = 1; /* this function itself */
     loop_timer_destroy(node->timer);
-    loop_timer_destroy(node->upkeep);
-    node_end_founders(node);
-    node_end_guests(node);
-    node_end_rotations(node);
-    if (node->dispatch != NULL) {
-        dispatch_end_orders(node->dispatch);
+    loop_timer_destroy(node->context.tick);
+    cluster_abort(node->cluster);
+    if (node->context.dispatch != NULL) {
+        dispatch_end_orders(node->context.dispatch);
     }
-    node_close_names(node);
     if (node->api != NULL) {
         node->parts_open++;
         api_flush(node->api);
         api_close(node->api, on_part_closed, node);
     }
-    if (node->gossip != NULL) {
-        if (node->dispatch != NULL) {
-            dispatch_set_gossip(node->dispatch, NULL);
-        }
+    node->parts_open++;
+    cluster_close(node->cluster, on_part_closed, node);
+    if (node->context.links != NULL) {
         node->parts_open++;
-        gossip_close(node->gossip, on_part_closed, node);
-        node->gossip = NULL;
-        node->gossips = false;
+        links_close(node->context.links, on_links_closed, node);
     }
-    if (node->links != NULL) {
+    if (node->context.replica != NULL) {
         node->parts_open++;
-        links_close(node->links, on_links_closed, node);
-    }
-    if (node->peers_file != NULL) {
-        node->parts_open++;
-        atomic_file_close(node->peers_file, on_part_closed, node);
-    }
-    if (node->credentials_file != NULL) {
-        node->parts_open++;
-        atomic_file_close(node->credentials_file, on_part_closed, node);
-    }
-    if (node->member_file != NULL) {
-        node->parts_open++;
-        atomic_file_close(node->member_file, on_part_closed, node);
-    }
-    if (node->replica != NULL) {
-        node->parts_open++;
-        close_on_fork_remove(replica_lock_fd(node->replica));
-        replica_close(node->replica, on_part_closed, node);
+        close_on_fork_remove(replica_lock_fd(node->context.replica));
+        replica_close(node->context.replica, on_part_closed, node);
     }
     on_part_closed(node);
 }
@@ -634,7 +602,7 @@ static void close_all(struct node *node)
 static void on_links_closed(void *ctx)
 {
     struct node *node = ctx;
-    node->links = NULL;
+    node->context.links = NULL;
     on_part_closed(node);
 }
 
@@ -648,17 +616,17 @@ static void on_part_closed(void *ctx)
     if (node->service != NULL) {
         service_destroy(node->service);
     }
-    if (node->dispatch != NULL) {
-        dispatch_destroy(node->dispatch);
+    if (node->context.dispatch != NULL) {
+        dispatch_destroy(node->context.dispatch);
     }
-    if (node->replica != NULL) {
-        replica_destroy(node->replica);
+    if (node->context.replica != NULL) {
+        replica_destroy(node->context.replica);
     }
     /* Else it never ran, or one line said why it ends. */
-    if (node->exit == NODE_EXIT_STOPPED && !node->callbacks.checks_only) {
-        log_event(node->log, LOG_LEVEL_INFO, "stopped");
+    if (node->context.exit == NODE_EXIT_STOPPED && !node->callbacks.checks_only) {
+        log_event(node->context.log, LOG_LEVEL_INFO, "stopped");
     }
-    loop_stop(node->loop);
+    loop_stop(node->context.loop);
 }
 
 /* --- callbacks of the replica */
@@ -672,78 +640,46 @@ static uint64_t on_now(void *ctx)
 static bool on_replica_send(void *ctx, uint64_t peer_id, bool bulk, struct slice bytes)
 {
     struct node *node = ctx;
-    if (node->links == NULL || node->phase == NODE_PHASE_CLOSING) {
+    if (node->context.links == NULL || node->context.phase == NODE_PHASE_CLOSING) {
         return false;
     }
-    struct transport transport = links_transport(node->links);
+    struct transport transport = links_transport(node->context.links);
     return transport.send(transport.ctx, peer_id, FRAME_TYPE_REPLICA, bulk, bytes);
 }
 
 static void on_view(void *ctx)
 {
     struct node *node = ctx;
-    if (node->replica == NULL || node->dispatch == NULL) {
+    if (node->context.replica == NULL || node->context.dispatch == NULL) {
         return;
     }
-    struct replica_view view;
-    replica_view(node->replica, &view);
-    struct replica_view *last = &node->view;
-    if (view.term != last->term || view.leader_id != last->leader_id ||
-        view.role != last->role || view.serving != last->serving || view.leader != last->leader) {
-        LOG_EVENT(node->log, LOG_LEVEL_INFO, "view", log_u64("term", view.term),
-                  log_id("leader", view.leader_id), log_text("role", node_role_name(view.role)),
-                  log_text("leads", view.leader ? "yes" : "no"),
-                  log_text("serving", view.serving ? "yes" : "no"));
-    }
-    if (node->upkeep != NULL && node->phase == NODE_PHASE_RUNNING &&
-        (view.leader_id != last->leader_id || view.role != last->role ||
-         view.serving != last->serving)) {
-        loop_timer_set(node->upkeep, loop_now_ns(node->loop)); /* keys: node_tend_trust() */
-    }
-    if (view.serving && !last->serving) {
-        node->newcomer_ns = loop_now_ns(node->loop); /* the last leader may have let one in */
-    }
-    if (view.leader_id == 0 && last->leader_id != 0) {
-        node_doubt_names(node);
-    }
-    struct dispatch_stats stats;
-    dispatch_stats(node->dispatch, &stats);
-    if (stats.connectivity_transfers != node->connectivity_transfers) {
-        node->connectivity_transfers = stats.connectivity_transfers;
-        LOG_EVENT(node->log, LOG_LEVEL_WARN, "leadership_transfer",
-                  log_text("why", "another voter is better connected than this node"));
-    }
-    node->view = view;
-    dispatch_on_view(node->dispatch);
-    node_see_format(node);
-    if (view.leader && node->phase != NODE_PHASE_CLOSING) {
-        node_tell_peers(node); /* spares hold no configuration and know roles from this alone */
-    }
+    status_log_view(node->status_log);
+    cluster_on_view(node->cluster);
 }
 
 static void on_applied(void *ctx, uint64_t index, const struct changes *changes)
 {
     struct node *node = ctx;
-    if (node->dispatch != NULL) {
-        dispatch_on_applied(node->dispatch, index, changes);
+    if (node->context.dispatch != NULL) {
+        dispatch_on_applied(node->context.dispatch, index, changes);
     }
 }
 
 static void on_fatal(void *ctx, enum status status, const char *detail)
 {
     struct node *node = ctx;
-    node->failed = true;
-    LOG_EVENT(node->log, LOG_LEVEL_ERROR, "fail_stop", log_text("status", status_name(status)),
-              log_text("why", detail));
+    node->context.failed = true;
+    LOG_EVENT(node->context.log, LOG_LEVEL_ERROR, "fail_stop",
+              log_text("status", status_name(status)), log_text("why", detail));
     bool refused = status == STATUS_INCOMPATIBLE || status == STATUS_CORRUPT;
-    node->exit = refused ? NODE_EXIT_REFUSED : NODE_EXIT_FAILED;
-    node->callbacks.on_stuck(node->callbacks.ctx, node->exit);
+    node->context.exit = refused ? NODE_EXIT_REFUSED : NODE_EXIT_FAILED;
+    node->callbacks.on_stuck(node->callbacks.ctx, node->context.exit);
 }
 
 static void on_replica_log(void *ctx, int level, const char *text)
 {
     struct node *node = ctx;
-    LOG_EVENT(node->log, (enum log_level)level, "replica", log_text("what", text));
+    LOG_EVENT(node->context.log, (enum log_level)level, "replica", log_text("what", text));
 }
 
 static struct replica_callbacks replica_callbacks_of(struct node *node)
@@ -756,5 +692,105 @@ static struct replica_callbacks replica_callbacks_of(struct node *node)
         .on_applied = on_applied,
         .on_fatal = on_fatal,
         .on_log = on_replica_log,
+    };
+}
+
+/* --- callbacks of the service */
+
+static struct status_sources sources_of(struct node *node)
+{
+    return (struct status_sources){.context = &node->context,
+                                   .cluster = node->cluster,
+                                   .api = node->api,
+                                   .service = node->service};
+}
+
+static void on_status(void *ctx, struct fields *out_fields)
+{
+    struct status_sources sources = sources_of(ctx);
+    status_report(&sources, out_fields);
+}
+
+static void on_metrics(void *ctx, struct fields *out_fields)
+{
+    struct status_sources sources = sources_of(ctx);
+    status_report_metrics(&sources, out_fields);
+}
+
+static void on_members(void *ctx, struct fields *out_fields, uint32_t *out_row_len)
+{
+    struct status_sources sources = sources_of(ctx);
+    status_report_members(&sources, out_fields, out_row_len);
+}
+
+static void on_hello(void *ctx, struct fields *out_fields)
+{
+    struct status_sources sources = sources_of(ctx);
+    status_report_hello(&sources, out_fields);
+}
+
+static enum status on_cluster_init(void *ctx, const struct proto_request *request,
+                                   const char **out_detail, service_later_cb cb, void *call)
+{
+    struct node *node = ctx;
+    return bootstrap_init_cluster(node->cluster->bootstrap, request, out_detail, cb, call);
+}
+
+static enum status on_join_token(void *ctx, uint8_t out_hash[INVITE_HASH_LEN], struct buf *out_text,
+                                 const char **out_detail)
+{
+    struct node *node = ctx;
+    return seeds_issue_token(node->cluster->seeds, out_hash, out_text, out_detail);
+}
+
+static enum status on_rotate_keys(void *ctx, const char **out_detail, service_later_cb cb,
+                                  void *call)
+{
+    struct node *node = ctx;
+    return rotation_request(node->cluster->rotation, ROTATION_KIND_GOSSIP_KEY, out_detail, cb,
+                            call);
+}
+
+static enum status on_rotate_ca(void *ctx, const char **out_detail, service_later_cb cb, void *call)
+{
+    struct node *node = ctx;
+    return rotation_request(node->cluster->rotation, ROTATION_KIND_CA, out_detail, cb, call);
+}
+
+static uint64_t on_wall_s(void *ctx)
+{
+    struct node *node = ctx;
+    return keyring_now_s(node->cluster->keyring);
+}
+
+static enum status on_snapshot(void *ctx, const struct proto_request *request, uint64_t index,
+                               struct service_part *out_part)
+{
+    struct node *node = ctx;
+    return backup_part(node->backup, request, index, out_part);
+}
+
+static enum status on_reconfigure(void *ctx, const struct order *order, uint64_t deadline_ns,
+                                  service_later_cb cb, void *call)
+{
+    struct node *node = ctx;
+    return roster_reconfigure(node->cluster->roster, order, deadline_ns, cb, call);
+}
+
+static struct service_node service_node_of(struct node *node)
+{
+    return (struct service_node){
+        .ctx = node,
+        .status = on_status,
+        .metrics = on_metrics,
+        .members = on_members,
+        .hello = on_hello,
+        .cluster_init = on_cluster_init,
+        .join_token = on_join_token,
+        .rotate_keys = on_rotate_keys,
+        .rotate_authority = on_rotate_ca,
+        .wall_s = on_wall_s,
+        .snapshot = on_snapshot,
+        .order = on_reconfigure,
     };
 }

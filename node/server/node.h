@@ -8,17 +8,12 @@
 #define NODE_SERVER_NODE_H_
 
 #include "node/config/config.h"
+#include "node/os/exit_code.h"
 #include "node/os/log.h"
 
+struct api;
+struct context;
 struct node;
-
-/* How a node ends; the values are the exit codes of `tenured`. */
-enum node_exit {
-    NODE_EXIT_STOPPED = 0,
-    NODE_EXIT_CONFIG = 2,  /* bad configuration; nothing was touched */
-    NODE_EXIT_REFUSED = 3, /* must not run as it is: directory in use, damaged, another version */
-    NODE_EXIT_FAILED = 4,  /* fail-stop: the disk or the state can't be trusted any more */
-};
 
 /* What the node asks of the process that it runs in. */
 struct node_callbacks {
@@ -51,5 +46,9 @@ void node_stop(struct node *node);
 
 /* After node_run. */
 void node_destroy(struct node *node);
+
+/* For a host that embeds the node; on the loop's thread. */
+const struct context *node_context(const struct node *node);
+struct api *node_api(const struct node *node);
 
 #endif

@@ -1,11 +1,21 @@
 /* What a node says of itself: greeting, status, metrics. Names are part of the API and
  * listed in docs/operations.md; units stand in the names. */
+#include "node/server/status.h"
+
 #include <stdio.h>
-#include <string.h>
+#include <stdlib.h>
 #include <unistd.h>
 
+#include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "node/server/node_internal.h"
+#include "node/dispatch/digest_vote.h"
+
+struct status_log {
+    struct context *context;
+    enum digest_vote_verdict verdict;
+    uint64_t differing_index;
+    uint64_t connectivity_transfers;
+};
 
 struct census {
     struct replica_member members[REPLICA_MEMBERS_MAX];
@@ -27,115 +37,93 @@ struct metric_row {
     uint64_t value;
 };
 
-static void add_metrics(const struct metric_row *rows, size_t count, struct fields *out);
-static void add_traffic_metrics(const struct node *node, struct fields *out);
-static void add_request_metrics(const struct node *node, struct fields *out);
-static void add_raft_metrics(const struct node *node, struct fields *out);
-static void take_census(const struct node *node, const struct replica_view *view,
-                        struct census *out_census);
-static void add_identity(const struct node *node, const struct replica_view *view,
+static void add_traffic_metrics(const struct status_sources *sources, struct fields *out);
+static void add_request_metrics(const struct status_sources *sources, struct fields *out);
+static void add_raft_metrics(const struct status_sources *sources, struct fields *out);
+static void add_identity(const struct status_sources *sources, const struct replica_view *view,
                          struct fields *out);
-static uint64_t voters_designed(const struct node *node);
-static void add_health(const struct node *node, const struct replica_view *view,
+static void add_health(const struct status_sources *sources, const struct replica_view *view,
                        struct fields *out);
-static void add_health_metrics(const struct node *node, struct fields *out);
-static bool is_ready(const struct node *node);
+static void add_health_metrics(const struct status_sources *sources, struct fields *out);
+static bool is_ready(const struct status_sources *sources);
 static unsigned redundancy_left(const struct census *census);
-static bool is_degraded(const struct node *node, const struct census *census);
-static void add_table(const struct node *node, struct fields *out);
-static void add_agreement(const struct node *node, struct fields *out);
-static enum digest_vote_verdict verdict_of(const struct node *node);
-static const char *state_name(const struct node *node, const struct replica_view *view);
-static const char *why_not_sound(const struct node *node);
-static const char *why_outside(const struct node *node);
-static struct diagnosis diagnose(const struct node *node, const struct replica_view *view,
+static bool is_degraded(const struct status_sources *sources, const struct census *census);
+static void add_table(const struct status_sources *sources, struct fields *out);
+static void add_agreement(const struct status_sources *sources, struct fields *out);
+static enum digest_vote_verdict verdict_of(const struct status_sources *sources);
+static const char *state_name(const struct status_sources *sources,
+                              const struct replica_view *view);
+static const char *why_not_sound(enum digest_vote_verdict verdict);
+static const char *why_outside(const struct status_sources *sources);
+static struct diagnosis diagnose(const struct status_sources *sources,
+                                 const struct replica_view *view,
                                  const struct dispatch_health *health, const struct census *census);
-static struct diagnosis diagnose_no_leader(const struct node *node,
+static struct diagnosis diagnose_no_leader(const struct status_sources *sources,
                                            const struct dispatch_health *health);
 
-void node_report_hello(void *ctx, struct fields *out_fields)
+void status_report_hello(const struct status_sources *sources, struct fields *out_fields)
 {
-    const struct node *node = ctx;
     struct replica_view view;
-    replica_view(node->replica, &view);
+    replica_view(sources->context->replica, &view);
     fields_add_text(out_fields, "version", TENURE_VERSION);
     fields_add_u64(out_fields, "protocol", PROTOCOL_VERSION);
-    add_identity(node, &view, out_fields);
+    add_identity(sources, &view, out_fields);
 }
 
-void node_report_status(void *ctx, struct fields *out_fields)
+void status_report(const struct status_sources *sources, struct fields *out_fields)
 {
-    struct node *node = ctx;
-    node_tell_stall(node); /* the question may have waited in it */
+    struct context *context = sources->context;
+    context_report_stall(context); /* the question may have waited in it */
     struct replica_view view;
-    replica_view(node->replica, &view);
+    replica_view(context->replica, &view);
     fields_add_text(out_fields, "version", TENURE_VERSION);
     fields_add_u64(out_fields, "protocol", PROTOCOL_VERSION);
-    add_identity(node, &view, out_fields);
-    fields_add_text(out_fields, "name", node->config.name);
-    fields_add_text(out_fields, "address", links_address(node->links));
+    add_identity(sources, &view, out_fields);
+    fields_add_text(out_fields, "name", context->config.name);
+    fields_add_text(out_fields, "address", links_address(context->links));
     fields_add_u64(out_fields, "pid", (uint64_t)getpid());
     fields_add_u64(out_fields, "uptime_ms",
-                   ns_to_ms_floor(loop_now_ns(node->loop) - node->start_ns));
-    add_health(node, &view, out_fields);
+                   ns_to_ms_floor(loop_now_ns(context->loop) - context->start_ns));
+    add_health(sources, &view, out_fields);
     fields_add_u64(out_fields, "term", view.term);
     fields_add_u64(out_fields, "commit_index", view.commit_index);
     fields_add_u64(out_fields, "applied_index", view.applied_index);
     fields_add_u64(out_fields, "last_index", view.last_index);
     fields_add_u64(out_fields, "clock_lost_ms", view.clock_lost_ms);
-    fields_add_bool(out_fields, "tls", node_config_sealed(&node->config));
-    if (node_config_sealed(&node->config)) {
-        if (node->credentials.certificate.len > 0) {
-            fields_add_u64(out_fields, "certificate_left_s", node_certificate_left_s(node));
+    fields_add_bool(out_fields, "tls", node_config_sealed(&context->config));
+    if (node_config_sealed(&context->config)) {
+        if (keyring_credentials(sources->cluster->keyring)->certificate.len > 0) {
+            fields_add_u64(out_fields, "certificate_left_s",
+                           keyring_certificate_left_s(sources->cluster->keyring));
         }
-        fields_add_u64(out_fields, "trust_version", node->credentials.trust_version);
+        fields_add_u64(out_fields, "trust_version",
+                       keyring_credentials(sources->cluster->keyring)->trust_version);
     }
-    char key[NODE_KEY_MARK_LEN];
-    node_gossip_key(node, key);
+    char key[DISCOVERY_KEY_MARK_LEN];
+    discovery_key_mark(sources->cluster->discovery, key);
     fields_add_text(out_fields, "gossip_key", key);
-    fields_add_bool(out_fields, "insecure_network", node->config.insecure_network);
-    node_report_members_status(node, out_fields);
+    fields_add_bool(out_fields, "insecure_network", context->config.insecure_network);
+    status_add_members(sources, out_fields);
     struct service_stats service;
-    service_stats(node->service, &service);
+    service_stats(sources->service, &service);
     fields_add_u64(out_fields, "owners_shared", service.owners_shared);
     fields_add_text(out_fields, "owner_shared", service.owner_shared);
-    add_table(node, out_fields);
-    node_warnings_status(node, out_fields);
+    add_table(sources, out_fields);
+    status_add_warnings(sources, out_fields);
 }
 
-void node_report_metrics(void *ctx, struct fields *out_fields)
+void status_report_metrics(const struct status_sources *sources, struct fields *out_fields)
 {
-    struct node *node = ctx;
-    node_tell_stall(node);
-    add_health_metrics(node, out_fields);
-    add_traffic_metrics(node, out_fields);
-    add_request_metrics(node, out_fields);
-    add_raft_metrics(node, out_fields);
-    node_report_members_metrics(node, out_fields);
-    node_warnings_metrics(node, out_fields);
+    context_report_stall(sources->context);
+    add_health_metrics(sources, out_fields);
+    add_traffic_metrics(sources, out_fields);
+    add_request_metrics(sources, out_fields);
+    add_raft_metrics(sources, out_fields);
+    status_add_member_metrics(sources, out_fields);
+    status_add_warning_metrics(sources, out_fields);
 }
 
-void node_log_agreement(struct node *node)
-{
-    const struct digest_vote *agreement = dispatch_agreement(node->dispatch);
-    const struct digest_vote_finding *finding = &agreement->finding;
-    if (finding->verdict != node->verdict) {
-        node->verdict = finding->verdict;
-        bool sound = finding->verdict == DIGEST_VOTE_VERDICT_EQUAL;
-        LOG_EVENT(node->log, sound ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
-                  sound ? "state_agrees" : "quarantined", log_u64("index", finding->index),
-                  log_id("digest_of_most", finding->digest), log_u64("heard", finding->heard),
-                  log_text("why", sound ? "" : why_not_sound(node)));
-    }
-    if (agreement->differing_index != node->differing_index) {
-        node->differing_index = agreement->differing_index;
-        LOG_EVENT(node->log, LOG_LEVEL_WARN, "digest_differs",
-                  log_id("peer", agreement->differing_id),
-                  log_u64("index", agreement->differing_index));
-    }
-}
-
-const char *node_role_name(enum replica_member_role role)
+const char *status_role_name(enum replica_member_role role)
 {
     switch (role) {
     case REPLICA_MEMBER_ROLE_NONE:
@@ -150,6 +138,62 @@ const char *node_role_name(enum replica_member_role role)
     return "none";
 }
 
+struct status_log *status_log_create(struct context *context)
+{
+    struct status_log *status_log = malloc(sizeof *status_log);
+    CHECK(status_log != NULL);
+    *status_log = (struct status_log){.context = context};
+    return status_log;
+}
+
+void status_log_destroy(struct status_log *status_log)
+{
+    free(status_log);
+}
+
+void status_log_view(struct status_log *status_log)
+{
+    struct context *context = status_log->context;
+    CHECK(context->dispatch != NULL);
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    const struct replica_view *last = &context->view;
+    if (view.term != last->term || view.leader_id != last->leader_id || view.role != last->role ||
+        view.serving != last->serving || view.leader != last->leader) {
+        LOG_EVENT(context->log, LOG_LEVEL_INFO, "view", log_u64("term", view.term),
+                  log_id("leader", view.leader_id), log_text("role", status_role_name(view.role)),
+                  log_text("leads", view.leader ? "yes" : "no"),
+                  log_text("serving", view.serving ? "yes" : "no"));
+    }
+    struct dispatch_stats stats;
+    dispatch_stats(context->dispatch, &stats);
+    if (stats.connectivity_transfers != status_log->connectivity_transfers) {
+        status_log->connectivity_transfers = stats.connectivity_transfers;
+        LOG_EVENT(context->log, LOG_LEVEL_WARN, "leadership_transfer",
+                  log_text("why", "another voter is better connected than this node"));
+    }
+}
+
+void status_log_consistency(struct status_log *status_log)
+{
+    const struct digest_vote *agreement = dispatch_agreement(status_log->context->dispatch);
+    const struct digest_vote_finding *finding = &agreement->finding;
+    if (finding->verdict != status_log->verdict) {
+        status_log->verdict = finding->verdict;
+        bool sound = finding->verdict == DIGEST_VOTE_VERDICT_EQUAL;
+        LOG_EVENT(status_log->context->log, sound ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
+                  sound ? "state_agrees" : "quarantined", log_u64("index", finding->index),
+                  log_id("digest_of_most", finding->digest), log_u64("heard", finding->heard),
+                  log_text("why", sound ? "" : why_not_sound(finding->verdict)));
+    }
+    if (agreement->differing_index != status_log->differing_index) {
+        status_log->differing_index = agreement->differing_index;
+        LOG_EVENT(status_log->context->log, LOG_LEVEL_WARN, "digest_differs",
+                  log_id("peer", agreement->differing_id),
+                  log_u64("index", agreement->differing_index));
+    }
+}
+
 static void add_metrics(const struct metric_row *rows, size_t count, struct fields *out)
 {
     for (size_t i = 0; i < count; i++) {
@@ -157,14 +201,14 @@ static void add_metrics(const struct metric_row *rows, size_t count, struct fiel
     }
 }
 
-static void add_traffic_metrics(const struct node *node, struct fields *out)
+static void add_traffic_metrics(const struct status_sources *sources, struct fields *out)
 {
     struct api_stats api;
-    api_stats(node->api, &api);
+    api_stats(sources->api, &api);
     struct link_stats links;
-    link_stats(node->links, &links);
+    link_stats(sources->context->links, &links);
     struct log_stats log;
-    log_stats(node->log, &log);
+    log_stats(sources->context->log, &log);
     const struct metric_row rows[] = {
         {"tenure_api_connections", api.connections},
         {"tenure_api_connections_accepted_total", api.connections_accepted},
@@ -182,7 +226,7 @@ static void add_traffic_metrics(const struct node *node, struct fields *out)
         {"tenure_link_frames_dropped_total", links.dropped},
         {"tenure_link_sent_bytes_total", links.bytes_sent},
         {"tenure_link_received_bytes_total", links.bytes_received},
-        {"tenure_certificate_left_seconds", node_certificate_left_s(node)},
+        {"tenure_certificate_left_seconds", keyring_certificate_left_s(sources->cluster->keyring)},
         {"tenure_log_lines_total", log.lines},
         {"tenure_log_lines_suppressed_total", log.suppressed},
         {"tenure_log_lines_dropped_total", log.dropped},
@@ -190,12 +234,12 @@ static void add_traffic_metrics(const struct node *node, struct fields *out)
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
 
-static void add_request_metrics(const struct node *node, struct fields *out)
+static void add_request_metrics(const struct status_sources *sources, struct fields *out)
 {
     struct service_stats service;
-    service_stats(node->service, &service);
+    service_stats(sources->service, &service);
     struct dispatch_stats dispatch;
-    dispatch_stats(node->dispatch, &dispatch);
+    dispatch_stats(sources->context->dispatch, &dispatch);
     const struct metric_row rows[] = {
         {"tenure_calls_total", service.calls},
         {"tenure_calls_invalid_total", service.invalid},
@@ -225,10 +269,10 @@ static void add_request_metrics(const struct node *node, struct fields *out)
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
 
-static void add_raft_metrics(const struct node *node, struct fields *out)
+static void add_raft_metrics(const struct status_sources *sources, struct fields *out)
 {
     struct replica_stats raft;
-    replica_stats(node->replica, &raft);
+    replica_stats(sources->context->replica, &raft);
     const struct metric_row rows[] = {
         {"tenure_raft_entries_appended_total", raft.entries_appended},
         {"tenure_raft_entries_applied_total", raft.entries_applied},
@@ -245,8 +289,9 @@ static void add_raft_metrics(const struct node *node, struct fields *out)
         {"tenure_raft_messages_received_total", raft.messages_received},
         {"tenure_raft_messages_refused_total", raft.messages_refused},
         {"tenure_raft_guard_cures_total", raft.guard_cures},
-        {"tenure_digest_comparisons_total", dispatch_agreement(node->dispatch)->findings},
-        {"tenure_digest_differs", verdict_of(node) == DIGEST_VOTE_VERDICT_EQUAL ? 0 : 1},
+        {"tenure_digest_comparisons_total",
+         dispatch_agreement(sources->context->dispatch)->findings},
+        {"tenure_digest_differs", verdict_of(sources) == DIGEST_VOTE_VERDICT_EQUAL ? 0 : 1},
         {"tenure_raft_batch_commands_max", raft.batch_len_max},
         {"tenure_disk_write_last_us", raft.disk_write_last_us},
         {"tenure_disk_write_max_us", raft.disk_write_max_us},
@@ -255,17 +300,17 @@ static void add_raft_metrics(const struct node *node, struct fields *out)
 }
 
 /* The leader knows which voters keep up, and reports that. A follower adds what it sees itself. */
-static void take_census(const struct node *node, const struct replica_view *view,
+static void take_census(const struct status_sources *sources, const struct replica_view *view,
                         struct census *out_census)
 {
     *out_census = (struct census){0};
-    out_census->count = node_configuration(node, out_census->members);
+    out_census->count = roster_configuration(sources->cluster->roster, out_census->members);
     struct dispatch_health health;
-    dispatch_health(node->dispatch, &health);
+    dispatch_health(sources->context->dispatch, &health);
     for (unsigned i = 0; i < out_census->count; i++) {
         const struct replica_member *member = &out_census->members[i];
         bool self = member->id == view->node_id;
-        bool up = self ? !health.behind : links_peer_up(node->links, member->id);
+        bool up = self ? !health.behind : links_peer_up(sources->context->links, member->id);
         if (member->role == REPLICA_MEMBER_ROLE_VOTER) {
             uint64_t lag = sub_or_zero_u64(view->last_index, member->match_index);
             if (view->leader && !self) {
@@ -279,14 +324,14 @@ static void take_census(const struct node *node, const struct replica_view *view
     }
     uint64_t reported_up = sub_or_zero_u64(out_census->voters, health.voters_missing);
     out_census->voters_up = (unsigned)min_u64(out_census->voters_up, reported_up);
-    unsigned voters_up = dispatch_voters_up(node->dispatch);
+    unsigned voters_up = dispatch_voters_up(sources->context->dispatch);
     out_census->voters_up = voters_up > 0 ? voters_up : out_census->voters_up;
 }
 
-static void add_identity(const struct node *node, const struct replica_view *view,
+static void add_identity(const struct status_sources *sources, const struct replica_view *view,
                          struct fields *out)
 {
-    (void)node;
+    (void)sources;
     char cluster[2 * CLUSTER_ID_LEN + 1];
     for (unsigned i = 0; i < CLUSTER_ID_LEN; i++) {
         (void)snprintf(cluster + (size_t)2 * i, 3, "%02x", view->identity.id[i]);
@@ -303,71 +348,73 @@ static void add_identity(const struct node *node, const struct replica_view *vie
 
 /* As the cluster was born, not as this node is configured; a node whose table is not born yet has
  * nothing else to show. */
-static uint64_t voters_designed(const struct node *node)
+static uint64_t voters_designed(const struct status_sources *sources)
 {
-    const struct fsm *fsm = replica_fsm(node->replica);
-    return fsm != NULL && fsm_born(fsm) ? fsm_settings(fsm)->voters_wanted : node->config.voters;
+    const struct fsm *fsm = replica_fsm(sources->context->replica);
+    return fsm != NULL && fsm_born(fsm) ? fsm_settings(fsm)->voters_wanted
+                                        : sources->context->config.voters;
 }
 
-static void add_health(const struct node *node, const struct replica_view *view,
+static void add_health(const struct status_sources *sources, const struct replica_view *view,
                        struct fields *out)
 {
     struct dispatch_view known;
-    dispatch_view(node->dispatch, &known);
+    dispatch_view(sources->context->dispatch, &known);
     struct dispatch_health health;
-    dispatch_health(node->dispatch, &health);
+    dispatch_health(sources->context->dispatch, &health);
     struct census census;
-    take_census(node, view, &census);
-    const char *unsound = why_not_sound(node);
-    const char *outside = why_outside(node);
+    take_census(sources, view, &census);
+    const char *unsound = why_not_sound(verdict_of(sources));
+    const char *outside = why_outside(sources);
     bool waits = view->state == REPLICA_STATE_EMPTY && outside != NULL;
     struct diagnosis diagnosis = unsound != NULL ? (struct diagnosis){"local", unsound}
                                  : waits         ? (struct diagnosis){"local", outside}
-                                                 : diagnose(node, view, &health, &census);
+                                                 : diagnose(sources, view, &health, &census);
     const char *reason = diagnosis.reason;
     bool reads = view->disk_full || (known.ready && health.commit_stalled);
-    const char *role = node_role_name(view->role);
-    if (known.spare || (view->role == REPLICA_MEMBER_ROLE_NONE && node->admitted)) {
+    const char *role = status_role_name(view->role);
+    if (known.spare ||
+        (view->role == REPLICA_MEMBER_ROLE_NONE && roster_is_admitted(sources->cluster->roster))) {
         role = "spare"; /* no log says so; the leader does */
     }
     fields_add_text(out, "role", role);
-    fields_add_text(out, "state", state_name(node, view));
+    fields_add_text(out, "state", state_name(sources, view));
     if (known.leader_id == 0) {
         fields_add_text(out, "leader_id", "");
     } else {
         fields_add_id(out, "leader_id", known.leader_id);
     }
     fields_add_bool(out, "live", true);
-    fields_add_bool(out, "ready", is_ready(node));
+    fields_add_bool(out, "ready", is_ready(sources));
     fields_add_bool(out, "read", reason == NULL || (reads && unsound == NULL));
     fields_add_bool(out, "write", reason == NULL);
     /* Who is not let in may be served all the same, by the leader. */
     const char *told = reason != NULL ? reason : outside;
     fields_add_text(out, "reason", told == NULL ? "" : told);
-    fields_add_bool(out, "members_full", node_cluster_is_full(node));
-    fields_add_u64(out, "voters_designed", voters_designed(node));
+    fields_add_bool(out, "members_full", roster_is_full(sources->cluster->roster));
+    fields_add_u64(out, "voters_designed", voters_designed(sources));
     fields_add_u64(out, "voters", census.voters);
     fields_add_u64(out, "voters_up", census.voters_up);
     fields_add_u64(out, "standbys", census.standbys);
     fields_add_u64(out, "redundancy_left", redundancy_left(&census));
-    fields_add_bool(out, "degraded", is_degraded(node, &census));
+    fields_add_bool(out, "degraded", is_degraded(sources, &census));
     fields_add_text(out, "diagnosis", diagnosis.name);
     fields_add_u64(out, "lag_entries", health.lag_entries);
     fields_add_u64(out, "lag_ms", health.lag_ms);
 }
 
-static void add_health_metrics(const struct node *node, struct fields *out)
+static void add_health_metrics(const struct status_sources *sources, struct fields *out)
 {
     struct replica_view view;
-    replica_view(node->replica, &view);
+    replica_view(sources->context->replica, &view);
     struct dispatch_health health;
-    dispatch_health(node->dispatch, &health);
+    dispatch_health(sources->context->dispatch, &health);
     struct dispatch_stats dispatch;
-    dispatch_stats(node->dispatch, &dispatch);
+    dispatch_stats(sources->context->dispatch, &dispatch);
     struct census census;
-    take_census(node, &view, &census);
+    take_census(sources, &view, &census);
     const struct metric_row rows[] = {
-        {"tenure_ready", is_ready(node) ? 1 : 0},
+        {"tenure_ready", is_ready(sources) ? 1 : 0},
         {"tenure_has_leader", health.leader_id != 0 ? 1 : 0},
         {"tenure_lag_entries", health.lag_entries},
         {"tenure_lag_ms", health.lag_ms},
@@ -375,18 +422,18 @@ static void add_health_metrics(const struct node *node, struct fields *out)
         {"tenure_voters", census.voters},
         {"tenure_voters_up", census.voters_up},
         {"tenure_redundancy_left", redundancy_left(&census)},
-        {"tenure_degraded", is_degraded(node, &census) ? 1 : 0},
+        {"tenure_degraded", is_degraded(sources, &census) ? 1 : 0},
         {"tenure_connectivity_transfers_total", dispatch.connectivity_transfers},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
 
 /* A node that is shutting down is about to refuse calls. */
-static bool is_ready(const struct node *node)
+static bool is_ready(const struct status_sources *sources)
 {
     struct dispatch_view known;
-    dispatch_view(node->dispatch, &known);
-    return known.ready && node->phase == NODE_PHASE_RUNNING;
+    dispatch_view(sources->context->dispatch, &known);
+    return known.ready && sources->context->phase == NODE_PHASE_RUNNING;
 }
 
 /* How many more voters may fail before no majority is left. */
@@ -397,15 +444,15 @@ static unsigned redundancy_left(const struct census *census)
 }
 
 /* A node without the configuration can't judge. */
-static bool is_degraded(const struct node *node, const struct census *census)
+static bool is_degraded(const struct status_sources *sources, const struct census *census)
 {
     return census->count > 0 &&
-           (census->voters < voters_designed(node) || census->voters_up < census->voters);
+           (census->voters < voters_designed(sources) || census->voters_up < census->voters);
 }
 
-static void add_table(const struct node *node, struct fields *out)
+static void add_table(const struct status_sources *sources, struct fields *out)
 {
-    const struct fsm *fsm = replica_fsm(node->replica);
+    const struct fsm *fsm = replica_fsm(sources->context->replica);
     if (fsm == NULL) {
         return;
     }
@@ -414,12 +461,12 @@ static void add_table(const struct node *node, struct fields *out)
     char digest[17];
     (void)snprintf(digest, sizeof digest, "%016llx", (unsigned long long)fsm_digest(fsm));
     struct dispatch_view known;
-    dispatch_view(node->dispatch, &known);
+    dispatch_view(sources->context->dispatch, &known);
     fields_add_u64(out, "format", fsm_format(fsm));
     fields_add_u64(out, "format_common", known.format);
     fields_add_text(out, "digest", digest);
     fields_add_u64(out, "digest_index", fsm_index(fsm));
-    add_agreement(node, out);
+    add_agreement(sources, out);
     fields_add_u64(out, "clock_ms", fsm_clock_ms(fsm));
     if (fsm_born(fsm)) {
         fields_add_u64(out, "state_lost_ago_ms", fsm_clock_ms(fsm) - fsm_lost_ms(fsm));
@@ -435,27 +482,28 @@ static void add_table(const struct node *node, struct fields *out)
 }
 
 /* Index 0: nothing was compared yet. */
-static void add_agreement(const struct node *node, struct fields *out)
+static void add_agreement(const struct status_sources *sources, struct fields *out)
 {
-    const struct digest_vote_finding *finding = &dispatch_agreement(node->dispatch)->finding;
-    uint64_t ago_ns = sub_or_zero_u64(loop_now_ns(node->loop), finding->at_ns);
+    const struct digest_vote_finding *finding =
+        &dispatch_agreement(sources->context->dispatch)->finding;
+    uint64_t ago_ns = sub_or_zero_u64(loop_now_ns(sources->context->loop), finding->at_ns);
     fields_add_bool(out, "digest_equal", finding->verdict == DIGEST_VOTE_VERDICT_EQUAL);
     fields_add_u64(out, "digest_compared_index", finding->index);
     fields_add_u64(out, "digest_compared_ago_ms", finding->index == 0 ? 0 : ns_to_ms_floor(ago_ns));
 }
 
-static enum digest_vote_verdict verdict_of(const struct node *node)
+static enum digest_vote_verdict verdict_of(const struct status_sources *sources)
 {
-    return dispatch_agreement(node->dispatch)->finding.verdict;
+    return dispatch_agreement(sources->context->dispatch)->finding.verdict;
 }
 
-static const char *state_name(const struct node *node, const struct replica_view *view)
+static const char *state_name(const struct status_sources *sources, const struct replica_view *view)
 {
     switch (view->state) {
     case REPLICA_STATE_EMPTY:
         return "empty";
     case REPLICA_STATE_RUNNING:
-        if (verdict_of(node) == DIGEST_VOTE_VERDICT_DIFFERS) {
+        if (verdict_of(sources) == DIGEST_VOTE_VERDICT_DIFFERS) {
             return "quarantined";
         }
         return view->leader ? "leader" : "follower";
@@ -468,9 +516,9 @@ static const char *state_name(const struct node *node, const struct replica_view
 }
 
 /* NULL while the state here may be believed. */
-static const char *why_not_sound(const struct node *node)
+static const char *why_not_sound(enum digest_vote_verdict verdict)
 {
-    switch (verdict_of(node)) {
+    switch (verdict) {
     case DIGEST_VOTE_VERDICT_EQUAL:
         return NULL;
     case DIGEST_VOTE_VERDICT_DIFFERS:
@@ -482,16 +530,17 @@ static const char *why_not_sound(const struct node *node)
 }
 
 /* What this node waits for to be let into its cluster, or NULL. */
-static const char *why_outside(const struct node *node)
+static const char *why_outside(const struct status_sources *sources)
 {
-    const char *refusal = node_why_refused(node);
-    return node->kept_out      ? NODE_WHY_FULL
-           : !node->unanswered ? NULL
-           : refusal != NULL   ? refusal
-                               : "no member of a cluster answers where this node was told to join";
+    const char *refusal = join_why_refused(sources->cluster->join);
+    return roster_is_kept_out(sources->cluster->roster)  ? ROSTER_WHY_FULL
+           : !join_is_unanswered(sources->cluster->join) ? NULL
+           : refusal != NULL                             ? refusal
+                             : "no member of a cluster answers where this node was told to join";
 }
 
-static struct diagnosis diagnose(const struct node *node, const struct replica_view *view,
+static struct diagnosis diagnose(const struct status_sources *sources,
+                                 const struct replica_view *view,
                                  const struct dispatch_health *health, const struct census *census)
 {
     if (view->state == REPLICA_STATE_EMPTY) {
@@ -500,14 +549,14 @@ static struct diagnosis diagnose(const struct node *node, const struct replica_v
     if (view->state != REPLICA_STATE_RUNNING) {
         return (struct diagnosis){"local", "this node has stopped"};
     }
-    if (node->phase != NODE_PHASE_RUNNING) {
+    if (sources->context->phase != NODE_PHASE_RUNNING) {
         return (struct diagnosis){"local", "this node is shutting down"};
     }
     if (view->transferring) {
         return (struct diagnosis){"electing", "leadership is being handed over"};
     }
     if (health->leader_id == 0) {
-        return diagnose_no_leader(node, health);
+        return diagnose_no_leader(sources, health);
     }
     if (view->leader && !view->serving) {
         return (struct diagnosis){"commit_stalled",
@@ -523,13 +572,13 @@ static struct diagnosis diagnose(const struct node *node, const struct replica_v
     if (health->commit_stalled) {
         return (struct diagnosis){"commit_stalled", "the leader cannot commit"};
     }
-    return is_ready(node) ? (struct diagnosis){"ok", NULL}
-                          : (struct diagnosis){"behind", "not caught up with the leader yet"};
+    return is_ready(sources) ? (struct diagnosis){"ok", NULL}
+                             : (struct diagnosis){"behind", "not caught up with the leader yet"};
 }
 
 /* Silence proves nothing: the voters that this node does not hear may have a leader. So a quorum
  * counts as lost only if too many voters are evidently not running. */
-static struct diagnosis diagnose_no_leader(const struct node *node,
+static struct diagnosis diagnose_no_leader(const struct status_sources *sources,
                                            const struct dispatch_health *health)
 {
     const char *no_leader = "no leader is known";
@@ -538,8 +587,8 @@ static struct diagnosis diagnose_no_leader(const struct node *node,
     }
     struct members_seat seats[MEMBERS_SEATS_MAX];
     struct members_view view = {0};
-    if (node->gossips) {
-        node_see_members(node, seats, &view);
+    if (discovery_gossip(sources->cluster->discovery) != NULL) {
+        discovery_members(sources->cluster->discovery, seats, &view);
     }
     unsigned voters = 0;
     unsigned leaderless = 0;
@@ -552,9 +601,9 @@ static struct diagnosis diagnose_no_leader(const struct node *node,
         const struct swim_member *known = swim_find(view.swim, id);
         bool gossips = known != NULL && known->heard && known->answers;
         voters++;
-        if (id == view.self_id || dispatch_peer_is_leaderless(node->dispatch, id)) {
+        if (id == view.self_id || dispatch_peer_is_leaderless(sources->context->dispatch, id)) {
             leaderless++;
-        } else if (links_peer_stopped(node->links, id) && !gossips) {
+        } else if (links_peer_stopped(sources->context->links, id) && !gossips) {
             stopped++;
         }
     }

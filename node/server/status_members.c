@@ -3,15 +3,15 @@
  *
  * The configuration says who has a role, gossip who is there. A spare holds no configuration; it
  * knows the roles that the leader told it. */
+#include "node/server/status.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/membership/name_conflict.h"
-#include "node/server/node_internal.h"
 
 #define MEMBERS_ROW_LEN 12u
 #define ROWS_MAX        (SWIM_MEMBERS_MAX + MEMBERS_SEATS_MAX)
@@ -29,35 +29,34 @@ struct roll {
     unsigned count;
 };
 
-static void roll_call(const struct node *node, struct roll *out_roll);
-static void add_member(const struct node *node, const struct roll *roll,
+static void roll_call(const struct status_sources *sources, struct roll *out_roll);
+static void add_member(const struct status_sources *sources, const struct roll *roll,
                        const struct members_row *row, struct fields *out);
 static const char *reach_name(enum members_reach reach);
 static unsigned count_of(const struct roll *roll, enum members_reach reach);
-static uint64_t wall_differs_ms(const struct node *node);
-static uint64_t newest_trust(const struct node *node);
-static bool has_old_keys(const struct node *node, const struct roll *roll,
+static uint64_t wall_differs_ms(const struct status_sources *sources);
+static bool has_old_keys(const struct status_sources *sources, const struct roll *roll,
                          const struct members_row *row);
-static void name_old_keys(const struct node *node, const struct roll *roll,
+static void name_old_keys(const struct status_sources *sources, const struct roll *roll,
                           char out_names[NAMES_LEN]);
 
-void node_report_members(void *ctx, struct fields *out_fields, uint32_t *out_row_len)
+void status_report_members(const struct status_sources *sources, struct fields *out_fields,
+                           uint32_t *out_row_len)
 {
-    const struct node *node = ctx;
     struct roll roll;
-    roll_call(node, &roll);
+    roll_call(sources, &roll);
     for (unsigned i = 0; i < roll.count; i++) {
-        add_member(node, &roll, &roll.rows[i], out_fields);
+        add_member(sources, &roll, &roll.rows[i], out_fields);
     }
     *out_row_len = MEMBERS_ROW_LEN;
     free(roll.rows);
 }
 
-void node_report_members_status(const struct node *node, struct fields *out)
+void status_add_members(const struct status_sources *sources, struct fields *out)
 {
     struct roll roll;
-    roll_call(node, &roll);
-    uint64_t differs_ms = wall_differs_ms(node);
+    roll_call(sources, &roll);
+    uint64_t differs_ms = wall_differs_ms(sources);
     fields_add_u64(out, "members", roll.count);
     fields_add_u64(out, "members_down", count_of(&roll, MEMBERS_REACH_DOWN));
     fields_add_u64(out, "members_isolated", count_of(&roll, MEMBERS_REACH_ISOLATED));
@@ -67,25 +66,26 @@ void node_report_members_status(const struct node *node, struct fields *out)
     fields_add_text(out, "name_shared", name_conflict_find(roll.rows, roll.count));
     fields_add_u64(out, "wall_clocks_differ_ms", differs_ms);
     fields_add_bool(out, "wall_clocks_agree", differs_ms <= WALL_DIFFERS_MS);
-    if (node_config_sealed(&node->config)) {
+    if (node_config_sealed(&sources->context->config)) {
         char names[NAMES_LEN];
-        name_old_keys(node, &roll, names);
+        name_old_keys(sources, &roll, names);
         fields_add_bool(out, "authority_rotating",
-                        node->credentials.authority_rotation != CREDENTIALS_ROTATION_NONE);
+                        keyring_credentials(sources->cluster->keyring)->authority_rotation !=
+                            CREDENTIALS_ROTATION_NONE);
         fields_add_text(out, "old_keys", names);
     }
     free(roll.rows);
 }
 
-void node_report_members_metrics(const struct node *node, struct fields *out)
+void status_add_member_metrics(const struct status_sources *sources, struct fields *out)
 {
     struct roll roll;
-    roll_call(node, &roll);
+    roll_call(sources, &roll);
     struct gossip_stats gossip = {0};
     struct swim_stats swim = {0};
-    if (node->gossips) {
-        gossip_stats(node->gossip, &gossip);
-        swim_stats(gossip_swim(node->gossip), &swim);
+    if (discovery_gossip(sources->cluster->discovery) != NULL) {
+        gossip_stats(discovery_gossip(sources->cluster->discovery), &gossip);
+        swim_stats(gossip_swim(discovery_gossip(sources->cluster->discovery)), &swim);
     }
     fields_add_u64(out, "tenure_members", roll.count);
     fields_add_u64(out, "tenure_members_down", count_of(&roll, MEMBERS_REACH_DOWN));
@@ -93,7 +93,7 @@ void node_report_members_metrics(const struct node *node, struct fields *out)
     fields_add_u64(out, "tenure_members_one_way", count_of(&roll, MEMBERS_REACH_ONE_WAY));
     fields_add_u64(out, "tenure_members_tcp_only", count_of(&roll, MEMBERS_REACH_TCP_ONLY));
     fields_add_u64(out, "tenure_members_udp_only", count_of(&roll, MEMBERS_REACH_UDP_ONLY));
-    fields_add_u64(out, "tenure_wall_clocks_differ_ms", wall_differs_ms(node));
+    fields_add_u64(out, "tenure_wall_clocks_differ_ms", wall_differs_ms(sources));
     fields_add_u64(out, "tenure_gossip_sent_total", gossip.sent);
     fields_add_u64(out, "tenure_gossip_unsent_total", gossip.unsent);
     fields_add_u64(out, "tenure_gossip_received_total", gossip.received);
@@ -109,38 +109,38 @@ void node_report_members_metrics(const struct node *node, struct fields *out)
 }
 
 /* Empty while this node belongs to no cluster. */
-static void roll_call(const struct node *node, struct roll *out_roll)
+static void roll_call(const struct status_sources *sources, struct roll *out_roll)
 {
-    *out_roll = (struct roll){.now_ns = loop_now_ns(node->loop)};
-    replica_view(node->replica, &out_roll->view);
-    if (!node->gossips) {
+    *out_roll = (struct roll){.now_ns = loop_now_ns(sources->context->loop)};
+    replica_view(sources->context->replica, &out_roll->view);
+    if (discovery_gossip(sources->cluster->discovery) == NULL) {
         return;
     }
     struct dispatch_view known;
-    dispatch_view(node->dispatch, &known);
+    dispatch_view(sources->context->dispatch, &known);
     out_roll->leader_id =
         out_roll->view.leader_id != 0 ? out_roll->view.leader_id : known.leader_id;
     struct members_seat seats[MEMBERS_SEATS_MAX];
     struct members_view view;
-    node_see_members(node, seats, &view);
+    discovery_members(sources->cluster->discovery, seats, &view);
     out_roll->rows = calloc(ROWS_MAX, sizeof *out_roll->rows);
     CHECK(out_roll->rows != NULL);
     out_roll->count = members_list(&view, out_roll->rows, ROWS_MAX);
 }
 
-static void add_member(const struct node *node, const struct roll *roll,
+static void add_member(const struct status_sources *sources, const struct roll *roll,
                        const struct members_row *row, struct fields *out)
 {
     bool self = row->id == roll->view.node_id;
-    const char *address =
-        self ? links_address(node->links) : links_peer_address(node->links, row->id);
+    const char *address = self ? links_address(sources->context->links)
+                               : links_peer_address(sources->context->links, row->id);
     const char *told = row->about == NULL ? "" : row->about->address;
     enum replica_member_role role =
         row->seated ? (enum replica_member_role)((int)row->role + 1) : REPLICA_MEMBER_ROLE_NONE;
     fields_add_id(out, "id", row->id);
     fields_add_text(out, "name", row->about == NULL ? "" : row->about->name);
     fields_add_text(out, "address", address == NULL ? told : address);
-    fields_add_text(out, "role", node_role_name(role));
+    fields_add_text(out, "role", status_role_name(role));
     fields_add_text(out, "state", reach_name(row->reach));
     fields_add_u64(out, "since_s", row->known ? (roll->now_ns - row->since_ns) / NS_PER_S : 0);
     fields_add_bool(out, "leader", row->id == roll->leader_id);
@@ -152,9 +152,9 @@ static void add_member(const struct node *node, const struct roll *roll,
     }
     fields_add_text(out, "version", row->about == NULL ? "" : row->about->version);
     fields_add_bool(out, "tls",
-                    self ? node_config_sealed(&node->config)
-                         : links_peer_sealed(node->links, row->id));
-    fields_add_bool(out, "old_keys", has_old_keys(node, roll, row));
+                    self ? node_config_sealed(&sources->context->config)
+                         : links_peer_sealed(sources->context->links, row->id));
+    fields_add_bool(out, "old_keys", has_old_keys(sources, roll, row));
 }
 
 static const char *reach_name(enum members_reach reach)
@@ -189,49 +189,53 @@ static unsigned count_of(const struct roll *roll, enum members_reach reach)
 }
 
 /* The most that the wall clock of somebody whose link is up is off ours. */
-static uint64_t wall_differs_ms(const struct node *node)
+static uint64_t wall_differs_ms(const struct status_sources *sources)
 {
     uint64_t most_ms = 0;
-    for (uint32_t i = 0; i < node->peers.count; i++) {
-        const struct peer *peer = &node->peers.items[i];
+    const struct peer_table *peers = address_book_peers(sources->cluster->book);
+    for (uint32_t i = 0; i < peers->count; i++) {
+        const struct peer *peer = &peers->items[i];
         uint64_t ms =
             (uint64_t)(peer->wall_ahead_ms < 0 ? -peer->wall_ahead_ms : peer->wall_ahead_ms);
-        most_ms = links_peer_up(node->links, peer->id) && ms > most_ms ? ms : most_ms;
+        most_ms = links_peer_up(sources->context->links, peer->id) && ms > most_ms ? ms : most_ms;
     }
     return most_ms;
 }
 
 /* The cluster's keys have a version, see credentials.h: the highest that anybody has. */
-static uint64_t newest_trust(const struct node *node)
+static uint64_t newest_trust(const struct status_sources *sources)
 {
-    uint64_t newest = node->trust_settled;
-    for (uint32_t i = 0; i < node->peers.count; i++) {
-        newest = max_u64(newest, node->peers.items[i].trust_version);
+    uint64_t newest = discovery_trust_version(sources->cluster->discovery);
+    const struct peer_table *peers = address_book_peers(sources->cluster->book);
+    for (uint32_t i = 0; i < peers->count; i++) {
+        newest = max_u64(newest, peers->items[i].trust_version);
     }
     return newest;
 }
 
 /* Who has not been heard since this node's start may have any; an authority waits for it. */
-static bool has_old_keys(const struct node *node, const struct roll *roll,
+static bool has_old_keys(const struct status_sources *sources, const struct roll *roll,
                          const struct members_row *row)
 {
-    const struct peer *peer = peer_table_find(&node->peers, row->id);
-    uint64_t version = row->id == roll->view.node_id ? node->trust_settled
-                       : peer != NULL                ? peer->trust_version
-                                                     : 0;
-    bool awaited = node->credentials.authority_rotation != CREDENTIALS_ROTATION_NONE;
-    return row->seated && version < newest_trust(node) && (version != 0 || awaited);
+    const struct peer *peer = peer_table_find(address_book_peers(sources->cluster->book), row->id);
+    uint64_t version = row->id == roll->view.node_id
+                           ? discovery_trust_version(sources->cluster->discovery)
+                       : peer != NULL ? peer->trust_version
+                                      : 0;
+    bool awaited = keyring_credentials(sources->cluster->keyring)->authority_rotation !=
+                   CREDENTIALS_ROTATION_NONE;
+    return row->seated && version < newest_trust(sources) && (version != 0 || awaited);
 }
 
 /* As many as fit, by their names; by their ids where they have none. */
-static void name_old_keys(const struct node *node, const struct roll *roll,
+static void name_old_keys(const struct status_sources *sources, const struct roll *roll,
                           char out_names[NAMES_LEN])
 {
     size_t len = 0;
     out_names[0] = '\0';
     for (unsigned i = 0; i < roll->count && len < NAMES_LEN; i++) {
         const struct members_row *row = &roll->rows[i];
-        if (!has_old_keys(node, roll, row)) {
+        if (!has_old_keys(sources, roll, row)) {
             continue;
         }
         const char *comma = len > 0 ? ", " : "";

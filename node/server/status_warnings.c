@@ -4,12 +4,14 @@
  * functions are called whenever status or metrics are requested, so a warning ends with its cause.
  * `tenure doctor` prints whatever warnings it finds in the status; it needs no rule for each. The
  * part of the node that has the problem writes the log line. */
+#include "node/server/status.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "fsm/base/check.h"
-#include "node/server/node_internal.h"
+#include "fsm/base/units.h"
 
 #define WHAT_LEN  512u
 #define NAMES_LEN 512u
@@ -20,7 +22,7 @@ struct warning {
     const char *advice_field;
     const char *metric;
     /* True while the problem stands; then it writes a sentence with the values. */
-    bool (*detect)(const struct node *node, char out_what[WHAT_LEN]);
+    bool (*detect)(const struct status_sources *sources, char out_what[WHAT_LEN]);
     const char *advice;
 };
 
@@ -29,18 +31,18 @@ struct warning {
         name, "warning_" name, "advice_" name, "tenure_warning_" name, detect, advice              \
     }
 
-static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_log_incomplete(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_twin(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_snapshot_damaged(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_snapshot_rejected(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_follower_stranded(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LEN]);
-static bool detect_replica_problem(const struct node *node, enum replica_problem problem,
-                                   char out_what[WHAT_LEN]);
+static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_snapshot_damaged(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_snapshot_rejected(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_follower_stranded(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_snapshot_failing(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_disk_retrying(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_file_unwritten(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_replica_problem(const struct status_sources *sources,
+                                   enum replica_problem problem, char out_what[WHAT_LEN]);
 
 static const struct warning warnings[] = {
     WARNING("twin", detect_twin,
@@ -77,14 +79,14 @@ static const struct warning warnings[] = {
 
 #define WARNING_COUNT (sizeof warnings / sizeof warnings[0])
 
-void node_warnings_status(const struct node *node, struct fields *out)
+void status_add_warnings(const struct status_sources *sources, struct fields *out)
 {
     char names[NAMES_LEN] = "";
     size_t len = 0;
     for (size_t i = 0; i < WARNING_COUNT; i++) {
         const struct warning *warning = &warnings[i];
         char what[WHAT_LEN] = "";
-        if (warning->detect(node, what)) {
+        if (warning->detect(sources, what)) {
             fields_add_text(out, warning->what_field, what);
             fields_add_text(out, warning->advice_field, warning->advice);
             len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", len > 0 ? ", " : "",
@@ -95,30 +97,30 @@ void node_warnings_status(const struct node *node, struct fields *out)
     fields_add_text(out, "warnings", names);
 }
 
-void node_warnings_metrics(const struct node *node, struct fields *out)
+void status_add_warning_metrics(const struct status_sources *sources, struct fields *out)
 {
     for (size_t i = 0; i < WARNING_COUNT; i++) {
         char what[WHAT_LEN];
-        fields_add_u64(out, warnings[i].metric, warnings[i].detect(node, what) ? 1 : 0);
+        fields_add_u64(out, warnings[i].metric, warnings[i].detect(sources, what) ? 1 : 0);
     }
 }
 
-static bool detect_disk_full(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     struct replica_view view;
-    replica_view(node->replica, &view);
+    replica_view(sources->context->replica, &view);
     (void)snprintf(out_what, WHAT_LEN, "There is no room for the log in %.400s.",
-                   node->config.data);
+                   sources->context->config.data);
     return view.disk_low;
 }
 
 /* A spare is sent no entries, and is refilled before it is given a vote. */
-static bool detect_log_incomplete(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     struct replica_view view;
-    replica_view(node->replica, &view);
+    replica_view(sources->context->replica, &view);
     struct dispatch_view told;
-    dispatch_view(node->dispatch, &told);
+    dispatch_view(sources->context->dispatch, &told);
     (void)snprintf(out_what, WHAT_LEN,
                    "The log ends at entry %llu and may lack entries that this node acknowledged. "
                    "It does not vote until a leader has refilled it or all voters are running.",
@@ -126,49 +128,50 @@ static bool detect_log_incomplete(const struct node *node, char out_what[WHAT_LE
     return view.log_incomplete && !told.spare && view.role != REPLICA_MEMBER_ROLE_SPARE;
 }
 
-static bool detect_twin(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    return node_twin_describe(node, out_what, WHAT_LEN);
+    return twin_guard_describe(sources->cluster->twin_guard, out_what, WHAT_LEN);
 }
 
-static bool detect_socket_lost(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    const char *why = node->api != NULL ? api_why_unreachable(node->api) : NULL;
+    const char *why = sources->api != NULL ? api_why_unreachable(sources->api) : NULL;
     if (why != NULL) {
         (void)snprintf(out_what, WHAT_LEN, "New clients cannot connect: %s.", why);
     }
     return why != NULL;
 }
 
-static bool detect_snapshot_damaged(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_snapshot_damaged(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_DAMAGED, out_what);
+    return detect_replica_problem(sources, REPLICA_PROBLEM_SNAPSHOT_DAMAGED, out_what);
 }
 
-static bool detect_snapshot_rejected(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_snapshot_rejected(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_REJECTED, out_what);
+    return detect_replica_problem(sources, REPLICA_PROBLEM_SNAPSHOT_REJECTED, out_what);
 }
 
-static bool detect_follower_stranded(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_follower_stranded(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    return detect_replica_problem(node, REPLICA_PROBLEM_FOLLOWER_STRANDED, out_what);
+    return detect_replica_problem(sources, REPLICA_PROBLEM_FOLLOWER_STRANDED, out_what);
 }
 
-static bool detect_snapshot_failing(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_snapshot_failing(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    return detect_replica_problem(node, REPLICA_PROBLEM_SNAPSHOT_FAILING, out_what);
+    return detect_replica_problem(sources, REPLICA_PROBLEM_SNAPSHOT_FAILING, out_what);
 }
 
-static bool detect_disk_retrying(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_disk_retrying(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    return detect_replica_problem(node, REPLICA_PROBLEM_DISK_RETRYING, out_what);
+    return detect_replica_problem(sources, REPLICA_PROBLEM_DISK_RETRYING, out_what);
 }
 
-static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LEN])
+static bool detect_file_unwritten(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    const struct atomic_file *files[] = {node->credentials_file, node->member_file,
-                                         node->peers_file};
+    const struct atomic_file *files[] = {keyring_file(sources->cluster->keyring),
+                                         roster_file(sources->cluster->roster),
+                                         address_book_file(sources->cluster->book)};
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
         if (files[i] != NULL && atomic_file_error(files[i]) != 0) {
             (void)snprintf(out_what, WHAT_LEN, "%.400s can't be written: %s.",
@@ -179,10 +182,10 @@ static bool detect_file_unwritten(const struct node *node, char out_what[WHAT_LE
     return false;
 }
 
-static bool detect_replica_problem(const struct node *node, enum replica_problem problem,
-                                   char out_what[WHAT_LEN])
+static bool detect_replica_problem(const struct status_sources *sources,
+                                   enum replica_problem problem, char out_what[WHAT_LEN])
 {
-    const char *text = replica_problem(node->replica, problem);
+    const char *text = replica_problem(sources->context->replica, problem);
     if (text != NULL) {
         (void)snprintf(out_what, WHAT_LEN, "%c%.500s.", toupper((unsigned char)text[0]), text + 1);
     }

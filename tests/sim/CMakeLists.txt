@@ -9,13 +9,15 @@ target_link_libraries(sim-nodes PUBLIC node-server raft-bench tenure-client)
 # What keeps a node among others is the product's, once more, on the simulator's seams.
 set(node ${PROJECT_SOURCE_DIR}/node)
 add_library(sim-glue OBJECT sim_glue.c sim_machine.c sim_seams.c sim_trust.c
-    ${node}/net/gossip/gossip.c ${node}/cluster/discovery_resend.c
-    ${node}/cluster/cluster.c ${node}/cluster/discovery.c ${node}/cluster/join.c
-    ${node}/cluster/roster.c ${node}/cluster/trust/rotation.c ${node}/cluster/trust/keyring.c)
+    ${node}/net/gossip/gossip.c ${node}/cluster/base/address_book.c ${node}/cluster/base/context.c
+    ${node}/cluster/base/discovery.c ${node}/cluster/base/roster.c ${node}/cluster/trust/keyring.c
+    ${node}/cluster/trust/rotation.c ${node}/cluster/trust/trust_sync.c ${node}/cluster/admission.c
+    ${node}/cluster/bootstrap.c ${node}/cluster/cluster.c ${node}/cluster/generation.c
+    ${node}/cluster/join.c ${node}/cluster/seeds.c ${node}/cluster/twin_guard.c)
 target_compile_options(sim-glue PRIVATE
     "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/sim_seams.h")
 target_compile_definitions(sim-glue PRIVATE TENURE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(sim-glue PRIVATE node-server raft-bench)
+target_link_libraries(sim-glue PRIVATE node-cluster raft-bench)
 add_executable(sim main.c)
 target_link_libraries(sim PRIVATE sim-nodes)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -42,7 +42,7 @@
 #define SIM_START_NS    (1000 * SIM_MS) /* of virtual time; 0 means "never" in places */
 #define SIM_FAILURE_LEN 512u
 
-struct node;
+struct cluster;
 struct atomic_file;
 struct tls;
 struct uv_udp_s;
@@ -108,7 +108,7 @@ struct sim_node {
     struct replica_backend_files copy_files;
 
     /* Among others: sim_glue.h. */
-    struct node *self;        /* what the product keeps for that; NULL: not running */
+    struct cluster *self;     /* what the product keeps for that; NULL: not running */
     struct atomic_file *files; /* on its disk */
     struct uv_udp_s *socket;  /* borrowed: of gossip */
     struct tls *tls;          /* owned: what it greets with; NULL: nothing yet */

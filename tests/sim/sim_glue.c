@@ -6,73 +6,64 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "node/cluster/cluster.h"
 #include "node/net/tls/session.h"
-#include "node/server/node_internal.h"
 #include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_members.h"
 
-/* As in node/server/node.c and node/cluster/dns.c. */
-#define UPKEEP_NS      (200 * SIM_MS)
-#define UPKEEP_SLOW_NS (5000 * SIM_MS)
-#define NAMES_NS       (500 * SIM_MS)
-
+#define NAMES_NS    (500 * SIM_MS) /* as in node/cluster/dns.c */
 #define TOKEN_FLOOR 1000000u
 #define WHY_LEN     512u
 
-static void configure(struct node *node, struct sim_node *sim_node);
-static void on_founded(void *call, enum status status, const char *detail);
-static void on_upkeep(void *ctx, uint64_t now_ns);
-static void on_names(void *ctx, uint64_t now_ns);
+/* Stands in for node/cluster/dns.c. */
+struct dns {
+    struct context *context;
+    struct loop_timer *timer;
+};
 
-static struct sim_node *outside(const struct node *node)
-{
-    return (struct sim_node *)(void *)node->loop;
-}
+static void configure(struct config *config, struct sim_node *sim_node);
+static void on_founded(void *call, enum status status, const char *detail);
+static void on_tick(void *ctx, uint64_t now_ns);
+static void on_stop(void *ctx);
+static void on_names(void *ctx, uint64_t now_ns);
 
 void sim_glue_open(struct sim_node *sim_node)
 {
-    struct node *node = calloc(1, sizeof *node);
-    CHECK(node != NULL);
-    sim_node->self = node;
-    node->loop = (struct loop *)(void *)sim_node;
-    node->links = (struct links *)(void *)sim_node;
-    node->log = (struct log *)(void *)sim_node;
-    node->replica = sim_node->replica;
-    node->dispatch = sim_node->dispatch;
-    node->phase = NODE_PHASE_RUNNING;
-    node->start_ns = loop_now_ns(node->loop);
-    configure(node, sim_node);
+    struct context *context = calloc(1, sizeof *context);
+    CHECK(context != NULL);
+    context->loop = (struct loop *)(void *)sim_node;
+    context->links = (struct links *)(void *)sim_node;
+    context->log = (struct log *)(void *)sim_node;
+    context->replica = sim_node->replica;
+    context->dispatch = sim_node->dispatch;
+    context->tick = loop_timer_create(context->loop, on_tick, sim_node);
+    context->phase = NODE_PHASE_RUNNING;
+    context->start_ns = loop_now_ns(context->loop);
+    context->stop = on_stop;
+    context->owner = sim_node;
+    configure(&context->config, sim_node);
     sim_seams_address(sim_node);
     buf_init(&sim_node->question, FRAME_LEN_MAX);
-    credentials_init(&node->credentials);
-    for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
-        list_init(&node->rotations[kind].callers);
-    }
-    list_init(&node->founders);
-    list_init(&node->guests);
-    peer_table_init(&node->peers);
-    node->upkeep = loop_timer_create(node->loop, on_upkeep, node);
-    node->names.timer = loop_timer_create(node->loop, on_names, node);
-    node_read_peers(node);
-    node_read_membership(node);
+    struct cluster *cluster = cluster_create(context);
+    sim_node->self = cluster;
+    cluster_load(cluster);
     char why[WHY_LEN];
-    CHECK(node_gossip_open(node, sim_node->address, why) == STATUS_OK);
-    CHECK(node_open_trust(node, why, sizeof why) == STATUS_OK);
-    CHECK(node_open_join(node, why, sizeof why) == STATUS_OK);
-    node_count_start(node);
-    if (node->admitted) {
-        dispatch_admitted(node->dispatch);
+    const char *event = NULL;
+    CHECK(discovery_open(cluster->discovery, sim_node->address, why) == STATUS_OK);
+    CHECK(cluster_open(cluster, &event, why, sizeof why) == STATUS_OK);
+    address_book_count_start(cluster->book);
+    if (roster_is_admitted(cluster->roster)) {
+        dispatch_admitted(context->dispatch);
     }
     sim_glue_on_view(sim_node);
-    node_announce_self(node);
-    loop_timer_set(node->upkeep, node->start_ns);
+    seeds_announce_self(cluster->seeds);
+    loop_timer_set(context->tick, context->start_ns);
 }
 
 /* Whoever is a member knows a name of the others, or is given one when it starts again. Newcomers
  * are, too, where nodes speak in clear; else the join token names members. */
-static void configure(struct node *node, struct sim_node *sim_node)
+static void configure(struct config *config, struct sim_node *sim_node)
 {
-    struct config *config = &node->config;
     const struct sim *sim = sim_node->sim;
     bool joins = sim_node->node_id == 0 && sim->founded;
     config->tls = sim->config.sealed;
@@ -88,34 +79,25 @@ static void configure(struct node *node, struct sim_node *sim_node)
 
 void sim_glue_closing(struct sim_node *sim_node)
 {
-    struct node *node = sim_node->self;
-    node->phase = NODE_PHASE_CLOSING;
-    node_end_founders(node);
-    node_end_guests(node);
-    node_end_rotations(node);
-    dispatch_set_gossip(node->dispatch, NULL);
-    gossip_close(node->gossip, NULL, NULL);
-    node->gossip = NULL;
-    node->gossips = false;
+    sim_node->self->context->phase = NODE_PHASE_CLOSING;
+    cluster_abort(sim_node->self);
+    discovery_close(sim_node->self->discovery, NULL, NULL);
 }
 
 void sim_glue_close(struct sim_node *sim_node)
 {
-    struct node *node = sim_node->self;
-    loop_timer_destroy(node->upkeep);
-    loop_timer_destroy(node->names.timer);
-    peer_table_deinit(&node->peers);
-    credentials_deinit(&node->credentials);
+    struct context *context = sim_node->self->context;
+    cluster_destroy(sim_node->self);
+    sim_node->self = NULL;
+    loop_timer_destroy(context->tick);
+    free(context);
     tls_destroy(sim_node->tls);
     sim_node->tls = NULL;
     buf_deinit(&sim_node->question);
-    free(node);
-    sim_node->self = NULL;
 }
 
 void sim_glue_found(struct sim_node *sim_node)
 {
-    struct service_node service = node_service_node(sim_node->self);
     const struct proto_request request = {
         .method = PROTO_METHOD_CLUSTER_INIT,
         .has_token_floor = true,
@@ -123,8 +105,8 @@ void sim_glue_found(struct sim_node *sim_node)
         .voters_wanted = sim_node->sim->config.voters,
     };
     const char *detail = "";
-    CHECK(service.cluster_init(service.ctx, &request, &detail, on_founded, sim_node->sim) ==
-          STATUS_OK);
+    CHECK(bootstrap_init_cluster(sim_node->self->bootstrap, &request, &detail, on_founded,
+                                 sim_node->sim) == STATUS_OK);
     sim_node->sim->founded = true;
 }
 
@@ -136,69 +118,56 @@ static void on_founded(void *call, enum status status, const char *detail)
 
 void sim_glue_on_view(struct sim_node *sim_node)
 {
-    struct node *node = sim_node->self;
-    if (node == NULL) {
+    struct cluster *cluster = sim_node->self;
+    if (cluster == NULL) {
         return; /* not open yet */
     }
+    struct context *context = cluster->context;
     struct replica_view view;
-    replica_view(node->replica, &view);
-    const struct replica_view *last = &node->view;
-    if (node->phase == NODE_PHASE_RUNNING &&
-        (view.leader_id != last->leader_id || view.role != last->role ||
-         view.serving != last->serving)) {
-        loop_timer_set(node->upkeep, loop_now_ns(node->loop));
+    replica_view(context->replica, &view);
+    const struct replica_view *last = &context->view;
+    if (view.leader_id != last->leader_id || view.role != last->role ||
+        view.serving != last->serving) {
+        context_wake(context);
     }
     if (view.serving && !last->serving) {
-        node->newcomer_ns = loop_now_ns(node->loop);
+        rotation_expect_joiner(cluster->rotation);
     }
-    node->view = view;
-    dispatch_on_view(node->dispatch);
-    node_see_format(node);
-    if (view.leader && node->phase != NODE_PHASE_CLOSING) {
-        node_tell_peers(node);
+    context->view = view;
+    dispatch_on_view(context->dispatch);
+    discovery_update_format(cluster->discovery);
+    if (view.leader && context->phase != NODE_PHASE_CLOSING) {
+        roster_announce(cluster->roster);
     }
 }
 
 void sim_glue_turned(struct sim_node *sim_node)
 {
-    node_answer_founders(sim_node->self);
-    node_check_membership(sim_node->self);
+    cluster_turn(sim_node->self);
 }
 
-static void on_upkeep(void *ctx, uint64_t now_ns)
+static void on_tick(void *ctx, uint64_t now_ns)
 {
-    struct node *node = ctx;
-    if (node->phase != NODE_PHASE_RUNNING) {
-        return;
+    struct sim_node *sim_node = ctx;
+    cluster_tick(sim_node->self, now_ns);
+}
+
+static void on_stop(void *ctx)
+{
+    struct sim_node *sim_node = ctx;
+    struct context *context = sim_node->self->context;
+    if (context->phase == NODE_PHASE_RUNNING) {
+        context->phase = NODE_PHASE_TRANSFERRING;
+        sim_members_ends(sim_node);
     }
-    node_gossip_upkeep(node, now_ns);
-    if (node->peers_unsaved) {
-        node_save_peers(node);
-    }
-    struct replica_view view;
-    replica_view(node->replica, &view);
-    bool member = view.role != REPLICA_MEMBER_ROLE_NONE || node->admitted;
-    if (view.state == REPLICA_STATE_RUNNING && !member && node_gossip_may_join(node)) {
-        node_ask_to_be_admitted(node);
-    }
-    node_tend_trust(node);
-    node_tell_again(node, now_ns);
-    node_await_token(node);
-    node_seek_members(node);
-    node_tell_unanswered(node, now_ns);
-    if (node->phase != NODE_PHASE_RUNNING) {
-        return;
-    }
-    bool slow = member && node_knows_time(node);
-    loop_timer_set(node->upkeep, now_ns + (slow ? UPKEEP_SLOW_NS : UPKEEP_NS));
 }
 
 void sim_glue_arrive(struct sim_node *sim_node, const struct sim_arrival *arrival)
 {
-    struct node *node = sim_node->self;
+    struct cluster *node = sim_node->self;
     const struct sim_node *peer = &sim_node->sim->nodes[arrival->peer];
     uint64_t peer_id = sim_node->peer_ids[arrival->peer];
-    struct link_callbacks on = node_link_callbacks(node);
+    struct link_callbacks on = cluster_link_callbacks(node);
     switch (arrival->kind) {
     case SIM_ARRIVAL_FRAME:
         on.on_frame(node, peer_id, arrival->type, slice_from(arrival->bytes, arrival->len));
@@ -234,7 +203,7 @@ void sim_glue_arrive(struct sim_node *sim_node, const struct sim_arrival *arriva
 
 void sim_glue_refused(struct sim_node *sim_node, const struct sim_node *other, const char *why)
 {
-    struct link_callbacks on = node_link_callbacks(sim_node->self);
+    struct link_callbacks on = cluster_link_callbacks(sim_node->self);
     on.on_refused(sim_node->self, other->address, why, true);
 }
 
@@ -243,64 +212,81 @@ void sim_glue_refused(struct sim_node *sim_node, const struct sim_node *other, c
  * leader. */
 bool sim_glue_finds(const struct sim_node *sim_node, const struct sim_node *other)
 {
-    const struct node *node = sim_node->self;
+    const struct peer_table *peers = address_book_peers(sim_node->self->book);
     unsigned named = sim_node->idx == 0 ? 1 : 0;
     bool all = sim_node->node_id == 0 || sim_node->sim->config.sealed;
     bool known = sim_node->seeks && (all || other->idx == named);
-    for (uint32_t i = 0; i < node->peers.count && !known; i++) {
-        known = strcmp(node->peers.items[i].address, other->address) == 0;
+    for (uint32_t i = 0; i < peers->count && !known; i++) {
+        known = strcmp(peers->items[i].address, other->address) == 0;
     }
     return known && other->node_id != 0;
 }
 
 bool sim_glue_is_member(const struct sim_node *sim_node)
 {
-    return sim_node->self != NULL &&
-           (sim_node->self->admitted || sim_node->view.role != REPLICA_MEMBER_ROLE_NONE);
+    return sim_node->self != NULL && (roster_is_admitted(sim_node->self->roster) ||
+                                      sim_node->view.role != REPLICA_MEMBER_ROLE_NONE);
 }
 
-/* --- other files of node/ */
+/* --- in the place of node/cluster/dns.c: the linker takes that only if one of these is missing */
+
+struct dns *dns_create(struct context *context, struct address_book *book,
+                       const struct dns_callbacks *callbacks)
+{
+    (void)book;
+    (void)callbacks;
+    struct dns *dns = calloc(1, sizeof *dns);
+    CHECK(dns != NULL);
+    dns->context = context;
+    dns->timer = loop_timer_create(context->loop, on_names, dns);
+    return dns;
+}
+
+void dns_destroy(struct dns *dns)
+{
+    loop_timer_destroy(dns->timer);
+    free(dns);
+}
+
+/* Members are told addresses, so no node has a name of its own to resolve. */
+void dns_start(struct dns *dns)
+{
+    (void)dns;
+}
+
+bool dns_has_own_name(const struct dns *dns)
+{
+    (void)dns;
+    return false;
+}
+
+/* The timer's events end with the process. */
+void dns_close(struct dns *dns)
+{
+    (void)dns;
+}
+
+void dns_add_seed(struct dns *dns, const char *text)
+{
+    (void)text;
+    loop_timer_set(dns->timer, loop_now_ns(dns->context->loop));
+}
+
+void dns_refresh(struct dns *dns)
+{
+    loop_timer_set(dns->timer, loop_now_ns(dns->context->loop) + NAMES_NS);
+}
 
 /* Hosts' names lead to wherever they are now. They are looked up for as long as nobody leads. */
 static void on_names(void *ctx, uint64_t now_ns)
 {
-    struct node *node = ctx;
+    struct dns *dns = ctx;
+    struct sim_node *sim_node = dns->context->owner;
     struct dispatch_view view;
-    dispatch_view(node->dispatch, &view);
-    outside(node)->seeks = view.leader_id == 0;
+    dispatch_view(dns->context->dispatch, &view);
+    sim_node->seeks = view.leader_id == 0;
     if (view.leader_id == 0) {
-        sim_network_changed(outside(node)->sim);
-        loop_timer_set(node->names.timer, now_ns + NAMES_NS);
-    }
-}
-
-void node_add_seed(struct node *node, const char *text)
-{
-    (void)text;
-    loop_timer_set(node->names.timer, loop_now_ns(node->loop));
-}
-
-void node_doubt_names(struct node *node)
-{
-    loop_timer_set(node->names.timer, loop_now_ns(node->loop) + NAMES_NS);
-}
-
-bool node_has_name(const struct node *node)
-{
-    (void)node;
-    return false; /* its members are told addresses */
-}
-
-/* The simulator tells the dispatcher when a paused node goes on. */
-void node_tell_stall(struct node *node)
-{
-    (void)node;
-}
-
-void node_stop(struct node *node)
-{
-    if (node->phase == NODE_PHASE_RUNNING) {
-        node->phase = NODE_PHASE_TRANSFERRING;
-        sim_members_ends(outside(node));
+        sim_network_changed(sim_node->sim);
+        loop_timer_set(dns->timer, now_ns + NAMES_NS);
     }
 }

@@ -1,11 +1,8 @@
-/* A simulated node among others, kept there by the product's own code: node/cluster/discovery.c
- * (what gossip is told, and what becomes of what it finds), node/net/gossip/gossip.c (its socket),
- * node/cluster/cluster.c (peers and their addresses, joining, birth), node/cluster/roster.c,
- * node/cluster/trust/keyring.c (keys and certificates), node/cluster/join.c (invitations) and
- * node/cluster/trust/rotation.c. They are compiled as they are, on the seams of sim_seams.h.
+/* A simulated node among others, kept there by the product's own code: node/cluster/ and
+ * node/net/gossip/gossip.c, compiled as they are on the seams of sim_seams.h.
  *
- * What the composition root (node/server/node.c) does with them stands in sim_glue.c once more: at
- * the start, when the view changes, at the end of a turn, and in the upkeep. */
+ * sim_glue.c stands in for dns.c, and for node/server/node.c: it owns the context and drives
+ * cluster.h. */
 #ifndef TESTS_SIM_SIM_GLUE_H_
 #define TESTS_SIM_SIM_GLUE_H_
 

@@ -11,7 +11,7 @@
 #include "fsm/base/check.h"
 #include "node/net/tls/session.h"
 #include "node/os/close_on_fork.h"
-#include "node/server/node_internal.h"
+#include "node/cluster/cluster.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_trust.h"
 #include "tests/sim/sim_twin.h"
@@ -60,6 +60,13 @@ static struct sim_node *node_of(const void *seam)
 uint64_t loop_now_ns(const struct loop *loop)
 {
     return sim_local_ns(node_of(loop));
+}
+
+/* The simulator tells the dispatcher itself when a paused node continues. */
+uint64_t loop_stall_ns(struct loop *loop)
+{
+    (void)loop;
+    return 0;
 }
 
 uint64_t loop_refresh_ns(struct loop *loop)

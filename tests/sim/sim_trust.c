@@ -5,7 +5,8 @@
 
 #include "fsm/base/check.h"
 #include "node/net/tls/session.h"
-#include "node/server/node_internal.h"
+#include "node/os/wall_clock.h"
+#include "node/cluster/cluster.h"
 #include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_members.h"
@@ -88,7 +89,7 @@ static void note_members(struct sim *sim, const struct sim_node *leader)
 {
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         uint64_t id = sim->nodes[i].node_id;
-        if (id != sim->trust->member_ids[i] && node_is_member(leader->self, id)) {
+        if (id != sim->trust->member_ids[i] && roster_is_member(leader->self->roster, id)) {
             sim->trust->member_ids[i] = id;
         }
     }
@@ -102,8 +103,9 @@ static void invite(struct sim_node *node)
     invitation->node = node;
     buf_init(&invitation->token, JOIN_TOKEN_TEXT_LEN_MAX);
     const char *detail = "";
-    CHECK(node_join_token(node->self, invitation->hash, &invitation->token, &detail) == STATUS_OK);
-    uint64_t now_s = node_stamp_s(node->self);
+    CHECK(seeds_issue_token(node->self->seeds, invitation->hash, &invitation->token, &detail) ==
+          STATUS_OK);
+    uint64_t now_s = keyring_now_s(node->self->keyring);
     invitation->request = (struct proto_request){
         .method = PROTO_METHOD_CLUSTER_INVITE,
         .op = {.kind = OP_KIND_INVITE,
@@ -153,8 +155,9 @@ void sim_trust_doubt(struct sim_node *newcomer)
     struct sim *sim = newcomer->sim;
     struct join_token latest;
     struct certificate_why why;
+    const struct join_token *own = seeds_token(newcomer->self->seeds);
     bool same = join_token_read(buf_slice(&sim->trust->token), &latest, &why) == STATUS_OK &&
-                memcmp(latest.secret, newcomer->self->token.secret, sizeof latest.secret) == 0;
+                own != NULL && memcmp(latest.secret, own->secret, sizeof latest.secret) == 0;
     if (same) {
         buf_clear(&sim->trust->token); /* the next look has another one made */
     }
@@ -168,10 +171,10 @@ void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
     if (sim_leader(sim) != (int)by->idx || node->self == NULL) {
         return;
     }
-    const struct credentials *own = &node->self->credentials;
-    const struct credentials *theirs = &by->self->credentials;
+    const struct credentials *own = keyring_credentials(node->self->keyring);
+    const struct credentials *theirs = keyring_credentials(by->self->keyring);
     bool removed = sim->trust->member_ids[node->idx] == node->node_id &&
-                   !node_is_member(by->self, node->node_id);
+                   !roster_is_member(by->self->roster, node->node_id);
     if (removed && own->trust_version < theirs->trust_version &&
         !slice_equal(buf_slice(&own->authorities), buf_slice(&theirs->authorities))) {
         sim_note(sim, "shut_out", node->idx, node->node_id);
@@ -204,9 +207,8 @@ bool sim_trust_rotate(struct sim_node *node)
         steal(node);
     }
     const char *detail = "";
-    enum status st = authority ? node_rotate_authority(node->self, &detail, on_rotated, sim)
-                               : node_rotate_keys(node->self, &detail, on_rotated, sim);
-    return st == STATUS_OK;
+    enum rotation_kind kind = authority ? ROTATION_KIND_CA : ROTATION_KIND_GOSSIP_KEY;
+    return rotation_request(node->self->rotation, kind, &detail, on_rotated, sim) == STATUS_OK;
 }
 
 static void on_rotated(void *call, enum status status, const char *detail)
@@ -220,16 +222,16 @@ static void on_rotated(void *call, enum status status, const char *detail)
 static void check_step(struct sim *sim, const struct sim_node *leader)
 {
     struct sim_trust *trust = sim->trust;
-    uint64_t version = leader->self->credentials.trust_version;
+    uint64_t version = keyring_credentials(leader->self->keyring)->trust_version;
     bool stepped = version > trust->version && version - trust->version <= STEPS_MAX;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         const struct sim_node *node = &sim->nodes[i];
         bool member = leader->peer_ids[i] == node->node_id && node->self != NULL &&
                       node->link[leader->idx] == leader->link[i] &&
-                      node_is_member(leader->self, node->node_id);
+                      roster_is_member(leader->self->roster, node->node_id);
         unsigned link = member ? leader->link[i] : 0;
         if (stepped && link != 0 && link == trust->link[i] &&
-            node->self->trust_settled + 1 < version) {
+            discovery_trust_version(node->self->discovery) + 1 < version) {
             sim_fail(sim, "node %u changes keys before node %u has followed", leader->idx, i);
         }
         trust->link[i] = link;
@@ -243,7 +245,7 @@ static void steal(struct sim_node *node)
     struct credentials *stolen = &node->sim->trust->stolen;
     struct buf text;
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
-    credentials_write(&node->self->credentials, CREDENTIALS_PART_ALL, &text);
+    credentials_write(keyring_credentials(node->self->keyring), CREDENTIALS_PART_ALL, &text);
     credentials_deinit(stolen);
     credentials_init(stolen);
     CHECK(credentials_read(buf_slice(&text), stolen) == STATUS_OK);
@@ -254,8 +256,8 @@ void sim_trust_sleep(struct sim *sim)
 {
     uint64_t left_s = sim->config.sealed ? UINT64_MAX : 0;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
-        const struct node *node = sim->nodes[i].self;
-        left_s = min_u64(left_s, node == NULL ? 0 : node_certificate_left_s(node));
+        const struct cluster *node = sim->nodes[i].self;
+        left_s = min_u64(left_s, node == NULL ? 0 : keyring_certificate_left_s(node->keyring));
     }
     if (left_s > 2 * DAY_S) {
         sim->asleep_s += rng_below(&sim->rng, left_s - DAY_S);
@@ -281,19 +283,14 @@ static bool is_settled(const struct sim_node *node, const struct sim_node *leade
     if (node->self == NULL || leader->self == NULL) {
         return false;
     }
-    const struct credentials *own = &node->self->credentials;
-    const struct credentials *theirs = &leader->self->credentials;
+    const struct credentials *own = keyring_credentials(node->self->keyring);
+    const struct credentials *theirs = keyring_credentials(leader->self->keyring);
     for (unsigned peer = 0; peer < node->sim->config.nodes; peer++) {
         if (peer != node->idx && node->link[peer] == 0) {
             return false;
         }
     }
-    for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
-        if (node->self->rotations[kind].wish != ROTATION_WISH_NONE) {
-            return false;
-        }
-    }
-    return own->rotation == CREDENTIALS_ROTATION_NONE &&
+    return rotation_is_idle(node->self->rotation) && own->rotation == CREDENTIALS_ROTATION_NONE &&
            own->authority_rotation == CREDENTIALS_ROTATION_NONE &&
            own->trust_version == theirs->trust_version &&
            slice_equal(buf_slice(&own->authorities), buf_slice(&theirs->authorities)) &&
@@ -330,10 +327,10 @@ void sim_trust_check(struct sim *sim)
         struct certificate_subject subject = {.node_id = other->node_id};
         memcpy(subject.cluster_id, other->identity.id, CLUSTER_ID_LEN);
         credentials_found(&forged, &subject, node_wall_s());
-        expect(node, &other->self->credentials, true);
+        expect(node, keyring_credentials(other->self->keyring), true);
         expect(node, &forged, false);
         if (stolen->certificate.len > 0) {
-            expect(node, stolen, counts(stolen, &node->self->credentials));
+            expect(node, stolen, counts(stolen, keyring_credentials(node->self->keyring)));
         }
     }
     credentials_deinit(&forged);
@@ -355,8 +352,8 @@ static void expect(struct sim_node *node, const struct credentials *papers, bool
     struct buf authorities;
     buf_init(&authorities, 4 * CERTIFICATE_TEXT_LEN_MAX);
     buf_append(&authorities, papers->authorities.base, papers->authorities.len);
-    buf_append(&authorities, node->self->credentials.authorities.base,
-               node->self->credentials.authorities.len);
+    const struct credentials *own = keyring_credentials(node->self->keyring);
+    buf_append(&authorities, own->authorities.base, own->authorities.len);
     struct tls_options options = {
         .key = buf_slice(&papers->key),
         .certificate = buf_slice(&papers->certificate),

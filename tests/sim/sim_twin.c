@@ -6,7 +6,7 @@
 #include "fsm/base/check.h"
 #include "node/net/link/link_frame.h"
 #include "node/net/link/twin.h"
-#include "node/server/node_internal.h"
+#include "node/cluster/cluster.h"
 #include "tests/sim/sim_accidents.h"
 #include "tests/sim/sim_faults.h"
 
@@ -46,7 +46,7 @@ bool sim_twin_begin(struct sim_node *original)
     *accident = (struct sim_twin){
         .original = original,
         .incarnation = original->incarnation,
-        .original_started_ns = original->self->start_ns,
+        .original_started_ns = original->self->context->start_ns,
         .faults = calm ? sim_faults_count(sim) : UINT64_MAX,
         .moved = rng_chance(&sim->rng, MOVE_PER_MILLE),
     };
@@ -153,7 +153,7 @@ static bool admits(struct sim_node *node)
         struct twin_process first = process_of(original, accident->original_started_ns);
         twin_incumbent_init(incumbent, &first, now_ns);
     }
-    struct twin_process newcomer = process_of(twin_of(sim), twin_of(sim)->self->start_ns);
+    struct twin_process newcomer = process_of(twin_of(sim), twin_of(sim)->self->context->start_ns);
     enum twin_verdict verdict = twin_decide(incumbent, &newcomer, now_ns);
     sim_note(sim, "twin", node->idx, (uint64_t)verdict);
     if (verdict == TWIN_VERDICT_ADMIT) {

@@ -39,15 +39,13 @@ BELOW = {
     "node/config": ["node/net/tls"],
     "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],
     "node/dispatch": ["node/membership"],
-    "node/cluster/trust": ["node/dispatch", "node/net/link", "node/config"],
+    "node/cluster/base": ["node/dispatch", "node/net/link", "node/config"],
+    "node/cluster/trust": ["node/cluster/base"],
     "node/cluster": ["node/cluster/trust"],
     "node/api": ["node/dispatch", "client/rpc"],
     "node/server": ["node/api", "node/cluster", "raft/recovery"],
     "node": ["node/server"],
 }
-
-# Headers that folders below their own still include.
-OPEN_UPWARD = ("node/server/node_internal.h",)
 
 # (headers, the only files outside their own top folder that may include them); the first row that
 # matches a header decides.
@@ -120,8 +118,6 @@ def _is_allowed(path, header):
     folder = os.path.dirname(path)
     if header == "tenure.h":  # the installed headers find each other wherever they are
         return folder == "client"
-    if header in OPEN_UPWARD:
-        return True
     if os.path.dirname(header) not in VISIBLE.get(folder, ()):
         return False
     if _matches(PURE, path) and not header.startswith("fsm/") and not _matches(PURE, header):

@@ -11,12 +11,13 @@
  *
  * The wish may be any member's, which asks until it sees the first step, and knows by the last one
  * that it is done; so it outlives leaders. */
+#include "node/cluster/trust/rotation.h"
+
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/invites.h"
-#include "node/server/node_internal.h"
 
 #define CALLERS_MAX 64u
 
@@ -25,108 +26,162 @@
 
 struct caller {
     struct list link;
-    service_later_cb cb;
+    context_done_cb cb;
     void *call;
 };
 
-static enum status wish(struct node *node, enum rotation_kind kind, const char **out_detail,
-                        const struct caller *caller);
-static bool is_wanted(const struct node *node, enum rotation_kind kind);
-static bool may_step(const struct node *node, const struct replica_view *view,
+enum request_state {
+    REQUEST_STATE_NONE,
+    REQUEST_STATE_ASKED, /* until the first step shows that the leader has it */
+    REQUEST_STATE_BEGUN, /* until the last step */
+};
+
+struct pending {
+    enum request_state state;
+    struct list callers;
+    uint32_t caller_count;
+};
+
+struct rotation {
+    struct context *context;
+    struct roster *roster;
+    struct discovery *discovery;
+    struct keyring *keyring;
+    struct peer_table *peers;        /* the address book's */
+    struct credentials *credentials; /* the keyring's */
+    struct pending pending[ROTATION_KIND_COUNT];
+    uint64_t joiner_ns; /* when a joining node may last have got a certificate, here or elsewhere */
+};
+
+static void answer_callers(struct rotation *rotation, enum rotation_kind kind, enum status status);
+static bool is_wanted(const struct rotation *rotation, enum rotation_kind kind);
+static bool may_step(const struct rotation *rotation, const struct replica_view *view,
                      enum rotation_kind kind);
-static bool expects_newcomer(const struct node *node);
-static bool all_have(const struct node *node, const struct replica_view *view, bool absent_too);
-static void step(struct node *node, const struct replica_view *view, enum rotation_kind kind);
-static enum credentials_rotation state_of(const struct node *node, enum rotation_kind kind);
-static void answer_callers(struct node *node, enum rotation_kind kind, enum status status);
+static bool expects_newcomer(const struct rotation *rotation);
+static bool all_have(const struct rotation *rotation, const struct replica_view *view,
+                     bool absent_too);
+static void step(struct rotation *rotation, const struct replica_view *view,
+                 enum rotation_kind kind);
+static enum credentials_rotation state_of(const struct rotation *rotation, enum rotation_kind kind);
+
+struct rotation *rotation_create(struct context *context, struct address_book *book,
+                                 struct roster *roster, struct discovery *discovery,
+                                 struct keyring *keyring)
+{
+    struct rotation *rotation = malloc(sizeof *rotation);
+    CHECK(rotation != NULL);
+    *rotation = (struct rotation){.context = context,
+                                  .roster = roster,
+                                  .discovery = discovery,
+                                  .keyring = keyring,
+                                  .peers = address_book_peers(book),
+                                  .credentials = keyring_credentials(keyring)};
+    for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
+        list_init(&rotation->pending[kind].callers);
+    }
+    return rotation;
+}
+
+void rotation_destroy(struct rotation *rotation)
+{
+    for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
+        CHECK(rotation->pending[kind].caller_count == 0);
+    }
+    free(rotation);
+}
 
 /* --- who wants it ----------------------------------------------------------------------------- */
 
-enum status node_rotate_keys(void *ctx, const char **out_detail, service_later_cb cb, void *call)
+enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
+                             const char **out_detail, context_done_cb cb, void *call)
 {
-    return wish(ctx, ROTATION_KIND_GOSSIP_KEY, out_detail,
-                &(struct caller){.cb = cb, .call = call});
-}
-
-enum status node_rotate_authority(void *ctx, const char **out_detail, service_later_cb cb,
-                                  void *call)
-{
-    const struct node *node = ctx;
-    if (is_wanted(node, ROTATION_KIND_AUTHORITY)) {
+    struct context *context = rotation->context;
+    CHECK(kind < ROTATION_KIND_COUNT);
+    if (kind == ROTATION_KIND_CA && is_wanted(rotation, kind)) {
         *out_detail = "the authority is being changed already: `tenure status` names the members "
                       "that it waits for";
         return STATUS_HINDERED;
     }
-    return wish(ctx, ROTATION_KIND_AUTHORITY, out_detail, &(struct caller){.cb = cb, .call = call});
-}
-
-static enum status wish(struct node *node, enum rotation_kind kind, const char **out_detail,
-                        const struct caller *caller)
-{
-    struct rotation *rotation = &node->rotations[kind];
+    struct pending *pending = &rotation->pending[kind];
     struct replica_view view;
-    replica_view(node->replica, &view);
-    if (!node_config_sealed(&node->config)) {
+    replica_view(context->replica, &view);
+    if (!node_config_sealed(&context->config)) {
         *out_detail = "without TLS there are no keys";
         return STATUS_NO_TLS;
     }
-    if (view.state != REPLICA_STATE_RUNNING || node->phase != NODE_PHASE_RUNNING) {
-        bool early = node->phase == NODE_PHASE_RUNNING && view.state == REPLICA_STATE_EMPTY;
+    if (view.state != REPLICA_STATE_RUNNING || context->phase != NODE_PHASE_RUNNING) {
+        bool early = context->phase == NODE_PHASE_RUNNING && view.state == REPLICA_STATE_EMPTY;
         return early ? STATUS_UNINITIALISED : STATUS_CLOSING;
     }
-    if (rotation->caller_count >= CALLERS_MAX) {
+    if (pending->caller_count >= CALLERS_MAX) {
         *out_detail = "64 requests wait for other keys already, which are on their way";
         return STATUS_OVERLOADED;
     }
     struct caller *waiting = malloc(sizeof *waiting);
     CHECK(waiting != NULL);
-    *waiting = *caller;
+    *waiting = (struct caller){.cb = cb, .call = call};
     list_init(&waiting->link);
-    list_append(&rotation->callers, &waiting->link);
-    rotation->caller_count++;
-    if (rotation->wish == ROTATION_WISH_NONE) {
-        rotation->wish = ROTATION_WISH_ASKED;
-        node_note_rotations(node);
+    list_append(&pending->callers, &waiting->link);
+    pending->caller_count++;
+    if (pending->state == REQUEST_STATE_NONE) {
+        pending->state = REQUEST_STATE_ASKED;
+        rotation_on_trust_changed(rotation);
     }
-    loop_timer_set(node->upkeep, loop_now_ns(node->loop));
+    loop_timer_set(context->tick, loop_now_ns(context->loop));
     return STATUS_OK;
 }
 
-void node_hear_wish(struct node *node, enum rotation_kind kind)
+void rotation_receive_request(struct rotation *rotation, enum rotation_kind kind)
 {
-    struct rotation *rotation = &node->rotations[kind];
-    if (rotation->wish == ROTATION_WISH_NONE) {
-        rotation->wish = ROTATION_WISH_ASKED;
+    struct pending *pending = &rotation->pending[kind];
+    if (pending->state == REQUEST_STATE_NONE) {
+        pending->state = REQUEST_STATE_ASKED;
     }
 }
 
-void node_note_rotations(struct node *node)
+bool rotation_is_requested(const struct rotation *rotation, enum rotation_kind kind)
+{
+    return rotation->pending[kind].state == REQUEST_STATE_ASKED;
+}
+
+bool rotation_is_idle(const struct rotation *rotation)
+{
+    return rotation->pending[ROTATION_KIND_GOSSIP_KEY].state == REQUEST_STATE_NONE &&
+           rotation->pending[ROTATION_KIND_CA].state == REQUEST_STATE_NONE;
+}
+
+void rotation_expect_joiner(struct rotation *rotation)
+{
+    rotation->joiner_ns = loop_now_ns(rotation->context->loop);
+}
+
+void rotation_on_trust_changed(struct rotation *rotation)
 {
     for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
-        struct rotation *rotation = &node->rotations[kind];
-        bool under_way = state_of(node, kind) != CREDENTIALS_ROTATION_NONE;
-        if (rotation->wish == ROTATION_WISH_ASKED && under_way) {
-            rotation->wish = ROTATION_WISH_SEEN;
-        } else if (rotation->wish == ROTATION_WISH_SEEN && !under_way) {
-            rotation->wish = ROTATION_WISH_NONE;
-            answer_callers(node, kind, STATUS_OK);
+        struct pending *pending = &rotation->pending[kind];
+        bool under_way = state_of(rotation, kind) != CREDENTIALS_ROTATION_NONE;
+        if (pending->state == REQUEST_STATE_ASKED && under_way) {
+            pending->state = REQUEST_STATE_BEGUN;
+        } else if (pending->state == REQUEST_STATE_BEGUN && !under_way) {
+            pending->state = REQUEST_STATE_NONE;
+            answer_callers(rotation, kind, STATUS_OK);
         }
     }
 }
 
-void node_end_rotations(struct node *node)
+void rotation_abort(struct rotation *rotation)
 {
     for (unsigned kind = 0; kind < ROTATION_KIND_COUNT; kind++) {
-        answer_callers(node, kind, STATUS_UNKNOWN);
+        answer_callers(rotation, kind, STATUS_UNKNOWN);
     }
 }
 
-static void answer_callers(struct node *node, enum rotation_kind kind, enum status status)
+static void answer_callers(struct rotation *rotation, enum rotation_kind kind, enum status status)
 {
-    struct rotation *rotation = &node->rotations[kind];
-    rotation->caller_count = 0;
+    struct pending *pending = &rotation->pending[kind];
+    pending->caller_count = 0;
     struct list *link;
-    while ((link = list_pop(&rotation->callers)) != NULL) {
+    while ((link = list_pop(&pending->callers)) != NULL) {
         struct caller *caller = CONTAINER_OF(link, struct caller, link);
         caller->cb(caller->call, status, NULL);
         free(caller);
@@ -135,51 +190,51 @@ static void answer_callers(struct node *node, enum rotation_kind kind, enum stat
 
 /* --- the leader ------------------------------------------------------------------------------- */
 
-void node_rotate(struct node *node, const struct replica_view *view)
+void rotation_step(struct rotation *rotation, const struct replica_view *view)
 {
-    bool key = is_wanted(node, ROTATION_KIND_GOSSIP_KEY);
-    bool authority = is_wanted(node, ROTATION_KIND_AUTHORITY);
+    bool key = is_wanted(rotation, ROTATION_KIND_GOSSIP_KEY);
+    bool authority = is_wanted(rotation, ROTATION_KIND_CA);
     if (!view->serving || (!key && !authority)) {
         return;
     }
-    if (credentials_claim(&node->credentials, view->term)) {
-        node_spread_trust(node, view);
-    } else if (key && may_step(node, view, ROTATION_KIND_GOSSIP_KEY)) {
-        step(node, view, ROTATION_KIND_GOSSIP_KEY);
-    } else if (authority && may_step(node, view, ROTATION_KIND_AUTHORITY)) {
-        step(node, view, ROTATION_KIND_AUTHORITY);
+    if (credentials_claim(rotation->credentials, view->term)) {
+        keyring_spread(rotation->keyring, view);
+    } else if (key && may_step(rotation, view, ROTATION_KIND_GOSSIP_KEY)) {
+        step(rotation, view, ROTATION_KIND_GOSSIP_KEY);
+    } else if (authority && may_step(rotation, view, ROTATION_KIND_CA)) {
+        step(rotation, view, ROTATION_KIND_CA);
     }
 }
 
 /* Here, or by what was begun. */
-static bool is_wanted(const struct node *node, enum rotation_kind kind)
+static bool is_wanted(const struct rotation *rotation, enum rotation_kind kind)
 {
-    return state_of(node, kind) != CREDENTIALS_ROTATION_NONE ||
-           node->rotations[kind].wish == ROTATION_WISH_ASKED;
+    return state_of(rotation, kind) != CREDENTIALS_ROTATION_NONE ||
+           rotation_is_requested(rotation, kind);
 }
 
 /* To accept one authority more shuts nobody out. */
-static bool may_step(const struct node *node, const struct replica_view *view,
+static bool may_step(const struct rotation *rotation, const struct replica_view *view,
                      enum rotation_kind kind)
 {
     if (kind == ROTATION_KIND_GOSSIP_KEY) {
-        return all_have(node, view, false);
+        return all_have(rotation, view, false);
     }
-    bool begun = node->credentials.authority_rotation != CREDENTIALS_ROTATION_NONE;
-    return node->credentials.authority_key.len > 0 && all_have(node, view, begun) &&
-           !(begun && expects_newcomer(node));
+    bool begun = rotation->credentials->authority_rotation != CREDENTIALS_ROTATION_NONE;
+    return rotation->credentials->authority_key.len > 0 && all_have(rotation, view, begun) &&
+           !(begun && expects_newcomer(rotation));
 }
 
 /* Somebody who was let in has a certificate and is no member yet: we would wait for it. Who was
  * removed since looks the same, which is why this ends. */
-static bool expects_newcomer(const struct node *node)
+static bool expects_newcomer(const struct rotation *rotation)
 {
-    const struct invites *invites = fsm_invites(replica_fsm(node->replica));
-    bool lately = loop_now_ns(node->loop) - node->newcomer_ns < NEWCOMER_NS;
+    const struct invites *invites = fsm_invites(replica_fsm(rotation->context->replica));
+    bool lately = loop_now_ns(rotation->context->loop) - rotation->joiner_ns < NEWCOMER_NS;
     for (unsigned i = 0; i < invites->count && lately; i++) {
         const struct invite *invite = &invites->items[i];
         for (uint32_t j = 0; j < invite->node_count; j++) {
-            if (!node_is_member(node, invite->nodes[j])) {
+            if (!roster_is_member(rotation->roster, invite->nodes[j])) {
                 return true;
             }
         }
@@ -187,42 +242,45 @@ static bool expects_newcomer(const struct node *node)
     return false;
 }
 
-static bool all_have(const struct node *node, const struct replica_view *view, bool absent_too)
+static bool all_have(const struct rotation *rotation, const struct replica_view *view,
+                     bool absent_too)
 {
-    uint64_t version = node->credentials.trust_version;
+    uint64_t version = rotation->credentials->trust_version;
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = replica_members(node->replica, members);
+    unsigned count = replica_members(rotation->context->replica, members);
     for (unsigned i = 0; i < count; i++) {
-        const struct peer *peer = peer_table_find(&node->peers, members[i].id);
-        bool has = members[i].id == view->node_id ? node->trust_settled == version
-                                                  : peer != NULL && peer->trust_version == version;
+        const struct peer *peer = peer_table_find(rotation->peers, members[i].id);
+        bool has = members[i].id == view->node_id
+                       ? discovery_trust_version(rotation->discovery) == version
+                       : peer != NULL && peer->trust_version == version;
         if (!has && (absent_too || members[i].id == view->node_id ||
-                     links_peer_up(node->links, members[i].id))) {
+                     links_peer_up(rotation->context->links, members[i].id))) {
             return false;
         }
     }
     return true;
 }
 
-static void step(struct node *node, const struct replica_view *view, enum rotation_kind kind)
+static void step(struct rotation *rotation, const struct replica_view *view,
+                 enum rotation_kind kind)
 {
-    struct credentials *credentials = &node->credentials;
+    struct credentials *credentials = rotation->credentials;
     bool key = kind == ROTATION_KIND_GOSSIP_KEY;
     if (key) {
         credentials_rotate(credentials, view->term);
     } else {
-        credentials_rotate_authority(credentials, view->identity.id, node_stamp_s(node),
-                                     view->term);
+        credentials_rotate_authority(credentials, view->identity.id,
+                                     keyring_now_s(rotation->keyring), view->term);
     }
-    LOG_EVENT(node->log, LOG_LEVEL_INFO, key ? "keys_rotating" : "authority_rotating",
-              log_u64("step", (uint64_t)state_of(node, kind)),
+    LOG_EVENT(rotation->context->log, LOG_LEVEL_INFO, key ? "keys_rotating" : "authority_rotating",
+              log_u64("step", (uint64_t)state_of(rotation, kind)),
               log_u64("version", credentials->trust_version));
-    node_spread_trust(node, view);
-    node_note_rotations(node);
+    keyring_spread(rotation->keyring, view);
+    rotation_on_trust_changed(rotation);
 }
 
-static enum credentials_rotation state_of(const struct node *node, enum rotation_kind kind)
+static enum credentials_rotation state_of(const struct rotation *rotation, enum rotation_kind kind)
 {
-    return kind == ROTATION_KIND_GOSSIP_KEY ? node->credentials.rotation
-                                            : node->credentials.authority_rotation;
+    return kind == ROTATION_KIND_GOSSIP_KEY ? rotation->credentials->rotation
+                                            : rotation->credentials->authority_rotation;
 }

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "node/net/peer_frame.h"
-#include "node/server/node_internal.h"
+#include "node/cluster/cluster.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 #include "tests/sim/sim_glue.h"
 
@@ -46,16 +46,15 @@ static void rotate(struct sim_node *node, enum rotation_kind kind, enum status *
 {
     const char *detail = "";
     *out_status = STATUS_BUSY;
-    assert_int_equal(kind == ROTATION_KIND_AUTHORITY
-                         ? node_rotate_authority(node->self, &detail, on_rotated, out_status)
-                         : node_rotate_keys(node->self, &detail, on_rotated, out_status),
+    assert_int_equal(rotation_request(node->self->rotation, kind, &detail, on_rotated, out_status),
                      STATUS_OK);
     sim_turn_soon(node);
 }
 
 static uint64_t trust_of(const struct sim_node *node, const struct sim_node *as_seen_by)
 {
-    return peer_table_find(&as_seen_by->self->peers, node->node_id)->trust_version;
+    return peer_table_find(address_book_peers(as_seen_by->self->book), node->node_id)
+        ->trust_version;
 }
 
 static void hear_table(struct sim_node *node, const struct sim_node *from, uint64_t trust_version)
@@ -94,7 +93,7 @@ static void test_node_again__a_rotation_goes_on_after_a_word_was_dropped(void **
 static void test_node_again__a_late_copy_of_an_old_word_is_put_right(void **state)
 {
     struct sim *sim = *state;
-    uint64_t version = bed_leader(sim)->self->trust_settled;
+    uint64_t version = discovery_trust_version(bed_leader(sim)->self->discovery);
     for (unsigned i = 0; i < NODES; i++) {
         struct sim_node *node = &sim->nodes[i];
         const struct sim_node *other = &sim->nodes[(i + 1) % NODES];
@@ -111,11 +110,14 @@ static void test_node_again__clocks_are_compared_after_a_table_was_dropped(void 
     for (unsigned i = 0; i < NODES; i++) {
         struct sim_node *node = &sim->nodes[i];
         struct sim_node *other = &sim->nodes[(i + 1) % NODES];
-        const struct peer *seen = peer_table_find(&node->self->peers, other->node_id);
-        hear_table(node, other, other->self->trust_settled); /* by a clock that shows 1970 */
+        const struct peer *seen =
+            peer_table_find(address_book_peers(node->self->book), other->node_id);
+        hear_table(
+            node, other,
+            discovery_trust_version(other->self->discovery)); /* by a clock that shows 1970 */
         assert_int_equal(seen->wall_at_0_s, 0);
         set_full(other, node, true);
-        node_gossip_compare(other->self);
+        discovery_exchange_all(other->self->discovery);
         set_full(other, node, false);
         sim_turn_soon(other);
         bed_run(sim, UPKEEP_MS);
@@ -128,13 +130,15 @@ static void test_node_again__a_spare_learns_roles_that_were_dropped(void **state
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
     struct sim_node *spare = &sim->nodes[NODES - 1];
-    spare->self->told_count = 0; /* as after a start */
+    roster_forget_announced(spare->self->roster); /* as after a start */
     set_full(leader, spare, true);
-    node_tell_peers(leader->self);
+    roster_announce(leader->self->roster);
     set_full(leader, spare, false);
     sim_turn_soon(leader);
     bed_run(sim, UPKEEP_MS);
-    assert_int_equal(spare->self->told_count, NODES);
+    assert_int_equal(
+        roster_announced(spare->self->roster, (struct replica_member[REPLICA_MEMBERS_MAX]){{0}}),
+        NODES);
 }
 
 /* Nothing is said again where nothing was missed: a node at rest stays cheap. */
@@ -144,13 +148,15 @@ static void test_node_again__what_was_heard_is_not_repeated(void **state)
     struct sim_node *leader = bed_leader(sim);
     struct sim_node *spare = &sim->nodes[NODES - 1];
     set_full(leader, spare, true);
-    node_tell_peers(leader->self);
+    roster_announce(leader->self->roster);
     set_full(leader, spare, false);
     sim_turn_soon(leader);
     bed_run(sim, UPKEEP_MS);
-    spare->self->told_count = 0;
+    roster_forget_announced(spare->self->roster);
     bed_run(sim, 3 * UPKEEP_MS);
-    assert_int_equal(spare->self->told_count, 0);
+    assert_int_equal(
+        roster_announced(spare->self->roster, (struct replica_member[REPLICA_MEMBERS_MAX]){{0}}),
+        0);
 }
 
 #define AGAIN_TEST(name)                                                                           \

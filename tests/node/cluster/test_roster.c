@@ -10,7 +10,7 @@
 
 #include "node/dispatch/dispatch.h"
 #include "node/net/peer_frame.h"
-#include "node/server/node_internal.h"
+#include "node/cluster/cluster.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 #include "tests/sim/sim_glue.h"
 
@@ -73,7 +73,9 @@ static void tell_members(struct sim_node *node, uint32_t count)
                                                 .bytes = payload.base,
                                                 .len = payload.len});
     buf_deinit(&payload);
-    assert_int_equal(node->self->told_count, count);
+    assert_int_equal(
+        roster_announced(node->self->roster, (struct replica_member[REPLICA_MEMBERS_MAX]){{0}}),
+        count);
 }
 
 static struct sim_node *lead_anew(struct sim *sim)
@@ -93,11 +95,11 @@ static void test_node_membership__a_new_leader_counts_its_own_members(void **sta
     for (unsigned i = 0; i < 3; i++) {
         tell_members(&sim->nodes[i], REPLICA_MEMBERS_MAX);
     }
-    assert_false(node_cluster_is_full(lead_anew(sim)->self));
+    assert_false(roster_is_full(lead_anew(sim)->self->roster));
     fill(sim);
     struct sim_node *leader = bed_leader(sim);
     tell_members(leader, 4);
-    assert_true(node_cluster_is_full(leader->self));
+    assert_true(roster_is_full(leader->self->roster));
 }
 
 /* One that is down for a moment keeps its place, however many newcomers ask for it. */
@@ -113,16 +115,16 @@ static void test_node_membership__who_has_been_dead_the_longest_makes_room(void 
     bed_run(sim, HOUR_MS - 60000);
     assert_int_not_equal(newcomer->node_id, 0);
     assert_false(is_member(sim, newcomer->node_id));
-    assert_true(newcomer->self->kept_out && is_member(sim, 1));
+    assert_true(roster_is_kept_out(newcomer->self->roster) && is_member(sim, 1));
     bed_run(sim, 120000);
     assert_true(is_member(sim, newcomer->node_id));
-    assert_false(newcomer->self->kept_out || is_member(sim, 1));
+    assert_false(roster_is_kept_out(newcomer->self->roster) || is_member(sim, 1));
     assert_true(is_member(sim, 2) && is_member(sim, old_id));
 }
 
 static const struct swim_member *known_to(const struct sim_node *node, uint64_t id)
 {
-    return swim_find(gossip_swim(node->self->gossip), id);
+    return swim_find(gossip_swim(discovery_gossip(node->self->discovery)), id);
 }
 
 static uint64_t dispatch_time_ns(const struct sim_node *node)
@@ -205,14 +207,14 @@ static void test_node_membership__a_removal_is_told_once_it_is_done(void **state
     assert_int_equal(replica_assign(leader->replica, sim->nodes[BED_SPARE].node_id,
                                     REPLICA_MEMBER_ROLE_SPARE, on_admitted, &status),
                      STATUS_OK);
-    assert_int_equal(node_make_room(leader->self, 999), STATUS_BUSY);
+    assert_int_equal(roster_make_room(leader->self->roster, 999), STATUS_BUSY);
     bed_let_go(sim);
     bed_run(sim, 1000);
     assert_int_equal(status, STATUS_OK);
     assert_true(is_member(sim, 1));
     assert_int_equal(sim->log_events, 0);
 
-    assert_int_equal(node_make_room(leader->self, 999), STATUS_BUSY);
+    assert_int_equal(roster_make_room(leader->self->roster, 999), STATUS_BUSY);
     assert_int_equal(sim->log_events, 0);
     sim_turn_soon(leader);
     bed_run(sim, 1000);
@@ -229,12 +231,12 @@ static void test_node_membership__strangers_do_not_say_why_nobody_lets_it_in(voi
     sim_lose_disk(newcomer);
     sim_start(newcomer);
     assert_int_equal(newcomer->node_id, 0);
-    struct link_callbacks on = node_link_callbacks(newcomer->self);
+    struct link_callbacks on = cluster_link_callbacks(newcomer->self);
     on.on_refused(on.ctx, "10.0.0.9:40000", "it speaks with TLS only", false);
-    assert_null(node_why_refused(newcomer->self));
+    assert_null(join_why_refused(newcomer->self->join));
     on.on_refused(on.ctx, "10.0.0.1:7420", "another cluster", true);
     on.on_refused(on.ctx, "10.0.0.9:40000", "it speaks with TLS only", false);
-    assert_string_equal(node_why_refused(newcomer->self), "another cluster");
+    assert_string_equal(join_why_refused(newcomer->self->join), "another cluster");
 }
 
 int main(void)

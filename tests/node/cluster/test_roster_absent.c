@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "node/dispatch/dispatch.h"
-#include "node/server/node_internal.h"
+#include "node/cluster/cluster.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_trust.h"
@@ -52,8 +52,8 @@ static void assert_same_seats(const struct sim_node *node, const struct sim_node
     struct members_seat seats[2][MEMBERS_SEATS_MAX];
     struct members_view here;
     struct members_view there;
-    node_see_members(node->self, seats[0], &here);
-    node_see_members(leader->self, seats[1], &there);
+    discovery_members(node->self->discovery, seats[0], &here);
+    discovery_members(leader->self->discovery, seats[1], &there);
     assert_int_equal(here.seat_count, there.seat_count);
     unsigned same = 0;
     for (unsigned i = 0; i < here.seat_count; i++) {
@@ -74,7 +74,7 @@ static void test_node_absent__a_former_voter_lists_the_members_of_today(void **s
     bed_run(sim, SETTLE_MS);
     sim_members_remove(bed_leader(sim), gone->node_id);
     bed_run(sim, SETTLE_MS);
-    assert_false(node_is_member(bed_leader(sim)->self, gone->node_id));
+    assert_false(roster_is_member(bed_leader(sim)->self->roster, gone->node_id));
     assert_same_seats(spare, bed_leader(sim));
 }
 
@@ -107,16 +107,18 @@ static void test_node_absent__who_was_removed_before_another_authority_joins_ane
     bed_run(sim, SETTLE_MS);
     sim_members_remove(leader, old_id);
     const char *detail = "";
-    assert_int_equal(node_rotate_authority(leader->self, &detail, on_rotated, NULL), STATUS_OK);
+    assert_int_equal(
+        rotation_request(leader->self->rotation, ROTATION_KIND_CA, &detail, on_rotated, NULL),
+        STATUS_OK);
     bed_run(sim, 2 * SETTLE_MS);
-    assert_int_equal(leader->self->rotations[ROTATION_KIND_AUTHORITY].wish, ROTATION_WISH_NONE);
+    assert_true(rotation_is_idle(leader->self->rotation));
     sim_start(node);
     for (unsigned ms = 0; ms < 3 * SETTLE_MS; ms += 100) {
         bed_run(sim, 100);
         sim_trust_look(sim);
     }
     assert_int_not_equal(node->node_id, old_id);
-    assert_true(node_is_member(leader->self, node->node_id));
+    assert_true(roster_is_member(leader->self->roster, node->node_id));
 }
 
 #define ABSENT_TEST(name)                                                                          \

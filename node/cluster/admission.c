@@ -1,0 +1,336 @@
+/* See the header. */
+#include "node/cluster/admission.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+#include "fsm/invites.h"
+#include "node/net/peer_frame.h"
+#include "node/net/tls/join_token.h"
+
+#define GUESTS_MAX 64u /* as many as links let in at one time */
+#define GUEST_NS   (4000 * NS_PER_MS)
+
+#define WHY_USED_UP "the invitation is used up"
+
+struct admission {
+    struct context *context;
+    struct roster *roster;
+    struct keyring *keyring;
+    struct rotation *rotation;
+    struct peer_table *peers;        /* the address book's */
+    struct credentials *credentials; /* the keyring's */
+    struct list joiners;             /* of struct guest */
+    uint32_t joiner_count;
+};
+
+/* A newcomer whose admission is under way. */
+struct guest {
+    struct admission *admission;
+    struct list link;
+    uint64_t number; /* of its link */
+    struct dispatch_call call;
+    struct proto_request request;
+    uint8_t hash[INVITE_HASH_LEN];
+    uint64_t node_id;
+    bool invited;    /* it has the secret of an invitation, as far as this node knows */
+    struct buf wish; /* its request for a certificate */
+};
+
+/* Who waits for an admission to be carried out. */
+struct admit_call {
+    struct admission *admission;
+    uint64_t peer_id;
+};
+
+static enum status judge(struct admission *admission, const struct frame_join *join,
+                         struct guest *guest, const char **out_why);
+static void on_admitted(struct dispatch_call *call, const struct proto_reply *reply);
+static void welcome(struct guest *guest);
+static void send_away(const struct guest *guest, enum status status, const char *why);
+static void answer(const struct guest *guest, struct frame_join_reply *reply);
+static void forget(struct guest *guest);
+static void on_added(void *ctx, enum status status);
+static void admit_reply(struct admission *admission, uint64_t peer_id, enum status status);
+
+struct admission *admission_create(struct context *context, struct address_book *book,
+                                   struct roster *roster, struct keyring *keyring,
+                                   struct rotation *rotation)
+{
+    struct admission *admission = malloc(sizeof *admission);
+    CHECK(admission != NULL);
+    *admission = (struct admission){.context = context,
+                                    .roster = roster,
+                                    .keyring = keyring,
+                                    .rotation = rotation,
+                                    .peers = address_book_peers(book),
+                                    .credentials = keyring_credentials(keyring)};
+    list_init(&admission->joiners);
+    return admission;
+}
+
+void admission_destroy(struct admission *admission)
+{
+    CHECK(admission->joiner_count == 0);
+    free(admission);
+}
+
+/* --- JOIN */
+
+void admission_on_join(struct admission *admission, uint64_t number, struct slice payload)
+{
+    struct frame_join join;
+    enum status st = frame_join_decode(payload, &join);
+    if (st != STATUS_OK) {
+        send_away(&(struct guest){.admission = admission, .number = number}, st,
+                  "that is no question of this version");
+        return;
+    }
+    if (admission->context->phase != NODE_PHASE_RUNNING || admission->joiner_count >= GUESTS_MAX) {
+        send_away(&(struct guest){.admission = admission, .number = number}, STATUS_OVERLOADED,
+                  "later");
+        return;
+    }
+    struct guest *guest = calloc(1, sizeof *guest);
+    CHECK(guest != NULL);
+    guest->admission = admission;
+    guest->number = number;
+    buf_init(&guest->wish, PEER_FRAME_REQUEST_LEN_MAX);
+    buf_append(&guest->wish, join.request.base, join.request.len);
+    list_init(&guest->link);
+    list_append(&admission->joiners, &guest->link);
+    admission->joiner_count++;
+    const char *why = "";
+    uint64_t now_ns = loop_now_ns(admission->context->loop);
+    st = judge(admission, &join, guest, &why);
+    if (st == STATUS_OK && roster_is_member(admission->roster, guest->node_id)) {
+        LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "member_certified",
+                  log_id("peer", guest->node_id));
+        welcome(guest);
+        forget(guest);
+        return;
+    }
+    if (st == STATUS_OK) {
+        guest->request = (struct proto_request){
+            .method = PROTO_METHOD_CLUSTER_INVITE, /* what comes nearest */
+            .op = {.kind = OP_KIND_ADMIT,
+                   .invite = slice_from(guest->hash, sizeof guest->hash),
+                   .node_id = guest->node_id,
+                   .now_s = keyring_now_s(admission->keyring)},
+        };
+        guest->call = (struct dispatch_call){
+            .request = &guest->request,
+            .deadline_ns = now_ns + GUEST_NS,
+            .on_done = on_admitted,
+            .ctx = guest,
+        };
+        st = dispatch_submit(admission->context->dispatch, &guest->call, now_ns);
+        why = "not now";
+    }
+    if (st != STATUS_OK) {
+        send_away(guest, st, why);
+        forget(guest);
+    }
+}
+
+/* May it come in? Its uses are the state machine's to count, but whoever finds none left costs the
+ * log nothing; nor is one lost to a cluster that has no room. Only who was invited hears who leads,
+ * and has his request read. */
+static enum status judge(struct admission *admission, const struct frame_join *join,
+                         struct guest *guest, const char **out_why)
+{
+    struct replica_view view;
+    replica_view(admission->context->replica, &view);
+    join_token_hash(join->secret, guest->hash);
+    const struct fsm *fsm = replica_fsm(admission->context->replica);
+    const struct invite *invite = invites_find(fsm_invites(fsm), guest->hash);
+    guest->invited = invite != NULL;
+    if (guest->invited && certificate_node_id(join->request, &guest->node_id) != STATUS_OK) {
+        *out_why = "that is no request for a certificate";
+        return STATUS_INVALID;
+    }
+    bool signs = admission->credentials->authority_key.len > 0;
+    if (guest->invited && signs && roster_is_member(admission->roster, guest->node_id)) {
+        return STATUS_OK; /* the request is signed with its key */
+    }
+    if (!view.leader) {
+        *out_why = "this node does not lead";
+        return STATUS_NOT_LEADER;
+    }
+    if (!view.serving || !signs) {
+        *out_why = view.serving ? "the leader does not have the authority's key yet"
+                                : "the leader has only begun";
+        return STATUS_NOT_SERVING;
+    }
+    if (invite == NULL) {
+        *out_why = "there is no such invitation: it was revoked, or ended a while ago";
+        return STATUS_DENIED;
+    }
+    if (invite->until_s < keyring_now_s(admission->keyring)) {
+        *out_why = "the invitation has expired";
+        return STATUS_DENIED;
+    }
+    if (!invite_admits(invite, guest->node_id)) {
+        *out_why = WHY_USED_UP;
+        return STATUS_DENIED;
+    }
+    if (roster_is_full(admission->roster)) {
+        enum status st = roster_make_room(admission->roster, guest->node_id);
+        *out_why = st == STATUS_LIMIT ? ROSTER_WHY_FULL : "a dead member makes room: ask again";
+        return st;
+    }
+    return STATUS_OK;
+}
+
+static void on_admitted(struct dispatch_call *call, const struct proto_reply *reply)
+{
+    struct guest *guest = call->ctx;
+    struct admission *admission = guest->admission;
+    enum status st = reply->status;
+    LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "invited", log_id("peer", guest->node_id),
+              log_text("status", status_name(st)));
+    if (st == STATUS_OK) {
+        welcome(guest);
+    } else {
+        send_away(guest, st, st == STATUS_DENIED ? WHY_USED_UP : status_text(st));
+    }
+    dispatch_delivered(admission->context->dispatch, call, true,
+                       loop_now_ns(admission->context->loop));
+    forget(guest);
+}
+
+static void welcome(struct guest *guest)
+{
+    struct admission *admission = guest->admission;
+    struct replica_view view;
+    struct certificate_subject subject = {.node_id = guest->node_id};
+    struct buf certificate;
+    struct buf trust;
+    replica_view(admission->context->replica, &view);
+    memcpy(subject.cluster_id, view.identity.id, CLUSTER_ID_LEN);
+    buf_init(&certificate, CERTIFICATE_TEXT_LEN_MAX);
+    buf_init(&trust, CREDENTIALS_TEXT_LEN_MAX);
+    enum status st = credentials_sign(admission->credentials, buf_slice(&guest->wish), &subject,
+                                      keyring_now_s(admission->keyring), &certificate);
+    if (st == STATUS_OK) {
+        rotation_expect_joiner(admission->rotation);
+        credentials_write(admission->credentials, CREDENTIALS_PART_TRUST, &trust);
+        struct frame_join_reply reply = {
+            .status = STATUS_OK,
+            .identity = view.identity,
+            .certificate = buf_slice(&certificate),
+            .trust = buf_slice(&trust),
+        };
+        answer(guest, &reply);
+    } else {
+        send_away(guest, STATUS_NOT_SERVING, "the authority can't sign");
+    }
+    buf_deinit(&certificate);
+    credentials_wipe(&trust);
+}
+
+static void send_away(const struct guest *guest, enum status status, const char *why)
+{
+    struct frame_join_reply reply = {.status = status, .why = slice_text(why)};
+    answer(guest, &reply);
+}
+
+static void answer(const struct guest *guest, struct frame_join_reply *reply)
+{
+    const struct admission *admission = guest->admission;
+    struct replica_view view;
+    struct buf payload;
+    replica_view(admission->context->replica, &view);
+    const struct peer *leader = peer_table_find(admission->peers, view.leader_id);
+    const char *address = view.leader      ? links_address(admission->context->links)
+                          : leader != NULL ? leader->address
+                                           : "";
+    if (guest->invited) {
+        reply->leader_id = view.leader_id;
+        reply->address = slice_text(address);
+    }
+    buf_init(&payload, FRAME_LEN_MAX);
+    frame_join_reply_encode(reply, &payload);
+    links_answer(admission->context->links, guest->number, buf_slice(&payload));
+    credentials_wipe(&payload);
+}
+
+static void forget(struct guest *guest)
+{
+    CHECK(guest->admission->joiner_count > 0);
+    guest->admission->joiner_count--;
+    list_remove(&guest->link);
+    buf_deinit(&guest->wish);
+    free(guest);
+}
+
+void admission_abort(struct admission *admission)
+{
+    struct list *link;
+    while ((link = list_first(&admission->joiners)) != NULL) {
+        struct guest *guest = CONTAINER_OF(link, struct guest, link);
+        dispatch_abandon(admission->context->dispatch, &guest->call,
+                         loop_now_ns(admission->context->loop));
+        forget(guest);
+    }
+}
+
+/* --- ADMIT */
+
+void admission_on_admit(struct admission *admission, uint64_t peer_id, struct slice payload)
+{
+    struct frame_admit admit;
+    /* A node speaks for itself only. */
+    if (frame_admit_decode(payload, &admit) != STATUS_OK || admit.node_id != peer_id) {
+        return;
+    }
+    struct replica_view view;
+    replica_view(admission->context->replica, &view);
+    if (!view.leader) {
+        admit_reply(admission, peer_id, STATUS_NOT_LEADER);
+        return;
+    }
+    struct admit_call *call = calloc(1, sizeof *call);
+    CHECK(call != NULL);
+    *call = (struct admit_call){.admission = admission, .peer_id = peer_id};
+    enum status st = replica_admit(admission->context->replica, peer_id, on_added, call);
+    if (st == STATUS_LIMIT) {
+        st = roster_make_room(admission->roster, peer_id);
+    }
+    if (st != STATUS_OK) {
+        free(call);
+        admit_reply(admission, peer_id, st);
+    }
+}
+
+static void on_added(void *ctx, enum status status)
+{
+    struct admit_call *call = ctx;
+    struct admission *admission = call->admission;
+    LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "admitted", log_id("peer", call->peer_id),
+              log_text("status", status_name(status)));
+    if (admission->context->phase !=
+        NODE_PHASE_CLOSING) { /* then the links are closed too, or gone */
+        admit_reply(admission, call->peer_id, status);
+    }
+    free(call);
+}
+
+static void admit_reply(struct admission *admission, uint64_t peer_id, enum status status)
+{
+    struct replica_view view;
+    replica_view(admission->context->replica, &view);
+    const struct peer *leader = peer_table_find(admission->peers, view.leader_id);
+    struct frame_admit_reply reply = {
+        .status = status,
+        .leader_id = view.leader_id,
+        .address = leader == NULL ? (struct slice){0} : slice_text(leader->address),
+    };
+    struct buf payload;
+    buf_init(&payload, FRAME_LEN_MAX);
+    frame_admit_reply_encode(&reply, &payload);
+    context_send(admission->context, peer_id, FRAME_TYPE_ADMIT_REPLY, buf_slice(&payload));
+    buf_deinit(&payload);
+}

@@ -1,0 +1,166 @@
+/* See the header. */
+#include "node/cluster/base/address_book.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+
+#define STARTS_PER_S 256u /* more than any node can make */
+
+struct address_book {
+    struct context *context;
+    struct peer_table peers;
+    struct atomic_file *file;
+    bool dirty; /* the table has changed since the last write, or that write failed */
+    uint64_t saved_ns;
+};
+
+static void write_peers(struct address_book *book, struct buf *out);
+static void on_peers_written(void *ctx, int error);
+
+struct address_book *address_book_create(struct context *context)
+{
+    struct address_book *book = malloc(sizeof *book);
+    CHECK(book != NULL);
+    *book = (struct address_book){.context = context};
+    peer_table_init(&book->peers);
+    return book;
+}
+
+void address_book_destroy(struct address_book *book)
+{
+    peer_table_deinit(&book->peers);
+    free(book);
+}
+
+void address_book_load(struct address_book *book)
+{
+    CHECK(book->file == NULL);
+    char path[CONTEXT_PATH_LEN];
+    context_path(book->context, "peers", path);
+    book->file = atomic_file_create(book->context->loop, path, on_peers_written, book);
+    struct buf text;
+    buf_init(&text, PEER_TABLE_FILE_LEN_MAX);
+    bool absent = false;
+    enum status st = atomic_file_read(path, &text, &absent);
+    if (st == STATUS_OK) {
+        st = peer_table_decode(&book->peers, buf_slice(&text));
+    }
+    if (st != STATUS_OK && !absent) {
+        LOG_EVENT(book->context->log, LOG_LEVEL_WARN, "peers_file_unread", log_text("path", path),
+                  log_text("status", status_name(st)));
+    }
+    buf_deinit(&text);
+}
+
+/* Others refuse what seems to come from an earlier start. The wall clock helps where the file is
+ * lost, or could not be written; the file where the clock is wrong. */
+void address_book_count_start(struct address_book *book)
+{
+    struct timespec t;
+    (void)clock_gettime(CLOCK_REALTIME, &t);
+    uint64_t wall = t.tv_sec > 0 ? (uint64_t)t.tv_sec * STARTS_PER_S : 0;
+    wall += (uint64_t)t.tv_nsec * STARTS_PER_S / NS_PER_S;
+    bool usable = wall < PEER_TABLE_LIFE_MAX; /* else no later start could have a larger number */
+    uint64_t life = book->peers.life + 1;
+    book->peers.life = min_u64(usable && wall > life ? wall : life, PEER_TABLE_LIFE_MAX);
+    address_book_save_now(book);
+}
+
+struct peer_table *address_book_peers(struct address_book *book)
+{
+    return &book->peers;
+}
+
+void address_book_mark_dirty(struct address_book *book)
+{
+    book->dirty = true;
+}
+
+bool address_book_is_dirty(const struct address_book *book)
+{
+    return book->dirty;
+}
+
+void address_book_learn(struct address_book *book, uint64_t peer_id, const char *address,
+                        bool itself)
+{
+    struct replica_view view;
+    replica_view(book->context->replica, &view);
+    if (peer_id == view.node_id ||
+        !peer_table_learn(&book->peers, peer_id, slice_text(address), itself)) {
+        return;
+    }
+    links_add_peer(book->context->links, peer_id, address);
+    book->dirty = true;
+    context_wake(book->context);
+}
+
+void address_book_save(struct address_book *book)
+{
+    CHECK(book->file != NULL);
+    struct buf text;
+    write_peers(book, &text);
+    atomic_file_write(book->file, buf_slice(&text));
+    buf_deinit(&text);
+    book->dirty = false;
+    book->saved_ns = loop_now_ns(book->context->loop);
+}
+
+uint64_t address_book_saved_ns(const struct address_book *book)
+{
+    return book->saved_ns;
+}
+
+void address_book_save_now(struct address_book *book)
+{
+    char path[CONTEXT_PATH_LEN];
+    context_path(book->context, "peers", path);
+    struct buf text;
+    write_peers(book, &text);
+    int error = atomic_file_replace(path, buf_slice(&text));
+    buf_deinit(&text);
+    if (error != 0) {
+        on_peers_written(book, error);
+    }
+}
+
+void address_book_send(struct address_book *book, uint64_t peer_id, enum frame_type type, bool bulk,
+                       struct slice payload)
+{
+    struct transport transport = links_transport(book->context->links);
+    if (!transport.send(transport.ctx, peer_id, type, bulk, payload)) {
+        peer_table_note_missed(&book->peers, peer_id);
+    }
+}
+
+struct atomic_file *address_book_file(const struct address_book *book)
+{
+    return book->file;
+}
+
+/* Into a new buffer. */
+static void write_peers(struct address_book *book, struct buf *out)
+{
+    if (links_address(book->context->links)[0] != '\0') {
+        (void)snprintf(book->peers.self_address, sizeof book->peers.self_address, "%s",
+                       links_address(book->context->links));
+    }
+    buf_init(out, PEER_TABLE_FILE_LEN_MAX);
+    peer_table_encode(&book->peers, out);
+}
+
+static void on_peers_written(void *ctx, int error)
+{
+    struct address_book *book = ctx;
+    if (error == 0) {
+        return;
+    }
+    book->dirty = true; /* the next upkeep tries again */
+    LOG_EVENT(book->context->log, LOG_LEVEL_WARN, "peers_file_unwritten",
+              log_text("why", strerror(error)));
+}

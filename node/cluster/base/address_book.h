@@ -1,0 +1,46 @@
+/* The peers that this node knows, where they are reached, and the file `peers` that keeps them and
+ * the boot counter across restarts. The links dial every peer that is learned here. */
+#ifndef NODE_CLUSTER_BASE_ADDRESS_BOOK_H_
+#define NODE_CLUSTER_BASE_ADDRESS_BOOK_H_
+
+#include "node/cluster/base/context.h"
+#include "node/membership/peer_table.h"
+#include "node/os/atomic_file.h"
+
+struct address_book;
+
+struct address_book *address_book_create(struct context *context);
+void address_book_destroy(struct address_book *book);
+
+/* Reads the file; once, when the data directory is locked. A damaged file is logged and ignored. */
+void address_book_load(struct address_book *book);
+
+/* Raises the boot counter and writes it to disk; before gossip sends anything. */
+void address_book_count_start(struct address_book *book);
+
+/* Lends the table, for the book's life. A caller that changes what the file holds marks it dirty.
+ */
+struct peer_table *address_book_peers(struct address_book *book);
+void address_book_mark_dirty(struct address_book *book);
+bool address_book_is_dirty(const struct address_book *book);
+
+/* Records a peer's address. Unless the peer said it `itself`, it only fills a gap. */
+void address_book_learn(struct address_book *book, uint64_t peer_id, const char *address,
+                        bool itself);
+
+/* Writes the file in the background; a failure leaves the book dirty. */
+void address_book_save(struct address_book *book);
+uint64_t address_book_saved_ns(const struct address_book *book);
+
+/* Writes it before returning. Only while no other write can be under way: at the start, and before
+ * this node is a member. */
+void address_book_save_now(struct address_book *book);
+
+/* Sends a GOSSIP or PEERS frame. If it is dropped the peer is marked for discovery_resend(). */
+void address_book_send(struct address_book *book, uint64_t peer_id, enum frame_type type, bool bulk,
+                       struct slice payload);
+
+/* NULL until it is loaded. The book's owner closes it. */
+struct atomic_file *address_book_file(const struct address_book *book);
+
+#endif

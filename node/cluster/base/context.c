@@ -1,0 +1,42 @@
+/* See the header. */
+#include "node/cluster/base/context.h"
+
+#include <stdio.h>
+
+#include "fsm/base/check.h"
+
+void context_path(const struct context *context, const char *name, char out_path[CONTEXT_PATH_LEN])
+{
+    int len = snprintf(out_path, CONTEXT_PATH_LEN, "%s/%s", context->config.data, name);
+    CHECK(len > 0 && (size_t)len < CONTEXT_PATH_LEN);
+}
+
+void context_wake(struct context *context)
+{
+    if (context->phase == NODE_PHASE_RUNNING) {
+        loop_timer_set(context->tick, loop_now_ns(context->loop));
+    }
+}
+
+void context_stop(struct context *context, enum node_exit code)
+{
+    if (code != NODE_EXIT_STOPPED) {
+        context->exit = code;
+    }
+    context->stop(context->owner);
+}
+
+void context_send(struct context *context, uint64_t peer_id, enum frame_type type,
+                  struct slice payload)
+{
+    struct transport transport = links_transport(context->links);
+    (void)transport.send(transport.ctx, peer_id, type, false, payload);
+}
+
+void context_report_stall(struct context *context)
+{
+    uint64_t stall_ns = loop_stall_ns(context->loop);
+    if (stall_ns > 0) {
+        dispatch_stalled(context->dispatch, stall_ns, loop_now_ns(context->loop));
+    }
+}

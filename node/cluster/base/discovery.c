@@ -1,0 +1,659 @@
+/* Gossip within a node: what it is told, and what becomes of what it finds.
+ *
+ * Gossip has the port of the links, over UDP, and their help: it is told which links are up, and
+ * members compare all that they know over them (GOSSIP frames), at once where a link comes up. In
+ * return a node dials whoever gossip found, where gossip found it. Whoever has a link up knows the
+ * address from that.
+ *
+ * Nothing here touches a lease, a vote or a term. */
+#include "node/cluster/base/discovery.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+#include "fsm/command.h"
+#include "node/membership/name_conflict.h"
+#include "node/net/peer_frame.h"
+#include "node/os/address.h"
+
+/* So long after it met the first member a node may find that its name is somebody else's. Later it
+ * stays: who runs is not ended by who comes. */
+#define NAME_SETTLES_NS (10 * NS_PER_S)
+
+/* Whoever is said to live for longer does. A machine that lost its disk comes back as a new node,
+ * and finds its own ghost. */
+#define GHOST_NS (3 * NS_PER_S)
+
+#define TROUBLES_NS (60 * NS_PER_S) /* between lines about what does not get through */
+
+#define REMEMBER_NS (3600 * NS_PER_S) /* ages in the peers file are that exact */
+
+/* Upkeeps follow each other closely while keys change, one for each member that says so. */
+#define AGAIN_NS_MIN NS_PER_S
+
+_Static_assert(REPLICA_MEMBERS_MAX <= MEMBERS_SEATS_MAX, "each has a seat");
+_Static_assert((int)REPLICA_MEMBER_ROLE_SPARE == (int)ROLE_SPARE + 1 &&
+                   (int)REPLICA_MEMBER_ROLE_STANDBY == (int)ROLE_STANDBY + 1 &&
+                   (int)REPLICA_MEMBER_ROLE_VOTER == (int)ROLE_VOTER + 1,
+               "roles are counted alike");
+/* NOLINTNEXTLINE(misc-redundant-expression) */
+_Static_assert(PEER_FRAME_TABLE_LEN_MAX == PACKET_TABLE_LEN_MAX, "a table fits its frame");
+_Static_assert(CONFIG_NAME_LEN_MAX == MEMBER_NAME_LEN_MAX, "a name can be told");
+_Static_assert(CONFIG_ZONE_LEN_MAX == MEMBER_ZONE_LEN_MAX, "a zone can be told");
+
+struct discovery {
+    struct context *context;
+    struct address_book *book;
+    struct roster *roster;
+    struct peer_table *peers; /* the address book's */
+    struct gossip *gossip;    /* NULL: closed */
+    bool begun;
+    struct seal_key keys[SEAL_KEYS_MAX];
+    unsigned key_count; /* 0: the cluster has no secret */
+    uint64_t trust_version;
+    uint64_t name_settled_ns;  /* from then on this node keeps its name; 0: it has met no member */
+    uint64_t name_conflict_id; /* the peer last logged as having this node's name */
+    uint64_t udp_checked_ns;   /* when members without UDP were last looked for */
+    uint64_t foreign_ns;       /* when foreign packets were last logged; 0: never */
+    uint64_t foreign_logged;   /* how many there were then */
+    uint64_t resent_ns;
+};
+
+static void introduce(struct discovery *discovery, const struct peer *peer, uint32_t gone_s);
+static void write_mark(uint32_t mark, char out_text[DISCOVERY_KEY_MARK_LEN]);
+static void describe_self(const struct discovery *discovery, struct member_about *out_about);
+static void on_exchange(void *ctx, uint64_t member_id);
+static void send_table(struct discovery *discovery, uint64_t peer_id, bool answer);
+static void hear_trust(struct discovery *discovery, struct peer *peer, uint64_t version);
+static uint64_t wall_ms(void);
+static void on_changed(void *ctx, const struct swim_member *member);
+static void log_change(struct discovery *discovery, const struct swim_member *member);
+static void describe(struct discovery *discovery, const struct swim_member *member);
+static void log_foreign(struct discovery *discovery, uint64_t now_ns);
+static void log_udp_lost(struct discovery *discovery);
+static void log_one_way(struct discovery *discovery);
+static void forget_lost(struct discovery *discovery);
+static void judge_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms);
+static bool votes(const struct discovery *discovery, uint64_t id);
+static void give_way(struct discovery *discovery, const struct swim_member *other);
+static const struct swim_member *namesake(const struct discovery *discovery, uint64_t id);
+
+/* --- life */
+
+struct discovery *discovery_create(struct context *context, struct address_book *book,
+                                   struct roster *roster)
+{
+    struct discovery *discovery = malloc(sizeof *discovery);
+    CHECK(discovery != NULL);
+    *discovery = (struct discovery){
+        .context = context, .book = book, .roster = roster, .peers = address_book_peers(book)};
+    return discovery;
+}
+
+void discovery_destroy(struct discovery *discovery)
+{
+    CHECK(discovery->gossip == NULL);
+    explicit_bzero(discovery->keys, sizeof discovery->keys);
+    free(discovery);
+}
+
+enum status discovery_open(struct discovery *discovery, const char *listen, char *out_why)
+{
+    CHECK(discovery->gossip == NULL);
+    struct address address;
+    enum status st = address_parse(slice_text(listen), &address);
+    CHECK(st == STATUS_OK); /* the links listen there */
+    if (address.port == 0) {
+        struct address told;
+        st = address_parse(slice_text(links_address(discovery->context->links)), &told);
+        CHECK(st == STATUS_OK);
+        address.port = told.port;
+    }
+    char text[ADDRESS_TEXT_LEN];
+    address_format(&address, text);
+    struct gossip_callbacks callbacks = {
+        .ctx = discovery, .on_changed = on_changed, .on_exchange = on_exchange};
+    return gossip_open(discovery->context->loop, text, &callbacks, out_why, &discovery->gossip);
+}
+
+void discovery_close(struct discovery *discovery, void (*cb)(void *ctx), void *ctx)
+{
+    struct gossip *gossip = discovery->gossip;
+    discovery->gossip = NULL;
+    discovery->begun = false;
+    if (gossip != NULL) {
+        if (discovery->context->dispatch != NULL) {
+            dispatch_set_gossip(discovery->context->dispatch, NULL);
+        }
+        gossip_close(gossip, cb, ctx);
+    } else if (cb != NULL) {
+        cb(ctx);
+    }
+}
+
+void discovery_begin(struct discovery *discovery)
+{
+    struct replica_view view;
+    replica_view(discovery->context->replica, &view);
+    if (discovery->gossip == NULL || view.state != REPLICA_STATE_RUNNING ||
+        links_address(discovery->context->links)[0] == '\0') {
+        return;
+    }
+    struct gossip_options options = {
+        .identity = &view.identity,
+        .self_id = view.node_id,
+        .life = discovery->peers->life,
+        .seed = discovery->context->start_ns ^ view.node_id,
+    };
+    describe_self(discovery, &options.about);
+    if (discovery->begun) { /* and may have moved, or followed its cluster to another generation */
+        gossip_set_identity(discovery->gossip, &view.identity);
+        gossip_set_about(discovery->gossip, &options.about);
+        return;
+    }
+    gossip_begin(discovery->gossip, &options);
+    discovery->begun = true;
+    if (discovery->key_count == 0) {
+        seal_open_key(&view.identity, &discovery->keys[0]);
+        discovery->key_count = 1;
+    }
+    gossip_set_keys(discovery->gossip, discovery->keys, discovery->key_count);
+    for (uint32_t i = 0; i < discovery->peers->count; i++) {
+        introduce(discovery, &discovery->peers->items[i], discovery->peers->items[i].gone_s);
+    }
+    discovery_update_format(discovery);
+    dispatch_set_gossip(discovery->context->dispatch, gossip_swim(discovery->gossip));
+}
+
+struct gossip *discovery_gossip(const struct discovery *discovery)
+{
+    return discovery->begun ? discovery->gossip : NULL;
+}
+
+/* Tell gossip of a peer that was dead for so long. */
+static void introduce(struct discovery *discovery, const struct peer *peer, uint32_t gone_s)
+{
+    struct member_about about;
+    peer_about(peer, &about);
+    if (about.address[0] != '\0') {
+        gossip_know(discovery->gossip, peer->id, &about, gone_s);
+    }
+}
+
+void discovery_set_keys(struct discovery *discovery, const struct seal_key *keys, unsigned count)
+{
+    CHECK(count > 0 && count <= SEAL_KEYS_MAX);
+    char before[DISCOVERY_KEY_MARK_LEN];
+    char now[DISCOVERY_KEY_MARK_LEN];
+    discovery_key_mark(discovery, before);
+    memcpy(discovery->keys, keys, count * sizeof keys[0]);
+    discovery->key_count = count;
+    discovery_key_mark(discovery, now);
+    if (strcmp(before, now) != 0) {
+        LOG_EVENT(discovery->context->log, LOG_LEVEL_INFO, "gossip_key", log_text("key", now),
+                  log_text("before", before));
+    }
+    if (discovery->begun) {
+        gossip_set_keys(discovery->gossip, keys, count);
+    }
+}
+
+void discovery_key_mark(const struct discovery *discovery, char out_mark[DISCOVERY_KEY_MARK_LEN])
+{
+    out_mark[0] = '\0';
+    if (discovery->key_count > 0) {
+        write_mark(seal_key_mark(&discovery->keys[0]), out_mark);
+    }
+}
+
+static void write_mark(uint32_t mark, char out_text[DISCOVERY_KEY_MARK_LEN])
+{
+    (void)snprintf(out_text, DISCOVERY_KEY_MARK_LEN, "%08" PRIx32, mark);
+}
+
+/* What others are told. A name that nobody gave is the host's with the port; the colon in it is in
+ * no name that anybody can give. */
+static void describe_self(const struct discovery *discovery, struct member_about *out_about)
+{
+    struct context *context = discovery->context;
+    const char *address = links_address(context->links);
+    *out_about = (struct member_about){
+        .version = TENURE_VERSION,
+        .format_min = FORMAT_FIRST,
+        .format_max = FORMAT_VERSION,
+        .wish = context->config.no_vote ? MEMBER_WISH_NO_VOTE : MEMBER_WISH_ANY,
+    };
+    memcpy(out_about->zone, context->config.zone, sizeof out_about->zone);
+    (void)snprintf(out_about->address, sizeof out_about->address, "%s", address);
+    if (context->config.name[0] != '\0') {
+        memcpy(out_about->name, context->config.name, sizeof out_about->name);
+        return;
+    }
+    char host[MEMBER_NAME_LEN_MAX - 6 + 1] = "";
+    if (gethostname(host, sizeof host - 1) != 0) {
+        host[0] = '\0';
+    }
+    for (char *at = host; *at != '\0'; at++) {
+        *at = *at > ' ' && *at < 0x7f ? *at : '_';
+    }
+    (void)snprintf(out_about->name, sizeof out_about->name, "%s%s", host, strrchr(address, ':'));
+}
+
+uint64_t discovery_trust_version(const struct discovery *discovery)
+{
+    return discovery->trust_version;
+}
+
+void discovery_set_trust_version(struct discovery *discovery, uint64_t version)
+{
+    discovery->trust_version = version;
+    discovery_exchange_all(discovery);
+}
+
+/* --- links and tables */
+
+void discovery_set_link(struct discovery *discovery, uint64_t peer_id, enum swim_link link)
+{
+    if (!discovery->begun) {
+        return;
+    }
+    gossip_link(discovery->gossip, peer_id, link);
+    if (link == SWIM_LINK_UP) {
+        send_table(discovery, peer_id, false); /* it sends its own as well */
+    }
+}
+
+static void on_exchange(void *ctx, uint64_t member_id)
+{
+    send_table(ctx, member_id, true);
+}
+
+void discovery_exchange_all(struct discovery *discovery)
+{
+    for (uint32_t i = 0; discovery->begun && i < discovery->peers->count; i++) {
+        if (links_peer_up(discovery->context->links, discovery->peers->items[i].id)) {
+            send_table(discovery, discovery->peers->items[i].id, true);
+        }
+    }
+}
+
+static void send_table(struct discovery *discovery, uint64_t peer_id, bool answer)
+{
+    struct buf table;
+    buf_init(&table, PEER_FRAME_TABLE_LEN_MAX);
+    gossip_write_table(discovery->gossip, &table);
+    struct frame_gossip frame = {
+        .answer = answer,
+        .wall_ms = wall_ms(),
+        .uptime_ms =
+            ns_to_ms_floor(loop_now_ns(discovery->context->loop) - discovery->context->start_ns),
+        .trust_version = discovery->trust_version,
+        .table = buf_slice(&table),
+    };
+    struct buf payload;
+    buf_init(&payload, FRAME_LEN_MAX);
+    frame_gossip_encode(&frame, &payload);
+    address_book_send(discovery->book, peer_id, FRAME_TYPE_GOSSIP, true, buf_slice(&payload));
+    buf_deinit(&payload);
+    buf_deinit(&table);
+}
+
+void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct slice payload)
+{
+    struct frame_gossip frame;
+    if (!discovery->begun || frame_gossip_decode(payload, &frame) != STATUS_OK) {
+        return;
+    }
+    gossip_read_table(discovery->gossip, peer_id, frame.table);
+    for (uint32_t i = 0; i < discovery->peers->count; i++) {
+        if (discovery->peers->items[i].id == peer_id) {
+            uint64_t now_ms = ns_to_ms_floor(loop_now_ns(discovery->context->loop));
+            discovery->peers->items[i].wall_ahead_ms = (int64_t)(frame.wall_ms - wall_ms());
+            discovery->peers->items[i].wall_at_0_s =
+                sub_or_zero_u64(frame.wall_ms, now_ms) / MS_PER_S;
+            hear_trust(discovery, &discovery->peers->items[i], frame.trust_version);
+        }
+    }
+    if (frame.answer) {
+        send_table(discovery, peer_id, false);
+    }
+    judge_name(discovery, peer_id, frame.uptime_ms);
+}
+
+/* Which of the cluster's keys it has: a leader may have waited for that. */
+static void hear_trust(struct discovery *discovery, struct peer *peer, uint64_t version)
+{
+    if (peer->trust_version != version && discovery->context->view.leader &&
+        discovery->context->phase == NODE_PHASE_RUNNING) {
+        loop_timer_set(discovery->context->tick, loop_now_ns(discovery->context->loop));
+    }
+    peer->trust_version = version;
+}
+
+static uint64_t wall_ms(void)
+{
+    struct timespec t;
+    (void)clock_gettime(CLOCK_REALTIME, &t);
+    return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec * MS_PER_S + (uint64_t)t.tv_nsec / NS_PER_MS;
+}
+
+/* What a node tells a peer when their link comes up, and afterwards only when it has changed: its
+ * table of members, with its clock and the version of its keys, and as the leader who has which
+ * role.
+ *
+ * The transport drops a frame that finds its queue full, and the link stays. Nobody answers these
+ * frames, so nothing else would show the loss: a leader would wait with other keys for a member
+ * that has them. So whoever has missed one is told all of it again with an upkeep. So is a peer
+ * whose keys seem to be other than ours, for its answer: what we heard last need not be what it
+ * said last. Where all agree and nothing was dropped, nothing is sent. */
+void discovery_resend(struct discovery *discovery, uint64_t now_ns)
+{
+    if (!discovery->begun || now_ns - discovery->resent_ns < AGAIN_NS_MIN) {
+        return;
+    }
+    discovery->resent_ns = now_ns;
+    for (uint32_t i = 0; i < discovery->peers->count; i++) {
+        struct peer *peer = &discovery->peers->items[i];
+        bool due = peer->missed || peer->trust_version != discovery->trust_version;
+        peer->missed = false; /* without a link it hears all when the next one comes up */
+        if (due && links_peer_up(discovery->context->links, peer->id)) {
+            send_table(discovery, peer->id, true);
+            roster_announce_to(discovery->roster, peer->id);
+        }
+    }
+}
+
+/* --- what was found */
+
+static void on_changed(void *ctx, const struct swim_member *member)
+{
+    struct discovery *discovery = ctx;
+    struct context *context = discovery->context;
+    if (context->phase == NODE_PHASE_CLOSING || context->failed) {
+        return;
+    }
+    bool up = links_peer_up(context->links, member->id);
+    if (!up) {
+        address_book_learn(discovery->book, member->id, member->about.address, true);
+    }
+    gossip_link(discovery->gossip, member->id, up ? SWIM_LINK_UP : member->link);
+    log_change(discovery, member);
+    const struct peer *peer = peer_table_find(discovery->peers, member->id);
+    bool new_format = peer != NULL && peer->format_max != member->about.format_max;
+    describe(discovery, member);
+    address_book_mark_dirty(discovery->book);
+    if (new_format && context->phase == NODE_PHASE_RUNNING) {
+        loop_timer_set(context->tick, loop_now_ns(context->loop)); /* the next start needs it */
+    }
+    discovery_update_format(discovery);
+    dispatch_set_gossip(context->dispatch, gossip_swim(discovery->gossip));
+}
+
+static void log_change(struct discovery *discovery, const struct swim_member *member)
+{
+    const struct peer *peer = peer_table_find(discovery->peers, member->id);
+    bool dead = member->state == MEMBER_STATE_DEAD;
+    if (peer != NULL && dead != (peer->gone_s > 0)) {
+        bool missed = dead && roster_has_role(discovery->roster, member->id);
+        LOG_EVENT(discovery->context->log, missed ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+                  dead ? "member_down" : "member_back", log_id("member", member->id),
+                  log_text("name", member->about.name), log_text("address", peer->address));
+    }
+}
+
+static void describe(struct discovery *discovery, const struct swim_member *member)
+{
+    uint64_t gone_s = 0;
+    if (member->state == MEMBER_STATE_DEAD) {
+        gone_s = 1 + (loop_now_ns(discovery->context->loop) - member->since_ns) / NS_PER_S;
+    }
+    peer_table_describe(discovery->peers, member->id, &member->about,
+                        (uint32_t)min_u64(gone_s, SWIM_FORGET_S));
+}
+
+void discovery_update_peers(struct discovery *discovery)
+{
+    for (uint32_t i = 0; discovery->begun && i < swim_count(gossip_swim(discovery->gossip)); i++) {
+        describe(discovery, swim_at(gossip_swim(discovery->gossip), i));
+    }
+}
+
+void discovery_tick(struct discovery *discovery, uint64_t now_ns)
+{
+    discovery_update_format(
+        discovery); /* a spare's view does not change with the roles of others */
+    if (discovery->begun && now_ns - address_book_saved_ns(discovery->book) >= REMEMBER_NS) {
+        forget_lost(discovery);
+        address_book_mark_dirty(discovery->book);
+    }
+    if (discovery->begun && now_ns - discovery->udp_checked_ns >= TROUBLES_NS) {
+        discovery->udp_checked_ns = now_ns;
+        log_udp_lost(discovery);
+        log_one_way(discovery);
+    }
+    if (discovery->begun &&
+        (discovery->foreign_ns == 0 || now_ns - discovery->foreign_ns >= TROUBLES_NS)) {
+        log_foreign(discovery, now_ns);
+    }
+}
+
+/* Somebody speaks to us with a key that we lack, or with one that we gave up (G7); or as one of
+ * another cluster, at an address that was somebody else's (G6). The first line comes with the next
+ * upkeep, further ones once a minute. */
+static void log_foreign(struct discovery *discovery, uint64_t now_ns)
+{
+    struct gossip_stats stats;
+    gossip_stats(discovery->gossip, &stats);
+    if (stats.foreign > discovery->foreign_logged && stats.foreign_mark != 0) {
+        char mark[DISCOVERY_KEY_MARK_LEN];
+        char ours[DISCOVERY_KEY_MARK_LEN];
+        write_mark(stats.foreign_mark, mark);
+        discovery_key_mark(discovery, ours);
+        discovery->foreign_ns = now_ns;
+        LOG_EVENT(discovery->context->log, LOG_LEVEL_WARN, "gossip_key_unknown",
+                  log_text("key", mark), log_text("ours", ours),
+                  log_u64("packets", stats.foreign - discovery->foreign_logged));
+    }
+    discovery->foreign_logged = stats.foreign;
+}
+
+/* Nothing but finding the dead suffers, so that one line a minute will do (G4). */
+static void log_udp_lost(struct discovery *discovery)
+{
+    const struct swim *swim = gossip_swim(discovery->gossip);
+    const struct swim_member *lost = NULL;
+    unsigned count = 0;
+    for (uint32_t i = 0; i < swim_count(swim); i++) {
+        const struct swim_member *member = swim_at(swim, i);
+        if (member->link == SWIM_LINK_UP && !member->answers) {
+            lost = member;
+            count++;
+        }
+    }
+    if (lost != NULL) {
+        LOG_EVENT(discovery->context->log, LOG_LEVEL_WARN, "udp_lost", log_id("member", lost->id),
+                  log_text("address", lost->about.address), log_u64("members", count));
+    }
+}
+
+/* A wrong --advertise, or a firewall: all is well until the links that they made break (M7). */
+static void log_one_way(struct discovery *discovery)
+{
+    const struct peer *lost = NULL;
+    unsigned count = 0;
+    for (uint32_t i = 0; i < discovery->peers->count; i++) {
+        if (links_peer_one_way(discovery->context->links, discovery->peers->items[i].id)) {
+            lost = &discovery->peers->items[i];
+            count++;
+        }
+    }
+    if (lost != NULL) {
+        LOG_EVENT(discovery->context->log, LOG_LEVEL_WARN, "one_way", log_id("member", lost->id),
+                  log_text("address", lost->address), log_u64("members", count));
+    }
+}
+
+/* Gossip forgets who was dead for long. Who has a role may come back to it, and what it understands
+ * still counts: gossip hears of it again. Nobody needs to know the others. */
+static void forget_lost(struct discovery *discovery)
+{
+    const struct swim *swim = gossip_swim(discovery->gossip);
+    for (uint32_t i = discovery->peers->count; i > 0; i--) {
+        const struct peer *peer = &discovery->peers->items[i - 1];
+        uint64_t id = peer->id;
+        if (swim_find(swim, id) != NULL || links_peer_up(discovery->context->links, id)) {
+            continue;
+        }
+        if (roster_has_role(discovery->roster, id)) {
+            introduce(discovery, peer, SWIM_FORGET_S - 2 * (uint32_t)(REMEMBER_NS / NS_PER_S));
+        } else {
+            links_remove_peer(discovery->context->links, id);
+            peer_table_forget(discovery->peers, id);
+        }
+    }
+}
+
+/* --- everybody */
+
+void discovery_members(const struct discovery *discovery,
+                       struct members_seat out_seats[MEMBERS_SEATS_MAX],
+                       struct members_view *out_view)
+{
+    CHECK(discovery->begun);
+    struct replica_view view;
+    replica_view(discovery->context->replica, &view);
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = roster_configuration(discovery->roster, members);
+    if (count == 0) {
+        count = roster_announced(discovery->roster, members);
+    }
+    for (unsigned i = 0; i < count; i++) {
+        CHECK(members[i].role != REPLICA_MEMBER_ROLE_NONE);
+        out_seats[i] = (struct members_seat){
+            .id = members[i].id,
+            .role = (enum role)((int)members[i].role - 1),
+            .match_index = members[i].match_index,
+            .link_up = members[i].id == view.node_id ||
+                       links_peer_up(discovery->context->links, members[i].id),
+            .one_way = links_peer_one_way(discovery->context->links, members[i].id),
+        };
+    }
+    *out_view = (struct members_view){
+        .swim = gossip_swim(discovery->gossip),
+        .self_id = view.node_id,
+        .seats = out_seats,
+        .seat_count = count,
+        .last_index = view.last_index,
+        .now_ns = loop_now_ns(discovery->context->loop),
+    };
+}
+
+/* A node that knows of nobody's role leaves it to the leader. */
+void discovery_update_format(struct discovery *discovery)
+{
+    if (!discovery->begun || discovery->context->dispatch == NULL) {
+        return;
+    }
+    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct members_view view;
+    discovery_members(discovery, seats, &view);
+    if (view.seat_count > 0) {
+        dispatch_set_format(discovery->context->dispatch, members_format(&view));
+    }
+}
+
+/* --- names */
+
+bool discovery_may_join(struct discovery *discovery)
+{
+    if (discovery->name_settled_ns == 0) {
+        return false;
+    }
+    const struct swim_member *other = namesake(discovery, 0);
+    uint64_t known_ns =
+        loop_now_ns(discovery->context->loop) + NAME_SETTLES_NS - discovery->name_settled_ns;
+    if (other != NULL &&
+        (links_peer_up(discovery->context->links, other->id) || known_ns >= GHOST_NS)) {
+        give_way(discovery, other);
+    }
+    return other == NULL;
+}
+
+/* Of two members with one name one ends, if it has only started (G8). */
+static void judge_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms)
+{
+    struct context *context = discovery->context;
+    uint64_t now_ns = loop_now_ns(context->loop);
+    if (discovery->name_settled_ns == 0) {
+        discovery->name_settled_ns = now_ns + NAME_SETTLES_NS;
+        loop_timer_set(context->tick, now_ns); /* to be admitted */
+    }
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    const struct swim_member *other = namesake(discovery, peer_id);
+    if (other == NULL ||
+        (view.role == REPLICA_MEMBER_ROLE_NONE && !roster_is_admitted(discovery->roster))) {
+        return;
+    }
+    struct namesake self = {.id = view.node_id,
+                            .uptime_ms = ns_to_ms_floor(now_ns - context->start_ns),
+                            .votes = votes(discovery, view.node_id)};
+    struct namesake peer = {
+        .id = other->id, .uptime_ms = uptime_ms, .votes = votes(discovery, other->id)};
+    if (now_ns < discovery->name_settled_ns && name_conflict_yields(&self, &peer)) {
+        give_way(discovery, other);
+    } else if (discovery->name_conflict_id != other->id) {
+        discovery->name_conflict_id = other->id;
+        LOG_EVENT(context->log, LOG_LEVEL_WARN, "name_shared",
+                  log_text("name", context->config.name), log_id("by", other->id),
+                  log_text("address", other->about.address));
+    }
+}
+
+/* As far as this node knows. */
+static bool votes(const struct discovery *discovery, uint64_t id)
+{
+    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct members_view view;
+    discovery_members(discovery, seats, &view);
+    bool found = false;
+    for (unsigned i = 0; i < view.seat_count; i++) {
+        found = found || (seats[i].id == id && seats[i].role == ROLE_VOTER);
+    }
+    return found;
+}
+
+static void give_way(struct discovery *discovery, const struct swim_member *other)
+{
+    if (discovery->context->phase == NODE_PHASE_RUNNING) {
+        LOG_EVENT(discovery->context->log, LOG_LEVEL_ERROR, "name_taken",
+                  log_text("name", discovery->context->config.name), log_id("by", other->id),
+                  log_text("address", other->about.address));
+        context_stop(discovery->context, NODE_EXIT_REFUSED);
+    }
+}
+
+/* Another node that lives and has this one's name: that member, or any for 0. Not who was known
+ * before this start and has not been heard since, nor who was reached where this node is: that is
+ * its forerunner. */
+static const struct swim_member *namesake(const struct discovery *discovery, uint64_t id)
+{
+    const struct swim *swim = gossip_swim(discovery->gossip);
+    const char *address = links_address(discovery->context->links);
+    for (uint32_t i = 0; i < swim_count(swim); i++) {
+        const struct swim_member *other = swim_at(swim, i);
+        if ((id == 0 || other->id == id) && other->state == MEMBER_STATE_ALIVE &&
+            other->incarnation > 0 && discovery->context->config.name[0] != '\0' &&
+            strcmp(other->about.name, discovery->context->config.name) == 0 &&
+            strcmp(other->about.address, address) != 0) {
+            return other;
+        }
+    }
+    return NULL;
+}

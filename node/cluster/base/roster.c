@@ -1,0 +1,401 @@
+/* Whether this node is a member, and what an administrator wants done to one.
+ *
+ * A node without a log knows from the file `member` alone that it was a member once. One that was
+ * removed while it was down must not ask to be added again: its id never comes back (hazard M6). */
+#include "node/cluster/base/roster.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+#include "node/net/link/link_frame.h"
+#include "node/net/peer_frame.h"
+
+#define MEMBER_FILE_LEN_MAX 256u
+
+/* Why an order was not carried out is said before the caller gives up. */
+#define ORDER_MARGIN_NS (50u * NS_PER_MS)
+
+#define FULL_NS (60 * NS_PER_S) /* between two lines about it */
+_Static_assert(REPLICA_MEMBERS_MAX == 64u, "as ROSTER_WHY_FULL has it");
+
+_Static_assert((int)FRAME_ROLE_SPARE == (int)REPLICA_MEMBER_ROLE_SPARE &&
+                   (int)FRAME_ROLE_STANDBY == (int)REPLICA_MEMBER_ROLE_STANDBY &&
+                   (int)FRAME_ROLE_VOTER == (int)REPLICA_MEMBER_ROLE_VOTER,
+               "roles travel by these numbers");
+_Static_assert((int)FRAME_ROLE_UNKNOWN == (int)REPLICA_MEMBER_ROLE_NONE, "and so does none");
+
+struct roster {
+    struct context *context;
+    struct address_book *book;
+    struct peer_table *peers; /* the address book's */
+    struct atomic_file *file;
+    bool admitted;
+    bool kept_out;
+    struct replica_member announced[REPLICA_MEMBERS_MAX];
+    unsigned announced_count;
+    uint64_t full_logged_ns; /* 0: never */
+};
+
+struct wish {
+    struct dispatch_order order;
+    context_done_cb cb;
+    void *call;
+};
+
+/* A dead member that is taken out for somebody who would join. */
+struct removal {
+    struct roster *roster;
+    uint64_t removed_id;
+    uint64_t newcomer_id;
+};
+
+static void membership_text(const struct roster *roster, struct buf *out);
+static void save_membership(struct roster *roster);
+static void on_member_written(void *ctx, int error);
+static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
+                                        uint64_t id);
+static void on_removed(void *ctx, enum status status);
+static void learn_roles(struct roster *roster, const struct frame_peer *told, uint32_t count);
+static void on_order_done(struct dispatch_order *order, enum status status, const char *text);
+
+struct roster *roster_create(struct context *context, struct address_book *book)
+{
+    struct roster *roster = malloc(sizeof *roster);
+    CHECK(roster != NULL);
+    *roster = (struct roster){.context = context, .book = book, .peers = address_book_peers(book)};
+    return roster;
+}
+
+void roster_destroy(struct roster *roster)
+{
+    free(roster);
+}
+
+/* --- this node */
+
+void roster_load(struct roster *roster)
+{
+    CHECK(roster->file == NULL);
+    char path[CONTEXT_PATH_LEN];
+    context_path(roster->context, "member", path);
+    roster->file = atomic_file_create(roster->context->loop, path, on_member_written, roster);
+    struct buf text;
+    struct buf expected;
+    buf_init(&text, MEMBER_FILE_LEN_MAX);
+    buf_init(&expected, MEMBER_FILE_LEN_MAX);
+    membership_text(roster, &expected);
+    bool absent = false;
+    roster->admitted = atomic_file_read(path, &text, &absent) == STATUS_OK &&
+                       slice_equal(buf_slice(&text), buf_slice(&expected));
+    buf_deinit(&text);
+    buf_deinit(&expected);
+}
+
+struct atomic_file *roster_file(const struct roster *roster)
+{
+    return roster->file;
+}
+
+bool roster_is_admitted(const struct roster *roster)
+{
+    return roster->admitted;
+}
+
+void roster_set_admitted(struct roster *roster, bool admitted)
+{
+    bool is_new = admitted && !roster->admitted;
+    roster->admitted = admitted;
+    if (is_new) {
+        dispatch_admitted(roster->context->dispatch);
+        save_membership(roster);
+    }
+}
+
+bool roster_is_kept_out(const struct roster *roster)
+{
+    return roster->kept_out;
+}
+
+void roster_set_kept_out(struct roster *roster, bool kept_out)
+{
+    roster->kept_out = kept_out;
+}
+
+static void membership_text(const struct roster *roster, struct buf *out)
+{
+    struct replica_view view;
+    replica_view(roster->context->replica, &view);
+    char identity[LINK_IDENTITY_TEXT_LEN];
+    link_identity_text(&view.identity, identity);
+    char text[LINK_IDENTITY_TEXT_LEN + 64];
+    int len =
+        snprintf(text, sizeof text, "%016" PRIx64 " is a member of %s\n", view.node_id, identity);
+    buf_append(out, text, (size_t)len);
+}
+
+static void save_membership(struct roster *roster)
+{
+    struct buf text;
+    buf_init(&text, MEMBER_FILE_LEN_MAX);
+    membership_text(roster, &text);
+    atomic_file_write(roster->file, buf_slice(&text));
+    buf_deinit(&text);
+}
+
+/* Only a removal while this node is down is missed by that. */
+static void on_member_written(void *ctx, int error)
+{
+    struct roster *roster = ctx;
+    if (error != 0) {
+        LOG_EVENT(roster->context->log, LOG_LEVEL_WARN, "member_file_unwritten",
+                  log_text("why", strerror(error)));
+    }
+}
+
+/* --- members */
+
+/* The log of a spare that was more ends where it lost its role, or before. */
+unsigned roster_configuration(const struct roster *roster,
+                              struct replica_member out_members[REPLICA_MEMBERS_MAX])
+{
+    struct dispatch_view known = {0};
+    if (roster->context->dispatch != NULL) {
+        dispatch_view(roster->context->dispatch, &known);
+    }
+    return known.spare ? 0 : replica_members(roster->context->replica, out_members);
+}
+
+unsigned roster_announced(const struct roster *roster,
+                          struct replica_member out_members[REPLICA_MEMBERS_MAX])
+{
+    CHECK(roster->announced_count <= REPLICA_MEMBERS_MAX);
+    memcpy(out_members, roster->announced, sizeof roster->announced);
+    return roster->announced_count;
+}
+
+void roster_forget_announced(struct roster *roster)
+{
+    roster->announced_count = 0;
+}
+
+enum replica_member_role roster_role_of(const struct roster *roster, uint64_t id)
+{
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = replica_members(roster->context->replica, members);
+    return role_of(members, count, id);
+}
+
+static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
+                                        uint64_t id)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (members[i].id == id) {
+            return members[i].role;
+        }
+    }
+    return REPLICA_MEMBER_ROLE_NONE;
+}
+
+bool roster_is_member(const struct roster *roster, uint64_t id)
+{
+    return roster_role_of(roster, id) != REPLICA_MEMBER_ROLE_NONE;
+}
+
+bool roster_has_role(const struct roster *roster, uint64_t id)
+{
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = roster_configuration(roster, members);
+    bool found = false;
+    for (unsigned i = 0; i < count; i++) {
+        found = found || members[i].id == id;
+    }
+    for (unsigned i = 0; i < roster->announced_count; i++) {
+        found = found || roster->announced[i].id == id;
+    }
+    return found;
+}
+
+bool roster_is_full(const struct roster *roster)
+{
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = roster_configuration(roster, members);
+    count = count == 0 ? roster->announced_count : count; /* who has the log was told long ago */
+    return (roster->kept_out && !roster->admitted) || count >= REPLICA_MEMBERS_MAX;
+}
+
+void roster_log_full(struct roster *roster, uint64_t refused_id)
+{
+    uint64_t now_ns = loop_now_ns(roster->context->loop);
+    if (roster->full_logged_ns == 0 || now_ns - roster->full_logged_ns >= FULL_NS) {
+        roster->full_logged_ns = now_ns;
+        LOG_EVENT(roster->context->log, LOG_LEVEL_WARN, "cluster_full",
+                  log_id("refused", refused_id), log_text("why", ROSTER_WHY_FULL));
+    }
+}
+
+enum status roster_make_room(struct roster *roster, uint64_t newcomer_id)
+{
+    uint64_t dead_id = dispatch_who_makes_room(roster->context->dispatch);
+    if (dead_id == 0) {
+        roster_log_full(roster, newcomer_id);
+        return STATUS_LIMIT;
+    }
+    struct removal *removal = calloc(1, sizeof *removal);
+    CHECK(removal != NULL);
+    *removal =
+        (struct removal){.roster = roster, .removed_id = dead_id, .newcomer_id = newcomer_id};
+    if (replica_assign(roster->context->replica, dead_id, REPLICA_MEMBER_ROLE_NONE, on_removed,
+                       removal) != STATUS_OK) {
+        free(removal); /* most likely another change is under way: the next asking tries again */
+    }
+    return STATUS_BUSY;
+}
+
+/* A change that was not committed may be lost with this leader. */
+static void on_removed(void *ctx, enum status status)
+{
+    struct removal *removal = ctx;
+    if (status == STATUS_OK) {
+        LOG_EVENT(removal->roster->context->log, LOG_LEVEL_WARN, "dead_member_removed",
+                  log_id("node_id", removal->removed_id), log_id("newcomer", removal->newcomer_id));
+    }
+    free(removal);
+}
+
+/* --- PEERS frames */
+
+void roster_announce(struct roster *roster)
+{
+    for (uint32_t i = 0; i < roster->peers->count; i++) {
+        if (links_peer_up(roster->context->links, roster->peers->items[i].id)) {
+            roster_announce_to(roster, roster->peers->items[i].id);
+        }
+    }
+}
+
+/* Only the leader's word on roles is worth something; it names itself too, since whoever hears it
+ * lists all members. */
+void roster_announce_to(struct roster *roster, uint64_t peer_id)
+{
+    struct replica_view view;
+    replica_view(roster->context->replica, &view);
+    if (!view.leader) {
+        return;
+    }
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned member_count = replica_members(roster->context->replica, members);
+    struct frame_peer *known = calloc(PEER_TABLE_MAX + 1, sizeof *known);
+    CHECK(known != NULL);
+    uint32_t count = 0;
+    known[count++] = (struct frame_peer){
+        .id = view.node_id,
+        .role = (uint8_t)role_of(members, member_count, view.node_id),
+        .address = slice_text(links_address(roster->context->links)),
+    };
+    for (uint32_t i = 0; i < roster->peers->count && count < PEER_FRAME_PEERS_MAX; i++) {
+        const struct peer *peer = &roster->peers->items[i];
+        known[count++] = (struct frame_peer){
+            .id = peer->id,
+            .role = (uint8_t)role_of(members, member_count, peer->id),
+            .address = slice_text(peer->address),
+        };
+    }
+    struct buf payload;
+    buf_init(&payload, FRAME_LEN_MAX);
+    frame_peers_encode(known, count, &payload);
+    address_book_send(roster->book, peer_id, FRAME_TYPE_PEERS, false, buf_slice(&payload));
+    buf_deinit(&payload);
+    free(known);
+}
+
+void roster_receive(struct roster *roster, struct slice payload)
+{
+    struct frame_peer *told = calloc(PEER_TABLE_MAX, sizeof *told);
+    CHECK(told != NULL);
+    uint32_t count = 0;
+    if (frame_peers_decode(payload, PEER_TABLE_MAX, told, &count) != STATUS_OK) {
+        count = 0;
+    }
+    learn_roles(roster, told, count);
+    for (uint32_t i = 0; i < count; i++) {
+        char address[PEER_ADDRESS_LEN_MAX];
+        if (told[i].address.len < sizeof address) {
+            memcpy(address, told[i].address.base, told[i].address.len);
+            address[told[i].address.len] = '\0';
+            address_book_learn(roster->book, told[i].id, address, false);
+        }
+    }
+    free(told);
+}
+
+/* As the leader told last; a frame without any role is not the leader's. */
+static void learn_roles(struct roster *roster, const struct frame_peer *told, uint32_t count)
+{
+    unsigned members = 0;
+    struct replica_member known[REPLICA_MEMBERS_MAX];
+    for (uint32_t i = 0; i < count && members < REPLICA_MEMBERS_MAX; i++) {
+        if (told[i].role >= FRAME_ROLE_SPARE && told[i].role <= FRAME_ROLE_VOTER) {
+            known[members++] = (struct replica_member){
+                .id = told[i].id,
+                .role = (enum replica_member_role)told[i].role,
+            };
+        }
+    }
+    if (members > 0) {
+        memcpy(roster->announced, known, members * sizeof known[0]);
+        roster->announced_count = members;
+    }
+}
+
+/* --- reconfiguration */
+
+enum status roster_reconfigure(struct roster *roster, const struct order *order,
+                               uint64_t deadline_ns, context_done_cb cb, void *call)
+{
+    if (roster->context->phase != NODE_PHASE_RUNNING) {
+        return STATUS_CLOSING;
+    }
+    struct wish *wish = calloc(1, sizeof *wish);
+    CHECK(wish != NULL);
+    *wish = (struct wish){
+        .order = {.order = *order,
+                  .deadline_ns = sub_or_zero_u64(deadline_ns, ORDER_MARGIN_NS),
+                  .on_done = on_order_done},
+        .cb = cb,
+        .call = call,
+    };
+    enum status st = dispatch_order(roster->context->dispatch, &wish->order);
+    if (st != STATUS_OK) {
+        free(wish);
+    }
+    return st;
+}
+
+static void on_order_done(struct dispatch_order *order, enum status status, const char *text)
+{
+    struct wish *wish = CONTAINER_OF(order, struct wish, order);
+    wish->cb(wish->call, status, text);
+    free(wish);
+}
+
+void roster_turn(struct roster *roster)
+{
+    struct context *context = roster->context;
+    struct dispatch_view known;
+    dispatch_view(context->dispatch, &known);
+    if (context->phase != NODE_PHASE_RUNNING || !(known.left || known.removed)) {
+        return;
+    }
+    if (known.left) {
+        log_event(context->log, LOG_LEVEL_INFO, "left");
+    } else {
+        LOG_EVENT(context->log, LOG_LEVEL_ERROR, "removed",
+                  log_text("why", "the cluster has removed this node, whose id never comes back: "
+                                  "join anew with an empty data directory"));
+    }
+    context_stop(context, known.left ? NODE_EXIT_STOPPED : NODE_EXIT_REFUSED);
+}

@@ -1,0 +1,159 @@
+/* See the header. */
+#include "node/cluster/bootstrap.h"
+
+#include <stdlib.h>
+#include <sys/random.h>
+
+#include "fsm/base/check.h"
+#include "node/os/wall_clock.h"
+
+/* Who asked for a cluster, and waits: also when nobody hears the answer any more, so that a birth
+ * which hangs must not gather them without end. */
+#define FOUNDERS_MAX 64u
+
+#define TEXT_LATE "this node belonged to the cluster already: nothing was changed"
+
+struct founder {
+    struct list link;
+    context_done_cb cb;
+    void *call;
+    bool late; /* it was there, or on its way, when this one asked */
+};
+
+struct bootstrap {
+    struct context *context;
+    struct keyring *keyring;
+    struct seeds *seeds;
+    struct list callers; /* of struct founder */
+    uint32_t caller_count;
+    bool under_way;
+};
+
+static enum status found(struct bootstrap *bootstrap, const struct proto_request *request,
+                         const char **out_detail);
+static void answer_all(struct bootstrap *bootstrap, enum status status);
+
+struct bootstrap *bootstrap_create(struct context *context, struct keyring *keyring,
+                                   struct seeds *seeds)
+{
+    struct bootstrap *bootstrap = malloc(sizeof *bootstrap);
+    CHECK(bootstrap != NULL);
+    *bootstrap = (struct bootstrap){.context = context, .keyring = keyring, .seeds = seeds};
+    list_init(&bootstrap->callers);
+    return bootstrap;
+}
+
+void bootstrap_destroy(struct bootstrap *bootstrap)
+{
+    CHECK(bootstrap->caller_count == 0);
+    free(bootstrap);
+}
+
+/* OK: a cluster is there, or on its way. Whoever asks while it is waits for the same birth. */
+enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct proto_request *request,
+                                   const char **out_detail, context_done_cb cb, void *call)
+{
+    if (bootstrap->context->phase == NODE_PHASE_CLOSING) {
+        return STATUS_CLOSING; /* the founders have been told already */
+    }
+    if (bootstrap->caller_count >= FOUNDERS_MAX) {
+        *out_detail = "64 requests wait for the birth of the cluster already, which goes on";
+        return STATUS_OVERLOADED;
+    }
+    struct replica_view view;
+    replica_view(bootstrap->context->replica, &view);
+    bool late = view.state == REPLICA_STATE_RUNNING;
+    if (!late) {
+        if (bootstrap->context->phase != NODE_PHASE_RUNNING) {
+            return STATUS_CLOSING;
+        }
+        enum status st = found(bootstrap, request, out_detail);
+        if (st != STATUS_OK) {
+            return st;
+        }
+    }
+    struct founder *founder = calloc(1, sizeof *founder);
+    CHECK(founder != NULL);
+    *founder = (struct founder){.cb = cb, .call = call, .late = late};
+    list_init(&founder->link);
+    list_append(&bootstrap->callers, &founder->link);
+    bootstrap->caller_count++;
+    return STATUS_OK;
+}
+
+static enum status found(struct bootstrap *bootstrap, const struct proto_request *request,
+                         const char **out_detail)
+{
+    if (bootstrap->context->config.join_count > 0 || seeds_token(bootstrap->seeds) != NULL ||
+        seeds_awaits_token(bootstrap->seeds)) {
+        *out_detail = "this node was told to join a cluster (--join)";
+        return STATUS_HINDERED;
+    }
+    uint64_t floor = request->has_token_floor ? request->token_floor : token_floor_now();
+    if (floor == 0) {
+        *out_detail = TOKEN_FLOOR_REFUSED;
+        return STATUS_HINDERED;
+    }
+    uint8_t random[40];
+    if (getrandom(random, sizeof random, 0) != (ssize_t)sizeof random) {
+        *out_detail = "the kernel gave no random bytes";
+        return STATUS_IO;
+    }
+    enum status st = keyring_bootstrap(bootstrap->keyring, request->ca_cert, request->ca_key,
+                                       random, out_detail);
+    if (st != STATUS_OK) {
+        return st;
+    }
+    st = replica_init_cluster(bootstrap->context->replica, floor, request->voters_wanted, random);
+    if (st == STATUS_OK) {
+        keyring_use(bootstrap->keyring);
+        seeds_announce_self(bootstrap->seeds);
+        bootstrap_resume(bootstrap);
+    } else if (bootstrap->context->failed || status_class(st) == STATUS_CLASS_MAYBE) {
+        *out_detail = "the disk failed while it was founded; the next start may go on with it";
+        st = STATUS_UNKNOWN;
+    }
+    return st;
+}
+
+void bootstrap_resume(struct bootstrap *bootstrap)
+{
+    struct replica_view view;
+    replica_view(bootstrap->context->replica, &view);
+    bootstrap->under_way = view.founding;
+    if (view.founding) {
+        LOG_EVENT(bootstrap->context->log, LOG_LEVEL_INFO, "cluster_founding",
+                  log_id("node_id", view.node_id));
+    }
+}
+
+void bootstrap_turn(struct bootstrap *bootstrap)
+{
+    if (bootstrap->under_way) {
+        struct replica_view view;
+        replica_view(bootstrap->context->replica, &view);
+        if (view.state != REPLICA_STATE_RUNNING || view.founding) {
+            return;
+        }
+        bootstrap->under_way = false;
+        LOG_EVENT(bootstrap->context->log, LOG_LEVEL_INFO, "cluster_born",
+                  log_id("node_id", view.node_id));
+    }
+    answer_all(bootstrap, STATUS_OK);
+}
+
+void bootstrap_abort(struct bootstrap *bootstrap)
+{
+    answer_all(bootstrap, STATUS_UNKNOWN);
+}
+
+static void answer_all(struct bootstrap *bootstrap, enum status status)
+{
+    bootstrap->caller_count = 0;
+    struct list *link;
+    while ((link = list_pop(&bootstrap->callers)) != NULL) {
+        struct founder *founder = CONTAINER_OF(link, struct founder, link);
+        founder->cb(founder->call, status, founder->late ? TEXT_LATE : NULL);
+        free(founder);
+    }
+}

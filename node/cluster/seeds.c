@@ -1,0 +1,227 @@
+/* See the header. */
+#include "node/cluster/seeds.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+#include "node/config/config_text.h"
+#include "node/os/endpoint.h"
+
+#define ALONE_NS (3000 * NS_PER_MS) /* sooner, the token's addresses would only double links */
+
+#define TOKEN_FILE_LEN_MAX 16384u /* a token, in UTF-16 and with white space to spare */
+
+struct seeds {
+    struct context *context;
+    struct discovery *discovery;
+    struct keyring *keyring;
+    struct dns *dns;
+    struct peer_table *peers; /* the address book's */
+    struct join_token token;
+    bool has_token;
+    bool awaits_token;
+    uint64_t alone_ns; /* since when there is no link; 0: not looked yet */
+};
+
+static void add_token_seeds(struct seeds *seeds);
+static void write_addresses(const struct seeds *seeds, const struct replica_view *view,
+                            char out_text[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1]);
+static void append_address(const char *address, size_t *len, char *out_text);
+
+struct seeds *seeds_create(struct context *context, struct address_book *book,
+                           struct discovery *discovery, struct keyring *keyring, struct dns *dns)
+{
+    struct seeds *seeds = malloc(sizeof *seeds);
+    CHECK(seeds != NULL);
+    *seeds = (struct seeds){.context = context,
+                            .discovery = discovery,
+                            .keyring = keyring,
+                            .dns = dns,
+                            .peers = address_book_peers(book)};
+    return seeds;
+}
+
+void seeds_destroy(struct seeds *seeds)
+{
+    explicit_bzero(&seeds->token, sizeof seeds->token);
+    free(seeds);
+}
+
+/* None is no failure. A token is read once: its file may be a pipe. */
+enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
+{
+    struct context *context = seeds->context;
+    if (seeds->has_token) {
+        return STATUS_OK;
+    }
+    struct buf file;
+    struct buf text;
+    buf_init(&file, TOKEN_FILE_LEN_MAX);
+    buf_init(&text, 2 * TOKEN_FILE_LEN_MAX);
+    enum status st = STATUS_OK;
+    bool absent = false;
+    if (context->config.join_token[0] != '\0') {
+        buf_append(&file, context->config.join_token, strlen(context->config.join_token));
+    } else if (context->config.join_file[0] != '\0') {
+        st = atomic_file_read(context->config.join_file, &file, &absent);
+    }
+    int error = errno;
+    config_text_decode(buf_slice(&file), &text);
+    struct slice token = config_text_trim(buf_slice(&text));
+    if (st != STATUS_OK && !absent) {
+        (void)snprintf(out_why, why_len, "%.120s: %s", context->config.join_file,
+                       buf_overflown(&file) ? "is too long for a join token" : strerror(error));
+        st = STATUS_INVALID;
+    } else if (token.len == 0) {
+        st = STATUS_OK;
+    } else {
+        struct certificate_why why;
+        st = join_token_read(token, &seeds->token, &why);
+        seeds->has_token = st == STATUS_OK;
+        if (st != STATUS_OK) { /* options.c has checked that of `join` */
+            (void)snprintf(out_why, why_len, "%.120s: %s", context->config.join_file, why.text);
+        }
+    }
+    credentials_wipe(&file);
+    credentials_wipe(&text);
+    return st;
+}
+
+const struct join_token *seeds_token(const struct seeds *seeds)
+{
+    return seeds->has_token ? &seeds->token : NULL;
+}
+
+void seeds_drop_token(struct seeds *seeds)
+{
+    CHECK(seeds->awaits_token);
+    seeds->has_token = false;
+}
+
+bool seeds_awaits_token(const struct seeds *seeds)
+{
+    return seeds->awaits_token;
+}
+
+void seeds_set_awaits_token(struct seeds *seeds, bool awaits)
+{
+    seeds->awaits_token = awaits;
+}
+
+/* Tell links and gossip who we are. A node without a cluster looks for one where seeds were given;
+ * a member whose peers all moved finds them there again (M13). */
+void seeds_announce_self(struct seeds *seeds)
+{
+    struct context *context = seeds->context;
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    struct link_self self = {0};
+    if (view.state == REPLICA_STATE_RUNNING && !keyring_lacks_certificate(seeds->keyring)) {
+        self.node_id = view.node_id;
+        self.identity = view.identity;
+        links_clear_seeds(context->links);
+        discovery_begin(seeds->discovery);
+    }
+    (void)snprintf(self.address, sizeof self.address, "%s", links_address(context->links));
+    links_set_self(context->links, &self);
+    for (unsigned i = 0; i < context->config.join_count; i++) {
+        dns_add_seed(seeds->dns, context->config.join[i]);
+    }
+    if (self.node_id == 0 || seeds->peers->count == 0) {
+        add_token_seeds(seeds);
+    }
+}
+
+static void add_token_seeds(struct seeds *seeds)
+{
+    const char *at = seeds->has_token ? seeds->token.addresses : "";
+    while (*at != '\0') {
+        size_t len = strcspn(at, ",");
+        char seed[ENDPOINT_TEXT_LEN_MAX + 1];
+        if (len < sizeof seed) {
+            memcpy(seed, at, len);
+            seed[len] = '\0';
+            dns_add_seed(seeds->dns, seed);
+        }
+        at += len + (at[len] == ',' ? 1 : 0);
+    }
+}
+
+void seeds_tick(struct seeds *seeds)
+{
+    struct link_stats stats;
+    link_stats(seeds->context->links, &stats);
+    uint64_t now_ns = loop_now_ns(seeds->context->loop);
+    if (stats.up > 0 || seeds->alone_ns == 0) {
+        seeds->alone_ns = now_ns;
+    } else if (now_ns - seeds->alone_ns >= ALONE_NS) {
+        add_token_seeds(seeds);
+    }
+}
+
+void seeds_describe(const struct seeds *seeds, char out_text[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1])
+{
+    size_t len = 0;
+    out_text[0] = '\0';
+    append_address(seeds->has_token ? seeds->token.addresses : "", &len, out_text);
+    for (unsigned i = 0; i < seeds->context->config.join_count; i++) {
+        append_address(seeds->context->config.join[i], &len, out_text);
+    }
+}
+
+enum status seeds_issue_token(struct seeds *seeds, uint8_t out_hash[INVITE_HASH_LEN],
+                              struct buf *out_text, const char **out_detail)
+{
+    struct replica_view view;
+    replica_view(seeds->context->replica, &view);
+    if (view.state != REPLICA_STATE_RUNNING) {
+        return view.state == REPLICA_STATE_EMPTY ? STATUS_UNINITIALISED : STATUS_CLOSING;
+    }
+    struct join_token token = {0};
+    if (certificate_fingerprint(buf_slice(&keyring_credentials(seeds->keyring)->authorities),
+                                token.fingerprint) != STATUS_OK) {
+        *out_detail = "nobody needs an invitation: start the new node with --join HOST:PORT; to "
+                      "leave --no-tls behind ask the node that has founded the cluster";
+        return STATUS_NO_TLS;
+    }
+    memcpy(token.cluster_id, view.identity.id, CLUSTER_ID_LEN);
+    join_token_draw_secret(token.secret);
+    join_token_hash(token.secret, out_hash);
+    write_addresses(seeds, &view, token.addresses);
+    join_token_write(&token, out_text);
+    explicit_bzero(&token, sizeof token);
+    return STATUS_OK;
+}
+
+/* This node's first, and before it the name that it has, which holds for longer; then those of the
+ * leader and of others, as far as there is room: any of them says who leads. */
+static void write_addresses(const struct seeds *seeds, const struct replica_view *view,
+                            char out_text[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1])
+{
+    size_t len = 0;
+    if (dns_has_own_name(seeds->dns)) {
+        append_address(seeds->context->config.advertise, &len, out_text);
+    }
+    append_address(links_address(seeds->context->links), &len, out_text);
+    const struct peer *leader = peer_table_find(seeds->peers, view->leader_id);
+    if (leader != NULL) {
+        append_address(leader->address, &len, out_text);
+    }
+    for (uint32_t i = 0; i < seeds->peers->count && i < CONFIG_JOIN_MAX - 2; i++) {
+        if (&seeds->peers->items[i] != leader) {
+            append_address(seeds->peers->items[i].address, &len, out_text);
+        }
+    }
+}
+
+static void append_address(const char *address, size_t *len, char *out_text)
+{
+    if (address[0] != '\0' && *len + 1 + strlen(address) <= JOIN_TOKEN_ADDRESSES_LEN_MAX) {
+        *len += (size_t)snprintf(out_text + *len, JOIN_TOKEN_ADDRESSES_LEN_MAX + 1 - *len, "%s%s",
+                                 *len > 0 ? "," : "", address);
+    }
+}

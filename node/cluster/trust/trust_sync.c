@@ -1,0 +1,146 @@
+/* Members ask the leader, saying what they have; it answers with what they lack. A leader that
+ * hears of newer trust than its own, or of the key that signs and it has not, asks in turn.
+ * Voters and standbys get the key that signs, so that whoever leads next has it. */
+#include "node/cluster/trust/trust_sync.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/check.h"
+#include "node/net/peer_frame.h"
+
+struct trust_sync {
+    struct context *context;
+    struct roster *roster;
+    struct keyring *keyring;
+    struct rotation *rotation;
+    struct credentials *credentials; /* the keyring's */
+};
+
+static void ask(struct trust_sync *trust_sync, uint64_t peer_id);
+
+struct trust_sync *trust_sync_create(struct context *context, struct roster *roster,
+                                     struct keyring *keyring, struct rotation *rotation)
+{
+    struct trust_sync *trust_sync = malloc(sizeof *trust_sync);
+    CHECK(trust_sync != NULL);
+    *trust_sync = (struct trust_sync){.context = context,
+                                      .roster = roster,
+                                      .keyring = keyring,
+                                      .rotation = rotation,
+                                      .credentials = keyring_credentials(keyring)};
+    return trust_sync;
+}
+
+void trust_sync_destroy(struct trust_sync *trust_sync)
+{
+    free(trust_sync);
+}
+
+void trust_sync_tick(struct trust_sync *trust_sync)
+{
+    struct replica_view view;
+    replica_view(trust_sync->context->replica, &view);
+    if (view.state != REPLICA_STATE_RUNNING) {
+        return;
+    }
+    keyring_tick(trust_sync->keyring, &view);
+    bool sealed = node_config_sealed(&trust_sync->context->config);
+    if (sealed && view.leader) {
+        rotation_step(trust_sync->rotation, &view);
+    } else if (sealed) {
+        struct dispatch_view known;
+        dispatch_view(trust_sync->context->dispatch, &known);
+        if (links_peer_up(trust_sync->context->links, known.leader_id)) {
+            ask(trust_sync, known.leader_id);
+        }
+    }
+    keyring_retry_save(trust_sync->keyring);
+}
+
+void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct slice payload)
+{
+    struct frame_trust_ask frame;
+    if (!links_peer_sealed(trust_sync->context->links, peer_id) ||
+        frame_trust_ask_decode(payload, &frame) != STATUS_OK) {
+        return;
+    }
+    enum replica_member_role role = roster_role_of(trust_sync->roster, peer_id);
+    if (role == REPLICA_MEMBER_ROLE_NONE) {
+        return; /* not admitted yet, or removed: then its certificate ends for good */
+    }
+    struct buf certificate;
+    buf_init(&certificate, CERTIFICATE_TEXT_LEN_MAX);
+    if (frame.request.len > 0) {
+        keyring_sign_renewal(trust_sync->keyring, peer_id, frame.request, &certificate);
+    }
+    bool keeps_key = role >= REPLICA_MEMBER_ROLE_STANDBY;
+    bool newer =
+        frame.version > trust_sync->credentials->trust_version; /* then our key may not fit */
+    bool lacks_key =
+        keeps_key && !frame.signs && !newer && trust_sync->credentials->authority_key.len > 0;
+    if (certificate.len > 0 || lacks_key ||
+        frame.version < trust_sync->credentials->trust_version) {
+        keyring_send(trust_sync->keyring, peer_id, keeps_key, buf_slice(&certificate));
+    } else if (keeps_key &&
+               (newer || (frame.signs && trust_sync->credentials->authority_key.len == 0))) {
+        ask(trust_sync, peer_id);
+    }
+    buf_deinit(&certificate);
+    struct replica_view view;
+    replica_view(trust_sync->context->replica, &view);
+    if (view.leader && node_config_sealed(&trust_sync->context->config) &&
+        frame.version == trust_sync->credentials->trust_version) {
+        if (frame.other_key) {
+            rotation_receive_request(trust_sync->rotation, ROTATION_KIND_GOSSIP_KEY);
+        }
+        if (frame.other_authority) {
+            rotation_receive_request(trust_sync->rotation, ROTATION_KIND_CA);
+        }
+        rotation_step(trust_sync->rotation, &view);
+    }
+}
+
+/* The leader's word counts, and to a leader that of those who may lead. */
+void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct slice payload)
+{
+    struct context *context = trust_sync->context;
+    struct frame_trust frame;
+    struct replica_view view;
+    struct dispatch_view known;
+    replica_view(context->replica, &view);
+    dispatch_view(context->dispatch, &known);
+    bool heard = view.leader
+                     ? roster_role_of(trust_sync->roster, peer_id) >= REPLICA_MEMBER_ROLE_STANDBY
+                     : known.leader_id == peer_id;
+    if (!node_config_sealed(&context->config) || !heard ||
+        frame_trust_decode(payload, &frame) != STATUS_OK) {
+        return;
+    }
+    if (keyring_receive(trust_sync->keyring, &view, &frame)) {
+        rotation_on_trust_changed(trust_sync->rotation);
+        loop_timer_set(context->tick, loop_now_ns(context->loop)); /* to have another certificate */
+    }
+}
+
+/* Say what this node has, and ask for what it needs. */
+static void ask(struct trust_sync *trust_sync, uint64_t peer_id)
+{
+    struct buf request;
+    struct buf payload;
+    buf_init(&request, PEER_FRAME_REQUEST_LEN_MAX);
+    buf_init(&payload, PEER_FRAME_REQUEST_LEN_MAX * 2);
+    if (keyring_is_renewal_due(trust_sync->keyring)) {
+        credentials_request(trust_sync->credentials, &request);
+    }
+    struct frame_trust_ask frame = {
+        .version = trust_sync->credentials->trust_version,
+        .signs = trust_sync->credentials->authority_key.len > 0,
+        .other_key = rotation_is_requested(trust_sync->rotation, ROTATION_KIND_GOSSIP_KEY),
+        .other_authority = rotation_is_requested(trust_sync->rotation, ROTATION_KIND_CA),
+        .request = buf_slice(&request),
+    };
+    frame_trust_ask_encode(&frame, &payload);
+    context_send(trust_sync->context, peer_id, FRAME_TYPE_TRUST_ASK, buf_slice(&payload));
+    buf_deinit(&request);
+    buf_deinit(&payload);
+}

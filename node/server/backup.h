@@ -1,0 +1,20 @@
+/* Serves a snapshot of the table in parts, for `tenure snapshot save`. */
+#ifndef NODE_SERVER_BACKUP_H_
+#define NODE_SERVER_BACKUP_H_
+
+#include "node/api/service.h"
+#include "node/cluster/base/context.h"
+
+struct backup;
+
+struct backup *backup_create(struct context *context);
+void backup_destroy(struct backup *backup);
+
+/* As `snapshot` of struct service_node. */
+enum status backup_part(struct backup *backup, const struct proto_request *request, uint64_t index,
+                        struct service_part *out_part);
+
+/* With each tick: frees a snapshot that has not been asked for in a while. */
+void backup_tick(struct backup *backup, uint64_t now_ns);
+
+#endif
