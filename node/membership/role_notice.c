@@ -36,8 +36,6 @@ static void tell_peers(struct role_notice *notice);
 static void tell_role(struct role_notice *notice, uint64_t peer_id, bool member);
 static void prove_strangers(struct role_notice *notice);
 static void on_leads(struct replica_read *read, enum status status, struct read_point point);
-static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
-                                        uint64_t id);
 
 struct role_notice *role_notice_create(struct replica *replica, struct outbox *outbox,
                                        struct view *view)
@@ -173,7 +171,7 @@ static void tell_peers(struct role_notice *notice)
     notice->tell_at_ns = UINT64_MAX;
     for (uint32_t i = 0; i < outbox_peer_count(notice->outbox); i++) {
         uint64_t peer_id = outbox_peer(notice->outbox, i);
-        enum replica_member_role role = role_of(members, member_count, peer_id);
+        enum replica_member_role role = view_role_of(members, member_count, peer_id);
         if (role == REPLICA_MEMBER_ROLE_NONE || role == REPLICA_MEMBER_ROLE_SPARE) {
             view_send_leader(notice->view, peer_id);
             tell_role(notice, peer_id, role == REPLICA_MEMBER_ROLE_SPARE);
@@ -231,22 +229,11 @@ static void on_leads(struct replica_read *read, enum status status, struct read_
     replica_view(notice->replica, &view);
     struct frame_role_told frame = {.term = view.term};
     for (uint32_t i = 0; i < strangers->count && status == STATUS_OK && !view.changing; i++) {
-        if (role_of(members, member_count, strangers->ids[i]) == REPLICA_MEMBER_ROLE_NONE) {
+        if (view_role_of(members, member_count, strangers->ids[i]) == REPLICA_MEMBER_ROLE_NONE) {
             frame_role_encode(&frame, outbox_frame(notice->outbox));
             (void)outbox_send(notice->outbox, strangers->ids[i], FRAME_TYPE_ROLE, false);
         }
     }
     strangers->reading = false;
     strangers->count = 0;
-}
-
-static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
-                                        uint64_t id)
-{
-    for (unsigned i = 0; i < count; i++) {
-        if (members[i].id == id) {
-            return members[i].role;
-        }
-    }
-    return REPLICA_MEMBER_ROLE_NONE;
 }

@@ -146,3 +146,14 @@ static void on_transferred(void *ctx, enum status status)
     (void)status;
     view_invalidate(ctx);
 }
+
+enum replica_member_role view_role_of(const struct replica_member *members, unsigned count,
+                                      uint64_t id)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (members[i].id == id) {
+            return members[i].role;
+        }
+    }
+    return REPLICA_MEMBER_ROLE_NONE;
+}

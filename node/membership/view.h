@@ -63,4 +63,8 @@ void view_send_leader(struct view *view, uint64_t peer_id);
 /* replica_transfer(). If that accepts, the view is invalidated now and when the transfer ends. */
 NODISCARD enum status view_transfer_leadership(struct view *view, uint64_t target_id);
 
+/* The role of a node among these members; NONE if it is not one of them. */
+enum replica_member_role view_role_of(const struct replica_member *members, unsigned count,
+                                      uint64_t id);
+
 #endif

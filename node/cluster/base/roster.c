@@ -11,6 +11,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
+#include "node/membership/view.h"
 #include "node/net/link/link_frame.h"
 #include "node/net/peer_frame.h"
 
@@ -56,8 +57,6 @@ struct removal {
 static void membership_text(const struct roster *roster, struct buf *out);
 static void save_membership(struct roster *roster);
 static void on_member_written(void *ctx, int error);
-static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
-                                        uint64_t id);
 static void on_removed(void *ctx, enum status status);
 static void learn_roles(struct roster *roster, const struct frame_peer *told, uint32_t count);
 static void on_order_done(struct dispatch_order *order, enum status status, const char *text);
@@ -186,18 +185,7 @@ enum replica_member_role roster_role_of(const struct roster *roster, uint64_t id
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(roster->context->replica, members);
-    return role_of(members, count, id);
-}
-
-static enum replica_member_role role_of(const struct replica_member *members, unsigned count,
-                                        uint64_t id)
-{
-    for (unsigned i = 0; i < count; i++) {
-        if (members[i].id == id) {
-            return members[i].role;
-        }
-    }
-    return REPLICA_MEMBER_ROLE_NONE;
+    return view_role_of(members, count, id);
 }
 
 bool roster_is_member(const struct roster *roster, uint64_t id)
@@ -293,14 +281,14 @@ void roster_announce_to(struct roster *roster, uint64_t peer_id)
     uint32_t count = 0;
     known[count++] = (struct frame_peer){
         .id = view.node_id,
-        .role = (uint8_t)role_of(members, member_count, view.node_id),
+        .role = (uint8_t)view_role_of(members, member_count, view.node_id),
         .address = slice_text(links_address(roster->context->links)),
     };
     for (uint32_t i = 0; i < roster->peers->count && count < PEER_FRAME_PEERS_MAX; i++) {
         const struct peer *peer = &roster->peers->items[i];
         known[count++] = (struct frame_peer){
             .id = peer->id,
-            .role = (uint8_t)role_of(members, member_count, peer->id),
+            .role = (uint8_t)view_role_of(members, member_count, peer->id),
             .address = slice_text(peer->address),
         };
     }
