@@ -57,6 +57,7 @@ tenure_program(tenure SOURCES
     cli/screen.c
     cli/suggest.c
     cli/commands/members.c
+    cli/commands/namespaces.c
     cli/commands/status_summary.c
     cli/deadline.c
     cli/default_ttl.c

@@ -10,8 +10,8 @@ _tenure_words()
         # BEGIN generated from client/cli/command_table.c
         '' | help) echo take claim renew heartbeat release \
             hold teardown renew-all release-all purge owner \
-            list count watch status doctor members \
-            metrics cluster snapshot help --version ;;
+            list count namespaces watch status doctor \
+            members metrics cluster snapshot help --version ;;
         'take') echo --owner= --ttl= --wait= --meta= --identity= \
             --namespace= ;;
         'claim') echo --owner= --ttl= --wait= --destroy --adopt \
@@ -31,6 +31,7 @@ _tenure_words()
         'list') echo --owner= --prefix= --state=own,del --after= --limit= \
             --stale --namespace= ;;
         'count') echo --owner= --prefix= --state=own,del --stale --namespace= ;;
+        'namespaces') echo --stale ;;
         'watch') echo --owner= --prefix= --from= --namespace= ;;
         'status') echo --all --ready --voter ;;
         'doctor') echo ;;

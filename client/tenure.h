@@ -273,6 +273,11 @@ TENURE_CALL(count);
 TENURE_CALL(status);
 TENURE_CALL(metrics);
 
+/* One page of the namespaces that have leases, in byte order: rows of the fields `namespace`,
+ * `leases_own` and `leases_del`. While `more` is set, ask again with `after` = the last name. Takes
+ * `stale`. INCOMPATIBLE from a node that does not know this call yet. */
+TENURE_CALL(namespaces);
+
 /* --- Watching: each change of leases as it happens, in the order of the log.
  *
  *     struct tenure_watch_options options = {.prefix = "sandbox-"};

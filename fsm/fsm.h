@@ -110,6 +110,10 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
                     fsm_view_cb cb, void *ctx);
 uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter, uint64_t now_ms);
 
+/* The first namespace behind `after` (absent: the first of all) with a lease that has not been
+ * removed yet; absent if there is none. Valid until the table changes. */
+struct slice fsm_query_next_namespace(const struct fsm *fsm, struct slice after);
+
 /* Numbers for status and metrics. */
 struct fsm_stats {
     uint64_t leases_own;

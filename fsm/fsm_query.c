@@ -181,6 +181,16 @@ uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter,
     return count;
 }
 
+struct slice fsm_query_next_namespace(const struct fsm *fsm, struct slice after)
+{
+    const struct tree *spaces = &fsm->table.spaces;
+    struct tree_node *node = after.len == 0 ? tree_first(spaces) : tree_find_after(spaces, after);
+    while (node != NULL && CONTAINER_OF(node, struct space, node)->leases.count == 0) {
+        node = tree_next(node);
+    }
+    return node == NULL ? (struct slice){0} : tree_key(node);
+}
+
 static struct space *space_of(const struct fsm *fsm, struct slice ns)
 {
     return space_find(&fsm->table, ns);

@@ -247,6 +247,7 @@ enum exit_code command_purge(struct cli *cli);
 enum exit_code command_owner(struct cli *cli);
 enum exit_code command_list(struct cli *cli);
 enum exit_code command_count(struct cli *cli);
+enum exit_code command_namespaces(struct cli *cli);
 enum exit_code command_watch(struct cli *cli);
 enum exit_code command_status(struct cli *cli);
 enum exit_code command_metrics(struct cli *cli);

@@ -13,17 +13,17 @@
 #define NODE  " NODE is a member's name or id, or a unique prefix of either."
 
 #define ERRORS                                                                                     \
-    "2 invalid usage, 3 unavailable (not done), 4 unknown (may have been done), 6 denied, "        \
-    "7 incompatible, 8 internal error."
+    "\n2 invalid usage, 3 unavailable (not done), 4 unknown (may have been done)\n"                \
+    "6 denied, 7 incompatible, 8 internal error"
 #define EXITS_RUN                                                                                  \
-    "That of CMD: 128+N after signal N, 126 if it cannot be run, 127 if it is not found. "         \
-    "121 key not acquired, 122 invalid usage, 123 unavailable, 124 unknown, 125 lease lost and "   \
-    "CMD stopped."
+    "That of CMD; 128+N after signal N, 126 cannot be run, 127 not found\n"                        \
+    "121 key not acquired, 125 lease lost and CMD stopped\n"                                       \
+    "122 invalid usage, 123 unavailable, 124 unknown"
 #define EXITS_OFFLINE                                                                              \
-    "0 done, 2 invalid usage, 3 refused (missing, damaged or in use), 4 failed (such as a full "   \
-    "disk), 8 tenured could not be run."
+    "0 done, 2 invalid usage, 3 refused (missing, damaged or in use)\n"                            \
+    "4 failed (such as a full disk), 8 tenured could not be run"
 
-const char command_exit_codes_usual[] = "0 done, " ERRORS;
+const char command_exit_codes_usual[] = "0 done" ERRORS;
 
 const struct command command_table[] = {
     {
@@ -34,10 +34,10 @@ const struct command command_table[] = {
         .run = command_take,
         .summary = "Acquire a key, even from another owner",
         .description = "The lease gets a new fencing token, and the previous owner loses the key. "
-                       "Only a teardown marker refuses a take. To acquire a key only if it is "
+                       "A teardown marker cannot be taken. To acquire a key only if it is "
                        "free, use `tenure claim`.",
         .example = "tenure take box-1 --owner gateway-a --ttl 1m30s",
-        .exit_codes = "0 granted, 1 refused (TEARDOWN), " ERRORS,
+        .exit_codes = "0 granted, 1 refused (TEARDOWN or MISMATCH)" ERRORS,
     },
     {
         .name = "claim",
@@ -48,7 +48,7 @@ const struct command command_table[] = {
         .summary = "Acquire keys that no other owner holds",
         .description = "Each key has its own outcome, and the worst decides the exit code.",
         .example = "tenure claim box-1 --owner gateway-b --wait 10s",
-        .exit_codes = "0 granted, 1 refused (such as HELD, TEARDOWN or GRACE), " ERRORS,
+        .exit_codes = "0 granted, 1 refused (such as HELD, TEARDOWN or GRACE)" ERRORS,
     },
     {
         .name = "renew",
@@ -60,7 +60,7 @@ const struct command command_table[] = {
         .description = "A renewal keeps the fencing token. LAPSED means that nobody holds the key, "
                        "LOST that another owner does.",
         .example = "tenure renew box-1 box-2 --owner gateway-a",
-        .exit_codes = "0 renewed, 1 refused (such as LAPSED, LOST or STALE), " ERRORS,
+        .exit_codes = "0 renewed, 1 refused (such as LAPSED, LOST or STALE)" ERRORS,
     },
     {
         .name = "heartbeat",
@@ -70,7 +70,7 @@ const struct command command_table[] = {
         .summary = "Extend an owner's teardown marker",
         .description = "The marker comes from `tenure claim --destroy`.",
         .example = "tenure heartbeat box-1 --owner gateway-a",
-        .exit_codes = "0 renewed, 1 refused (such as LAPSED, LOST or STALE), " ERRORS,
+        .exit_codes = "0 renewed, 1 refused (such as LAPSED, LOST or STALE)" ERRORS,
     },
     {
         .name = "release",
@@ -81,7 +81,7 @@ const struct command command_table[] = {
         .summary = "End an owner's leases or teardown markers",
         .example = "tenure release box-1 --owner gateway-a\n"
                    "tenure release --stdin --owner gateway-a < keys.txt",
-        .exit_codes = "0 released, 1 refused (such as NOT_OWNER or STALE), " ERRORS,
+        .exit_codes = "0 released, 1 refused (such as NOT_OWNER or STALE)" ERRORS,
     },
     {
         .name = "hold",
@@ -129,7 +129,7 @@ const struct command command_table[] = {
         .summary = "End every lease and teardown marker of a namespace",
         .description = "Asks first if standard input and output are a terminal." ADMIN,
         .example = "tenure purge --namespace staging --dry-run",
-        .exit_codes = "0 done, 1 not confirmed, " ERRORS,
+        .exit_codes = "0 done, 1 not confirmed" ERRORS,
     },
     {
         .name = "owner",
@@ -157,6 +157,14 @@ const struct command command_table[] = {
         .example = "tenure count --state del",
     },
     {
+        .name = "namespaces",
+        .groups = OPTION_GROUP_READ,
+        .run = command_namespaces,
+        .summary = "List the namespaces that have leases",
+        .description = "Shows how many leases (own) and teardown markers (del) each has.",
+        .example = "tenure namespaces",
+    },
+    {
         .name = "watch",
         .arguments = "[KEY]",
         .groups = OPTION_GROUP_WATCH | OPTION_GROUP_NAMESPACE,
@@ -174,7 +182,7 @@ const struct command command_table[] = {
         .summary = "Show the state of this node and its cluster",
         .description = "A summary at a terminal; every field in a pipe, with --all or with --json.",
         .example = "tenure status\ntenure status --ready > /dev/null && echo ready",
-        .exit_codes = "0 done, 1 not ready (with --ready), " ERRORS,
+        .exit_codes = "0 done, 1 not ready (with --ready)" ERRORS,
     },
     {
         .name = "doctor",
@@ -182,7 +190,7 @@ const struct command command_table[] = {
         .summary = "Find problems and say how to fix them",
         .description = "Reports what this node sees. During an outage, run it on each host.",
         .example = "tenure doctor",
-        .exit_codes = "0 no problem, 1 problems found, " ERRORS,
+        .exit_codes = "0 no problem, 1 problems found" ERRORS,
     },
     {
         .name = "members",
@@ -279,7 +287,7 @@ const struct command command_table[] = {
         .description = "If that takes three voters down to one, it asks first where standard input "
                        "and output are a terminal." ADMIN,
         .example = "tenure cluster leave --dry-run",
-        .exit_codes = "0 done, 1 not confirmed, " ERRORS,
+        .exit_codes = "0 done, 1 not confirmed" ERRORS,
     },
     {
         .name = "cluster settings",

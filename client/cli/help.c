@@ -6,12 +6,12 @@
 #include "client/cli/screen.h"
 #include "client/cli/suggest.h"
 
-#define OPTION_COLUMN 22
+#define OPTION_COLUMN 23
 
 static void print_overview(FILE *out);
 static void print_commands(FILE *out, const struct command *group);
 static void print_options(FILE *out, const struct command *command);
-static void print_example(FILE *out, const char *example);
+static void print_lines(FILE *out, const char *text);
 static const char *closest_command(const struct command *group, const char *typed);
 
 void help_print(FILE *out, const struct command *command)
@@ -31,15 +31,16 @@ void help_print(FILE *out, const struct command *command)
     if (command->run == NULL) {
         fputs("\nCommands:\n", out);
         print_commands(out, command);
-        print_example(out, command->example);
+        fputs("\nExample:\n", out);
+        print_lines(out, command->example);
         fprintf(out, "\nRun `tenure help %s COMMAND` for options and exit codes.\n", command->name);
         return;
     }
     print_options(out, command);
-    print_example(out, command->example);
-    fputs("\nExit codes:\n  ", out);
-    screen_wrap(out, command->exit_codes != NULL ? command->exit_codes : command_exit_codes_usual,
-                2);
+    fputs("\nExample:\n", out);
+    print_lines(out, command->example);
+    fputs("\nExit codes:\n", out);
+    print_lines(out, command->exit_codes != NULL ? command->exit_codes : command_exit_codes_usual);
 }
 
 void help_refuse(const struct command *group, const char *typed)
@@ -60,7 +61,7 @@ static void print_overview(FILE *out)
 {
     fputs("Usage: tenure COMMAND [OPTIONS] [ARGUMENTS]\n\n"
           "Acquire, renew and inspect ownership leases, and manage a Tenure cluster.\n"
-          "Talks to the node on this host through its Unix socket (--socket, TENURE_SOCKET).\n",
+          "Talks to the node on this host through its socket (--socket, TENURE_SOCKET).\n",
           out);
     print_commands(out, NULL);
     fputs("\nRun `tenure help COMMAND` for options, an example and exit codes, and\n"
@@ -97,10 +98,9 @@ static void print_options(FILE *out, const struct command *command)
     }
 }
 
-static void print_example(FILE *out, const char *example)
+static void print_lines(FILE *out, const char *text)
 {
-    fputs("\nExample:\n", out);
-    for (const char *line = example; *line != '\0'; line += strspn(line, "\n")) {
+    for (const char *line = text; *line != '\0'; line += strspn(line, "\n")) {
         size_t len = strcspn(line, "\n");
         fprintf(out, "  %.*s\n", (int)len, line);
         line += len;

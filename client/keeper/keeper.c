@@ -266,7 +266,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
         stop_and_join(keeper, count);
         free_all(keeper);
         return failure_set(out_failure, STATUS_NO_MEMORY,
-                           slice_text("no thread or no descriptor is left"), NULL);
+                           slice_text("cannot create a thread or a file descriptor"), NULL);
     }
     *out_keeper = keeper;
     return TENURE_ERROR_NONE;

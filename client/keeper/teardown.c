@@ -222,8 +222,8 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
     struct tenure_teardown *teardown = create(client, call);
     if (!sleeper_init(&teardown->sleeper)) {
         free_all(teardown);
-        return failure_set(out_failure, STATUS_NO_MEMORY, slice_text("no descriptor is left"),
-                           NULL);
+        return failure_set(out_failure, STATUS_NO_MEMORY,
+                           slice_text("cannot create a file descriptor"), NULL);
     }
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
@@ -232,7 +232,7 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
     if (granted && !hold_marker(teardown, &reply->outcomes[0])) {
         tenure_reply_free(reply);
         granted = false;
-        error = failure_set(&failure, STATUS_UNKNOWN, slice_text("no thread is left"), NULL);
+        error = failure_set(&failure, STATUS_UNKNOWN, slice_text("cannot create a thread"), NULL);
     }
     if (out_failure != NULL) {
         *out_failure = failure;

@@ -79,6 +79,8 @@ const char *proto_method_name(enum proto_method method)
         return "cluster_rotate_authority";
     case PROTO_METHOD_SNAPSHOT:
         return "snapshot";
+    case PROTO_METHOD_NAMESPACES:
+        return "namespaces";
     case PROTO_METHOD_WATCH:
         return "watch";
     }
@@ -90,7 +92,7 @@ bool proto_method_admin(enum proto_method method)
 {
     return method == PROTO_METHOD_PURGE ||
            (method >= PROTO_METHOD_CLUSTER_INIT && method != PROTO_METHOD_CLUSTER_SETTINGS &&
-            method != PROTO_METHOD_WATCH);
+            method != PROTO_METHOD_WATCH && method != PROTO_METHOD_NAMESPACES);
 }
 
 enum op_kind proto_method_op(enum proto_method method)
@@ -108,7 +110,7 @@ bool proto_method_reads(enum proto_method method)
 {
     return method == PROTO_METHOD_OWNER || method == PROTO_METHOD_LIST ||
            method == PROTO_METHOD_COUNT || method == PROTO_METHOD_CLUSTER_SETTINGS ||
-           method == PROTO_METHOD_CLUSTER_INVITES;
+           method == PROTO_METHOD_CLUSTER_INVITES || method == PROTO_METHOD_NAMESPACES;
 }
 
 enum proto_verdict proto_scan(struct slice bytes, size_t *out_len)

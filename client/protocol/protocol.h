@@ -25,6 +25,7 @@
     "must be a whole number of milliseconds in 0..the deadline, and 0 with more than one key"
 #define PROTO_RULE_FROM    "must be what a node has said as resume"
 #define PROTO_PART_LEN_MAX (1024u * 1024u) /* of a snapshot, in one reply */
+#define PROTO_NAMESPACES_MAX 64u             /* in one reply */
 
 enum proto_method {
     PROTO_METHOD_HELLO = 1, /* versions and identity; optional, may come first */
@@ -56,8 +57,9 @@ enum proto_method {
     PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY,
     PROTO_METHOD_SNAPSHOT,
     PROTO_METHOD_WATCH,
+    PROTO_METHOD_NAMESPACES,
 };
-#define PROTO_METHOD_LAST PROTO_METHOD_WATCH
+#define PROTO_METHOD_LAST PROTO_METHOD_NAMESPACES
 
 /* "take", ..., "cluster_init"; never NULL. */
 const char *proto_method_name(enum proto_method method);
@@ -87,7 +89,7 @@ struct proto_request {
     bool stale;             /* owner, list, count */
     struct slice prefix;    /* list, count, watch */
     struct slice from;      /* watch: where to go on; absent: here and now */
-    struct slice after;     /* list: keys greater than this */
+    struct slice after;     /* list, namespaces: names greater than this */
     enum lease_state state; /* list, count; 0: both */
     uint32_t limit;         /* list: page size, 1..LIST_PAGE_MAX; 0: the maximum */
 
@@ -160,7 +162,7 @@ struct proto_reply {
     struct slice data; /* snapshot: the part */
 
     /* status, metrics, hello, cluster_init, cluster_settings, cluster_invite, snapshot: named
-     * values. members, cluster_invites: `row_len` values a row. */
+     * values. members, cluster_invites, namespaces: `row_len` values a row. */
     const struct proto_field *fields;
     uint32_t field_count;
     uint32_t row_len; /* of rows; else 0 */

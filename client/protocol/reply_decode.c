@@ -5,14 +5,14 @@
 
 #include "client/protocol/protocol_internal.h"
 
-#define SLOTS_MAX 15u
+#define SLOTS_MAX 16u
 
 /* Names of the maps that are read, in the order in which they are written: the next name is
  * looked for where the last one ended. */
 static const char *const reply_names[REPLY_SLOT_NAMES] = {
     "index",  "place",       "clock_ms",   "stale",      "waited_ms", "outcomes",
     "count",  "set_version", "list_again", "departures", "leases",    "more",
-    "fields", "members",     "invites",    "data",
+    "fields", "members",     "invites",    "namespaces", "data",
 };
 
 enum outcome_slot {
@@ -356,9 +356,10 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
     const msgpack_object_array *outcomes = slot_array(&slots, REPLY_SLOT_OUTCOMES);
     const msgpack_object_array *departures = slot_array(&slots, REPLY_SLOT_DEPARTURES);
     const msgpack_object_array *leases = slot_array(&slots, REPLY_SLOT_LEASES);
-    bool invites = reply->method == PROTO_METHOD_CLUSTER_INVITES;
-    const msgpack_object_array *rows =
-        slot_array(&slots, invites ? REPLY_SLOT_INVITES : REPLY_SLOT_MEMBERS);
+    enum reply_slot rows_slot = reply->method == PROTO_METHOD_CLUSTER_INVITES ? REPLY_SLOT_INVITES
+                                : reply->method == PROTO_METHOD_NAMESPACES ? REPLY_SLOT_NAMESPACES
+                                                                           : REPLY_SLOT_MEMBERS;
+    const msgpack_object_array *rows = slot_array(&slots, rows_slot);
     for (int i = REPLY_SLOT_OUTCOMES; i < REPLY_SLOT_NAMES; i++) {
         bool needed = proto_method_answers(reply->method, (enum reply_slot)i);
         slots.failed = slots.failed || (needed && slots.values[i] == NULL);

@@ -92,6 +92,8 @@ size_t proto_reply_len_max(const struct proto_request *request)
         return MESSAGE_LEN_MAX;
     case PROTO_METHOD_CLUSTER_INVITES:
         return base + INVITES_MAX * row;
+    case PROTO_METHOD_NAMESPACES:
+        return base + PROTO_NAMESPACES_MAX * (row + NAMESPACE_LEN_MAX);
     case PROTO_METHOD_HELLO:
     case PROTO_METHOD_CLUSTER_INIT:
     case PROTO_METHOD_CLUSTER_TRANSFER:
@@ -155,6 +157,8 @@ bool proto_method_answers(enum proto_method method, enum reply_slot slot)
         return slot == REPLY_SLOT_MEMBERS;
     case PROTO_METHOD_CLUSTER_INVITES:
         return slot == REPLY_SLOT_INVITES;
+    case PROTO_METHOD_NAMESPACES:
+        return slot == REPLY_SLOT_NAMESPACES;
     case PROTO_METHOD_CLUSTER_SET:
         return false; /* where it stands in the log says it all */
     case PROTO_METHOD_SNAPSHOT:
@@ -219,6 +223,8 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
         pack_rows(map, "members", reply);
     } else if (proto_method_answers(reply->method, REPLY_SLOT_INVITES)) {
         pack_rows(map, "invites", reply);
+    } else if (proto_method_answers(reply->method, REPLY_SLOT_NAMESPACES)) {
+        pack_rows(map, "namespaces", reply);
     }
     if (proto_method_answers(reply->method, REPLY_SLOT_DATA)) {
         proto_map_name(map, "data");

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "client/protocol/protocol.h"
@@ -212,6 +213,7 @@ LEASE_CALL(purge, PURGE)
 LEASE_CALL(owner, OWNER)
 LEASE_CALL(list, LIST)
 LEASE_CALL(count, COUNT)
+LEASE_CALL(namespaces, NAMESPACES)
 LEASE_CALL(status, STATUS)
 LEASE_CALL(members, MEMBERS)
 LEASE_CALL(metrics, METRICS)
@@ -333,7 +335,7 @@ static struct proto_request request_of(struct tenure_client *client, enum proto_
     bool owned = writes && method != PROTO_METHOD_PURGE;
     bool spaced = writes || read_only(method);
     spaced = spaced && method != PROTO_METHOD_STATUS && method != PROTO_METHOD_MEMBERS &&
-             method != PROTO_METHOD_METRICS;
+             method != PROTO_METHOD_METRICS && method != PROTO_METHOD_NAMESPACES;
     request.op = (struct op){
         .ttl_ms = call->ttl_ms,
         .destroy = call->destroy,
@@ -412,6 +414,24 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
     return error;
 }
 
+enum tenure_error client_fail_connect(const struct tenure_client *client, enum status status,
+                                      struct tenure_failure *out_failure)
+{
+    struct stat about;
+    const char *why = NULL;
+    if (client->io == io_system() && status == STATUS_DENIED) {
+        why = "this user has no permission to open the socket";
+    } else if (client->io == io_system() && status == STATUS_NOT_CONNECTED) {
+        why = stat(client->socket, &about) != 0 ? "no such socket"
+              : !S_ISSOCK(about.st_mode)        ? "not a socket"
+                                                : "the socket exists, but no node answers";
+    }
+    char detail[256];
+    (void)snprintf(detail, sizeof detail, "%s%s%s", client->socket, why == NULL ? "" : ": ",
+                   why == NULL ? "" : why);
+    return failure_set(out_failure, status, slice_text(detail), NULL);
+}
+
 static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply **out_reply,
                                   struct tenure_failure *out_failure)
 {
@@ -420,7 +440,7 @@ static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply
         bool said = exchange->replied && exchange->reply.status == status;
         struct slice detail = said ? exchange->reply.detail : (struct slice){0};
         if (status == STATUS_NOT_CONNECTED || (status == STATUS_DENIED && !said)) {
-            detail = slice_text(exchange->client->socket);
+            return client_fail_connect(exchange->client, status, out_failure);
         }
         return failure_set(out_failure, status, detail, said ? &exchange->reply.violation : NULL);
     }
@@ -615,6 +635,7 @@ static bool read_only(enum proto_method method)
     case PROTO_METHOD_OWNER:
     case PROTO_METHOD_LIST:
     case PROTO_METHOD_COUNT:
+    case PROTO_METHOD_NAMESPACES:
     case PROTO_METHOD_STATUS:
     case PROTO_METHOD_MEMBERS:
     case PROTO_METHOD_METRICS:

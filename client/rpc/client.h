@@ -47,4 +47,8 @@ enum tenure_error client_create_with(const struct io *io, const struct tenure_op
                                      struct tenure_client **out_client,
                                      struct tenure_failure *out_failure);
 
+/* As failure_set, for a node that cannot be reached: names the socket and what is wrong with it. */
+enum tenure_error client_fail_connect(const struct tenure_client *client, enum status status,
+                                      struct tenure_failure *out_failure);
+
 #endif

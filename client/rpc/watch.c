@@ -372,7 +372,7 @@ static void step(struct tenure_watch *watch, enum retry_event event, enum status
 static void fail(struct tenure_watch *watch, enum retry_event event, enum status status)
 {
     if (event != RETRY_EVENT_REFUSED) {
-        (void)failure_set(&watch->failure, status, slice_text(watch->client->socket), NULL);
+        (void)client_fail_connect(watch->client, status, &watch->failure);
     }
     if (watch->watching.open) {
         begin(watch);

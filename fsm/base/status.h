@@ -36,10 +36,10 @@ enum api_error {
     X(OK, DONE, NONE, "ok")                                                                        \
     X(NO_LEADER, NOT_DONE, UNAVAILABLE, "no leader is known")                                      \
     X(NOT_LEADER, NOT_DONE, UNAVAILABLE, "this node does not lead")                                \
-    X(WRONG_TERM, NOT_DONE, UNAVAILABLE, "the leader it was meant for leads no more")              \
+    X(WRONG_TERM, NOT_DONE, UNAVAILABLE, "the leader changed before it received the request")      \
     X(NOT_SERVING, NOT_DONE, UNAVAILABLE, "the leader has not committed an entry of its term yet") \
     X(NO_QUORUM, NOT_DONE, UNAVAILABLE, "no majority of the voters answers")                       \
-    X(OVERLOADED, NOT_DONE, UNAVAILABLE, "too much is waiting already")                            \
+    X(OVERLOADED, NOT_DONE, UNAVAILABLE, "the node is overloaded; retry later")                    \
     X(DISK_FULL, NOT_DONE, UNAVAILABLE, "disk full")                                               \
     X(LIMIT, NOT_DONE, UNAVAILABLE, "a limit of the table is reached")                             \
     X(DEADLINE, NOT_DONE, UNAVAILABLE, "the deadline passed before it was submitted")              \
@@ -54,13 +54,13 @@ enum api_error {
     X(NO_TLS, NOT_DONE, UNAVAILABLE, "this cluster has no TLS")                                    \
     X(HINDERED, NOT_DONE, UNAVAILABLE, "something stands against it now")                          \
     X(LEADERSHIP_LOST, MAYBE, UNKNOWN, "leadership was lost after it was submitted")               \
-    X(LINK_LOST, MAYBE, UNKNOWN, "the connection broke after it was sent")                         \
+    X(LINK_LOST, MAYBE, UNKNOWN, "the connection broke after the request was sent")                \
     X(UNKNOWN, MAYBE, UNKNOWN, "no answer before the deadline")                                    \
-    X(VOID, NOT_DONE, UNAVAILABLE, "its number was settled before it was applied")                 \
-    X(ORIGIN_UNKNOWN, NOT_DONE, UNAVAILABLE, "the origin of its number is not known")              \
-    X(FORGOTTEN, MAYBE, UNKNOWN, "the outcome of its number is no longer remembered")              \
+    X(VOID, NOT_DONE, UNAVAILABLE, "the request was cancelled before it was applied")              \
+    X(ORIGIN_UNKNOWN, NOT_DONE, UNAVAILABLE, "the cluster does not know the sender's session")     \
+    X(FORGOTTEN, MAYBE, UNKNOWN, "the outcome of the request is no longer stored")                 \
     X(INVALID, NEVER, INVALID, "breaks a rule")                                                    \
-    X(TOO_LARGE, NEVER, INVALID, "larger than a message may be")                                   \
+    X(TOO_LARGE, NEVER, INVALID, "the message is too large")                                       \
     X(DENIED, NEVER, DENIED, "not allowed for this caller")                                        \
     X(INCOMPATIBLE, NEVER, INCOMPATIBLE, "versions or clusters that cannot work together")         \
     X(MALFORMED, NEVER, INVALID, "malformed bytes")                                                \

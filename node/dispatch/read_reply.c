@@ -7,6 +7,10 @@
 
 #include "fsm/invites.h"
 
+#define NAMESPACE_ROW_LEN 3u
+
+_Static_assert(PROTO_NAMESPACES_MAX <= READ_REPLY_FIELDS_MAX / NAMESPACE_ROW_LEN, "a page fits");
+
 struct page {
     struct read_reply *answer;
     uint32_t count;
@@ -22,6 +26,8 @@ static void make_settings(struct read_reply *answer, const struct fsm *fsm,
                           struct proto_reply *out_reply);
 static void make_invites(struct read_reply *answer, const struct fsm *fsm,
                          struct proto_reply *out_reply);
+static void make_namespaces(struct read_reply *answer, const struct fsm *fsm, struct slice after,
+                            struct proto_reply *out_reply);
 static struct proto_field number_field(const char *name, uint64_t number);
 static bool on_lease(void *ctx, const struct lease_view *view);
 static struct fsm_filter filter_of(const struct proto_request *asked);
@@ -75,6 +81,8 @@ void read_reply_make(struct read_reply *answer, const struct fsm *fsm,
         make_settings(answer, fsm, out_reply);
     } else if (asked->method == PROTO_METHOD_CLUSTER_INVITES) {
         make_invites(answer, fsm, out_reply);
+    } else if (asked->method == PROTO_METHOD_NAMESPACES) {
+        make_namespaces(answer, fsm, asked->after, out_reply);
     } else {
         CHECK(asked->method == PROTO_METHOD_COUNT);
         struct fsm_filter filter = filter_of(asked);
@@ -147,6 +155,30 @@ static void make_invites(struct read_reply *answer, const struct fsm *fsm,
     out_reply->fields = answer->fields;
     out_reply->field_count = invites->count * READ_REPLY_INVITE_LEN;
     out_reply->row_len = READ_REPLY_INVITE_LEN;
+}
+
+static void make_namespaces(struct read_reply *answer, const struct fsm *fsm, struct slice after,
+                            struct proto_reply *out_reply)
+{
+    uint32_t count = 0;
+    struct slice name = fsm_query_next_namespace(fsm, after);
+    for (; name.base != NULL && count < PROTO_NAMESPACES_MAX * NAMESPACE_ROW_LEN;
+         name = fsm_query_next_namespace(fsm, name)) {
+        struct fsm_filter filter = {.ns = name, .state = LEASE_STATE_OWN};
+        uint64_t own = fsm_query_count(fsm, &filter, fsm_clock_ms(fsm));
+        filter.state = LEASE_STATE_DEL;
+        uint64_t del = fsm_query_count(fsm, &filter, fsm_clock_ms(fsm));
+        if (own + del > 0) { /* else all have ended, and only await their removal */
+            answer->fields[count++] = (struct proto_field){
+                .name = slice_text("namespace"), .kind = PROTO_VALUE_KIND_TEXT, .text = name};
+            answer->fields[count++] = number_field("leases_own", own);
+            answer->fields[count++] = number_field("leases_del", del);
+        }
+    }
+    out_reply->fields = answer->fields;
+    out_reply->field_count = count;
+    out_reply->row_len = NAMESPACE_ROW_LEN;
+    out_reply->more = name.base != NULL;
 }
 
 static struct proto_field number_field(const char *name, uint64_t number)

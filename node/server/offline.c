@@ -36,15 +36,17 @@
 #define STANDARD_INPUT        "-" /* in place of a snapshot file */
 
 #define ADVICE_COMPARE                                                                             \
-    "Nothing was changed. Look at every survivor: the one to recover is that with the highest "    \
-    "generation, among those the highest term, among those the highest index. Recover that one "   \
-    "only.\n"
+    "Nothing was changed. Run this on every survivor, and recover only the one with the highest "  \
+    "generation, then the highest term, then the highest index.\n"
 #define ADVICE_LEFT                                                                                \
     "The nodes that are left behind must never start again with their data: empty their "          \
     "directories and let them join as new nodes.\n"
+#define ADVICE_RESTORED                                                                            \
+    "Leases ended by the restore: %" PRIu64 ". Teardown markers kept: %" PRIu64 ".\n"              \
+    "Next, start tenured on this data directory, and add nodes with `tenure cluster invite`.\n"
 #define WHY_CONFIRM                                                                                \
-    "what only the lost nodes knew is lost by this, and the other survivors may not go on with "   \
-    "their data; look with --dry-run, then say --yes-i-know"
+    "recovery drops the writes that only the lost nodes had, and the other survivors must join "   \
+    "as new nodes. Compare the survivors with --dry-run, then confirm with --yes-i-know"
 
 #define KNOCK_MS 1000
 #define WHY_NOT_LOST                                                                               \
@@ -99,6 +101,7 @@ static enum status read_words(int argc, char **argv, struct asked *asked,
                               struct disk_detail *detail);
 static enum status judge(struct asked *asked, struct disk_detail *detail);
 static bool read_number(const char *text, uint64_t *out_number);
+static bool names_missing_path(const struct asked *asked);
 static enum status run(const struct asked *asked, struct offline_report *findings,
                        struct disk_detail *detail);
 static enum status inspect(const char *path, struct offline_report *findings,
@@ -109,6 +112,7 @@ static enum status expect_quorum_lost(const char *dir, struct disk_detail *detai
 static unsigned count_running(const char *dir, const struct recovery_found *found);
 static enum status restore(const struct asked *asked, struct offline_report *findings,
                            struct disk_detail *detail);
+static void show_progress(size_t snapshot_len, const char *step);
 static enum status have_trust(const char *dir, const struct cluster_identity *cluster,
                               struct disk_detail *detail);
 static enum status save_trust(const char *dir, struct credentials *credentials,
@@ -154,8 +158,9 @@ enum node_exit offline_run(int argc, char **argv)
         status = run(&asked, &findings, &detail);
     }
     config_text_redact(detail.text); /* it may quote the command line */
+    enum status shown = status == STATUS_IO && names_missing_path(&asked) ? STATUS_INVALID : status;
     bool told = status == STATUS_OK ? offline_report_print(&findings)
-                                    : offline_report_refuse(json, status, detail.text);
+                                    : offline_report_refuse(json, shown, detail.text);
     offline_report_deinit(&findings);
     if (status == STATUS_OK && !json && asked.mode == WORD_RECOVER) {
         (void)fputs(asked.values[WORD_DRY_RUN] != NULL ? ADVICE_COMPARE : ADVICE_LEFT, stderr);
@@ -237,6 +242,17 @@ static bool read_number(const char *text, uint64_t *out_number)
     }
     *out_number = number;
     return number <= TOKEN_FLOOR_MAX;
+}
+
+/* That is the user's mistake, and no internal error. Of --data only the parent must exist. */
+static bool names_missing_path(const struct asked *asked)
+{
+    const char *path = asked->values[asked->mode];
+    const char *data = asked->values[WORD_DATA];
+    char parent[PATH_LEN];
+    (void)snprintf(parent, sizeof parent, "%s", data != NULL ? data : ".");
+    return (strcmp(path, STANDARD_INPUT) != 0 && access(path, F_OK) != 0 && errno != EACCES) ||
+           (access(dirname(parent), F_OK) != 0 && errno != EACCES);
 }
 
 /* --- what is done */
@@ -387,10 +403,13 @@ static enum status restore(const struct asked *asked, struct offline_report *fin
     }
     struct credentials credentials;
     credentials_init(&credentials);
+    uint64_t leases_before = 0;
     if (status == STATUS_OK) {
         uint64_t node_id = credentials_node_id(&credentials);
         memcpy(options.random + RECOVERY_NODE_ID_AT, &node_id, sizeof node_id);
+        show_progress(bytes.len, "checking the snapshot and writing the data directory");
         status = recovery_restore(dir, buf_slice(&bytes), &options, &found, detail);
+        leases_before = status == STATUS_OK ? found.leases : 0;
     }
     if (status == STATUS_OK) {
         status = save_trust(dir, &credentials, options.random, detail);
@@ -399,14 +418,25 @@ static enum status restore(const struct asked *asked, struct offline_report *fin
         status = failed(detail, MARK_STAYS);
     }
     credentials_deinit(&credentials);
+    size_t len = bytes.len;
     buf_deinit(&bytes);
     if (status == STATUS_OK) {
+        show_progress(len, "verifying the data directory");
         status = recovery_look(dir, &found, detail);
     }
     if (status == STATUS_OK) {
         tell_directory(&found, findings);
+        (void)fprintf(stderr, ADVICE_RESTORED, leases_before - found.leases, found.leases);
     }
     return status;
+}
+
+/* Only at a terminal, and only where the steps take long enough to be noticed. */
+static void show_progress(size_t snapshot_len, const char *step)
+{
+    if (snapshot_len > READ_LEN && isatty(STDERR_FILENO)) {
+        (void)fprintf(stderr, "Restoring %.1f MiB: %s...\n", (double)snapshot_len / READ_LEN, step);
+    }
 }
 
 /* A survivor that had become a voter a moment ago may not have been given the authority's key yet,

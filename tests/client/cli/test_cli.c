@@ -260,7 +260,8 @@ static void test_cli__no_node_is_unavailable(void **state)
     struct ran *ran = RUN(fixture, "take", "k", "--socket", "/nowhere", "--deadline", "50ms");
     assert_int_equal(ran->code, 3);
     assert_string_equal(ran->out, "");
-    assert_non_null(strstr(ran->err, "tenure: UNAVAILABLE: not connected: /nowhere"));
+    assert_non_null(
+        strstr(ran->err, "tenure: UNAVAILABLE: not connected: /nowhere: no such socket"));
     assert_non_null(strstr(ran->err, "--socket or TENURE_SOCKET"));
 }
 

@@ -30,7 +30,7 @@ static void test_protocol__administrators_methods_are_known(void **state)
         PROTO_METHOD_RENEW_ALL, PROTO_METHOD_RELEASE_ALL, PROTO_METHOD_OWNER,
         PROTO_METHOD_LIST,      PROTO_METHOD_COUNT,       PROTO_METHOD_STATUS,
         PROTO_METHOD_MEMBERS,   PROTO_METHOD_METRICS,     PROTO_METHOD_CLUSTER_SETTINGS,
-        PROTO_METHOD_WATCH,
+        PROTO_METHOD_WATCH,     PROTO_METHOD_NAMESPACES,
     };
     size_t next = 0;
     for (int i = PROTO_METHOD_HELLO; i <= PROTO_METHOD_LAST; i++) {
