@@ -55,7 +55,6 @@ tenure_program(tenure SOURCES
     cli/help_files.c
     cli/key_input.c
     cli/screen.c
-    cli/suggest.c
     cli/commands/members.c
     cli/commands/namespaces.c
     cli/commands/status_summary.c

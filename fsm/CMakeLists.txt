@@ -10,6 +10,7 @@ tenure_library(fsm-base SOURCES
     base/mp_scan.c
     base/rng.c
     base/status.c
+    base/suggest.c
     base/tree.c
     base/utf8.c
     base/violation.c

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "client/cli/screen.h"
-#include "client/cli/suggest.h"
+#include "fsm/base/suggest.h"
 
 #define OPTION_COLUMN 23
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "client/cli/command_table.h"
-#include "client/cli/suggest.h"
+#include "fsm/base/suggest.h"
 
 #define AT(member)         offsetof(struct options, member)
 #define FLAG(member)       .kind = OPTION_KIND_FLAG, .offset = AT(member)

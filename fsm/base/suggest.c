@@ -1,6 +1,6 @@
 /* Closeness is the edit distance, where swapping two neighbours is one edit (optimal string
  * alignment). */
-#include "client/cli/suggest.h"
+#include "fsm/base/suggest.h"
 
 #include <string.h>
 

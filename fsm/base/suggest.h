@@ -1,6 +1,6 @@
 /* "Did you mean ...?": picks the candidate that is closest to a mistyped word. */
-#ifndef CLIENT_CLI_SUGGEST_H_
-#define CLIENT_CLI_SUGGEST_H_
+#ifndef FSM_BASE_SUGGEST_H_
+#define FSM_BASE_SUGGEST_H_
 
 #include <stddef.h>
 
