@@ -156,6 +156,7 @@ def case_cli_restore(_rounds):
         expect(at_terminal(cluster, node, "snapshot", "restore", saved, "--data", saved + "1"), 0,
                r"(?s)Restoring .*ended by the restore: 2500\. Teardown markers kept: 1\.")
         missing = os.path.join(cluster.folder, "missing", "file")
-        for words in (("save", missing), ("inspect", missing), ("restore", saved, "--data", missing)):
+        for words in (("save", missing), ("inspect", missing),
+                      ("restore", saved, "--data", missing)):
             said = cluster.cli_json(node, "snapshot", *words)[1]
             check(said["error"]["code"] == "INVALID", f"{words}: {said}")
