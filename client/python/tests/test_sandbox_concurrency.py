@@ -7,7 +7,7 @@ import signal
 import threading
 
 import pytest
-from sandbox_bed import ID, PAIR, Gate, async_face, on_faces, until, warm
+from sandbox_bed import ID, PAIR, Gate, Handle, async_face, on_faces, until, warm
 
 from tenure import aio
 from tenure.sandbox import ClosedError, Config, Health, MemoryBackend, NotReadyError, Pool
@@ -160,13 +160,24 @@ async def test_a_cancelled_acquire_keeps_its_lock_until_the_backend_is_done(bed)
 @async_face
 async def test_an_acquire_cancelled_at_any_step_leaves_no_turn(bed):
     pool = bed.pool(idle_timeout_ms=0)
-    for steps in range(0, 150):
+    for steps in range(60):
         acquire = asyncio.create_task(pool.acquire("alice", str(steps)))
         for _ in range(steps):
             await asyncio.sleep(0)
         if not acquire.cancel():
             await acquire.result().release()
     await until(lambda: not bed.backend.instances and bed.peer.count().count == 0)
+
+
+@async_face
+async def test_an_acquire_cancelled_just_after_it_has_succeeded_leaves_no_turn(bed):
+    acquire = asyncio.create_task(bed.pool(idle_timeout_ms=0).acquire(*PAIR))
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        loop = asyncio.get_running_loop()
+        monkeypatch.setattr(Handle, "__enter__", lambda _: loop.call_soon(acquire.cancel))
+        await asyncio.wait([acquire])
+    assert acquire.cancelled()
+    await until(lambda: bed.backend.log == ["create", "close", "stop"])
 
 
 @on_faces(Pool)

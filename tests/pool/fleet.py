@@ -1,0 +1,305 @@
+"""Two gateways on three nodes, under turns and faults.
+
+Each gateway has its own node; the third node serves the test's watch and is left alone. A thread
+has one turn at a time, on either gateway. Faults come one at a time, and the next one waits until
+the orphans of the last are adopted: the bound on adoption assumes a healthy gateway.
+"""
+import asyncio
+import contextlib
+import dataclasses
+import itertools
+import json
+import os
+import random
+import signal
+import subprocess
+import sys
+import time
+
+from harness import check
+from history import History, Turn
+from tenure import Change, aio
+
+NAMESPACE = "sandboxes"
+FAULTS = ("kill_gateway", "pause_gateway", "cut_gateway", "kill_node", "pause_node", "cut_node")
+HANG_S = 60
+
+
+@dataclasses.dataclass
+class Load:
+    """The reconcile interval equals the grace. `new_thread`: the share of turns whose thread
+    never returns, so that only adoption can clean up after a dead gateway."""
+
+    ttl_ms: int
+    grace_ms: int
+    idle_ms: int
+    workers: int
+    threads: int
+    turn_s: tuple
+    new_thread: float
+
+    def __post_init__(self):
+        self.ttl_s = self.ttl_ms / 1000
+        self.bound_s = (self.ttl_ms + 2 * self.grace_ms) / 1000
+        self.config = {"ttl_ms": self.ttl_ms, "grace_ms": self.grace_ms, "deadline_ms": self.ttl_ms,
+                       "reconcile_interval_ms": self.grace_ms, "idle_timeout_ms": self.idle_ms,
+                       "capacity": self.workers + 4}
+
+
+async def until(condition, deadline_s):
+    """False if the deadline came first."""
+    end = time.monotonic() + deadline_s
+    while not condition() and time.monotonic() < end:
+        await asyncio.sleep(0.01)
+    return bool(condition())
+
+
+class Gateway:
+    """A worker process, and a relay to its node that can be cut."""
+
+    def __init__(self, fleet, node):
+        self.fleet, self.node, self.history = fleet, node, fleet.history
+        self.socket_path = os.path.join(node.folder, "relay.sock")
+        self.connected = asyncio.Event()
+        self.connected.set()
+        self.process = self.reader = None
+        self.is_ready = False
+        self.numbers = itertools.count()
+        self.pending = {}  # number: future
+        self.running = {}  # number: (turn, until when its grant lasts at least)
+
+    async def relay(self, *near):
+        async def copy(reader, writer):
+            with contextlib.closing(writer), contextlib.suppress(OSError):
+                while data := await reader.read(1 << 16):
+                    await self.connected.wait()
+                    writer.write(data)
+        with contextlib.closing(near[1]), contextlib.suppress(OSError, asyncio.CancelledError):
+            far = await asyncio.open_unix_connection(self.node.socket_path)
+            await asyncio.gather(copy(near[0], far[1]), copy(far[0], near[1]))
+
+    async def start(self):
+        fleet = self.fleet
+        settings = {"socket": self.socket_path, "config": fleet.load.config,
+                    "docker": fleet.engine.options, "sabotage": fleet.sabotage}
+        with open(os.path.join(self.node.folder, "gateway.log"), "ab") as log:
+            self.process = await asyncio.create_subprocess_exec(
+                sys.executable, "-B", "worker.py", json.dumps(settings),
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+        self.reader = fleet.spawn(self.read(self.process))
+        check(await until(lambda: self.is_ready, HANG_S), "a gateway does not start")
+
+    async def kill(self):
+        self.is_ready, killed = False, time.time()
+        with contextlib.suppress(ProcessLookupError):
+            self.process.kill()
+        await self.process.wait()
+        await asyncio.wait([self.reader])
+        for turn, granted_until in self.running.values():
+            turn.held_until = max(turn.began, min(killed, granted_until))
+        self.running.clear()
+        while self.pending:
+            self.finish(next(iter(self.pending)))
+
+    def send(self, *message):
+        self.process.stdin.write(json.dumps(message).encode() + b"\n")
+
+    def play(self, thread, length_s):
+        number = next(self.numbers)
+        self.pending[number] = asyncio.get_running_loop().create_future()
+        self.send("turn", number, thread, length_s)
+        return self.pending[number]
+
+    async def begin(self, thread, length_s):
+        """Like `play`, but returns only once the turn has begun or failed."""
+        ended = self.play(thread, length_s)
+        number = max(self.pending)
+        check(await until(lambda: number in self.running or ended.done(), HANG_S), "no turn begins")
+        return ended
+
+    def finish(self, number):
+        if not (future := self.pending.pop(number)).done():
+            future.set_result(None)
+
+    async def read(self, process):
+        async for line in process.stdout:
+            kind, number, *values = json.loads(line)
+            check(kind != "crashed", f"a turn raised {values}")
+            if kind == "ready":
+                self.is_ready = True
+            elif kind == "call":
+                self.fleet.spawn(self.answer(process, number, values))
+            elif kind == "began":
+                turn = Turn(self.node.number, values[0], values[1], values[1])
+                self.history.turns.append(turn)
+                self.running[number] = (turn, values[2])
+            elif kind == "ended":
+                self.running.pop(number)[0].held_until = values[0]
+                self.history.finished += 1
+                self.finish(number)
+            else:
+                self.history.failures[values[0]] += 1
+                self.finish(number)
+        check(not self.is_ready, f"the gateway of node {self.node.number} has exited")
+
+    async def answer(self, process, number, call):
+        value = await self.fleet.engine.call(*call)
+        if process is self.process and not process.stdin.is_closing():
+            self.send("reply", number, value)
+
+
+class Fleet:
+    def __init__(self, cluster, engine, load, seed, sabotage):
+        self.cluster, self.engine, self.load, self.sabotage = cluster, engine, load, sabotage
+        self.random = random.Random(seed)  # for the faults alone
+        self.history = History(load)
+        self.client = aio.Client(cluster.nodes[2].socket_path, namespace=NAMESPACE)
+        self.gateways = []
+        self.victim = None
+        self.is_loaded = True
+        self.tasks = set()
+        self.outcome = None
+
+    def spawn(self, work):
+        """An error in any task ends the run."""
+        def on_done(task):
+            self.tasks.discard(task)
+            if not task.cancelled() and task.exception() and not self.outcome.done():
+                self.outcome.set_exception(task.exception())
+        self.tasks.add(task := asyncio.create_task(work))
+        task.add_done_callback(on_done)
+        return task
+
+    async def run(self, turns, seconds):
+        self.outcome = asyncio.get_running_loop().create_future()
+        self.gateways = [Gateway(self, node) for node in self.cluster.nodes[:2]]
+        relays = [await asyncio.start_unix_server(one.relay, one.socket_path)
+                  for one in self.gateways]
+        try:
+            self.spawn(self.engine.observe(self.history))
+            ends = [self.outcome, self.spawn(self.play(turns, seconds))]
+            if self.sabotage:
+                ends.append(self.spawn(self.wait_for_harm()))
+            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            for end in ends:
+                if end.done():
+                    end.result()
+        finally:
+            for task in self.tasks:
+                task.cancel()
+            await asyncio.gather(*self.tasks, return_exceptions=True)
+            for gateway, relay in zip(self.gateways, relays):
+                relay.close()
+                if gateway.process:
+                    await gateway.kill()
+            await self.client.close()
+        return self.history
+
+    async def wait_for_harm(self):
+        while not self.history.stopped_in_turn():
+            await asyncio.sleep(0.2)
+
+    async def play(self, turns, seconds):
+        """Until there were so many turns and every fault once, or for so many seconds."""
+        await asyncio.gather(*(gateway.start() for gateway in self.gateways))
+        end = time.monotonic() + seconds
+        await self.lose_state()
+        watch = self.client.watch()
+        await anext(watch)  # ListAgain: it has begun
+        self.spawn(self.watch(watch))
+        threads = [f"thread-{number}" for number in range(self.load.threads)]
+        workers = [self.spawn(self.work(threads)) for _ in range(self.load.workers)]
+        for played in itertools.count():
+            if played % len(FAULTS) == 0:
+                faults = self.random.sample(FAULTS, len(FAULTS))
+            is_done = self.history.finished >= turns and played >= len(FAULTS)
+            if time.monotonic() > end if seconds else is_done:
+                break
+            if not seconds and played >= len(FAULTS):
+                if await until(lambda: self.history.finished >= turns, 5):
+                    break
+            await self.inject(faults[played % len(FAULTS)])
+        self.is_loaded = False
+        await asyncio.wait(workers, timeout=HANG_S)
+        check(all(worker.done() for worker in workers), "a turn hangs")
+        await until(lambda: not self.history.running(), 5 * self.load.bound_s)
+        for _ in range(20):  # a removal takes a moment after the stop
+            self.history.leaked = await self.engine.remaining()
+            if not self.history.leaked:
+                break
+            await asyncio.sleep(0.25)
+
+    async def watch(self, watch):
+        with contextlib.closing(watch):
+            async for change in watch:
+                check(isinstance(change, Change), "the test's watch has missed changes")
+                self.history.on_change(change)
+
+    async def work(self, threads):
+        while self.is_loaded:
+            # Few workers may hang on the victim, so that the other gateway stays busy.
+            ready = [one for one in self.gateways if one.is_ready and (
+                one is not self.victim or len(one.pending) <= 1 + self.load.workers // 8)]
+            gateway, length_s = random.choice(ready), random.uniform(*self.load.turn_s)
+            if random.random() < self.load.new_thread:
+                await gateway.play(f"once-{random.getrandbits(64)}", length_s)
+            else:
+                thread = threads.pop(random.randrange(len(threads)))
+                await gateway.play(thread, length_s)
+                threads.append(thread)
+
+    async def lose_state(self):
+        """The cluster forgets the leases of a gateway that is paused in a turn, for less than a
+        TTL. This comes before the load, since a purge would end running teardowns' markers too."""
+        first, second = self.gateways
+        await first.play("state-loss", 0)  # the next acquire is quick
+        turn = await first.begin("state-loss", 0.9 * self.load.ttl_s)
+        first.process.send_signal(signal.SIGSTOP)
+        await self.client.purge(namespace=NAMESPACE)
+        second.send("reconcile")
+        await asyncio.sleep(0.5 * self.load.ttl_s)
+        first.process.send_signal(signal.SIGCONT)
+        await turn
+        self.history.faults["state_loss"] += 1
+
+    async def inject(self, fault):
+        """The victim is in a long turn, on a sandbox that nobody returns to."""
+        gateway = self.random.choice(self.gateways)
+        await gateway.begin(f"once-{random.getrandbits(64)}", 1.5 * self.load.ttl_s)
+        await asyncio.sleep(self.random.uniform(0, 0.2) * self.load.ttl_s)
+        self.victim = gateway
+        async with contextlib.AsyncExitStack() as healing:
+            await getattr(self, fault)(gateway, healing)
+            await asyncio.sleep(1.2 * self.load.ttl_s)
+        self.history.faults[fault] += 1
+        if fault.endswith("_node"):
+            await asyncio.to_thread(self.cluster.wait_ready)
+        self.victim = None
+        if fault.endswith("_node"):  # an election stops the cluster's clock: leases expire later
+            await asyncio.sleep(self.load.ttl_s)
+        await until(lambda: not self.history.has_orphans(), 2 * self.load.bound_s)
+
+    async def kill_gateway(self, gateway, healing):
+        await gateway.kill()
+        healing.push_async_callback(gateway.start)
+
+    async def pause_gateway(self, gateway, healing):
+        gateway.process.send_signal(signal.SIGSTOP)
+        healing.callback(gateway.process.send_signal, signal.SIGCONT)
+
+    async def cut_gateway(self, gateway, healing):
+        gateway.connected.clear()
+        healing.callback(gateway.connected.set)
+
+    async def kill_node(self, gateway, healing):
+        gateway.node.kill()
+        healing.callback(gateway.node.start)
+
+    async def pause_node(self, gateway, healing):
+        gateway.node.pause()
+        healing.callback(gateway.node.resume)
+
+    async def cut_node(self, gateway, healing):
+        for node in self.cluster.nodes:
+            node.proxy.cut_from([1, 2, 3] if node is gateway.node else [gateway.node.number])
+            healing.callback(node.proxy.heal)

@@ -1,0 +1,76 @@
+"""What happened in a run, and the three figures that follow from it. Times are `time.time()`.
+
+No figure comes from the pool's own books: the engine says when a sandbox began and ended, and a
+watch on the cluster says when its key had no lease.
+"""
+import collections
+import dataclasses
+import math
+import time
+
+from tenure import ChangeKind
+
+
+@dataclasses.dataclass
+class Turn:
+    """`held_until`: the last moment of the turn at which its gateway is known to hold the lease."""
+
+    gateway: int
+    incarnation: str
+    began: float
+    held_until: float
+
+
+class History:
+    def __init__(self, load):
+        self.load = load
+        self.turns = []
+        self.finished = 0
+        self.failures = collections.Counter()  # of acquires, by the error's class
+        self.faults = collections.Counter()
+        self.created = {}  # incarnation: (key, time)
+        self.stopped = {}  # incarnation: time
+        self.leaked = []
+        self.unowned_since = {}  # key: time
+        self.gaps = collections.defaultdict(list)  # key: [(from, to)]
+
+    def on_change(self, change):
+        """A lease that expired has had no live owner since its last renewal, one TTL before."""
+        now = time.time()
+        if change.is_end:
+            silent_s = self.load.ttl_s if change.kind is ChangeKind.EXPIRED else 0
+            self.unowned_since.setdefault(change.key, now - silent_s)
+        elif change.key in self.unowned_since:
+            self.gaps[change.key].append((self.unowned_since.pop(change.key), now))
+
+    def running(self):
+        return [key for name, (key, _) in self.created.items() if name not in self.stopped]
+
+    def has_orphans(self):
+        return any(key in self.unowned_since for key in self.running())
+
+    def stopped_in_turn(self):
+        """A sandbox that was handed out after its stop counts, too."""
+        return [turn for turn in self.turns
+                if self.stopped.get(turn.incarnation, math.inf) <= turn.held_until]
+
+    def longest_unowned(self):
+        """(seconds, key)"""
+        longest, now = (0.0, None), time.time()
+        for incarnation, (key, created) in self.created.items():
+            stopped = self.stopped.get(incarnation, now)
+            for start, end in [*self.gaps[key], (self.unowned_since.get(key, now), now)]:
+                if (length := min(end, stopped) - max(start, created)) > longest[0]:
+                    longest = (length, key)
+        return longest
+
+    def report(self):
+        return "\n".join(f"    {line}" for line in (
+            f"{self.finished} turns, {len(self.created)} sandboxes, "
+            f"failed acquires: {dict(self.failures) or 0}",
+            f"faults: {dict(sorted(self.faults.items()))}",
+            "stopped during a turn on a gateway that held their lease: "
+            f"{len({turn.incarnation for turn in self.stopped_in_turn()})}",
+            f"leaked: {len(self.leaked)}",
+            f"longest time without an owner: {self.longest_unowned()[0]:.2f} s "
+            f"(TTL + grace + one reconcile interval: {self.load.bound_s:.2f} s)"))
