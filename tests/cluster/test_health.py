@@ -6,7 +6,7 @@ import time
 from harness import Cluster, check, leader_of, wait_until
 from hosts import CUT, Network
 
-RECOVERY = "When a quorum is lost"
+RECOVERY = "Recover from a lost quorum"
 
 
 def doctor(cluster, node):

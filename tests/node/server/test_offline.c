@@ -241,7 +241,7 @@ static void test_offline__restores_then_recovers(void **state)
     expect(place->out, "generation: 1\n");
     expect(place->out, "recovered: no\n");
     /* A recovered cluster has the newer table, and may have seen fewer terms. */
-    expect(place->err, "highest generation, among those the highest term, among those the highest");
+    expect(place->err, "highest generation, then the highest term, then the highest");
     assert_int_equal(run_on(place, "--json --recover %s --yes-i-know", place->data),
                      NODE_EXIT_STOPPED);
     expect(place->out, "\"generation\": 2, ");
