@@ -147,6 +147,9 @@ class Reader:
             check(time.monotonic() < end_s, "\n".join(
                 [f"{page}:{step.line + 1}: `{step.command}` exits with {code} and prints", *output,
                  f"The page has exit code {step.exit_code()} and", *step.output]))
+            if any(" leader" in line for line in step.output):
+                # The pages ask the leader, and a busy machine may have elected another.
+                self.shells[step.prompt].run(f"tenure cluster transfer {step.prompt[:-1]}")
             time.sleep(0.1)
         if token := JOIN_TOKEN.search("\n".join(output)):
             self.token = token[0]
