@@ -65,8 +65,8 @@ def steps_of(lines):
 def essence(lines):
     """What stays the same from run to run. Digits inside a name, as in node3, count."""
     def mask(found):
-        return found[0] if found.string[found.start() - 1:found.start()].isalpha() else "N"
-    return sorted(VARYING.sub(mask, " ".join(line.split())) for line in lines if line.strip())
+        return found[0] if found.string[found.start() - 1:found.start()].isalpha() else ""
+    return sorted(VARYING.sub(mask, line).split() for line in lines if line.strip())
 
 
 class Shell:
