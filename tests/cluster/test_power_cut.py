@@ -335,10 +335,17 @@ def case_witness(rounds):
             with leader.api() as api:
                 for key in (f"r{number}-{index}" for index in range(50)):
                     tokens[key] = api.take(key, owner="a", ttl_ms=TTL_MS)["token"]
+            granted_index = leader.status()["commit_index"]
             leader.pause()
             cut_power(run, rng)
             witness.resume()
-            cluster.restart(run.node)
+            run.node.start()
+            status = wait_until(run.node.status, "the node starts")
+            check(status["last_index"] >= granted_index, f"round {number}: its log: {status}")
+            # A segment that was being closed looks like a truncated one: it waits for all voters.
+            if "log_incomplete" in status["warnings"]:
+                leader.resume()
+            cluster.wait_ready([run.node])
             with witness.api() as api:
                 leases = api.retry(lambda: api.owners_of(list(tokens)))
             for key, lease in zip(tokens, leases):
