@@ -22,6 +22,7 @@ struct dns {
 };
 
 static void configure(struct config *config, struct sim_node *sim_node);
+static void on_closed(void *ctx);
 static void on_founded(void *call, enum status status, const char *detail);
 static void on_tick(void *ctx, uint64_t now_ns);
 static void on_stop(void *ctx);
@@ -52,12 +53,8 @@ void sim_glue_open(struct sim_node *sim_node)
     CHECK(discovery_open(cluster->discovery, sim_node->address, why) == STATUS_OK);
     CHECK(cluster_open(cluster, &event, why, sizeof why) == STATUS_OK);
     address_book_count_start(cluster->book);
-    if (roster_is_admitted(cluster->roster)) {
-        dispatch_admitted(context->dispatch);
-    }
-    sim_glue_on_view(sim_node);
-    seeds_announce_self(cluster->seeds);
-    loop_timer_set(context->tick, context->start_ns);
+    cluster_attach(cluster);
+    cluster_start(cluster);
 }
 
 /* Whoever is a member knows a name of the others, or is given one when it starts again. Newcomers
@@ -81,7 +78,13 @@ void sim_glue_closing(struct sim_node *sim_node)
 {
     sim_node->self->context->phase = NODE_PHASE_CLOSING;
     cluster_abort(sim_node->self);
-    discovery_close(sim_node->self->discovery, NULL, NULL);
+    cluster_close(sim_node->self, on_closed, NULL);
+}
+
+/* Every part has closed at once, which cluster_destroy() checks. */
+static void on_closed(void *ctx)
+{
+    (void)ctx;
 }
 
 void sim_glue_close(struct sim_node *sim_node)
@@ -118,26 +121,8 @@ static void on_founded(void *call, enum status status, const char *detail)
 
 void sim_glue_on_view(struct sim_node *sim_node)
 {
-    struct cluster *cluster = sim_node->self;
-    if (cluster == NULL) {
-        return; /* not open yet */
-    }
-    struct context *context = cluster->context;
-    struct replica_view view;
-    replica_view(context->replica, &view);
-    const struct replica_view *last = &context->view;
-    if (view.leader_id != last->leader_id || view.role != last->role ||
-        view.serving != last->serving) {
-        context_wake(context);
-    }
-    if (view.serving && !last->serving) {
-        rotation_expect_joiner(cluster->rotation);
-    }
-    context->view = view;
-    dispatch_on_view(context->dispatch);
-    discovery_update_format(cluster->discovery);
-    if (view.leader && context->phase != NODE_PHASE_CLOSING) {
-        roster_announce(cluster->roster);
+    if (sim_node->self != NULL) { /* else it is not open yet */
+        cluster_on_view(sim_node->self);
     }
 }
 

@@ -338,6 +338,20 @@ static void on_written(struct replica_proposal *proposal, enum status status, st
     free(proposal);
 }
 
+/* Where both histories have the same terms so far, the sound node sees no contradiction, deposes
+ * the copies' leader with its higher term, and may win. If the copies have committed an entry of
+ * their own by then, it is they who must stop. */
+static bool has_stopped_the_copies(const struct sim_node *sound)
+{
+    const struct sim *sim = sound->sim;
+    unsigned voters = voters_of(sound);
+    int left = __builtin_popcount(voters);
+    for (unsigned idx = 0; idx < sim->config.nodes; idx++) {
+        left -= (voters >> idx & 1) != 0 && sim->nodes[idx].log_files.contradicted ? 1 : 0;
+    }
+    return voters != 0 && !sound->log_files.contradicted && left <= __builtin_popcount(voters) / 2;
+}
+
 /* NULL: all is as promised. */
 static const char *judge_sound_node(const struct sim_node *sound)
 {
@@ -352,7 +366,7 @@ static const char *judge_sound_node(const struct sim_node *sound)
     }
     int leader = sim_leader(sound->sim);
     if (leader < 0) {
-        return "there is no leader";
+        return has_stopped_the_copies(sound) ? NULL : "there is no leader";
     }
     bool votes = (voters_of(&sound->sim->nodes[leader]) >> sound->idx & 1) != 0;
     return sound->log_files.contradicted || !votes || leader == (int)sound->idx

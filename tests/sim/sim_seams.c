@@ -375,6 +375,13 @@ void atomic_file_write(struct atomic_file *file, struct slice bytes)
     }
 }
 
+/* The process is killed, so nothing waits for a write under way. The file stays with the disk. */
+void atomic_file_close(struct atomic_file *file, void (*cb)(void *ctx), void *ctx)
+{
+    (void)file;
+    cb(ctx);
+}
+
 static void on_landed(void *arg)
 {
     struct atomic_file *file = arg;
