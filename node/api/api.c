@@ -760,7 +760,7 @@ static void prepare_errors(struct api *api)
     };
     proto_encode_reply(&reply, &api->busy);
     reply.status = STATUS_MALFORMED;
-    reply.detail = slice_text("no message of this protocol, or too large");
+    reply.detail = slice_text("not a Tenure protocol message, or too large");
     proto_encode_reply(&reply, &api->malformed);
 }
 

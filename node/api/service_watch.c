@@ -6,7 +6,7 @@
 #include "fsm/base/check.h"
 #include "node/api/service_internal.h"
 
-#define RULE_WATCH "must be the only one of its connection"
+#define RULE_WATCH "must be the only watch on its connection"
 
 static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct watch_part *part);
 static void on_watch_end(struct dispatch_watch *dispatch_watch, bool slow);

@@ -85,7 +85,7 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
     enum status st = frame_join_decode(payload, &join);
     if (st != STATUS_OK) {
         send_away(&(struct guest){.admission = admission, .number = number}, st,
-                  "that is no question of this version");
+                  "malformed join request, or one of another version");
         return;
     }
     if (admission->context->phase != NODE_PHASE_RUNNING || admission->joiner_count >= GUESTS_MAX) {
@@ -127,7 +127,7 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
             .ctx = guest,
         };
         st = dispatch_submit(admission->context->dispatch, &guest->call, now_ns);
-        why = "not now";
+        why = "the leader can't admit a node right now";
     }
     if (st != STATUS_OK) {
         send_away(guest, st, why);
@@ -148,7 +148,7 @@ static enum status judge(struct admission *admission, const struct frame_join *j
     const struct invite *invite = invites_find(fsm_invites(fsm), guest->hash);
     guest->invited = invite != NULL;
     if (guest->invited && certificate_node_id(join->request, &guest->node_id) != STATUS_OK) {
-        *out_why = "that is no request for a certificate";
+        *out_why = "not a valid certificate signing request";
         return STATUS_INVALID;
     }
     bool signs = admission->credentials->authority_key.len > 0;
@@ -156,16 +156,16 @@ static enum status judge(struct admission *admission, const struct frame_join *j
         return STATUS_OK; /* the request is signed with its key */
     }
     if (!view.leader) {
-        *out_why = "this node does not lead";
+        *out_why = "this node is not the leader";
         return STATUS_NOT_LEADER;
     }
     if (!view.serving || !signs) {
-        *out_why = view.serving ? "the leader does not have the authority's key yet"
-                                : "the leader has only begun";
+        *out_why = view.serving ? "the leader does not have the CA key yet"
+                                : "the leader was just elected and is not ready yet";
         return STATUS_NOT_SERVING;
     }
     if (invite == NULL) {
-        *out_why = "there is no such invitation: it was revoked, or ended a while ago";
+        *out_why = "there is no such invitation: it was revoked or has expired";
         return STATUS_DENIED;
     }
     if (invite->until_s < keyring_now_s(admission->keyring)) {
@@ -178,7 +178,8 @@ static enum status judge(struct admission *admission, const struct frame_join *j
     }
     if (roster_is_full(admission->roster)) {
         enum status st = roster_make_room(admission->roster, guest->node_id);
-        *out_why = st == STATUS_LIMIT ? ROSTER_WHY_FULL : "a dead member makes room: ask again";
+        *out_why = st == STATUS_LIMIT ? ROSTER_WHY_FULL
+                                      : "a dead member is being removed to make room; try again";
         return st;
     }
     return STATUS_OK;
@@ -225,7 +226,7 @@ static void welcome(struct guest *guest)
         };
         answer(guest, &reply);
     } else {
-        send_away(guest, STATUS_NOT_SERVING, "the authority can't sign");
+        send_away(guest, STATUS_NOT_SERVING, "the CA can't sign the certificate");
     }
     buf_deinit(&certificate);
     credentials_wipe(&trust);

@@ -57,7 +57,7 @@ enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct pro
         return STATUS_CLOSING; /* the founders have been told already */
     }
     if (bootstrap->caller_count >= FOUNDERS_MAX) {
-        *out_detail = "64 requests wait for the birth of the cluster already, which goes on";
+        *out_detail = "the bootstrap is in progress, and 64 requests already wait for it";
         return STATUS_OVERLOADED;
     }
     struct replica_view view;
@@ -110,7 +110,7 @@ static enum status found(struct bootstrap *bootstrap, const struct proto_request
         seeds_announce_self(bootstrap->seeds);
         bootstrap_resume(bootstrap);
     } else if (bootstrap->context->failed || status_class(st) == STATUS_CLASS_MAYBE) {
-        *out_detail = "the disk failed while it was founded; the next start may go on with it";
+        *out_detail = "the disk failed during the bootstrap; the next start may resume it";
         st = STATUS_UNKNOWN;
     }
     return st;

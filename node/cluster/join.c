@@ -34,10 +34,10 @@
 #define REFUSAL_NS    (10 * NS_PER_S)    /* for so long a refusal stands for later ones */
 #define REPEATED_NS   (60 * NS_PER_S)    /* between two lines that say the same */
 
-#define WHY_NO_TLS "a join token is for a cluster with TLS, and this node speaks without"
+#define WHY_NO_TLS "a join token needs TLS, which is off on this node"
 #define WHY_NO_TOKEN                                                                               \
-    "to join a cluster takes a join token: `tenure cluster invite` on a member prints one (or "    \
-    "--no-tls, where all nodes speak in clear)"
+    "joining a cluster takes a join token: `tenure cluster invite` on a member prints one (or "    \
+    "use --no-tls if all nodes use plaintext)"
 
 _Static_assert(PEER_FRAME_SECRET_LEN == JOIN_TOKEN_SECRET_LEN, "a token's secret fits its frame");
 _Static_assert(PEER_FRAME_TRUST_LEN_MAX == CREDENTIALS_TEXT_LEN_MAX, "as does trust");
@@ -193,7 +193,7 @@ static enum status stay(struct join *join, const struct replica_view *view, char
     link_identity_text(&view->identity, ours);
     link_identity_text(&other, theirs);
     (void)snprintf(out_why, why_len,
-                   "this node belongs to cluster %.32s, the join token is one of cluster %.32s",
+                   "this node belongs to cluster %.32s, but the join token is for cluster %.32s",
                    ours, theirs);
     return STATUS_INCOMPATIBLE;
 }

@@ -184,8 +184,8 @@ enum status seeds_issue_token(struct seeds *seeds, uint8_t out_hash[INVITE_HASH_
     struct join_token token = {0};
     if (certificate_fingerprint(buf_slice(&keyring_credentials(seeds->keyring)->authorities),
                                 token.fingerprint) != STATUS_OK) {
-        *out_detail = "nobody needs an invitation: start the new node with --join HOST:PORT; to "
-                      "leave --no-tls behind ask the node that has founded the cluster";
+        *out_detail = "no join token is needed: start the new node with --join HOST:PORT; to turn "
+                      "TLS on, invite from the node that bootstrapped the cluster";
         return STATUS_NO_TLS;
     }
     memcpy(token.cluster_id, view.identity.id, CLUSTER_ID_LEN);

@@ -16,9 +16,10 @@
  * keep it, a link that breaks or a leader that is none any more, is known at once. */
 #define ANSWER_NS (2000u * NS_PER_MS)
 
-#define TEXT_JOINS "this node was still joining: tell it again when it is a member"
+#define TEXT_JOINS "this node was still joining: repeat the command when it is a member"
 #define TEXT_UNHEARD                                                                               \
-    "a leader that was asked has not answered and may have begun; asked again, it was refused"
+    "a leader did not answer and may have started the change, and the retry was refused; check "   \
+    "`tenure members`"
 
 struct reconfig {
     struct reconfig_deps deps;

@@ -9,13 +9,12 @@
 #include "fsm/base/check.h"
 
 #define RULE_HEIR   "must be a voter of this cluster"
-#define RULE_VOTER  RULE_HEIR ", and not the one that leads"
+#define RULE_VOTER  RULE_HEIR ", and not the leader"
 #define RULE_MEMBER "must be a member of this cluster"
-#define RULE_LEADER "must not be the one that leads: hand leadership over first"
+#define RULE_LEADER "must not be the leader: transfer leadership first"
 #define RULE_THERE                                                                                 \
-    "must be out of reach: a member that runs is asked to leave (`cluster leave`), or removed "    \
-    "with --force"
-#define RULE_WELL "must be out of reach or far behind: this one is neither"
+    "must be unreachable: run `tenure cluster leave` on a running member, or remove it with --force"
+#define RULE_WELL "must be unreachable or far behind: this one is neither"
 
 /* What would be if that member did not vote. */
 struct rest {
@@ -89,12 +88,12 @@ uint64_t order_room(const struct roles_view *view)
 static const char *why_not_heir(const struct roles_member *heir)
 {
     if (heir == NULL) {
-        return "no other voter is within reach and up to date, so that nobody else can lead";
+        return "no other voter is reachable and up to date, so none can become the leader";
     }
     if (!heir->there) {
-        return "that voter is out of reach";
+        return "that voter is unreachable";
     }
-    return heir->isolated ? "that voter is out of most others' reach"
+    return heir->isolated ? "most other voters can't reach that voter"
                           : "that voter is behind: it has just come back, or can't write";
 }
 
@@ -148,9 +147,9 @@ static void judge_remove(const struct order *order, const struct roles_view *vie
 {
     const struct roles_member *member = find(view, order->id);
     if (member == NULL && order->begun) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no member any more", order->id);
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a member", order->id);
     } else if (member == NULL && order->term != 0) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no member, whether or not it ever was one",
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do",
             order->id);
     } else if (member == NULL) {
         refuse(out, RULE_MEMBER);
@@ -171,11 +170,11 @@ static void judge_replace(const struct order *order, const struct roles_view *vi
     struct rest rest;
     see_rest(view, order->id, &rest);
     if (!votes && order->begun) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " votes no more; there are %u voters", order->id,
-            rest.voters);
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a voter; there are %u voters",
+            order->id, rest.voters);
     } else if (!votes && order->term != 0) {
         say(out, ORDER_STATE_DONE,
-            "%016" PRIx64 " does not vote, whether or not it ever did; there are %u voters",
+            "%016" PRIx64 " is not a voter; there are %u voters",
             order->id, rest.voters);
     } else if (!votes || member->id == view->self_id) {
         refuse(out, RULE_VOTER);
@@ -183,7 +182,7 @@ static void judge_replace(const struct order *order, const struct roles_view *vi
         refuse(out, RULE_WELL);
     } else if (rest.heir == NULL && !order->begun) {
         hinder(out,
-               "no standby has caught up and can be reached, so that nobody can vote in its place");
+               "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
         let_go(order, view, out);
     }
@@ -200,11 +199,11 @@ static void judge_leave(const struct order *order, const struct roles_view *view
     if (member == NULL) {
         out->step = ORDER_STEP_TELL;
         say(out, ORDER_STATE_UNDER_WAY,
-            "a majority has to confirm that %016" PRIx64 " is no member any more", order->id);
+            "a majority has to confirm that %016" PRIx64 " is no longer a member", order->id);
     } else if (view->count == 1) {
         hinder(out, "this node is the only member: stop it instead");
     } else if (member->id == view->self_id && rest.voters == 0 && rest.heir == NULL) {
-        hinder(out, "no other member has the whole log yet, so that nobody could go on");
+        hinder(out, "no other member has the whole log yet; wait until one has caught up");
     } else {
         let_go(order, view, out);
         bool heirs = member->id == view->self_id && rest.well > 0;
@@ -219,7 +218,7 @@ static void let_go(const struct order *order, const struct roles_view *view,
     const struct roles_member *member = find(view, order->id);
     if (member->role != ROLE_VOTER) {
         out->step = ORDER_STEP_TAKE_OUT;
-        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 ", which does not vote, is taken out",
+        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 ", which does not vote, is being removed",
             member->id);
         return;
     }
@@ -239,25 +238,24 @@ static void let_go(const struct order *order, const struct roles_view *view,
     bool alone = rest.heir == NULL && rest.next == NULL;
     if (alone && order->kind != ORDER_KIND_LEAVE && !order->force &&
         left < view->voters_wanted / 2 + 1) {
-        hinder(
-            out,
-            "nobody can vote in its place, and of %u voters by design there would be %u: what is "
-            "granted would be on too few disks. Let a node join first, or use --force",
-            view->voters_wanted, left);
+        hinder(out,
+               "no standby can replace it, and of %u configured voters only %u would remain: "
+               "leases would be stored on too few disks. Add a node first, or use --force",
+               view->voters_wanted, left);
         return;
     }
     out->step = ORDER_STEP_RELIEVE;
     if (alone) {
         say(out, ORDER_STATE_UNDER_WAY,
-            "%016" PRIx64 " gives up its vote, and nobody takes its place: voters that remain: %u",
+            "%016" PRIx64 " is demoted without a replacement; voters that remain: %u",
             member->id, left);
     } else if (rest.heir != NULL) {
-        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " votes in the place of %016" PRIx64,
+        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " becomes a voter in place of %016" PRIx64,
             rest.heir->id, member->id);
     } else {
         say(out, ORDER_STATE_UNDER_WAY,
-            "%016" PRIx64 " catches up to vote in the place of %016" PRIx64, rest.next->id,
-            member->id);
+            "%016" PRIx64 " is catching up to become a voter in place of %016" PRIx64,
+            rest.next->id, member->id);
     }
 }
 

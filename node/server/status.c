@@ -1,5 +1,5 @@
 /* What a node says of itself: greeting, status, metrics. Names are part of the API and
- * listed in docs/operations.md; units stand in the names. */
+ * listed in docs/monitoring.md; units stand in the names. */
 #include "node/server/status.h"
 
 #include <stdio.h>
@@ -28,7 +28,7 @@ struct census {
 
 /* Whether writes through this node can be expected to work, and whose fault it is if not. */
 struct diagnosis {
-    const char *name;   /* for programs, such as doctor; docs/operations.md lists them */
+    const char *name;   /* for programs, such as doctor; docs/monitoring.md lists them */
     const char *reason; /* NULL: they can */
 };
 
@@ -160,10 +160,15 @@ void status_log_view(struct status_log *status_log)
     const struct replica_view *last = &context->view;
     if (view.term != last->term || view.leader_id != last->leader_id || view.role != last->role ||
         view.serving != last->serving || view.leader != last->leader) {
-        LOG_EVENT(context->log, LOG_LEVEL_INFO, "view", log_u64("term", view.term),
-                  log_id("leader", view.leader_id), log_text("role", status_role_name(view.role)),
-                  log_text("leads", view.leader ? "yes" : "no"),
-                  log_text("serving", view.serving ? "yes" : "no"));
+        const struct log_field fields[] = {
+            log_u64("term", view.term),
+            log_id("leader", view.leader_id),
+            log_text("role", status_role_name(view.role)),
+            log_text("leads", view.leader ? "yes" : "no"),
+            log_text("serving", view.serving ? "yes" : "no"), /* only a leader can be serving */
+        };
+        unsigned count = sizeof fields / sizeof fields[0];
+        log_write(context->log, LOG_LEVEL_INFO, "view", fields, view.leader ? count : count - 1);
     }
     struct dispatch_stats stats;
     dispatch_stats(context->dispatch, &stats);
@@ -536,7 +541,7 @@ static const char *why_outside(const struct status_sources *sources)
     return roster_is_kept_out(sources->cluster->roster)  ? ROSTER_WHY_FULL
            : !join_is_unanswered(sources->cluster->join) ? NULL
            : refusal != NULL                             ? refusal
-                             : "no member of a cluster answers where this node was told to join";
+                             : "no cluster member answers at the --join addresses";
 }
 
 static struct diagnosis diagnose(const struct status_sources *sources,

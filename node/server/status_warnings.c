@@ -68,10 +68,10 @@ static const struct warning warnings[] = {
             "Give that follower a faster link, lower the rate of writes or the size of the table, "
             "or replace the follower. Until it catches up the cluster has one copy less."),
     WARNING("snapshot_failing", detect_snapshot_failing,
-            "Remove the cause that is named. Until then the log grows in memory and on disk; the "
-            "node retries each second."),
+            "Fix the reported error. Until then the log grows in memory and on disk; the node "
+            "retries each second."),
     WARNING("disk_retrying", detect_disk_retrying,
-            "Remove the cause that is named; the node retries by itself."),
+            "Fix the reported error; the node retries by itself."),
     WARNING("file_unwritten", detect_file_unwritten,
             "Remove the cause before this node is restarted, which would find that file out of "
             "date. The warning ends with the next write that succeeds."),

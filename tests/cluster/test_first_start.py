@@ -73,7 +73,7 @@ def refusals(folder, running, token):
         ({"--join-file": folder / "cut"}, 2, "incomplete"),
         ({"--join-file": folder / "plain"}, 2, "begins with"),
         ({"--join-file": folder / "open"}, 2, "Is a directory"),
-        ({"--join-file": folder / "token", "--no-tls": None}, 2, "with TLS"),
+        ({"--join-file": folder / "token", "--no-tls": None}, 2, "needs TLS"),
         ({"--join": running.address}, 2, "takes a join token"),
         ({"--data": folder / "no" / "parent"}, 3, "No such file"),
         ({"--data": folder / "plain"}, 3, "Not a directory"),

@@ -200,7 +200,7 @@ def name_who_is_away(cluster, leader, away):
     code, out, err = cluster.cli(leader, "cluster", "rotate-authority", "--deadline", "500ms")
     check(code != 0 and "UNKNOWN" in out + err, f"it waits: exit {code}: {out}{err}")
     code, out, err = cluster.cli(leader, "cluster", "rotate-authority")
-    check(code != 0 and "being changed already" in out + err, f"exit {code}: {out}{err}")
+    check(code != 0 and "already in progress" in out + err, f"exit {code}: {out}{err}")
     for node in cluster.up():
         wait_until(lambda node=node: node.status()["old_keys"] == name, f"{name} is named")
         check([member["name"] for member in members_of(node) if member["old_keys"]] == [name],

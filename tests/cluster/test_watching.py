@@ -63,7 +63,7 @@ def case_watching(_rounds):
             missed = watcher.see(2)
             check(missed == [("granted", "w2", "a"), ("released", "w2", "a")], f"then: {missed}")
             refused = watcher.api.call("watch").error
-            check(refused.names["rule"] == "must be the only one of its connection", f"{refused}")
+            check(refused.names["rule"] == "must be the only watch on its connection", f"{refused}")
         with other.api() as api:
             ended = api.result("watch", **{"from": resume})
             check(ended["list_again"] is True, f"nobody has watched there: {ended}")

@@ -133,7 +133,7 @@ INVALID: list[tuple[str, Map, str, str, str]] = [
     ("cluster_remove", {"node_id": 7}, "node_id", "0000000000000007",
      "must be a member of this cluster"),
     ("cluster_replace", {"node_id": 7, "dry_run": True}, "node_id", "0000000000000007",
-     "must be a voter of this cluster, and not the one that leads"),
+     "must be a voter of this cluster, and not the leader"),
     ("cluster_replace", {"force": True}, "force", "true", RULE_NOT_HERE),
     ("cluster_leave", {"node_id": 7}, "node_id", "7", RULE_NOT_HERE),
     ("status", {"node_id": 1}, "node_id", "1", RULE_NOT_HERE),

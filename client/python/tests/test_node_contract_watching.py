@@ -119,6 +119,6 @@ def test_a_connection_has_one_stream_and_other_answers(wire: Wire, ns: str, watc
     watcher = watch()
     error = watcher.wire.refusal("watch")
     assert (error["code"], error["field"], error["value"], error["rule"]) == (
-        "INVALID", "watch", "another", "must be the only one of its connection"
+        "INVALID", "watch", "another", "must be the only watch on its connection"
     )
     assert watcher.wire.one("take", "k", ns=ns, owner=A, ttl_ms=TTL_MS)["outcome"] == "GRANTED"

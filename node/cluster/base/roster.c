@@ -382,8 +382,8 @@ void roster_turn(struct roster *roster)
         log_event(context->log, LOG_LEVEL_INFO, "left");
     } else {
         LOG_EVENT(context->log, LOG_LEVEL_ERROR, "removed",
-                  log_text("why", "the cluster has removed this node, whose id never comes back: "
-                                  "join anew with an empty data directory"));
+                  log_text("why", "the cluster has removed this node, and its id can't be reused: "
+                                  "join again with an empty data directory"));
     }
     context_stop(context, known.left ? NODE_EXIT_STOPPED : NODE_EXIT_REFUSED);
 }

@@ -9,7 +9,7 @@
 #include "node/cluster/base/address_book.h"
 
 #define ROSTER_WHY_FULL                                                                            \
-    "the cluster has 64 members, the most there can be: `tenure cluster remove` makes room"
+    "the cluster has 64 members, the maximum: `tenure cluster remove` makes room"
 
 struct roster;
 

@@ -136,7 +136,7 @@ enum status credentials_found_by(struct credentials *credentials,
     if (authority->certificate.len > CERTIFICATE_TEXT_LEN_MAX ||
         authority->key.len > CERTIFICATE_TEXT_LEN_MAX) {
         (void)snprintf(out_why->text, sizeof out_why->text,
-                       "the authority's certificate or key is longer than %u bytes",
+                       "the CA certificate or key is longer than %u bytes",
                        CERTIFICATE_TEXT_LEN_MAX);
         return STATUS_INVALID;
     }

@@ -167,7 +167,7 @@ static enum status read_file(struct keyring *keyring, char *out_why, size_t why_
     if (st != STATUS_OK) {
         (void)snprintf(out_why, why_len, "%s: %s", path,
                        error != 0                  ? strerror(error)
-                       : st == STATUS_INCOMPATIBLE ? "is of a later version"
+                       : st == STATUS_INCOMPATIBLE ? "was written by a newer version"
                                                    : "is damaged");
     }
     return st;
@@ -191,10 +191,10 @@ static enum status judge(struct keyring *keyring, char *out_why, size_t why_len)
             return STATUS_OK; /* it asks for one */
         }
         (void)snprintf(out_why, why_len, "%s",
-                       same ? "there is no certificate: the cluster speaks without TLS (--no-tls), "
-                              "or leaves that now and this node needs a join token (--join)"
+                       same ? "there is no certificate: use --no-tls if the cluster runs in "
+                              "plaintext, or a join token (--join) if it is moving to TLS"
                             : "there is no certificate, and the node's key is lost: it must join "
-                              "anew, with an empty directory");
+                              "again with an empty directory");
         return STATUS_INCOMPATIBLE;
     }
     if (certificate_read(buf_slice(&keyring->credentials.certificate), &about) != STATUS_OK ||

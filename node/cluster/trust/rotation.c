@@ -98,7 +98,7 @@ enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
     struct context *context = rotation->context;
     CHECK(kind < ROTATION_KIND_COUNT);
     if (kind == ROTATION_KIND_CA && is_wanted(rotation, kind)) {
-        *out_detail = "the authority is being changed already: `tenure status` names the members "
+        *out_detail = "a CA rotation is already in progress: `tenure status` names the members "
                       "that it waits for";
         return STATUS_HINDERED;
     }
@@ -106,7 +106,7 @@ enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
     struct replica_view view;
     replica_view(context->replica, &view);
     if (!node_config_sealed(&context->config)) {
-        *out_detail = "without TLS there are no keys";
+        *out_detail = "without TLS there are no keys to rotate";
         return STATUS_NO_TLS;
     }
     if (view.state != REPLICA_STATE_RUNNING || context->phase != NODE_PHASE_RUNNING) {
@@ -114,7 +114,7 @@ enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
         return early ? STATUS_UNINITIALISED : STATUS_CLOSING;
     }
     if (pending->caller_count >= CALLERS_MAX) {
-        *out_detail = "64 requests wait for other keys already, which are on their way";
+        *out_detail = "a key rotation is in progress, and 64 requests already wait for it";
         return STATUS_OVERLOADED;
     }
     struct caller *waiting = malloc(sizeof *waiting);

@@ -43,10 +43,10 @@ RULE_WITH_KEY = "goes with key; each of keys names its own"
 RULE_REPLY_LEN = "the largest reply must fit one message of 8 MiB"
 RULE_VOTERS = "must be 1, 3 or 5"
 RULE_HEIR = "must be a voter of this cluster"
-RULE_NODE_ID = RULE_HEIR + ", and not the one that leads"
+RULE_NODE_ID = RULE_HEIR + ", and not the leader"
 RULE_MEMBER = "must be a member of this cluster"
-RULE_LEADER = "must not be the one that leads: hand leadership over first"
-RULE_WATCH = "must be the only one of its connection"
+RULE_LEADER = "must not be the leader: transfer leadership first"
+RULE_WATCH = "must be the only watch on its connection"
 RULE_TOKEN_FLOOR = "must be 0..2^62"
 
 _WRITES = frozenset(
@@ -263,7 +263,7 @@ def invalid_message() -> InvalidError:
     return InvalidError(
         "malformed bytes",
         status="MALFORMED",
-        detail="no message of this protocol, or too large",
+        detail="not a Tenure protocol message, or too large",
     )
 
 
