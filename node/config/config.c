@@ -13,6 +13,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/duration.h"
+#include "fsm/base/suggest.h"
 #include "fsm/base/units.h"
 #include "fsm/base/violation.h"
 #include "node/config/config_scan.h"
@@ -348,20 +349,15 @@ static struct unknown_option unknown_option(const char *typed, char separator)
                                             "no-tls", "inspect",      "recover", "restore"};
     bool line = separator == '-';
     size_t count = SPEC_COUNT + (line ? sizeof line_only / sizeof line_only[0] : 0);
-    const char *closest = NULL;
-    size_t distance_min = strlen(typed) <= 4 ? 2 : 3;
+    struct suggestion suggestion = {.typed = typed};
     for (size_t i = 0; i < count; i++) {
         const char *name = i < SPEC_COUNT ? specs[i].name : line_only[i - SPEC_COUNT];
-        size_t distance = config_text_distance(typed, name);
-        if (distance < distance_min) {
-            distance_min = distance;
-            closest = name;
-        }
+        suggestion_consider(&suggestion, name, name);
     }
     struct unknown_option out = {"unknown option; `tenured --help` lists them"};
-    if (closest != NULL) {
+    if (suggestion.best != NULL) {
         (void)snprintf(out.text, sizeof out.text, "unknown option; did you mean %s%s?",
-                       line ? "--" : "", closest);
+                       line ? "--" : "", suggestion.best);
     }
     for (char *at = strchr(out.text, '_'); at != NULL; at = strchr(at + 1, '_')) {
         *at = separator;

@@ -4,7 +4,6 @@
 
 #include <string.h>
 
-#include "fsm/base/units.h"
 #include "node/config/config.h"
 
 #define BYTE_ORDER_MARK 0xfeffu
@@ -12,7 +11,6 @@
 #define TOKEN_START_LEN (sizeof CONFIG_TOKEN_START - 1)
 #define PUBLIC_LEN      64u /* characters of a token's text before its secret */
 #define PIECE_LEN_MIN   20u /* any end of a token with a bit of its secret is longer */
-#define NAME_LEN_MAX    32u
 #define HIDDEN          "[hidden]"
 
 _Static_assert(sizeof HIDDEN <= PIECE_LEN_MIN, "a message never grows");
@@ -21,7 +19,6 @@ static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at);
 static void append_utf8(uint32_t code, struct buf *out);
 static size_t word_len(struct slice text);
 static bool looks_random(struct slice word);
-static bool same_letter(char typed, char own);
 
 void config_text_decode(struct slice file, struct buf *out)
 {
@@ -100,33 +97,6 @@ void config_text_redact(char *message)
     }
 }
 
-size_t config_text_distance(const char *typed, const char *name)
-{
-    size_t typed_len = strlen(typed);
-    size_t name_len = strlen(name);
-    if (typed_len > NAME_LEN_MAX || name_len > NAME_LEN_MAX) {
-        return SIZE_MAX;
-    }
-    /* edits[i][j] turn the first i letters of `typed` into the first j of `name`. */
-    uint64_t edits[NAME_LEN_MAX + 1][NAME_LEN_MAX + 1] = {{0}};
-    for (size_t i = 0; i <= typed_len; i++) {
-        for (size_t j = 0; j <= name_len; j++) {
-            if (i == 0 || j == 0) {
-                edits[i][j] = i + j;
-                continue;
-            }
-            uint64_t best = edits[i - 1][j - 1] + (same_letter(typed[i - 1], name[j - 1]) ? 0 : 1);
-            best = min_u64(best, min_u64(edits[i - 1][j], edits[i][j - 1]) + 1);
-            if (i > 1 && j > 1 && same_letter(typed[i - 1], name[j - 2]) &&
-                same_letter(typed[i - 2], name[j - 1])) {
-                best = min_u64(best, edits[i - 2][j - 2] + 1);
-            }
-            edits[i][j] = best;
-        }
-    }
-    return edits[typed_len][name_len];
-}
-
 static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at)
 {
     uint32_t high = 0; /* a surrogate that waits for its partner */
@@ -181,10 +151,4 @@ static bool looks_random(struct slice word)
         upper = upper || (word.base[i] >= 'A' && word.base[i] <= 'Z');
     }
     return word.len >= PIECE_LEN_MIN && lower && upper;
-}
-
-static bool same_letter(char typed, char own)
-{
-    return typed == own || (typed == '-' && own == '_') || (typed == '_' && own == '-') ||
-           (typed >= 'A' && typed <= 'Z' && typed - 'A' + 'a' == own);
 }

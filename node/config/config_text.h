@@ -19,8 +19,4 @@ bool config_text_has_token(struct slice text);
 /* Replaces in a message every word that could be a join token or a piece of one. */
 void config_text_redact(char *message);
 
-/* The number of edits (insert, delete, replace, swap two neighbours) between a typed word and an
- * option's name, ignoring case and `-` versus `_`. SIZE_MAX if either is too long to be a name. */
-size_t config_text_distance(const char *typed, const char *name);
-
 #endif
