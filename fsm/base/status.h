@@ -35,10 +35,10 @@ enum api_error {
 #define STATUS_TABLE(X)                                                                            \
     X(OK, DONE, NONE, "ok")                                                                        \
     X(NO_LEADER, NOT_DONE, UNAVAILABLE, "no leader is known")                                      \
-    X(NOT_LEADER, NOT_DONE, UNAVAILABLE, "this node does not lead")                                \
+    X(NOT_LEADER, NOT_DONE, UNAVAILABLE, "this node is not the leader")                            \
     X(WRONG_TERM, NOT_DONE, UNAVAILABLE, "the leader changed before it received the request")      \
     X(NOT_SERVING, NOT_DONE, UNAVAILABLE, "the leader has not committed an entry of its term yet") \
-    X(NO_QUORUM, NOT_DONE, UNAVAILABLE, "no majority of the voters answers")                       \
+    X(NO_QUORUM, NOT_DONE, UNAVAILABLE, "no quorum: a majority of the voters does not answer")     \
     X(OVERLOADED, NOT_DONE, UNAVAILABLE, "the node is overloaded; retry later")                    \
     X(DISK_FULL, NOT_DONE, UNAVAILABLE, "disk full")                                               \
     X(LIMIT, NOT_DONE, UNAVAILABLE, "a limit of the table is reached")                             \
@@ -52,7 +52,7 @@ enum api_error {
     X(NODE_FAILED, NOT_DONE, UNAVAILABLE,                                                          \
       "the node in this process has failed; only another process can start it again")              \
     X(NO_TLS, NOT_DONE, UNAVAILABLE, "this cluster has no TLS")                                    \
-    X(HINDERED, NOT_DONE, UNAVAILABLE, "something stands against it now")                          \
+    X(HINDERED, NOT_DONE, UNAVAILABLE, "the cluster's current state does not allow it")            \
     X(LEADERSHIP_LOST, MAYBE, UNKNOWN, "leadership was lost after it was submitted")               \
     X(LINK_LOST, MAYBE, UNKNOWN, "the connection broke after the request was sent")                \
     X(UNKNOWN, MAYBE, UNKNOWN, "no answer before the deadline")                                    \
@@ -62,7 +62,7 @@ enum api_error {
     X(INVALID, NEVER, INVALID, "breaks a rule")                                                    \
     X(TOO_LARGE, NEVER, INVALID, "the message is too large")                                       \
     X(DENIED, NEVER, DENIED, "not allowed for this caller")                                        \
-    X(INCOMPATIBLE, NEVER, INCOMPATIBLE, "versions or clusters that cannot work together")         \
+    X(INCOMPATIBLE, NEVER, INCOMPATIBLE, "incompatible versions, or different clusters")           \
     X(MALFORMED, NEVER, INVALID, "malformed bytes")                                                \
     X(CORRUPT, NEVER, INTERNAL, "stored bytes are damaged")                                        \
     X(IN_USE, NEVER, INTERNAL, "in use by another process")                                        \

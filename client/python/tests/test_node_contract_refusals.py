@@ -173,7 +173,7 @@ def test_what_must_be_known_and_is_not_is_incompatible(
     assert wire.refusal(method, **parameters) == {
         "code": "INCOMPATIBLE",
         "status": "INCOMPATIBLE",
-        "message": "versions or clusters that cannot work together",
+        "message": "incompatible versions, or different clusters",
         "field": field,
         "value": value,
         "rule": rule,

@@ -247,7 +247,7 @@ static void test_client__unavailable_to_the_end_is_unavailable(void **state)
     assert_int_equal(tenure_take(client, &call, &reply, &failure), TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() - began_ns <= 200 * NS_PER_MS + SLACK_NS);
     assert_string_equal(failure.status, "NO_QUORUM");
-    assert_string_equal(failure.message, "no majority of the voters answers");
+    assert_string_equal(failure.message, "no quorum: a majority of the voters does not answer");
     tenure_client_destroy(client);
     fake_node_stop(node, false);
 }

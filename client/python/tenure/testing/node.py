@@ -503,7 +503,9 @@ class MemoryNode:
             known = self._is_own_id(asked.node_id)
             rule = request.RULE_LEADER if known else request.RULE_MEMBER
         elif asked.node_id == 0 and asked.method != "cluster_replace":
-            return UnavailableError("something stands against it now", status="HINDERED")
+            return UnavailableError(
+                "the cluster's current state does not allow it", status="HINDERED"
+            )
         elif asked.method == "cluster_transfer":
             rule = request.RULE_HEIR
         return request.invalid("node_id", f"{asked.node_id:016x}", rule)

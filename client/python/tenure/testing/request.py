@@ -506,7 +506,7 @@ def _unfit(field_name: str, value: Any, rule: str) -> InvalidError:
 
 def _incompatible(field_name: str, value: bytes, rule: str) -> IncompatibleError:
     return IncompatibleError(
-        "versions or clusters that cannot work together",
+        "incompatible versions, or different clusters",
         status="INCOMPATIBLE",
         field=field_name,
         value=rules.escape(value),
