@@ -50,13 +50,13 @@
 
 #define KNOCK_MS 1000
 #define WHY_NOT_LOST                                                                               \
-    "%u of %u voters are running, so the quorum is not lost: start this node, and it goes on "     \
-    "with them. If they are down, and something else answers at their addresses: --force"
-#define MARK_STAYS "the mark `superseded` can't be removed from the directory"
+    "%u of %u voters are running, so the quorum is not lost: start this node and it will rejoin "  \
+    "them. If they are down and something else answers at their addresses, use --force"
+#define MARK_STAYS "the file `superseded` can't be removed from the directory"
 #define WHY_GOES_ON                                                                                \
-    "the cluster goes on as generation %" PRIu64 " without this node: empty the directory and "    \
-    "let it join. Only if all of that cluster is lost: remove the file `superseded` from the "     \
-    "directory, and repeat this"
+    "the cluster continues as generation %" PRIu64                                                 \
+    " without this node: empty the directory and let it join. Only if all of that cluster is "     \
+    "lost: remove the file `superseded` from the directory, and repeat this"
 
 /* The words of these command lines; the first three say what is to be done. */
 enum word {

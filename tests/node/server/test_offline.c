@@ -233,7 +233,7 @@ static void test_offline__restores_then_recovers(void **state)
     assert_int_equal(run_on(place, "--recover %s", place->data), NODE_EXIT_CONFIG);
     superseded_mark(place->data, SUPERSEDED_OLDER, 7);
     assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_REFUSED);
-    expect(place->err, "goes on as generation 7 without this node");
+    expect(place->err, "continues as generation 7 without this node");
     superseded_mark(place->data, SUPERSEDED_TWICE, 1); /* a person has chosen this one */
     assert_int_equal(run_on(place, "--recover %s --dry-run", place->data), NODE_EXIT_STOPPED);
     assert_int_equal(superseded_read(place->data, &generation), SUPERSEDED_TWICE);
