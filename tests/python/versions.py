@@ -9,8 +9,9 @@ import os
 import shutil
 import subprocess
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
-VERSIONS = ("3.10", "3.11", "3.12", "3.13")
+VERSIONS = ("3.10", "3.13", "3.12", "3.11")  # two at a time, the oldest and newest first
 PACKAGES = ("python3-msgpack", "python3-pytest", "python3-pluggy", "python3-iniconfig",
             "python3-packaging", "python3-attr", "python3-py", "python3-more-itertools",
             "python3-exceptiongroup", "python3-tomli")
@@ -36,23 +37,24 @@ def unpack(folder):
     return os.path.join(folder, "usr", "lib", "python3", "dist-packages")
 
 
+def play_version(version, package, modules):
+    path = interpreter(version)
+    if path is None:
+        return None, "no such interpreter"
+    done = subprocess.run(
+        [path, "-W", "ignore", "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tb=short",
+         "tests"], cwd=package, capture_output=True, text=True, check=False,
+        env={**os.environ, "PYTHONPATH": f"{package}:{modules}", "PYTHONDONTWRITEBYTECODE": "1"})
+    if done.returncode != 0:
+        print(f"Python {version}:", done.stdout[-6000:], done.stderr[-2000:])
+    return done.returncode == 0, done.stdout.strip().splitlines()[-1]
+
+
 def play(package):
-    """Runs them; {version: last line of pytest, or None where there is no interpreter}."""
-    said = {}
+    """{version: (passed, last line of pytest)}; passed is None where there is no interpreter."""
     with tempfile.TemporaryDirectory(prefix="tenure-") as folder:
         os.chmod(folder, 0o755)  # apt downloads as a user of its own
         modules = unpack(folder)
-        for version in VERSIONS:
-            path = interpreter(version)
-            if path is None:
-                said[version] = (None, "no such interpreter")
-                continue
-            done = subprocess.run(
-                [path, "-W", "ignore", "-m", "pytest", "-q", "-p", "no:cacheprovider",
-                 "--tb=short", "tests"], cwd=package, capture_output=True, text=True, check=False,
-                env={**os.environ, "PYTHONPATH": f"{package}:{modules}",
-                     "PYTHONDONTWRITEBYTECODE": "1"})
-            if done.returncode != 0:
-                print(done.stdout[-6000:], done.stderr[-2000:])
-            said[version] = (done.returncode == 0, done.stdout.strip().splitlines()[-1])
-    return said
+        with ThreadPoolExecutor(2) as runs:  # the tests mostly wait
+            said = runs.map(lambda version: play_version(version, package, modules), VERSIONS)
+            return dict(zip(VERSIONS, said))

@@ -91,10 +91,10 @@ def test_one_key_without_an_outcome_is_an_error(
 def test_an_answer_for_other_keys_is_none(fake: FakeNode, count: int) -> None:
     released = {"outcome": "RELEASED"}
     fake.on_request = lambda peer, number, *_: peer.answer(
-        number, outcomes=[released] * count, leases=[None] * count
+        number, outcomes=[released] * count, leases=[None] * (count if len(fake.requests) < 4 else 2)
     )
     with Client(fake.path) as client:
         with pytest.raises(UnknownError):
             client.release_many(["a", "b"])
-        with pytest.raises(UnavailableError):
-            client.owners(["a", "b"], deadline_ms=50)
+        assert client.owners(["a", "b"]) == [None, None]
+    assert fake.methods() == ["release", "owner", "owner", "owner"]  # a read is asked again

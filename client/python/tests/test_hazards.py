@@ -383,6 +383,7 @@ def test_c9_a_call_without_a_server_ends_by_its_deadline(
     tmp_path: os.PathLike[str], server: Any, error: type[TenureError], deadline_ms: int
 ) -> None:
     path = os.path.join(tmp_path, "api.sock")
+    gc.collect()  # a full collection of pytest's objects would count as the call's processor time
     with server(path), Client(path, deadline_ms=deadline_ms) as client:
         for ask in (lambda: client.take("a", ttl_ms=10), lambda: client.owner("a")):
             with Stopwatch() as watch, pytest.raises(error):
