@@ -91,7 +91,9 @@ def test_one_key_without_an_outcome_is_an_error(
 def test_an_answer_for_other_keys_is_none(fake: FakeNode, count: int) -> None:
     released = {"outcome": "RELEASED"}
     fake.on_request = lambda peer, number, *_: peer.answer(
-        number, outcomes=[released] * count, leases=[None] * (count if len(fake.requests) < 4 else 2)
+        number,
+        outcomes=[released] * count,
+        leases=[None] * (count if len(fake.requests) < 4 else 2),
     )
     with Client(fake.path) as client:
         with pytest.raises(UnknownError):
