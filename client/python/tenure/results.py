@@ -126,16 +126,13 @@ DONE = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED, Kind.RELEASED)
 
 
 class Outcomes(list[Outcome]):
-    """One outcome per key of a call with many, in request order. Its truth value is ``ok``; use
-    ``len`` to ask whether it is empty."""
+    """One outcome per key of a call with many, in request order. Like any list it is true unless
+    it is empty, so ask ``ok`` or ``all(outcomes)``."""
 
     @property
     def ok(self) -> bool:
         """True if every key got what was asked for. If False, some may still have been granted."""
         return len(self) > 0 and all(self)
-
-    def __bool__(self) -> bool:
-        return self.ok
 
 
 @dataclass(frozen=True)

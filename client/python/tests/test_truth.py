@@ -32,14 +32,14 @@ def test_a_teardown_is_true_if_its_marker_was_granted(gateway):
         assert teardown
 
 
-def test_many_outcomes_are_true_if_all_are(gateway):
+def test_many_outcomes_are_ok_if_all_are(gateway):
     client = gateway.client
     gateway.take_away("theirs")
     for verb in (client.claim_many, gateway.keeper.claim_many, client.renew_many):
-        assert verb(["a", "b"], ttl_ms=LONG_MS)
+        assert verb(["a", "b"], ttl_ms=LONG_MS).ok
         some = verb(["a", "theirs"], ttl_ms=LONG_MS)
-        assert not some and not some.ok and any(some) and not all(some)
-    assert not client.release_many(["a", "theirs"])
+        assert not some.ok and any(some) and not all(some)
+    assert not client.release_many(["a", "theirs"]).ok
 
 
 def test_many_outcomes_are_still_a_list(gateway):
@@ -47,8 +47,9 @@ def test_many_outcomes_are_still_a_list(gateway):
     some = gateway.client.claim_many(["a", "theirs"], ttl_ms=LONG_MS)
     first, second = some
     assert isinstance(some, list) and some == [first, second] and some[1].kind is Kind.HELD
+    assert some  # programs guard the loop that handles refusals with `if outcomes:`
     for copied in (copy.copy(some), pickle.loads(pickle.dumps(some))):
-        assert copied == some and not copied
+        assert copied == some and not copied.ok
 
 
 def test_a_lease_is_true_whoever_has_it(gateway):
