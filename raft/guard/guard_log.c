@@ -155,10 +155,10 @@ void guard_fail_contradicted(struct guard *guard)
     }
     char detail[320];
     (void)snprintf(detail, sizeof(detail),
-                   "the leader's log contradicts committed entries (up to %llu): the other voters "
-                   "lost data or were rolled back to old copies. This node has the only good copy: "
-                   "keep its data directory, stop all nodes, run `tenure cluster recover "
-                   "--yes-i-know` here, start it, and let the others join with empty directories",
+                   "the leader's log contradicts committed entries (up to %llu): voters lost data "
+                   "or were rolled back. Unless this node was one of them, it has the only good "
+                   "copy: keep its data directory, stop all nodes, run `tenure cluster recover "
+                   "--yes-i-know` here, and let the others join with empty directories",
                    guard_committed_index(guard));
     guard_fail(guard, STATUS_CORRUPT, detail);
 }
