@@ -28,6 +28,9 @@ foreach(row IN LISTS rows)
     set_tests_properties(${name} PROPERTIES LABELS ${folder} TIMEOUT ${seconds}
         PROCESSORS ${cores} SKIP_RETURN_CODE 77
         ENVIRONMENT "TENURE_BUILD=${PROJECT_BINARY_DIR}")
+    if(TENURE_QUICK) # the longest first, or it would run alone at the end
+        set_tests_properties(${name} PROPERTIES COST ${seconds})
+    endif()
     if(case STREQUAL "compose") # which has fixed names and addresses
         set_tests_properties(${name} PROPERTIES RESOURCE_LOCK docker-compose.yml)
     endif()
