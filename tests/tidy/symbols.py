@@ -14,7 +14,7 @@ import sys
 # ntohs and ntohl are msgpack's byte order, __cpu_model asks which checksum instruction there is.
 ALLOWED = re.compile(
     r"^(malloc|calloc|realloc|free|abort|qsort|bsearch"
-    r"|mem(cpy|move|set|cmp|chr|rchr|mem)|str(len|nlen|cmp|ncmp)"
+    r"|mem(cpy|move|set|cmp|chr|rchr|mem)|str(len|nlen|cmp|ncmp|spn|cspn)"
     r"|ntohs|ntohl|__cpu_model"
     r"|msgpack_\w+|__stack_chk_fail|__mem(cpy|move|set)_chk|_GLOBAL_OFFSET_TABLE_)$"
 )
