@@ -145,6 +145,9 @@ bool options_parse(struct cli *cli, unsigned groups, int argc, char **argv);
  */
 int options_leading(int argc, char **argv);
 
+/* Reports an unknown option among those, whose value would pass for the command. False: none. */
+bool options_refuse_leading(int leading, char **argv);
+
 /* False: usage, and why was said. */
 bool no_args(const struct cli *cli);
 

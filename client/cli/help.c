@@ -52,6 +52,9 @@ void help_refuse(const struct command *group, const char *typed)
     const char *closest = typed == NULL ? NULL : closest_command(group, typed);
     if (closest != NULL) {
         fprintf(stderr, "Did you mean `tenure %s`?\n", closest);
+        if (strcmp(typed, "join") == 0) {
+            fputs("A new node joins with that token: `tenured --join TOKEN`.\n", stderr);
+        }
     } else {
         help_print(stderr, group);
     }
@@ -117,6 +120,9 @@ static const char *closest_command(const struct command *group, const char *type
         {"get", "owner"}, {"health", "doctor"},        {"join", "cluster invite"},
         {"ls", "list"},   {"backup", "snapshot save"}, {"version", "--version"},
     };
+    if (group != NULL && strcmp(group->name, "snapshot") == 0 && strcmp(typed, "status") == 0) {
+        return "snapshot inspect";
+    }
     struct suggestion suggestion = {.typed = typed};
     for (const struct command *row = command_table; row->name != NULL; row++) {
         const char *word = command_word_in(row, group);

@@ -143,7 +143,9 @@ static int dispatch(int argc, char **argv)
             help_print(stdout, command);
             return EXIT_CODE_DONE;
         }
-        help_refuse(command, typed);
+        if (typed == NULL || !options_refuse_leading(leading, argv)) {
+            help_refuse(command, typed);
+        }
         return EXIT_CODE_USAGE;
     }
     memmove(argv + words, argv, (size_t)leading * sizeof *argv);

@@ -172,6 +172,19 @@ int options_leading(int argc, char **argv)
     return at;
 }
 
+bool options_refuse_leading(int leading, char **argv)
+{
+    for (int at = 0; at < leading; at++) {
+        const char *value = NULL;
+        if (strncmp(argv[at], "--", 2) == 0 && find(argv[at], 0, &value) == NULL) {
+            complain("unknown option", argv[at]);
+            fputs("`tenure help` lists the commands; --socket names the node's socket.\n", stderr);
+            return true;
+        }
+    }
+    return false;
+}
+
 bool no_args(const struct cli *cli)
 {
     if (cli->options.arg_count > 0) {

@@ -26,6 +26,8 @@ COMMAND_DEADLINE_S = 60
 SETTLE_S = 4  # before a report is recorded: roles are assigned, and dead members noticed, by then
 # Reports that a reader repeats until the cluster has settled.
 REPORT = re.compile(r"tenure (cluster members|status|doctor)\b")
+# The page says to repeat it while it exits with 3, which means that nothing was done.
+REMOVAL = "tenure cluster remove "
 JOIN_TOKEN = re.compile(r"tenure-join-1-[\w-]{12,}")
 VARYING = re.compile(r"tenure-join-1-\S+|\b[0-9a-f-]{16,}\b|(\d[\d.,]*(ms|[smhd])?)+\b")
 
@@ -138,13 +140,14 @@ class Reader:
         is_report = REPORT.match(step.command)
         if is_report and recording:
             time.sleep(SETTLE_S)
-        end_s = time.monotonic() + (READY_DEADLINE_S if is_report else 0)
+        end_s = time.monotonic() + READY_DEADLINE_S
         command = re.sub(r"\bTOKEN\b", self.token, step.command)
         while True:
             code, output = self.shells[step.prompt].run(command)
             if code == step.exit_code() and (recording or essence(output) == essence(step.output)):
                 break
-            check(time.monotonic() < end_s, "\n".join(
+            repeats = is_report or (code == 3 and step.command.startswith(REMOVAL))
+            check(repeats and time.monotonic() < end_s, "\n".join(
                 [f"{page}:{step.line + 1}: `{step.command}` exits with {code} and prints", *output,
                  f"The page has exit code {step.exit_code()} and", *step.output]))
             if any(" leader" in line for line in step.output):

@@ -60,7 +60,7 @@ def case_cli_terminal(_rounds):
         expect(show("purge", typed="y\n"), 0, "ended=2")
         expect(show("purge", "--yes"), 0, r"\Aended=0\n\Z")
         expect(cluster.cli(node, "purge"), 0, r"\Aended=0\n\Z")
-        expect(cluster.cli(node, "cluster", "init"), 0, r"^  tenure cluster invite --uses 2 ")
+        expect(cluster.cli(node, "cluster", "init"), 0, r"077; tenure cluster invite --uses 2 ")
         _, token, hint = cluster.cli(node, "cluster", "invite")
         check(len(token.split()) == 1 and "tenured --join-file" in hint, f"invite: {hint}")
 
@@ -83,6 +83,7 @@ def case_cli_members(_rounds):
         for word, node in (("node10", second), (third_id[:8], third), ("node1", first)):
             expect(cluster.cli(first, "cluster", "transfer", word), 0, "text: ")
             check(cluster.leader() is node, f"{word} leads")
+        expect(at_terminal(cluster, first, "cluster", "transfer", "node1"), 0, r"\A(?!text: )\w")
         expect(cluster.cli(first, "cluster", "transfer", "node"), 2, "several members match")
         expect(cluster.cli(first, "cluster", "remove", "node2"), 2, "no member matches: node2")
         expect(at_terminal(cluster, third, "cluster", "leave", typed="n\n"), 1, "3 voters to 1")
@@ -117,8 +118,11 @@ def case_cli_input(_rounds):
                "replace_after_ms: 90000\norigin_retention_ms: 7200000")
         for words, meant in ((["stauts"], "`tenure status`"), (["init"], "`tenure cluster init`"),
                              (["cluster", "memebrs"], "`tenure cluster members`"),
+                             (["snapshot", "status"], "`tenure snapshot inspect`"),
                              (["take", "a", "--onwer=o"], "--owner")):
             expect(run(*words), 2, f"^Did you mean {meant}\\?$")
+        expect(run("cluster", "join"), 2, "tenured --join TOKEN")
+        expect(run("--endpoints", "host:7420", "status"), 2, "unknown option: --endpoints")
 
 
 def case_cli_namespaces(_rounds):

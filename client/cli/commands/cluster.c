@@ -82,7 +82,7 @@ static void print_next_after_init(const struct cli *cli)
     } else if (reply_number(status, "tls") != 0) {
         fprintf(stderr,
                 "Next, create a join token for the other nodes:\n"
-                "  tenure cluster invite --uses %llu > join-token\n",
+                "  (umask 077; tenure cluster invite --uses %llu > join-token)\n",
                 (unsigned long long)missing);
     } else {
         fputs("Next, start the other nodes, with the --no-tls and any --insecure-network of this "
@@ -166,7 +166,12 @@ static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, 
     if (ask(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    show_fields(cli, reply);
+    if (screen_is_used(cli)) {
+        print_text(stdout, reply_text(reply, "text"));
+        fputc('\n', stdout);
+    } else {
+        show_fields(cli, reply);
+    }
     tenure_reply_free(reply);
     return EXIT_CODE_DONE;
 }
