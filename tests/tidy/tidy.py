@@ -29,7 +29,7 @@ PARAMETERS_MAX = 5
 COLUMNS_MAX = 100
 # And files whose name begins with a dot. A new folder needs a reason; that a test left it is none.
 TOP = {"CHANGELOG.md", "CMakeLists.txt", "CMakePresets.json", "Dockerfile", "LICENSE", "README.md",
-       "docker-compose.yml", "client", "docs", "fsm", "node", "raft", "scripts", "tests"}
+       "docker-compose.yml", "client", "deploy", "docs", "fsm", "node", "raft", "scripts", "tests"}
 # Functions whose signature somebody else decides: libraft's raft_io.load has seven parameters.
 IMPOSED = {"on_tls_message", "guard_io_load", "fake_load"}
 
