@@ -46,6 +46,7 @@ tenure_library(tenure-client SOURCES
     LIBS tenure-rpc tenure-lease
 )
 tenure_library(tenure-derive SOURCES rpc/derive.c LIBS PkgConfig::SODIUM)
+tenure_library(tenure-findings SOURCES findings/findings.c LIBS fsm-base)
 tenure_program(tenure SOURCES
     cli/acquire_lock.c
     cli/commands/bulk.c
@@ -79,7 +80,7 @@ tenure_program(tenure SOURCES
     cli/commands/status.c
     cli/terminal.c
     cli/commands/watch.c
-    LIBS tenure-client PkgConfig::JANSSON
+    LIBS tenure-client tenure-findings PkgConfig::JANSSON
 )
 
 # --- libtenure for users: one library each, with everything of ours inside and nothing of ours but

@@ -27,7 +27,8 @@ BELOW = {
     "client/lease": ["fsm"],
     "client/rpc": ["client/protocol", "client"],
     "client/keeper": ["client/rpc", "client/lease"],
-    "client/cli": ["client", "fsm/base"],
+    "client/findings": ["client"],
+    "client/cli": ["client/findings", "fsm/base"],
     "client/cli/commands": ["client/cli"],
 
     "node/os": ["fsm"],
