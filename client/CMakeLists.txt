@@ -101,9 +101,8 @@ target_link_options(tenure-shared PRIVATE
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize") # whose symbols come from the program
     target_link_options(tenure-shared PRIVATE -Wl,--no-undefined)
 endif()
-# A minor version may add fields to structures that callers hand over.
 set_target_properties(tenure-shared PROPERTIES OUTPUT_NAME tenure VERSION ${PROJECT_VERSION}
-    SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR}
+    SOVERSION ${TENURE_SOVERSION}
     LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/libtenure.map
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR} LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
@@ -161,6 +160,6 @@ install(TARGETS tenure-shared tenure-static EXPORT tenure COMPONENT libtenure
     INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(EXPORT tenure NAMESPACE tenure:: FILE tenure-targets.cmake
     DESTINATION ${package_folder} COMPONENT libtenure)
-write_basic_package_version_file(tenure-config-version.cmake COMPATIBILITY SameMinorVersion)
+write_basic_package_version_file(tenure-config-version.cmake COMPATIBILITY SameMajorVersion)
 install(FILES tenure-config.cmake ${CMAKE_CURRENT_BINARY_DIR}/tenure-config-version.cmake
     DESTINATION ${package_folder} COMPONENT libtenure)

@@ -179,9 +179,8 @@ target_link_options(tenure-node PRIVATE
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize") # whose symbols come from the program
     target_link_options(tenure-node PRIVATE -Wl,--no-undefined)
 endif()
-# A minor version may add fields to structures that hosts hand over.
 set_target_properties(tenure-node PROPERTIES VERSION ${PROJECT_VERSION}
-    SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR} EXPORT_NAME node
+    SOVERSION ${TENURE_SOVERSION} EXPORT_NAME node
     LINK_DEPENDS ${map} LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 # Installed as the component libtenure-node, which needs the headers of libtenure.
@@ -198,7 +197,7 @@ install(TARGETS tenure-node EXPORT tenure-node COMPONENT libtenure-node
     INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(EXPORT tenure-node NAMESPACE tenure:: FILE tenure-node-targets.cmake
     DESTINATION ${package_folder} COMPONENT libtenure-node)
-write_basic_package_version_file(tenure-node-config-version.cmake COMPATIBILITY SameMinorVersion)
+write_basic_package_version_file(tenure-node-config-version.cmake COMPATIBILITY SameMajorVersion)
 install(FILES tenure-node-config.cmake
     ${CMAKE_CURRENT_BINARY_DIR}/tenure-node-config-version.cmake
     DESTINATION ${package_folder} COMPONENT libtenure-node)

@@ -1,7 +1,6 @@
 #!/bin/sh
 # What an installed library shows: the functions that its installed headers declare, no other name,
-# to C11 and C++ alike; and a soname that changes with the minor version, since that may add fields
-# to structures that callers hand over.
+# to C11 and C++ alike; and the soname that programs of the first release ask for.
 # usage: check_library.sh PACKAGE HEADER...    PKG_CONFIG_PATH says where it is installed
 set -eu
 package=$1
@@ -14,7 +13,7 @@ fail() { echo "check_library: $package: $*" >&2; exit 1; }
 version=$(pkg-config --modversion "$package")
 library=$(pkg-config --variable=libdir "$package")/lib$package.so
 soname=$(readelf -d "$library" | sed -n 's/.*(SONAME).*\[\(.*\)\]/\1/p')
-[ "$soname" = "lib$package.so.${version%.*}" ] || fail "the soname of $version is $soname"
+[ "$soname" = "lib$package.so.0.1" ] || fail "the soname of $version is $soname"
 
 cd "$folder"
 cflags=$(pkg-config --cflags "$package")

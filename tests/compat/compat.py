@@ -2,6 +2,7 @@
 import glob
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -56,6 +57,54 @@ def case_symbols(_rounds):
             released.update(file.read().splitlines())
     check(released and released <= present, f"no longer exported: {sorted(released - present)}")
     return f"{len(released)} names"
+
+
+def case_types(_rounds):
+    released = set().union(*(release.declared(release.unpack(commit)) for commit in RELEASES))
+    changed = released - release.declared(release.ROOT)
+    check(released and not changed, f"changed, under the same soname: {sorted(changed)}")
+    return f"{len(released)} declarations"
+
+
+def output_of(*command, **environment):
+    done = subprocess.run(command, env={**os.environ, **environment}, capture_output=True,
+                          text=True, timeout=120, check=False)
+    check(done.returncode == 0, done)
+    return done.stdout
+
+
+def check_found_by_cmake(folder, version):
+    """A project that asks for that version is content with this build."""
+    for component in ("libtenure", "libtenure-node"):
+        output_of("cmake", "--install", os.environ["TENURE_BUILD"], "--prefix", folder,
+                  "--component", component)
+    with open(os.path.join(folder, "CMakeLists.txt"), "w", encoding="ascii") as file:
+        print("cmake_minimum_required(VERSION 3.13)", "project(user C)",
+              f"find_package(tenure {version} REQUIRED)",
+              f"find_package(tenure-node {version} REQUIRED)", sep="\n", file=file)
+    output_of("cmake", "-S", folder, "-B", f"{folder}/build", f"-DCMAKE_PREFIX_PATH={folder}")
+
+
+def case_programs(_rounds):
+    new = os.environ["TENURE_BUILD"]
+    # A library with sanitizers needs their runtimes loaded first.
+    runtimes = re.findall(r"/\S*lib(?:a|t|ub)san\S*", output_of("ldd", f"{new}/libtenure.so"))
+    today = {"LD_LIBRARY_PATH": new, "LD_PRELOAD": " ".join(runtimes), "LD_BIND_NOW": "1"}
+    for commit in RELEASES:
+        old, source = release.build(commit), release.unpack(commit)
+        with Cluster(1) as cluster:
+            for example, library in (("node/examples/embed", "tenure-node"),
+                                     ("client/examples/stop", "tenure")):
+                output_of("cc", f"{source}/{example}.c", f"-I{source}/client", f"-I{source}/node",
+                          f"-L{old}", f"-l{library}", "-o", f"{cluster.folder}/{library}")
+            said = output_of(f"{cluster.folder}/tenure-node", cluster.folder, "box", **today)
+            check(said == "box: GRANTED\n", f"the embedding example says {said!r}")
+            said = output_of(f"{cluster.folder}/tenure", "box", "true", **today,
+                             TENURE_SOCKET=cluster.nodes[0].socket_path)
+            check(said == "box: stopped\n", f"the teardown example says {said!r}")
+            version = output_of(f"{old}/tenured", "--version").split()[1]
+            check_found_by_cmake(cluster.folder, version)
+    return "linked programs run, CMake finds the packages"
 
 
 def case_data(_rounds):

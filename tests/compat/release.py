@@ -1,6 +1,7 @@
 """A released commit: its build, and the record of what it exports and stores."""
 import json
 import os
+import re
 import subprocess
 import sys
 import tarfile
@@ -15,17 +16,24 @@ NAMESPACES = ("default", "jobs")
 DAY_MS = 24 * 3600 * 1000
 
 
-def build(commit):
-    """Builds the commit's programs and libraries, once; returns the folder that has them."""
-    folder = os.path.join(os.environ["TENURE_BUILD"], "releases", commit)
-    source, binaries = os.path.join(folder, "source"), os.path.join(folder, "build")
-    if not os.path.exists(binaries):
+def unpack(commit):
+    """Returns a folder with the commit's source."""
+    source = os.path.join(os.environ["TENURE_BUILD"], "releases", commit, "source")
+    if not os.path.exists(source):
         archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True,
                                  check=False)
         if archive.returncode != 0:
             raise Skip(f"this clone does not have the commit {commit}")
-        os.makedirs(source, exist_ok=True)
-        subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+        os.makedirs(source + ".new", exist_ok=True)
+        subprocess.run(["tar", "-x", "-C", source + ".new"], input=archive.stdout, check=True)
+        os.rename(source + ".new", source)
+    return source
+
+
+def build(commit):
+    """Builds the commit's programs and libraries, once; returns the folder that has them."""
+    source = unpack(commit)
+    binaries = os.path.join(os.path.dirname(source), "build")
     for command in (["-G", "Ninja", "-DTENURE_TESTS=OFF", "-S", source, "-B", binaries],
                     ["--build", binaries]):
         done = subprocess.run(["cmake", *command], capture_output=True, text=True, check=False)
@@ -48,6 +56,17 @@ def exported(binaries, source):
             check=True).stdout
         names += [f"{module} {name}" for name in listed.split()]
     return sorted(names)
+
+
+def declared(source):
+    """The structures, enumerators and prototypes of the installed headers, without white space."""
+    text = subprocess.run(["cc", "-E", "-P", "-I", "client", "-I", "node", "-"], cwd=source,
+                          input="#include <tenure_admin.h>\n#include <tenure_node.h>\n",
+                          capture_output=True, text=True, check=True).stdout
+    found = re.findall(r"struct tenure_\w+ \{.*?\n\};|\btenure_\w+\([^;{]*;", text, re.DOTALL)
+    for body in re.findall(r"enum tenure_\w+ \{(.*?)\}", text, re.DOTALL):
+        found += [f"{place}:{name}" for place, name in enumerate(body.split(",")) if name.strip()]
+    return {"".join(declaration.split()) for declaration in found}
 
 
 def state_of(cluster, node):
