@@ -53,6 +53,8 @@ struct item_shape {
 };
 
 static const struct op_shape *shape_of(enum op_kind kind);
+static enum status op_flags_validate(const struct op *op, struct violation *out_violation);
+static enum status redis_validate(const struct op *op, struct violation *out_violation);
 static enum status caller_op_validate(const struct op *op, const struct op_shape *shape,
                                       struct violation *out_violation);
 static enum status flags_validate(const struct op *op, struct violation *out_violation);
@@ -75,6 +77,9 @@ static enum status refuse_u64(const char *field, uint64_t value, const char *rul
 
 enum status op_validate(const struct op *op, struct violation *out_violation)
 {
+    if (op_flags(op) != 0 && op_flags_validate(op, out_violation) != STATUS_OK) {
+        return STATUS_INVALID;
+    }
     switch (op->kind) {
     case OP_KIND_TAKE:
     case OP_KIND_CLAIM:
@@ -122,6 +127,18 @@ enum status namespace_validate(struct slice ns, struct violation *out_violation)
                byte == '_' || byte == ':' || byte == '-';
     }
     return fine ? STATUS_OK : refuse("namespace", ns, RULE_NAMESPACE, out_violation);
+}
+
+bool redis_namespace(struct slice ns)
+{
+    static const char prefix[] = "redis:";
+    const size_t at = sizeof prefix - 1;
+    if (ns.len <= at || ns.len > at + 2 || memcmp(ns.base, prefix, at) != 0) {
+        return false;
+    }
+    uint8_t last = ns.base[ns.len - 1];
+    return ns.len == at + 1 ? last >= '0' && last <= '9'
+                            : ns.base[at] == '1' && last >= '0' && last <= '5';
 }
 
 enum status key_validate(struct slice key, struct violation *out_violation)
@@ -197,6 +214,36 @@ static const struct op_shape *shape_of(enum op_kind kind)
     return &shapes[kind];
 }
 
+static enum status op_flags_validate(const struct op *op, struct violation *out_violation)
+{
+    if (op->add && (!op->redis || op->kind != OP_KIND_RENEW || op->reestablish)) {
+        return refuse("add", slice_text("true"), RULE_ONLY_ADD, out_violation);
+    }
+    return op->redis ? redis_validate(op, out_violation) : STATUS_OK;
+}
+
+/* Leases of the Redis port leave no tombstone, so nothing that depends on one may be asked. */
+static enum status redis_validate(const struct op *op, struct violation *out_violation)
+{
+    if (op->kind != OP_KIND_TAKE && op->kind != OP_KIND_CLAIM && op->kind != OP_KIND_RENEW &&
+        op->kind != OP_KIND_RELEASE) {
+        return refuse("redis", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
+    if (!redis_namespace(op->ns)) {
+        return refuse("namespace", op->ns, RULE_REDIS_NAMESPACE, out_violation);
+    }
+    if (op->key_count != 1) {
+        return refuse_u64("keys", op->key_count, RULE_ONE_KEY, out_violation);
+    }
+    if (op->adopt) {
+        return refuse("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
+    if (op->reestablish && op->keys[0].has_if_token) {
+        return refuse_u64("if_token", op->keys[0].if_token, RULE_NOT_HERE, out_violation);
+    }
+    return STATUS_OK;
+}
+
 /* Operations that callers ask for. */
 static enum status caller_op_validate(const struct op *op, const struct op_shape *shape,
                                       struct violation *out_violation)
@@ -213,7 +260,11 @@ static enum status caller_op_validate(const struct op *op, const struct op_shape
     } else if (op->owner.base != NULL) {
         return refuse("owner", op->owner, RULE_NOT_HERE, out_violation);
     }
-    if (shape->ttl) {
+    if (op->add) {
+        if (op->ttl_ms > TTL_MS_MAX) {
+            return refuse_u64("ttl_ms", op->ttl_ms, RULE_ADD_MS, out_violation);
+        }
+    } else if (shape->ttl) {
         if (op->ttl_ms < TTL_MS_MIN || op->ttl_ms > TTL_MS_MAX) {
             return refuse_u64("ttl_ms", op->ttl_ms, RULE_TTL_MS, out_violation);
         }

@@ -16,11 +16,12 @@
  *
  *   1  the first one
  *   2  configure, invite, admit, revoke, loss, and what they change in the state
+ *   3  operations with flags (enum op_flag), later kinds, and what they change in the state
  *
  * Tests build a node of an older release by defining it. */
 #define FORMAT_FIRST 1u
 #ifndef FORMAT_VERSION
-#define FORMAT_VERSION 2u
+#define FORMAT_VERSION 3u
 #endif
 
 /* A numbered operation. open_origin, settle, birth, restore, recover have no number: origin,
@@ -42,11 +43,34 @@ struct entry {
 /* The oldest format in which an operation of this kind can be written; 0: there is no such kind. */
 static inline uint32_t op_kind_format(uint64_t kind)
 {
-    if (kind < OP_KIND_TAKE || kind > OP_KIND_LOSS) {
+    if (kind < OP_KIND_TAKE || kind > OP_KIND_LAST) {
         return 0;
+    }
+    if (kind > OP_KIND_LOSS) {
+        return 3;
     }
     return kind == OP_KIND_CONFIGURE || kind >= OP_KIND_INVITE ? 2 : 1;
 }
+
+/* What the first two formats have no room for. The values are part of the log. */
+enum op_flag {
+    OP_FLAG_REDIS = 1,
+    OP_FLAG_ADD = 2,
+};
+
+static inline uint32_t op_flags(const struct op *op)
+{
+    return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u);
+}
+
+/* The oldest format in which this operation can be written. 0 for a read without flags. */
+static inline uint32_t op_format(const struct op *op)
+{
+    return op_flags(op) != 0 ? 3 : op_kind_format(op->kind);
+}
+
+/* True for "redis:0" to "redis:15", the databases of the Redis port. */
+bool redis_namespace(struct slice ns);
 
 /* STATUS_OK, or STATUS_INVALID with *out_violation filled in. Does not look for a key named twice;
  * who cuts a request into commands has joined those. */

@@ -34,6 +34,9 @@
  *   revoke       hash's first 8 bytes, now_s
  *   loss         token_floor
  *
+ * From format version 3 on, an operation with flags has KIND_FLAGGED added to its kind and one more
+ * field at its end: the sum of its enum op_flag, never 0.
+ *
  * Texts, hashes and identities are bin. grace_ms is nil where the claim does not adopt. */
 #include "fsm/command_codec.h"
 
@@ -48,6 +51,7 @@
 #define ITEM_CAP_FIRST         64u
 #define FIELDS_OF_ITEM 4u
 #define FIELDS_OF_RELEASE_ITEM 2u
+#define KIND_FLAGGED           0x40u
 
 static const uint8_t magic[4] = {'T', 'n', 'E', 'n'};
 
@@ -60,6 +64,7 @@ struct command_decoder {
     size_t command_cap;
 };
 
+static uint32_t written_kind_format(uint64_t written);
 static uint32_t fields_in_all(enum op_kind kind);
 static void encode_fields(const struct op *op, struct buf *out);
 static void encode_caller_fields(const struct op *op, struct buf *out);
@@ -76,6 +81,7 @@ static void decode_caller_fields(struct command_decoder *decoder, struct mp_read
                                  struct op *out_op);
 static void decode_items(struct command_decoder *decoder, struct mp_reader *reader,
                          struct op *out_op);
+static void decode_flags(struct mp_reader *reader, struct op *out_op);
 static void decode_identity(struct mp_reader *reader, struct op *out_op);
 static void decode_birth_settings(struct mp_reader *reader, struct settings *out_settings);
 static void decode_configure(struct mp_reader *reader, struct op *out_op);
@@ -97,14 +103,18 @@ void command_encode(const struct command *command, struct buf *out)
     } else {
         CHECK(command->origin == 0 && command->sequence == 0 && command->confirmed == 0);
     }
-    mp_write_array(out, fields_in_all(command->op.kind));
-    mp_write_u64(out, (uint64_t)command->op.kind);
+    uint32_t flags = op_flags(&command->op);
+    mp_write_array(out, fields_in_all(command->op.kind) + (flags != 0 ? 1 : 0));
+    mp_write_u64(out, (uint64_t)command->op.kind + (flags != 0 ? KIND_FLAGGED : 0));
     if (numbered) {
         mp_write_u64(out, command->origin);
         mp_write_u64(out, command->sequence);
         mp_write_u64(out, command->confirmed);
     }
     encode_fields(&command->op, out);
+    if (flags != 0) {
+        mp_write_u64(out, flags);
+    }
 }
 
 struct command_decoder *command_decoder_create(void)
@@ -146,7 +156,7 @@ enum status command_decode(struct command_decoder *decoder, struct slice bytes,
 uint32_t command_format(struct slice command)
 {
     CHECK(command.len >= 2);
-    uint32_t format = op_kind_format(command.base[1]);
+    uint32_t format = written_kind_format(command.base[1]);
     CHECK(format != 0);
     return format;
 }
@@ -217,6 +227,13 @@ enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
         .command_count = count,
     };
     return STATUS_OK;
+}
+
+/* Of a command's first field; 0: there is no such kind. */
+static uint32_t written_kind_format(uint64_t written)
+{
+    uint32_t format = op_kind_format(written & ~(uint64_t)KIND_FLAGGED);
+    return format != 0 && (written & KIND_FLAGGED) != 0 ? 3 : format;
 }
 
 /* Of a whole command: the kind, the number where it has one, and what follows. */
@@ -373,14 +390,16 @@ static enum status decode_one(struct command_decoder *decoder, struct mp_reader 
     *out_command = (struct command){0};
     uint32_t count = mp_read_array(reader);
     uint64_t kind = mp_read_u64(reader);
-    uint32_t format = op_kind_format(kind);
+    uint32_t format = written_kind_format(kind);
     if (reader->failed || kind == 0) {
         return STATUS_MALFORMED;
     }
     if (format == 0 || format > decoder->format) {
         return STATUS_INCOMPATIBLE;
     }
-    if (count != fields_in_all((enum op_kind)kind)) {
+    bool flagged = (kind & KIND_FLAGGED) != 0;
+    kind &= ~(uint64_t)KIND_FLAGGED;
+    if (count != fields_in_all((enum op_kind)kind) + (flagged ? 1 : 0)) {
         return STATUS_MALFORMED;
     }
     out_command->op.kind = (enum op_kind)kind;
@@ -390,6 +409,9 @@ static enum status decode_one(struct command_decoder *decoder, struct mp_reader 
         out_command->confirmed = mp_read_u64_within(reader, 0, out_command->sequence - 1);
     }
     decode_fields(decoder, reader, &out_command->op);
+    if (flagged) {
+        decode_flags(reader, &out_command->op);
+    }
     return reader->failed ? STATUS_MALFORMED : STATUS_OK;
 }
 
@@ -495,6 +517,16 @@ static void decode_items(struct command_decoder *decoder, struct mp_reader *read
         item->identity = release ? slice_from(NULL, 0) : mp_read_optional_bin(reader);
     }
     out_op->key_count = count;
+}
+
+static void decode_flags(struct mp_reader *reader, struct op *out_op)
+{
+    uint64_t flags = mp_read_u64_within(reader, 1, UINT32_MAX);
+    out_op->redis = (flags & OP_FLAG_REDIS) != 0;
+    out_op->add = (flags & OP_FLAG_ADD) != 0;
+    if (op_flags(out_op) != flags) {
+        mp_fail(reader);
+    }
 }
 
 static void decode_identity(struct mp_reader *reader, struct op *out_op)

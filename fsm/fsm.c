@@ -17,12 +17,16 @@
 /* Above the longest result that an entry's keys can have, and than all keys of an entry. */
 #define RESULT_BYTES_MAX ((size_t)16 * 1024 * 1024)
 
+#define DIGEST_NUMBERS_FORMAT_1 31u
+#define DIGEST_NUMBERS_FORMAT_2 34u
+
 static void apply_command(struct fsm *fsm, const struct command *command, fsm_result_cb cb,
                           void *ctx);
 static struct slice answer_numbered(struct fsm *fsm, const struct command *command);
 static struct slice answer_status(struct fsm *fsm, enum op_kind kind, enum status status);
 static struct slice answer_op(struct fsm *fsm, const struct op *op);
 static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_result);
+static bool reserved_against(const struct fsm *fsm, const struct op *op);
 static void tidy(struct fsm *fsm);
 
 struct fsm *fsm_create(void)
@@ -183,8 +187,12 @@ uint64_t fsm_digest(const struct fsm *fsm)
         settings->standbys_wanted,
         settings->replace_after_ms,
         fsm->invites.digest,
+        /* From here on: format 3. */
+        fsm->redis_token,
     };
-    size_t count = sizeof numbers / sizeof numbers[0] - (fsm->format < 2 ? 3 : 0);
+    size_t count = fsm->format < 2   ? DIGEST_NUMBERS_FORMAT_1
+                   : fsm->format < 3 ? DIGEST_NUMBERS_FORMAT_2
+                                     : sizeof numbers / sizeof numbers[0];
     return digest_numbers(DIGEST_SEED_SCALARS, numbers, count);
 }
 
@@ -284,7 +292,14 @@ static struct slice answer_op(struct fsm *fsm, const struct op *op)
 
 static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
-    fsm->format = (uint32_t)max_u64(fsm->format, op_kind_format(op->kind));
+    fsm->format = (uint32_t)max_u64(fsm->format, op_format(op));
+    if (op->redis && fsm->redis_token == 0) {
+        fsm->redis_token = fsm->token; /* not 0: the command's origin was drawn from it */
+    }
+    if (reserved_against(fsm, op)) {
+        out_result->status = STATUS_DENIED;
+        return;
+    }
     switch (op->kind) {
     case OP_KIND_TAKE:
     case OP_KIND_CLAIM:
@@ -330,6 +345,13 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
         return;
     }
     CHECK(false);
+}
+
+/* Native callers may still end what is in the namespaces of the Redis port, but neither begin nor
+ * prolong anything there: what they held when the port wrote first runs out. */
+static bool reserved_against(const struct fsm *fsm, const struct op *op)
+{
+    return fsm->redis_token != 0 && !op->redis && op->ttl_ms != 0 && redis_namespace(op->ns);
 }
 
 /* Owners and namespaces that hold nothing any more. */

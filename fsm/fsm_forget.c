@@ -12,6 +12,7 @@
 
 /* What ended before a time and is still stored. */
 struct waiting {
+    const struct fsm *fsm;
     uint64_t before_ms;
     struct forgotten found;
 };
@@ -215,7 +216,7 @@ static bool anything_waits(const struct fsm *fsm)
 
 static struct forgotten look_at_waiting(const struct fsm *fsm)
 {
-    struct waiting waiting = {.before_ms = fsm->forgotten_before_ms};
+    struct waiting waiting = {.fsm = fsm, .before_ms = fsm->forgotten_before_ms};
     expiry_visit_due(&fsm->table.ages, waiting.before_ms, on_tombstone, &waiting);
     expiry_visit_due(&fsm->table.floors, waiting.before_ms, on_floor, &waiting);
     expiry_visit_due(&fsm->table.due, waiting.before_ms, on_space, &waiting);
@@ -248,7 +249,9 @@ static void look_at_end(const struct lease *lease, struct waiting *waiting)
 {
     struct tombstone_end end = fsm_dead_end(lease);
     CHECK(end.ended_ms < waiting->before_ms);
-    forgotten_add(&waiting->found, end.ended_ms, end.token);
+    if (!fsm_lease_traceless(waiting->fsm, lease)) {
+        forgotten_add(&waiting->found, end.ended_ms, end.token);
+    }
 }
 
 static bool on_tombstone(void *ctx, struct expiry_node *node)

@@ -67,6 +67,7 @@ struct attempt {
     struct outcome *outcome;
 };
 
+static bool adds_too_much(struct fsm *fsm, const struct op *op);
 static void attempt_key(struct attempt *attempt, const struct key_item *item,
                         struct outcome *out_outcome);
 static enum row row_of(const struct op *op);
@@ -79,13 +80,15 @@ static bool grace_runs(struct attempt *attempt);
 static bool limit_refuses(struct attempt *attempt);
 static bool make_room(struct fsm *fsm, struct space *space);
 static void carry_out(struct attempt *attempt, enum action action);
+static void extend(struct fsm *fsm, struct lease *lease, const struct op *op);
 static bool refuse(struct attempt *attempt, enum outcome_kind kind);
 static struct holder holder_of(const struct fsm *fsm, const struct lease *lease);
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before);
 
 void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
-    if (op->adopt && op->grace_ms > fsm->settings.tombstone_retention_ms) {
+    if ((op->adopt && op->grace_ms > fsm->settings.tombstone_retention_ms) ||
+        (op->add && adds_too_much(fsm, op))) {
         out_result->status = STATUS_INVALID;
         return;
     }
@@ -105,6 +108,17 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
     }
     out_result->outcomes = fsm->outcomes;
     out_result->outcome_count = op->key_count;
+}
+
+/* True where the addition would be carried out, and leave more than the longest TTL. */
+static bool adds_too_much(struct fsm *fsm, const struct op *op)
+{
+    const struct key_item *item = &op->keys[0];
+    const struct lease *lease = fsm_meet(fsm, space_find(&fsm->table, op->ns), item->key);
+    return lease != NULL && lease->state == LEASE_STATE_OWN &&
+           slice_equal(owner_name(lease->owner), op->owner) &&
+           (!item->has_if_token || item->if_token == lease->token) &&
+           lease->expiry_ms - fsm->clock_ms + op->ttl_ms > TTL_MS_MAX;
 }
 
 static void attempt_key(struct attempt *attempt, const struct key_item *item,
@@ -255,10 +269,14 @@ static bool tombstone_forbids(const struct attempt *attempt)
     return tombstone->reason == END_REASON_RELEASED;
 }
 
+/* SET NX brings a new identity, and must not get a lease that has none either. */
 static bool identity_differs(const struct attempt *attempt)
 {
     struct slice present = lease_identity(attempt->lease);
     struct slice asked = attempt->item->identity;
+    if (attempt->op->redis && asked.base != NULL && present.base == NULL) {
+        return true;
+    }
     return present.base != NULL && asked.base != NULL && !slice_equal(present, asked);
 }
 
@@ -342,8 +360,7 @@ static void carry_out(struct attempt *attempt, enum action action)
         outcome->kind = OUTCOME_KIND_REESTABLISHED;
         break;
     case ACTION_EXTEND:
-        lease_extend(&fsm->table, lease, op->ttl_ms, fsm_after_ms(fsm->clock_ms, op->ttl_ms),
-                     fsm_position(fsm));
+        extend(fsm, lease, op);
         outcome->kind = OUTCOME_KIND_RENEWED;
         break;
     case ACTION_RELEASE:
@@ -360,6 +377,14 @@ static void carry_out(struct attempt *attempt, enum action action)
     }
     outcome->token = lease->token;
     outcome->expiry_ms = lease->expiry_ms;
+}
+
+/* After an addition the lease's TTL is what it has left, which is what a recovery gives it anew. */
+static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
+{
+    uint64_t expiry_ms = fsm_after_ms(op->add ? lease->expiry_ms : fsm->clock_ms, op->ttl_ms);
+    uint64_t ttl_ms = max_u64(expiry_ms - fsm->clock_ms, TTL_MS_MIN);
+    lease_extend(&fsm->table, lease, ttl_ms, expiry_ms, fsm_position(fsm));
 }
 
 /* Always true, for the sake of the conditions above. */
@@ -383,7 +408,8 @@ static struct holder holder_of(const struct fsm *fsm, const struct lease *lease)
     };
 }
 
-/* A key that the caller did not hold before is remembered with the command, for settling. */
+/* A key that the caller did not hold before is remembered with the command, for settling. Not so
+ * for the Redis port: a settle then finds nothing to take back, whoever sends it and why. */
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before)
 {
     struct fsm *fsm = attempt->fsm;
@@ -391,7 +417,7 @@ static void answer_granted(struct attempt *attempt, const struct lease *lease, b
     attempt->outcome->token = lease->token;
     attempt->outcome->expiry_ms = lease->expiry_ms;
     attempt->outcome->held_before = held_before;
-    if (!held_before) {
+    if (!held_before && !attempt->op->redis) {
         struct origin_grant grant = {.token = lease->token, .key = lease_key(lease)};
         origin_grant_encode(&grant, &fsm->grants);
         fsm->grant_count++;

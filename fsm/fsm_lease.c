@@ -168,6 +168,9 @@ uint64_t fsm_draw_token(struct fsm *fsm)
  * tombstones, so that many owners that came and went cannot fill the memory. */
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason)
 {
+    if (fsm_lease_traceless(fsm, lease)) {
+        return;
+    }
     struct departing departing = {
         .key = lease_key(lease),
         .token = lease->token,
@@ -189,6 +192,9 @@ static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason r
 static void remember(struct fsm *fsm, struct lease *lease, const struct tombstone_end *end)
 {
     struct lease_table *table = &fsm->table;
+    if (fsm_lease_traceless(fsm, lease)) {
+        return;
+    }
     if (fsm_forgotten_end(fsm, end->ended_ms)) {
         forgotten_add(&table->forgotten, end->ended_ms, end->token);
         return;

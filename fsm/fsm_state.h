@@ -27,6 +27,9 @@ struct fsm {
      * forgotten, removed or not, and stay so: both only grow (fsm_forget.c). */
     uint64_t forgotten_before_ms;
     uint64_t silent_before_ms;
+    /* The token counter when the Redis port wrote first and reserved its namespaces; 0: it never
+     * did. Leases there with a larger token are the port's. */
+    uint64_t redis_token;
     struct lease_table table;
     struct owner_index owners;
     struct marks marks;
@@ -98,6 +101,15 @@ uint64_t fsm_draw_token(struct fsm *fsm);
 static inline bool fsm_lease_dead(const struct lease *lease, uint64_t now_ms)
 {
     return lease->expiry_ms < now_ms || lease_marked(lease);
+}
+
+/* A lease of the Redis port leaves no tombstone and no departure: each random value is an owner,
+ * and nobody may ask there what these are kept for. Nor does its end count as forgotten, which
+ * would restart graces in other namespaces. */
+static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease *lease)
+{
+    return fsm->redis_token != 0 && lease->token > fsm->redis_token &&
+           redis_namespace(space_name(lease->space));
 }
 
 /* Why and when a dead lease ended. */

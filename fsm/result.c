@@ -118,7 +118,7 @@ enum status result_decode(struct result_decoder *decoder, struct slice bytes,
     uint32_t count = mp_read_array(&reader);
     uint64_t status = mp_read_u64_within(&reader, 0, WIRE_STATUS_COUNT - 1);
     result.status = wire_statuses[status];
-    result.kind = (enum op_kind)mp_read_u64_within(&reader, OP_KIND_TAKE, OP_KIND_LOSS);
+    result.kind = (enum op_kind)mp_read_u64_within(&reader, OP_KIND_TAKE, OP_KIND_LAST);
     result.position.index = mp_read_u64(&reader);
     result.position.place = (uint32_t)mp_read_u64_within(&reader, 0, UINT32_MAX);
     result.clock_ms = mp_read_u64(&reader);

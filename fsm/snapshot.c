@@ -153,7 +153,7 @@ static void write_head(struct writer *writer)
 {
     const struct fsm *fsm = writer->fsm;
     struct buf *out = writer->out;
-    mp_write_array(out, 16);
+    mp_write_array(out, snapshot_head_count(fsm->format));
     mp_write_u64(out, fsm->index);
     mp_write_u64(out, fsm->clock_ms);
     mp_write_u64(out, fsm->token);
@@ -169,6 +169,9 @@ static void write_head(struct writer *writer)
     mp_write_u64(out, fsm->table.forgotten.until_ms);
     mp_write_u64(out, fsm->table.forgotten.token);
     mp_write_u64(out, fsm->owners.forgotten_version);
+    if (fsm->format >= 3) {
+        mp_write_u64(out, fsm->redis_token);
+    }
     const uint64_t counts[SNAPSHOT_SECTION_COUNT] = {
         [SNAPSHOT_SECTION_SPACES] = fsm->table.spaces.count,
         [SNAPSHOT_SECTION_OWNERS] = fsm->owners.owner_count,

@@ -30,6 +30,11 @@ static inline unsigned snapshot_section_count(uint32_t format)
     return format < 2 ? SNAPSHOT_SECTION_INVITES : SNAPSHOT_SECTION_COUNT;
 }
 
+static inline unsigned snapshot_head_count(uint32_t format)
+{
+    return format < 3 ? 16 : 17;
+}
+
 static inline unsigned snapshot_settings_count(uint32_t format)
 {
     return format < 2 ? SETTINGS_AT_BIRTH_COUNT : SETTINGS_COUNT;

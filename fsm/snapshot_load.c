@@ -15,7 +15,6 @@
 /* No log gets that far; a counter that stands there would end in a CHECK. */
 #define COUNTER_MAX (1ull << 63)
 
-#define HEAD_FIELDS 16u
 
 struct loader {
     struct fsm *fsm; /* owned until the end */
@@ -223,7 +222,7 @@ static void load_head(struct loader *loader)
 {
     struct fsm *fsm = loader->fsm;
     struct mp_reader *reader = &loader->reader;
-    mp_read_array_of(reader, HEAD_FIELDS);
+    mp_read_array_of(reader, snapshot_head_count(fsm->format));
     fsm->index = mp_read_u64_within(reader, 0, COUNTER_MAX);
     fsm->clock_ms = mp_read_u64_within(reader, 0, CLOCK_MS_MAX);
     fsm->token = mp_read_u64_within(reader, 0, COUNTER_MAX);
@@ -246,6 +245,9 @@ static void load_head(struct loader *loader)
     fsm->table.forgotten.until_ms = mp_read_u64(reader);
     fsm->table.forgotten.token = mp_read_u64(reader);
     fsm->owners.forgotten_version = mp_read_u64(reader);
+    if (fsm->format >= 3) {
+        fsm->redis_token = mp_read_u64(reader);
+    }
     load_counts(loader);
     struct violation violation;
     if (reader->failed || !text_fine(settings_validate(&fsm->settings, &violation))) {

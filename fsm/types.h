@@ -53,6 +53,11 @@
 #define RULE_REPLACE_AFTER_MS "must be a whole number of milliseconds in 1000..86400000 (1s..24h)"
 #define RULE_INVITE_USES      "must be 1..1024"
 #define RULE_INVITE_UNTIL     "must be 1 s..30 days ahead"
+#define RULE_REDIS_NAMESPACE  "must be one of redis:0..redis:15"
+#define RULE_ADD_MS           "must leave the lease at most 86400000 ms (24 h)"
+#define RULE_ONLY_ADD         "goes with a plain renew of the Redis port only"
+#define DETAIL_REDIS_RESERVED                                                                      \
+    "redis:0..redis:15 belong to the Redis port; others may only read, watch, release and purge"
 
 /* Defaults of limits that belong to the replicated state. */
 #define LEASES_MAX_DEFAULT 1000000ull
@@ -134,6 +139,7 @@ enum op_kind {
     /* What nodes find out, and every replica has to know: numbered as well. */
     OP_KIND_LOSS = 18, /* a table that a recovery had left behind went on until now */
 };
+#define OP_KIND_LAST OP_KIND_LOSS
 
 /* One key of an operation. */
 struct key_item {
@@ -184,6 +190,10 @@ struct op {
     bool adopt;         /* claim: only if unowned for grace_ms */
     uint64_t grace_ms;
     bool reestablish; /* renew */
+    /* take, claim, renew, release of one key in a namespace of the Redis port, asked through that
+     * port. Settling takes no such grant back: its caller may have seen it through another node. */
+    bool redis;
+    bool add; /* renew with `redis`: ttl_ms, which may be 0, is added to the expiry */
     /* take, heartbeat: exactly one. claim, renew, release: 1..KEYS_MAX, each named once. */
     const struct key_item *keys;
     uint32_t key_count;
@@ -273,7 +283,7 @@ struct result {
     /* OK, VOID, FORGOTTEN, ORIGIN_UNKNOWN, INVALID; UNINITIALISED before birth; OVERLOADED where an
      * origin goes beyond what an honest node has unconfirmed (not kept: it may be sent again).
      * invite: LIMIT, there are too many. admit: DENIED, no such invitation, or none of its uses is
-     * left. */
+     * left. DENIED also for a native write to a namespace that the Redis port has reserved. */
     enum status status;
     enum op_kind kind;
     struct position position;

@@ -340,7 +340,7 @@ static void answer_too_new(struct service_call *call)
     struct dispatch_view view;
     dispatch_view(call->service->config.dispatch, &view);
     char detail[128];
-    unsigned needed = op_kind_format(call->request.op.kind);
+    unsigned needed = op_format(&call->request.op);
     if (view.format == 0) {
         (void)snprintf(detail, sizeof detail,
                        "needs format version %u; a member has not reported its version yet",

@@ -109,7 +109,7 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
     if (!consistency_is_ok(dispatch->consistency)) {
         return STATUS_QUARANTINED;
     }
-    if (op_kind_format(call->request->op.kind) > view_command_format(dispatch->view)) {
+    if (op_format(&call->request->op) > view_command_format(dispatch->view)) {
         return STATUS_INCOMPATIBLE;
     }
     /* Who watches wants to hear of a takeover at once, also beside his own renewals. */

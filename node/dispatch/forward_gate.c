@@ -157,7 +157,7 @@ static enum status judge_command(struct forward_gate *forwarder, struct slice by
     if (st != STATUS_OK) {
         return st;
     }
-    if (op_kind_format(command.op.kind) > format) {
+    if (op_format(&command.op) > format) {
         return STATUS_INCOMPATIBLE;
     }
     switch (command.op.kind) {

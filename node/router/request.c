@@ -50,6 +50,7 @@ static void take_departures(struct request *request, const struct result *result
 static bool result_fits(const struct request *request, uint32_t idx, const struct result *result);
 static void part_done(struct request *request, uint32_t idx, enum status status);
 static bool all_failed_alike(const struct request *request, enum status *out_status);
+static void explain_verdict(const struct op *op, struct proto_reply *reply);
 static void fill_failed(struct request *request);
 static const struct keyed_outcome *outcomes_as_asked(struct request *request);
 
@@ -194,10 +195,7 @@ void request_reply(struct request *request, struct proto_reply *out_reply)
     enum status st = STATUS_OK;
     if (all_failed_alike(request, &st)) {
         request_error_reply(request, st, out_reply);
-        if (st == STATUS_INVALID && request->asked->op.adopt) {
-            violation_set_u64(&out_reply->violation, "grace_ms", request->asked->op.grace_ms,
-                              RULE_GRACE_MS);
-        }
+        explain_verdict(&request->asked->op, out_reply);
         return;
     }
     *out_reply = request->merged;
@@ -387,7 +385,8 @@ static void take_result(struct request *request, uint32_t idx, const struct resu
             .clock_ms = result->clock_ms,
         };
         const struct outcome *outcome = &result->outcomes[i];
-        if (outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before) {
+        if (outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before &&
+            !request->asked->op.redis) {
             part->granted = true;
         }
     }
@@ -447,6 +446,18 @@ static bool all_failed_alike(const struct request *request, enum status *out_sta
     }
     *out_status = request->parts[0].status;
     return true;
+}
+
+/* A result has a status and no words. For each operation it has only one cause. */
+static void explain_verdict(const struct op *op, struct proto_reply *reply)
+{
+    if (reply->status == STATUS_INVALID && op->adopt) {
+        violation_set_u64(&reply->violation, "grace_ms", op->grace_ms, RULE_GRACE_MS);
+    } else if (reply->status == STATUS_INVALID && op->add) {
+        violation_set_u64(&reply->violation, "ttl_ms", op->ttl_ms, RULE_ADD_MS);
+    } else if (reply->status == STATUS_DENIED && redis_namespace(op->ns)) {
+        reply->detail = slice_text(DETAIL_REDIS_RESERVED);
+    }
 }
 
 /* Outcomes of the keys whose part failed. */

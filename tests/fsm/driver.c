@@ -243,7 +243,7 @@ static void apply_entry(struct driver *driver, const struct command *commands, u
     struct entry_body closed = {.format = FORMAT_FIRST, .command_count = count};
     for (uint32_t i = 0; i < count; i++) {
         command_encode(&commands[i], &body);
-        closed.format = (uint32_t)max_u64(closed.format, op_kind_format(commands[i].op.kind));
+        closed.format = (uint32_t)max_u64(closed.format, op_format(&commands[i].op));
     }
     closed.commands = buf_slice(&body);
     entry_encode(driver->clock_ms, &closed, &bytes);

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/rng.h"
 #include "fsm/fsm_state.h"
@@ -130,7 +131,8 @@ static void damage_every_byte(struct driver *driver)
             bytes.base[i] ^= (uint8_t)(1u << bit);
             const char *why = NULL;
             enum status st = decode(buf_slice(&bytes), &why);
-            bool of_version = i >= 4 && i < 8;
+            uint32_t version = bytes_load_u32(bytes.base + 4);
+            bool of_version = version < FORMAT_FIRST || version > FORMAT_VERSION;
             assert_int_equal(st, of_version ? STATUS_INCOMPATIBLE : STATUS_CORRUPT);
             assert_true(of_version || why != NULL);
             bytes.base[i] ^= (uint8_t)(1u << bit);

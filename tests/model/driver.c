@@ -394,7 +394,7 @@ static void serve_apply(struct driver *driver, char *rest)
         }
         command_encode(&command, &driver->body);
         body.command_count++;
-        body.format = (uint32_t)max_u64(body.format, op_kind_format(command.op.kind));
+        body.format = (uint32_t)max_u64(body.format, op_format(&command.op));
     }
     if (body.command_count > COMMANDS_MAX || buf_overflown(&driver->body)) {
         fatal("apply", "too much for one entry");
