@@ -96,10 +96,10 @@ def case_programs(_rounds):
             for example, library in (("node/examples/embed", "tenure-node"),
                                      ("client/examples/stop", "tenure")):
                 output_of("cc", f"{source}/{example}.c", f"-I{source}/client", f"-I{source}/node",
-                          f"-L{old}", f"-l{library}", "-o", f"{cluster.folder}/{library}")
-            said = output_of(f"{cluster.folder}/tenure-node", cluster.folder, "box", **today)
+                          f"-L{old}", f"-l{library}", "-o", f"{cluster.folder}/with-{library}")
+            said = output_of(f"{cluster.folder}/with-tenure-node", cluster.folder, "box", **today)
             check(said == "box: GRANTED\n", f"the embedding example says {said!r}")
-            said = output_of(f"{cluster.folder}/tenure", "box", "true", **today,
+            said = output_of(f"{cluster.folder}/with-tenure", "box", "true", **today,
                              TENURE_SOCKET=cluster.nodes[0].socket_path)
             check(said == "box: stopped\n", f"the teardown example says {said!r}")
             version = output_of(f"{old}/tenured", "--version").split()[1]
