@@ -2,9 +2,11 @@
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "node/cluster/base/context.h"
 #include "node/config/help.h"
 #include "node/config/options.h"
 #include "node/os/descriptors.h"
@@ -21,6 +23,7 @@
  * name server is silent. See resolv.conf(5). */
 #define RESOLVER_OPTIONS "timeout:1 attempts:2"
 
+static void notify_started(const struct node *node);
 static void on_stuck(void *ctx, enum node_exit code);
 static void hang_up(void);
 static int print(void (*fill)(struct buf *out));
@@ -64,9 +67,21 @@ int main(int argc, char **argv)
     if (code != NODE_EXIT_STOPPED) {
         return (int)code;
     }
+    notify_started(node);
     code = node_run(node);
     node_destroy(node);
     return (int)code;
+}
+
+/* Now, and not once there is a leader: a cluster or a quorum may need an operator, or hosts that
+ * boot later, and the supervisor would hold up the boot and then kill the node. */
+static void notify_started(const struct node *node)
+{
+    int error = process_notify_started();
+    if (error != 0) {
+        LOG_EVENT(node_context(node)->log, LOG_LEVEL_WARN, "notify_failed",
+                  log_text("why", strerror(error)));
+    }
 }
 
 /* Not exit(): it would wait for a pool thread that may be stuck in the disk. */

@@ -2,9 +2,15 @@
  * and supervisors differ in all of them. */
 #include "node/os/process.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 static void ignore_signal(int number);
@@ -45,6 +51,33 @@ void process_reset_signals(void)
     sigset_t none;
     (void)sigemptyset(&none);
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
+int process_notify_started(void)
+{
+    static const char message[] = "READY=1";
+    const char *name = getenv("NOTIFY_SOCKET");
+    if (name == NULL || name[0] == '\0') {
+        return 0;
+    }
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    size_t len = strlen(name);
+    if ((name[0] != '/' && name[0] != '@') || len >= sizeof address.sun_path) {
+        return EINVAL;
+    }
+    memcpy(address.sun_path, name, len + 1);
+    if (name[0] == '@') {
+        address.sun_path[0] = '\0'; /* the abstract namespace */
+    }
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return errno;
+    }
+    ssize_t sent = sendto(fd, message, sizeof message - 1, 0, (const struct sockaddr *)&address,
+                          (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len));
+    int error = sent < 0 ? errno : 0;
+    (void)close(fd);
+    return error;
 }
 
 /* Unless a preloaded profiler has a handler for it. */

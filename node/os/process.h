@@ -14,4 +14,8 @@ void process_correct_umask(void);
  * an event, and that would kill it, are ignored; SIGQUIT and faults still dump core. */
 void process_reset_signals(void);
 
+/* Sends READY=1 to the supervisor that NOTIFY_SOCKET names, if any; see sd_notify(3). Returns 0 or
+ * an errno. */
+int process_notify_started(void);
+
 #endif
