@@ -29,6 +29,7 @@ tenure_library(node-router SOURCES
     LIBS fsm tenure-protocol
 )
 tenure_library(node-tls SOURCES
+    net/tls/anchor.c
     net/tls/certificate.c
     net/tls/join_token.c
     net/tls/key_screen.c

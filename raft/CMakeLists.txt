@@ -54,6 +54,7 @@ tenure_library(raft-replica SOURCES
     replica/cluster_clock.c
     replica/fsm_adapter.c
     replica/log_audit.c
+    replica/no_disk.c
     replica/read_index.c
     replica/replica.c
     replica/replica_entries.c

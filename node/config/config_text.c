@@ -66,12 +66,17 @@ struct slice config_text_trim(struct slice text)
     return text;
 }
 
+static bool begins_token(struct slice text)
+{
+    return slice_starts_with(text, slice_text(CONFIG_TOKEN_START "1-")) ||
+           slice_starts_with(text, slice_text(CONFIG_TOKEN_START "e1-"));
+}
+
 bool config_text_has_token(struct slice text)
 {
     for (size_t at = 0; at < text.len; at++) {
         struct slice rest = slice_from(text.base + at, text.len - at);
-        if (slice_starts_with(rest, slice_text(CONFIG_TOKEN_START "1-")) &&
-            word_len(rest) > TOKEN_START_LEN + PUBLIC_LEN) {
+        if (begins_token(rest) && word_len(rest) > TOKEN_START_LEN + PUBLIC_LEN) {
             return true;
         }
     }
@@ -85,7 +90,9 @@ void config_text_redact(char *message)
     for (char *at = message; *at != '\0';) {
         struct slice word = slice_from(at, word_len(slice_text(at)));
         bool in_path = (at > message && at[-1] == '/') || at[word.len] == '/';
-        bool prefixed = memmem(at, word.len, CONFIG_TOKEN_START "1-", TOKEN_START_LEN + 2) != NULL;
+        bool prefixed =
+            memmem(at, word.len, CONFIG_TOKEN_START "1-", TOKEN_START_LEN + 2) != NULL ||
+            memmem(at, word.len, CONFIG_TOKEN_START "e1-", TOKEN_START_LEN + 3) != NULL;
         if (!looks_random(word) || (in_path && !prefixed)) {
             at += word.len > 0 ? word.len : 1;
             continue;

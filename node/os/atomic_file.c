@@ -13,7 +13,7 @@
 #include "fsm/base/check.h"
 
 #define SMALL_FILE_LEN_MAX (1024u * 1024u)
-#define PATH_LEN_MAX 4096u
+#define PATH_LEN_MAX       4096u
 
 struct atomic_file {
     struct loop *loop;
@@ -70,6 +70,9 @@ enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent
 
 int atomic_file_replace(const char *path, struct slice bytes)
 {
+    if (path[0] == '\0') {
+        return 0;
+    }
     char temporary[PATH_LEN_MAX];
     (void)snprintf(temporary, sizeof temporary, "%s.tmp", path);
     int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);

@@ -2,7 +2,8 @@
  *
  * Writing goes through libuv's pool, one file at a time: temporary file, sync, rename, sync of the
  * folder. No client waits for it. A write that is asked for while one runs replaces what waits.
- * Files are their owner's alone (mode 0600), and no copy of their bytes stays in memory. */
+ * Files are their owner's alone (mode 0600), and no copy of their bytes stays in memory.
+ * The empty path is a file that is always absent, and takes any write without keeping it. */
 #ifndef NODE_OS_ATOMIC_FILE_H_
 #define NODE_OS_ATOMIC_FILE_H_
 

@@ -21,17 +21,18 @@
 
 #include "fsm/base/check.h"
 #include "fsm/snapshot.h"
+#include "raft/replica/no_disk.h"
 
-#define TICK_MS_DEFAULT 50u
-#define ELECTION_MS_DEFAULT 500u
+#define TICK_MS_DEFAULT          50u
+#define ELECTION_MS_DEFAULT      500u
 #define SNAPSHOT_ENTRIES_DEFAULT 8192u
 
 /* The log in memory is what was added since the last snapshot, and what trails behind it: below 16
  * MiB, but under large batches below 32 MiB (replica_snapshots.c). */
 #define SNAPSHOT_BYTES_DEFAULT (8u * 1024u * 1024u)
-#define TRAILING_BYTES (8u * 1024u * 1024u)
-#define TRAILING_ENTRIES_MIN 256u
-#define TRAILING_ENTRIES_MAX 8192u
+#define TRAILING_BYTES         (8u * 1024u * 1024u)
+#define TRAILING_ENTRIES_MIN   256u
+#define TRAILING_ENTRIES_MAX   8192u
 
 /* The log of a founder that has written libraft's configuration and not yet the birth. */
 #define UNBORN_INDEX_MAX 1u
@@ -66,7 +67,7 @@ enum status replica_open(const struct replica_config *config,
                          const struct replica_callbacks *callbacks, char *out_why,
                          struct replica **out_replica)
 {
-    CHECK((config->backend == NULL) != (config->dir == NULL));
+    CHECK(config->backend == NULL || config->dir == NULL);
     struct replica *replica = calloc(1, sizeof *replica);
     CHECK(replica != NULL);
     replica->config = *config;
@@ -87,6 +88,9 @@ enum status replica_open(const struct replica_config *config,
         replica->identity.cluster = config->backend_identity;
         replica->identity.founding.voters = replica->config.voters_wanted;
         replica->birth_due = founder(&replica->identity);
+    } else if (config->dir == NULL) {
+        no_disk_init(&replica->no_disk, replica);
+        replica->config.backend = &replica->no_disk;
     } else {
         status = open_disk(replica, out_why);
     }
@@ -208,6 +212,15 @@ enum status replica_follow_generation(struct replica *replica,
                     detail.text);
     }
     return status;
+}
+
+/* With an empty configuration and no messages, libraft has used its id for nothing. */
+void replica_change_id(struct replica *replica, uint64_t node_id)
+{
+    CHECK(replica->config.backend == &replica->no_disk && replica_running(replica));
+    CHECK(replica->raft.configuration.n == 0 && node_id != 0);
+    replica->identity.node_id = node_id;
+    replica->raft.id = node_id;
 }
 
 /* Write down who this is. Where nobody can say whether the disk keeps it, this process must not go
@@ -334,8 +347,8 @@ static enum status start_or_stop(struct replica *replica, bool bootstrap)
 static enum status start(struct replica *replica, bool bootstrap, char *out_why)
 {
     replica->opening = true;
-    int len = snprintf(replica->address, sizeof replica->address, "%" PRIu64,
-                       replica->identity.node_id);
+    int len =
+        snprintf(replica->address, sizeof replica->address, "%" PRIu64, replica->identity.node_id);
     CHECK(len > 0 && (size_t)len < sizeof replica->address);
 
     struct raft_io *io = replica->config.backend;

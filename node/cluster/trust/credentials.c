@@ -18,7 +18,6 @@
 /* The one that people gave, and another. */
 #define AUTHORITIES_LEN_MAX (2u * CERTIFICATE_TEXT_LEN_MAX)
 
-
 /* --- life ------------------------------------------------------------------------------------- */
 
 void credentials_wipe(struct buf *text)
@@ -36,6 +35,7 @@ void credentials_init(struct credentials *credentials)
     buf_init(&credentials->certificate, CERTIFICATE_TEXT_LEN_MAX);
     buf_init(&credentials->authorities, AUTHORITIES_LEN_MAX);
     buf_init(&credentials->authority_key, AUTHORITIES_LEN_MAX);
+    buf_init(&credentials->anchor, ANCHOR_LEN);
 }
 
 void credentials_deinit(struct credentials *credentials)
@@ -44,6 +44,7 @@ void credentials_deinit(struct credentials *credentials)
     credentials_wipe(&credentials->certificate);
     credentials_wipe(&credentials->authorities);
     credentials_wipe(&credentials->authority_key);
+    credentials_wipe(&credentials->anchor);
     explicit_bzero(credentials->gossip_keys, sizeof credentials->gossip_keys);
 }
 
@@ -71,8 +72,8 @@ static enum status sign_own(struct credentials *credentials, const struct certif
     struct buf request;
     buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
     credentials_request(credentials, &request);
-    enum status st = certificate_sign(authority, buf_slice(&request), self,
-                                      &credentials->certificate, out_why);
+    enum status st =
+        certificate_sign(authority, buf_slice(&request), self, &credentials->certificate, out_why);
     buf_deinit(&request);
     if (st == STATUS_OK) {
         replace(&credentials->authorities, authority->certificate);
@@ -226,6 +227,7 @@ void credentials_write(const struct credentials *credentials, unsigned parts, st
     }
     if ((parts & CREDENTIALS_PART_SIGNING) != 0) {
         write_bytes(out, "authority-key ", buf_slice(&credentials->authority_key));
+        write_bytes(out, "anchor ", buf_slice(&credentials->anchor));
     }
     char line[LINE_LEN_MAX];
     int len = snprintf(line, sizeof line, "crc %08" PRIx32 "\n", crc32c(0, out->base, out->len));
@@ -339,6 +341,8 @@ static bool is_sound(const struct credentials *credentials)
                  (credentials->authority_rotation == CREDENTIALS_ROTATION_NONE ||
                   (trust && last_at(authorities) > 0)) &&
                  (authority_key.len == 0 || can_sign(credentials, authority_key)) &&
+                 (credentials->anchor.len == 0 ||
+                  (credentials->anchor.len == ANCHOR_LEN && authority_key.len > 0)) &&
                  (key.len == 0 || certificate_request(key, &request) == STATUS_OK) &&
                  (certificate.len == 0 || certificate_has_key(certificate, key));
     buf_deinit(&request);
@@ -396,6 +400,7 @@ enum status credentials_read(struct slice text, struct credentials *out_credenti
         memcpy(read->gossip_keys[read->gossip_key_count++].bytes, key.base, SEAL_KEY_LEN);
     }
     take_text(&rest, "authority-key ", &read->authority_key);
+    take_text(&rest, "anchor ", &read->anchor);
     return rest.len == 0 && is_sound(read) && is_written_so(read, text) ? STATUS_OK
                                                                         : STATUS_MALFORMED;
 }
@@ -438,6 +443,7 @@ bool credentials_take(struct credentials *credentials, const struct credentials 
         bool signs = can_sign(credentials, buf_slice(&theirs->authority_key));
         replace(&credentials->authority_key,
                 signs ? buf_slice(&theirs->authority_key) : (struct slice){0});
+        replace(&credentials->anchor, signs ? buf_slice(&theirs->anchor) : (struct slice){0});
         changed = changed || signs;
     }
     return changed;
@@ -554,6 +560,24 @@ void credentials_rotate_authority(struct credentials *credentials,
         break;
     }
     raise_version(credentials, term);
+}
+
+bool credentials_anchor(const struct credentials *credentials, uint8_t out_secret[ANCHOR_LEN])
+{
+    if (credentials->anchor.len == 0) {
+        return anchor_derive(buf_slice(&credentials->authority_key), out_secret);
+    }
+    memcpy(out_secret, credentials->anchor.base, ANCHOR_LEN);
+    return true;
+}
+
+void credentials_keep_anchor(struct credentials *credentials, bool keeps)
+{
+    CHECK(credentials->authority_rotation == CREDENTIALS_ROTATION_KNOWN);
+    uint8_t secret[ANCHOR_LEN];
+    bool kept = keeps && credentials_anchor(credentials, secret);
+    replace(&credentials->anchor, kept ? slice_from(secret, sizeof secret) : (struct slice){0});
+    explicit_bzero(secret, sizeof secret);
 }
 
 bool credentials_is_superseded(const struct credentials *credentials)

@@ -3,7 +3,8 @@
  *   own      the key and the certificate of this node; never leave it
  *   trust    the authorities' certificates and the keys of gossip; every member has them
  *   signing  the key of the cluster's own authority: on voters and standbys, so that whoever leads
- *            can let others in. Empty elsewhere, and where people sign certificates themselves
+ *            can let others in. Empty elsewhere, and where people sign certificates themselves.
+ *            With it the anchor (anchor.h), if that stems from an earlier authority
  *
  * The same text is the node's file, of mode 0600, and what one node hands another one over a link
  * that is sealed: then without `own`. It never gets into the log or a snapshot.
@@ -23,7 +24,7 @@
 #define NODE_CLUSTER_TRUST_CREDENTIALS_H_
 
 #include "node/net/gossip/seal.h"
-#include "node/net/tls/certificate.h"
+#include "node/net/tls/anchor.h"
 
 #define CREDENTIALS_TEXT_LEN_MAX 65536u
 
@@ -48,6 +49,7 @@ struct credentials {
     struct buf certificate;
     struct buf authorities;   /* the first one signs; while a next one is known it is the last */
     struct buf authority_key; /* of the first; behind it, then, that of the last */
+    struct buf anchor;        /* ANCHOR_LEN bytes; empty: derived from the key that signs */
     enum credentials_rotation authority_rotation;
     uint64_t trust_version;                     /* 0: there is no trust yet */
     struct seal_key gossip_keys[SEAL_KEYS_MAX]; /* speak with the first, understand all */
@@ -121,6 +123,13 @@ void credentials_rotate(struct credentials *credentials, uint64_t term);
 void credentials_rotate_authority(struct credentials *credentials,
                                   const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
                                   uint64_t term);
+
+/* The anchor's secret key. False: this node does not sign. */
+NODISCARD bool credentials_anchor(const struct credentials *credentials,
+                                  uint8_t out_secret[ANCHOR_LEN]);
+
+/* Just before the step at which the next authority signs: whether the anchor stays what it is. */
+void credentials_keep_anchor(struct credentials *credentials, bool keeps);
 
 /* True while the node's certificate is still one of the authority that is about to go. */
 bool credentials_is_superseded(const struct credentials *credentials);

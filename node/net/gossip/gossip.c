@@ -143,6 +143,16 @@ void gossip_begin(struct gossip *gossip, const struct gossip_options *options)
     loop_timer_set(gossip->timer, 0);
 }
 
+void gossip_end(struct gossip *gossip)
+{
+    loop_timer_set(gossip->timer, UINT64_MAX);
+    swim_destroy(gossip->swim);
+    seal_destroy(gossip->seal);
+    gossip->swim = NULL;
+    gossip->seal = NULL;
+    gossip->has_key = false;
+}
+
 static void on_socket_closed(uv_handle_t *handle)
 {
     struct gossip *gossip = handle->data;

@@ -59,6 +59,9 @@ NODISCARD enum status gossip_open(struct loop *loop, const char *listen,
  * keys. */
 void gossip_begin(struct gossip *gossip, const struct gossip_options *options);
 
+/* Forget this node and all others; gossip_begin() may follow. Not from within a callback. */
+void gossip_end(struct gossip *gossip);
+
 /* Not from within a callback. */
 void gossip_close(struct gossip *gossip, void (*cb)(void *ctx), void *ctx);
 

@@ -19,4 +19,8 @@ bool certificate_describe(X509 *certificate, struct certificate_about *out_about
 
 void certificate_hash(X509 *certificate, uint8_t out_hash[CERTIFICATE_FINGERPRINT_LEN]);
 
+/* anchor.c: a copy of the certificate that the anchor has signed, to be freed; NULL: it can't. */
+X509 *anchor_sign(const uint8_t *secret, X509 *certificate);
+bool anchor_has_signed(const uint8_t *public_key, X509 *certificate);
+
 #endif

@@ -11,12 +11,13 @@
 
 #define PREFIX    "tenure-join-"
 #define VERSION   "1-"
+#define EPHEMERAL "e" /* before the version */
 #define FIXED_LEN (CLUSTER_ID_LEN + CERTIFICATE_FINGERPRINT_LEN + JOIN_TOKEN_SECRET_LEN)
 #define CRC_LEN   4u
 #define BYTES_MAX (JOIN_TOKEN_TEXT_LEN_MAX / 4u * 3u)
 
 _Static_assert(FIXED_LEN + JOIN_TOKEN_ADDRESSES_LEN_MAX + CRC_LEN <
-                   (JOIN_TOKEN_TEXT_LEN_MAX - sizeof PREFIX VERSION) / 4u * 3u,
+                   (JOIN_TOKEN_TEXT_LEN_MAX - sizeof PREFIX EPHEMERAL VERSION) / 4u * 3u,
                "the longest token fits");
 
 /* base64url without padding of at most BYTES_MAX bytes. */
@@ -69,7 +70,8 @@ void join_token_write(const struct join_token *token, struct buf *out)
     buf_append(&bytes, token->addresses, strlen(token->addresses));
     buf_append_u32(&bytes, crc32c(0, bytes.base, bytes.len));
     CHECK(!buf_overflown(&bytes));
-    buf_append(out, PREFIX VERSION, strlen(PREFIX VERSION));
+    const char *start = token->ephemeral ? PREFIX EPHEMERAL VERSION : PREFIX VERSION;
+    buf_append(out, start, strlen(start));
     encode(buf_slice(&bytes), out);
     buf_deinit(&bytes);
 }
@@ -115,11 +117,13 @@ enum status join_token_read(struct slice text, struct join_token *out_token,
         return refuse(out_why, STATUS_MALFORMED, "a join token begins with " PREFIX);
     }
     text = slice_from(text.base + strlen(PREFIX), text.len - strlen(PREFIX));
-    if (!slice_starts_with(text, slice_text(VERSION))) {
+    out_token->ephemeral = slice_starts_with(text, slice_text(EPHEMERAL));
+    const char *version = out_token->ephemeral ? EPHEMERAL VERSION : VERSION;
+    if (!slice_starts_with(text, slice_text(version))) {
         return refuse(out_why, STATUS_INCOMPATIBLE,
                       "the join token has a version that this node does not support");
     }
-    text = slice_from(text.base + strlen(VERSION), text.len - strlen(VERSION));
+    text = slice_from(text.base + strlen(version), text.len - strlen(version));
     uint8_t bytes[BYTES_MAX + 4];
     size_t len = decode(text, bytes);
     struct buf crc;

@@ -9,7 +9,10 @@
  *
  * Whoever has it may become a member until it has expired or is used up: it is a secret like a
  * password. The cluster keeps only the hash of its secret part, and when it ends. Since the
- * newcomer knows the authority by the token, nobody on the way can pass for the cluster. */
+ * newcomer knows the authority by the token, nobody on the way can pass for the cluster.
+ *
+ * A token for ephemeral nodes begins with tenure-join-e1- and has the anchor's public key
+ * (anchor.h) in the place of the fingerprint, so that it outlives the authority. */
 #ifndef NODE_NET_TLS_JOIN_TOKEN_H_
 #define NODE_NET_TLS_JOIN_TOKEN_H_
 
@@ -21,8 +24,9 @@
 #define JOIN_TOKEN_TEXT_LEN_MAX      1024u
 
 struct join_token {
+    bool ephemeral;
     uint8_t cluster_id[CLUSTER_ID_LEN];
-    uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
+    uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN]; /* or the anchor */
     uint8_t secret[JOIN_TOKEN_SECRET_LEN];
     char addresses[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1]; /* of members, as `--join` takes them */
 };

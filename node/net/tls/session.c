@@ -26,12 +26,18 @@
 
 #define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
 
+/* The server name by which a joining node asks for a certificate that the anchor has signed. */
+#define ANCHOR_NAME "anchor.tenure.invalid"
+
 struct tls {
     SSL_CTX *context;
     BIO_METHOD *stream;
     uint8_t cluster_id[CLUSTER_ID_LEN];
     bool has_fingerprint;
     uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
+    bool has_anchor;
+    uint8_t anchor[ANCHOR_LEN];
+    X509 *anchored; /* owned: this node's certificate as the anchor signed it, or NULL */
     uint64_t (*now_s)(void *ctx);
     void *now_ctx;
     unsigned users; /* its owner, and each session */
@@ -119,6 +125,24 @@ static int verify_by_fingerprint(const struct tls *tls, X509_STORE_CTX *store)
     return good;
 }
 
+/* Dates would add nothing: a node that has the anchor's signature also has its key. */
+static int verify_by_anchor(const struct tls *tls, X509_STORE_CTX *store)
+{
+    if (anchor_has_signed(tls->anchor, X509_STORE_CTX_get0_cert(store))) {
+        return 1;
+    }
+    X509_STORE_CTX_set_error(store, X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE);
+    return 0;
+}
+
+static int on_choose_certificate(SSL *ssl, void *ctx)
+{
+    const struct tls *tls = ctx;
+    const char *name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
+    bool asked = name != NULL && strcmp(name, ANCHOR_NAME) == 0;
+    return asked ? SSL_use_certificate(ssl, tls->anchored) : 1;
+}
+
 static void set_time(const struct tls *tls, X509_STORE_CTX *store)
 {
     if (tls->now_s == NULL) {
@@ -160,6 +184,10 @@ static const char *refusal_of(const struct tls *tls, int error)
     if (!ends_at_nobody(error)) {
         return X509_verify_cert_error_string(error);
     }
+    if (tls->has_anchor) {
+        return "it does not know this join token: only voters and standbys do, until the token is "
+               "revoked and the CA rotated";
+    }
     return tls->has_fingerprint ? "its CA does not match the join token: if the CA was rotated, "
                                   "get a new token with `tenure cluster invite`"
                                 : "its CA is not trusted here: a node that missed a CA rotation "
@@ -197,10 +225,11 @@ static int verify(X509_STORE_CTX *store, void *ctx)
         return 0;
     }
     set_time(tls, store);
-    int good = tls->has_fingerprint ? verify_by_fingerprint(tls, store) : X509_verify_cert(store);
+    int good = tls->has_anchor        ? verify_by_anchor(tls, store)
+               : tls->has_fingerprint ? verify_by_fingerprint(tls, store)
+                                      : X509_verify_cert(store);
     struct certificate_about about;
-    bool node =
-        certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
+    bool node = certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
     bool foreign = node && memcmp(about.cluster_id, tls->cluster_id, CLUSTER_ID_LEN) != 0;
     if (foreign) { /* says more than that its authority is unknown */
         say_foreign(session, &about);
@@ -303,6 +332,10 @@ static struct tls *new_tls(const struct tls_options *options)
     tls->has_fingerprint = options->fingerprint != NULL;
     if (tls->has_fingerprint) {
         memcpy(tls->fingerprint, options->fingerprint, sizeof tls->fingerprint);
+    }
+    tls->has_anchor = options->anchor != NULL;
+    if (tls->has_anchor) {
+        memcpy(tls->anchor, options->anchor, sizeof tls->anchor);
     }
     tls->context = SSL_CTX_new(TLS_method());
     return tls;
@@ -424,7 +457,13 @@ struct tls *tls_create(const struct tls_options *options, struct certificate_why
         SSL_CTX_set_cert_verify_callback(tls->context, verify, tls);
         why = anonymous ? NULL : add_own(tls->context, options, own);
     }
-    if (why == NULL && !tls->has_fingerprint) {
+    if (why == NULL && !anonymous && options->anchor_secret != NULL) {
+        tls->anchored = anchor_sign(options->anchor_secret, sk_X509_value(own, 0));
+    }
+    if (tls->anchored != NULL) {
+        SSL_CTX_set_cert_cb(tls->context, on_choose_certificate, tls);
+    }
+    if (why == NULL && !tls->has_fingerprint && !tls->has_anchor) {
         why = add_authorities(tls->context, authorities, own);
     }
     sk_X509_pop_free(own, X509_free);
@@ -442,6 +481,7 @@ void tls_destroy(struct tls *tls)
 {
     if (tls != NULL && --tls->users == 0) {
         SSL_CTX_free(tls->context);
+        X509_free(tls->anchored);
         BIO_meth_free(tls->stream);
         free(tls);
     }
@@ -470,8 +510,8 @@ bool tls_try_handshake(const struct tls_options *options, struct certificate_why
     }
     bool good = tls_session_ready(ends[0]) && tls_session_ready(ends[1]);
     if (!good) {
-        (void)snprintf(out_why->text, sizeof out_why->text,
-                       "nodes would reject each other: %.128s", last->why.text);
+        (void)snprintf(out_why->text, sizeof out_why->text, "nodes would reject each other: %.128s",
+                       last->why.text);
     }
     for (unsigned i = 0; i < 2; i++) {
         tls_session_destroy(ends[i]);
@@ -497,6 +537,10 @@ struct tls_session *tls_session_create(struct tls *tls, bool dialled)
     BIO_set_init(stream, 1);
     SSL_set_bio(session->ssl, stream, stream);
     SSL_set_app_data(session->ssl, session);
+    if (dialled && tls->has_anchor) {
+        char name[] = ANCHOR_NAME;
+        CHECK(SSL_set_tlsext_host_name(session->ssl, name) == 1);
+    }
     if (dialled) {
         SSL_set_connect_state(session->ssl);
     } else {

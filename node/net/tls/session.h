@@ -14,7 +14,7 @@
 #ifndef NODE_NET_TLS_SESSION_H_
 #define NODE_NET_TLS_SESSION_H_
 
-#include "node/net/tls/certificate.h"
+#include "node/net/tls/anchor.h"
 
 #define TLS_GREETING_LEN_MAX 4096u
 #define TLS_STRANGER_LEN_MAX 8192u
@@ -29,8 +29,10 @@ struct tls_options {
     uint8_t cluster_id[CLUSTER_ID_LEN];
     struct slice key; /* with `certificate`: who we are; empty: nobody yet */
     struct slice certificate;
-    struct slice authorities;   /* one or more behind each other: whose word counts */
-    const uint8_t *fingerprint; /* where there is none of them: of the one that counts */
+    struct slice authorities;     /* one or more behind each other: whose word counts */
+    const uint8_t *fingerprint;   /* where there is none of them: of the one that counts */
+    const uint8_t *anchor;        /* or else the public key of anchor.h */
+    const uint8_t *anchor_secret; /* to answer nodes that know only the anchor; NULL: not here */
 
     /* The time by which the other end's certificate is judged, in seconds since 1970; 0: not known,
      * so that it may be of any time. Without a function the machine's wall clock counts. */

@@ -1,0 +1,126 @@
+/* See the header. The guard sends, receives and ticks, so none of that is here. */
+#include "raft/replica/no_disk.h"
+
+#include <stdio.h>
+
+#include "raft/replica/replica_internal.h"
+
+static int refuse(struct raft_io *io)
+{
+    (void)snprintf(io->errmsg, sizeof io->errmsg, "this node has no data directory");
+    return RAFT_IOERR;
+}
+
+static int on_init(struct raft_io *io, raft_id id, const char *address)
+{
+    (void)io;
+    (void)id;
+    (void)address;
+    return 0;
+}
+
+static void on_close(struct raft_io *io, raft_io_close_cb cb)
+{
+    cb(io);
+}
+
+static int on_load(struct raft_io *io, raft_term *out_term, raft_id *out_voted_for,
+                   struct raft_snapshot **out_snapshot, raft_index *out_start_index,
+                   struct raft_entry *out_entries[], size_t *out_count)
+{
+    (void)io;
+    *out_term = 0;
+    *out_voted_for = 0;
+    *out_snapshot = NULL;
+    *out_start_index = 1;
+    *out_entries = NULL;
+    *out_count = 0;
+    return 0;
+}
+
+static int on_start(struct raft_io *io, unsigned period_ms, raft_io_tick_cb tick,
+                    raft_io_recv_cb recv)
+{
+    (void)io;
+    (void)period_ms;
+    (void)tick;
+    (void)recv;
+    return 0;
+}
+
+static int on_configuration(struct raft_io *io, const struct raft_configuration *configuration)
+{
+    (void)configuration;
+    return refuse(io);
+}
+
+/* A term, a vote, or the index at which to truncate. */
+static int on_number(struct raft_io *io, unsigned long long number)
+{
+    (void)number;
+    return refuse(io);
+}
+
+static int on_append(struct raft_io *io, struct raft_io_append *request,
+                     const struct raft_entry entries[], unsigned count, raft_io_append_cb cb)
+{
+    (void)request;
+    (void)entries;
+    (void)count;
+    (void)cb;
+    return refuse(io);
+}
+
+static int on_snapshot_put(struct raft_io *io, unsigned trailing,
+                           struct raft_io_snapshot_put *request,
+                           const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
+{
+    (void)trailing;
+    (void)request;
+    (void)snapshot;
+    (void)cb;
+    return refuse(io);
+}
+
+static int on_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *request,
+                           raft_io_snapshot_get_cb cb)
+{
+    (void)request;
+    (void)cb;
+    return refuse(io);
+}
+
+static raft_time on_time(struct raft_io *io)
+{
+    return ns_to_ms_floor(replica_now(io->impl));
+}
+
+/* It seeds election timeouts, which a spare has no use for. */
+static int on_random(struct raft_io *io, int min, int max)
+{
+    (void)io;
+    (void)max;
+    return min;
+}
+
+void no_disk_init(struct raft_io *io, struct replica *replica)
+{
+    *io = (struct raft_io){
+        .version = 2,
+        .impl = replica,
+        .init = on_init,
+        .close = on_close,
+        .load = on_load,
+        .start = on_start,
+        .bootstrap = on_configuration,
+        .recover = on_configuration,
+        .set_term = on_number,
+        .set_vote = on_number,
+        .append = on_append,
+        .truncate = on_number,
+        .snapshot_put = on_snapshot_put,
+        .snapshot_get = on_snapshot_get,
+        .time = on_time,
+        .random = on_random,
+    };
+}
