@@ -7,6 +7,7 @@ tenure_library(node-os SOURCES
     os/conn.c
     os/descriptors.c
     os/endpoint.c
+    os/json_text.c
     os/log.c
     os/loop.c
     os/process.c
@@ -71,7 +72,8 @@ tenure_library(node-config SOURCES
     config/config_value.c
     config/help.c
     config/options.c
-    LIBS node-tls node-os PkgConfig::LIBCONFIG
+    config/password.c
+    LIBS node-tls node-os PkgConfig::LIBCONFIG PkgConfig::SODIUM
 )
 tenure_library(node-membership SOURCES
     membership/autopilot.c
@@ -139,6 +141,15 @@ tenure_library(node-api SOURCES
     api/validate.c
     LIBS node-dispatch node-os tenure-rpc
 )
+tenure_library(node-http SOURCES
+    api/http/guard.c
+    api/http/http.c
+    api/http/listener.c
+    api/http/probes.c
+    api/http/request.c
+    api/http/stream.c
+    LIBS node-api node-config PkgConfig::MICROHTTPD
+)
 tenure_library(node-server SOURCES
     server/backup.c
     server/node.c
@@ -149,7 +160,8 @@ tenure_library(node-server SOURCES
     server/status.c
     server/status_members.c
     server/status_warnings.c
-    LIBS node-api node-cluster
+    server/web.c
+    LIBS node-api node-http node-cluster
 )
 
 # A node inside another process: `node-embedded` is what tests link, `libtenure-node` the same code

@@ -22,11 +22,11 @@
 #include "node/os/endpoint.h"
 
 #define FILE_NAME_SHOWN 256u
-#define FIELD_SHOWN 64u
+#define FIELD_SHOWN     64u
 #define NO              "no-" /* turns a switch off on the command line */
 #define NO_LEN          (sizeof NO - 1)
 
-#define DATA_DEFAULT "/var/lib/tenure"
+#define DATA_DEFAULT   "/var/lib/tenure"
 #define SOCKET_DEFAULT "/run/tenure/api.sock"
 #define LISTEN_DEFAULT "127.0.0.1:7420"
 
@@ -84,6 +84,8 @@ static const struct spec specs[] = {
      "Turn TLS off and allow plaintext on any address. Only for tests and trusted networks."},
     {"log_level", KIND_WORD, AT(log_level), 0, 3, "must be error, warn, info or debug", "LEVEL",
      "Lowest severity to log: error, warn, info or debug."},
+    {"log_format", KIND_WORD, AT(log_format), 0, 1, "must be text or json", "FORMAT",
+     "Form of a log line: text for key=value pairs, json for one object."},
     {"tick", KIND_DURATION, AT(tick_ms), 10, 1000, "must be a duration like 50ms or 1s in 10ms..1s",
      "DURATION", "Interval between the leader's heartbeats, 10ms to 1s."},
     {"election", KIND_DURATION, AT(election_ms), 100, 10000,
@@ -104,6 +106,16 @@ static const struct spec specs[] = {
      "N",
      "Maximum number of client connections, up to 16384; 0 allows as many as the limit of open "
      "files does."},
+    {"http", KIND_ADDRESS, AT(http), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE, "IP:PORT",
+     "Where to serve /livez, /readyz, /metrics and the dashboard, by convention on port 7421; port "
+     "0 picks a free one. If unset, there is no HTTP."},
+    {"http_password_file", KIND_PATH, AT(http_password_file), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "File with the password of the dashboard, which is refused beyond loopback without one. The "
+     "probes and /metrics need none."},
+    {"http_hosts", KIND_HOSTS, AT(http_hosts), 0, CONFIG_HOSTS_LEN_MAX,
+     "must be host names without ports, separated by commas, at most 1023 bytes", "NAME,...",
+     "Host names under which browsers open the dashboard. IP addresses and localhost always work."},
 };
 
 #define SPEC_COUNT (sizeof specs / sizeof specs[0])
@@ -239,7 +251,8 @@ enum status node_config_option(struct config *config, const char *option, const 
         say(out_error, where, 0, "needs a value");
         return STATUS_INVALID;
     }
-    struct value given = {.kind = VALUE_KIND_TEXT, .from_line = true,
+    struct value given = {.kind = VALUE_KIND_TEXT,
+                          .from_line = true,
                           .text = slice_text(value != NULL ? value : "true")};
     if (off) {
         given = (struct value){.kind = VALUE_KIND_BOOL};

@@ -18,17 +18,18 @@
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 
-#define CONFIG_PATH_LEN_MAX 1023u
-#define CONFIG_SOCKET_LEN_MAX 107u /* sun_path less its NUL */
-#define CONFIG_ADDRESS_LEN_MAX 63u
+#define CONFIG_PATH_LEN_MAX     1023u
+#define CONFIG_SOCKET_LEN_MAX   107u /* sun_path less its NUL */
+#define CONFIG_ADDRESS_LEN_MAX  63u
 #define CONFIG_ENDPOINT_LEN_MAX 259u /* that of node/os/endpoint.h */
-#define CONFIG_NAME_LEN_MAX 64u
-#define CONFIG_ZONE_LEN_MAX 32u /* that of gossip */
-#define CONFIG_JOIN_MAX 16u
-#define CONFIG_TOKEN_LEN_MAX   1024u
-#define CONFIG_TOKEN_START     "tenure-join-"
-#define CONFIG_TEXT_LEN_MAX (1024u * 1024u) /* of a configuration file */
-#define CONFIG_ERROR_LEN 512u
+#define CONFIG_NAME_LEN_MAX     64u
+#define CONFIG_ZONE_LEN_MAX     32u /* that of gossip */
+#define CONFIG_HOSTS_LEN_MAX    1023u
+#define CONFIG_JOIN_MAX         16u
+#define CONFIG_TOKEN_LEN_MAX    1024u
+#define CONFIG_TOKEN_START      "tenure-join-"
+#define CONFIG_TEXT_LEN_MAX     (1024u * 1024u) /* of a configuration file */
+#define CONFIG_ERROR_LEN        512u
 
 struct config {
     char data[CONFIG_PATH_LEN_MAX + 1];     /* data directory */
@@ -43,19 +44,23 @@ struct config {
     unsigned join_count;
     char join_token[CONFIG_TOKEN_LEN_MAX + 1]; /* `join` was one, and not addresses; a secret */
     char join_file[CONFIG_PATH_LEN_MAX + 1];   /* that has a token; empty: none */
-    char name[CONFIG_NAME_LEN_MAX + 1]; /* for people; empty: the host's name */
+    char name[CONFIG_NAME_LEN_MAX + 1];        /* for people; empty: the host's name */
     char zone[CONFIG_ZONE_LEN_MAX + 1]; /* members of one zone may fail together; empty: alone */
     bool no_vote;                       /* never a voter, nor a standby */
     uint64_t voters;                    /* 1, 3 or 5 */
     bool tls;                           /* see node_config_sealed() */
     bool insecure_network;
-    uint32_t log_level; /* enum log_level */
+    uint32_t log_level;  /* enum log_level */
+    uint32_t log_format; /* enum log_format */
     uint64_t tick_ms;
     uint64_t election_ms;
     uint64_t snapshot_entries;
     uint64_t snapshot_bytes; /* 0: the replica's default */
     uint64_t reserve_bytes;
-    uint64_t connections_max; /* 0: as many as descriptors.h leaves for callers */
+    uint64_t connections_max;              /* 0: as many as descriptors.h leaves for callers */
+    char http[CONFIG_ADDRESS_LEN_MAX + 1]; /* empty: off */
+    char http_password_file[CONFIG_PATH_LEN_MAX + 1]; /* empty: none */
+    char http_hosts[CONFIG_HOSTS_LEN_MAX + 1];        /* separated by commas */
 };
 
 /* Why not: one line without a newline, printable ASCII. */

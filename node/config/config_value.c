@@ -20,6 +20,7 @@ struct unit {
 };
 
 static const char *const level_words[] = {"error", "warn", "info", "debug", NULL};
+static const char *const format_words[] = {"text", "json", NULL};
 
 /* Smallest first: printing takes the largest that divides. */
 static const struct unit duration_units[] = {
@@ -27,6 +28,7 @@ static const struct unit duration_units[] = {
 static const struct unit size_units[] = {
     {"B", 1}, {"KiB", KIB}, {"MiB", MIB}, {"GiB", 1024 * MIB}, {NULL, 0}};
 
+static const char *const *words_of(const struct spec *spec);
 static bool set_text(void *field, const struct spec *spec, struct slice text);
 static bool set_number(void *field, const struct spec *spec, const struct value *value);
 static bool set_token(struct config *config, struct slice text);
@@ -39,6 +41,7 @@ static bool is_name(struct slice text);
 static bool is_path(struct slice text);
 static bool is_address(struct slice text);
 static bool is_endpoint(struct slice text);
+static bool is_hosts(struct slice text);
 static void violate(const struct spec *spec, const struct value *value, struct violation *out);
 static void print_quantity(uint64_t number, const struct unit *units, struct buf *out);
 
@@ -59,6 +62,7 @@ enum status config_value_set(struct config *config, const struct spec *spec,
     case KIND_NAME:
     case KIND_ADDRESS:
     case KIND_ENDPOINT:
+    case KIND_HOSTS:
         done = text && set_text(field, spec, value->text);
         break;
     case KIND_ENDPOINTS:
@@ -76,8 +80,8 @@ enum status config_value_set(struct config *config, const struct spec *spec,
         }
         break;
     case KIND_WORD:
-        for (uint32_t i = 0; text && level_words[i] != NULL; i++) {
-            if (slice_equal(value->text, slice_text(level_words[i]))) {
+        for (uint32_t i = 0; text && words_of(spec)[i] != NULL; i++) {
+            if (slice_equal(value->text, slice_text(words_of(spec)[i]))) {
                 *(uint32_t *)field = i;
                 done = true;
             }
@@ -105,6 +109,7 @@ void config_value_print(const struct config *config, const struct spec *spec, st
     case KIND_NAME:
     case KIND_ADDRESS:
     case KIND_ENDPOINT:
+    case KIND_HOSTS:
         config_append(out, "\"");
         for (const char *at = field; *at != '\0'; at++) {
             config_append(out, *at == '"' || *at == '\\' ? "\\" : "");
@@ -131,7 +136,7 @@ void config_value_print(const struct config *config, const struct spec *spec, st
         (void)snprintf(text, sizeof text, "%s", *(const bool *)field ? "true" : "false");
         break;
     case KIND_WORD:
-        (void)snprintf(text, sizeof text, "\"%s\"", level_words[*(const uint32_t *)field]);
+        (void)snprintf(text, sizeof text, "\"%s\"", words_of(spec)[*(const uint32_t *)field]);
         break;
     case KIND_DURATION:
         print_quantity(*(const uint64_t *)field, duration_units, out);
@@ -151,6 +156,11 @@ void config_append(struct buf *out, const char *text)
     buf_append(out, text, strlen(text));
 }
 
+static const char *const *words_of(const struct spec *spec)
+{
+    return spec->offset == offsetof(struct config, log_format) ? format_words : level_words;
+}
+
 static bool set_text(void *field, const struct spec *spec, struct slice text)
 {
     if (text.len < spec->min || text.len > spec->max) {
@@ -159,6 +169,7 @@ static bool set_text(void *field, const struct spec *spec, struct slice text)
     bool fine = spec->kind == KIND_PATH      ? is_path(text)
                 : spec->kind == KIND_NAME    ? is_name(text)
                 : text.len == 0              ? true
+                : spec->kind == KIND_HOSTS   ? is_hosts(text)
                 : spec->kind == KIND_ADDRESS ? is_address(text)
                                              : is_endpoint(text);
     if (fine) {
@@ -334,6 +345,19 @@ static bool is_endpoint(struct slice text)
 {
     struct endpoint endpoint;
     return endpoint_parse(text, &endpoint) == STATUS_OK;
+}
+
+static bool is_hosts(struct slice text)
+{
+    for (size_t from = 0, to = 0; from <= text.len; from = ++to) {
+        while (to < text.len && text.base[to] != ',') {
+            to++;
+        }
+        if (!endpoint_is_name(slice_from(text.base + from, to - from))) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static void violate(const struct spec *spec, const struct value *value, struct violation *out)

@@ -9,6 +9,9 @@
 #include "fsm/base/units.h"
 
 #define LINKS_PART 3u
+#define PORT_PART  4u
+
+#define PORT_CONNECTIONS_MIN 2u
 
 /* More than a node has use for, and as many as close_on_fork.c keeps track of. */
 #define LIMIT_MAX 65536u
@@ -40,6 +43,14 @@ bool descriptors_share_process(struct descriptors *out_shares, char out_why[DESC
     struct rlimit files;
     uint64_t limit = getrlimit(RLIMIT_NOFILE, &files) == 0 ? files.rlim_cur : LIMIT_MAX;
     return descriptors_share(limit, count_open(limit), out_shares, out_why);
+}
+
+uint32_t descriptors_take(struct descriptors *shares, uint32_t wanted)
+{
+    uint64_t spare = sub_or_zero_u64(shares->callers, DESCRIPTORS_CALLERS_MIN);
+    uint32_t taken = (uint32_t)min_u64(wanted, min_u64(shares->callers / PORT_PART, spare));
+    shares->callers -= taken;
+    return (uint32_t)max_u64(taken, PORT_CONNECTIONS_MIN);
 }
 
 void descriptors_raise_limit(void)

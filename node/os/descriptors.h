@@ -36,6 +36,11 @@ NODISCARD bool descriptors_share(uint64_t limit, uint64_t open, struct descripto
 NODISCARD bool descriptors_share_process(struct descriptors *out_shares,
                                          char out_why[DESCRIPTORS_WHY_LEN]);
 
+/* The connections that another port may have: at most `wanted`, and at most a quarter of the
+ * callers' share, out of which they are taken. Never fewer than two, for which the reserve has
+ * room. */
+uint32_t descriptors_take(struct descriptors *shares, uint32_t wanted);
+
 /* Raise the soft limit towards the hard one, as far as is allowed. Only for a process that is
  * nothing but a node: a host may use select(), or hand its limit on to children that do. */
 void descriptors_raise_limit(void);

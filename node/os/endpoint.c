@@ -34,6 +34,11 @@ enum status endpoint_parse(struct slice text, struct endpoint *out_endpoint)
     return STATUS_OK;
 }
 
+bool endpoint_is_name(struct slice text)
+{
+    return is_name(text);
+}
+
 bool endpoint_choose(const struct address *found, unsigned count, const struct address *listen,
                      const struct address *present, struct address *out_address)
 {

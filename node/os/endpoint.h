@@ -20,6 +20,9 @@ struct endpoint {
 /* STATUS_INVALID for anything else than ENDPOINT_RULE. Port 0 is accepted: the caller judges. */
 NODISCARD enum status endpoint_parse(struct slice text, struct endpoint *out_endpoint);
 
+/* A host name alone, by the same rule. */
+bool endpoint_is_name(struct slice text);
+
 /* Which of the addresses that a node's own name stands for others are told, where it listens at
  * `listen`. The present one stays as long as it is among them (NULL: there is none). False: nobody
  * could reach the node at any of them. */

@@ -15,14 +15,16 @@
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
+#include "node/os/json_text.h"
 
-#define LOG_SLOTS 128u
+#define LOG_SLOTS    128u
 #define LOG_LINE_END "...\n"
+#define LOG_JSON_END ",\"truncated\":true}\n"
 
 struct slot {
-    const char *event; /* that used the slot last; static */
-    uint64_t period_ns; /* when the present period began */
-    uint64_t lines;     /* written in it */
+    const char *event;   /* that used the slot last; static */
+    uint64_t period_ns;  /* when the present period began */
+    uint64_t lines;      /* written in it */
     uint64_t suppressed; /* since the last line */
 };
 
@@ -35,6 +37,8 @@ struct log {
 
 static void format_time(uint64_t wall_ms, struct buf *out);
 static void format_field(const struct log_field *field, struct buf *out);
+static void format_json_field(const struct log_field *field, struct buf *out);
+static void format_value(const struct log_field *field, struct buf *out);
 static void format_text(struct slice text, struct buf *out);
 static void append_text(struct buf *out, const char *text);
 static bool is_bare(struct slice text);
@@ -87,6 +91,32 @@ void log_format(const struct log_line *line, struct buf *out)
     buf_deinit(&text);
 }
 
+void log_format_json(const struct log_line *line, struct buf *out)
+{
+    struct buf text;
+    buf_init(&text, LOG_LINE_LEN_MAX - (sizeof LOG_JSON_END - 1));
+    append_text(&text, "{\"time\":\"");
+    format_time(line->wall_ms, &text);
+    append_text(&text, "\"");
+    const struct log_field head[] = {
+        log_u64("boot_ms", line->boot_ms),
+        log_text("level", log_level_name(line->level)),
+        log_text("event", line->event),
+        log_u64("suppressed", line->suppressed),
+    };
+    unsigned head_count = line->suppressed > 0 ? 4 : 3;
+    for (unsigned i = 0; i < head_count + line->field_count && !buf_overflown(&text); i++) {
+        size_t len = text.len;
+        format_json_field(i < head_count ? &head[i] : &line->fields[i - head_count], &text);
+        if (buf_overflown(&text)) {
+            text.len = len;
+        }
+    }
+    buf_append(out, text.base, text.len);
+    append_text(out, buf_overflown(&text) ? LOG_JSON_END : "}\n");
+    buf_deinit(&text);
+}
+
 struct log *log_create(const struct log_config *config)
 {
     struct log *log = calloc(1, sizeof *log);
@@ -100,7 +130,8 @@ void log_destroy(struct log *log)
 {
     for (unsigned i = 0; i < LOG_SLOTS; i++) {
         if (log->slots[i].suppressed > 0) {
-            struct log_line line = {.level = LOG_LEVEL_WARN, .event = log->slots[i].event,
+            struct log_line line = {.level = LOG_LEVEL_WARN,
+                                    .event = log->slots[i].event,
                                     .suppressed = log->slots[i].suppressed};
             emit(log, &line);
         }
@@ -138,8 +169,11 @@ static void put(struct log *log, enum log_level level, const char *event,
         return;
     }
     slot->lines++;
-    struct log_line line = {.level = level, .event = event, .fields = fields,
-                            .field_count = count, .suppressed = slot->suppressed};
+    struct log_line line = {.level = level,
+                            .event = event,
+                            .fields = fields,
+                            .field_count = count,
+                            .suppressed = slot->suppressed};
     slot->suppressed = 0;
     emit(log, &line);
 }
@@ -149,7 +183,11 @@ static void emit(struct log *log, struct log_line *line)
     line->boot_ms = ns_to_ms_floor(clock_ns(CLOCK_BOOTTIME));
     line->wall_ms = ns_to_ms_floor(clock_ns(CLOCK_REALTIME));
     buf_clear(&log->line);
-    log_format(line, &log->line);
+    if (log->config.format == LOG_FORMAT_JSON) {
+        log_format_json(line, &log->line);
+    } else {
+        log_format(line, &log->line);
+    }
     log->stats.lines++;
     if (log->config.sink != NULL) {
         log->config.sink(log->config.ctx, line->level, buf_slice(&log->line));
@@ -195,10 +233,35 @@ static void format_time(uint64_t wall_ms, struct buf *out)
 
 static void format_field(const struct log_field *field, struct buf *out)
 {
-    char number[24];
     append_text(out, " ");
     append_text(out, field->name);
     append_text(out, "=");
+    format_value(field, out);
+}
+
+static void format_json_field(const struct log_field *field, struct buf *out)
+{
+    append_text(out, ",\"");
+    append_text(out, field->name);
+    append_text(out, "\":");
+    if (field->kind != LOG_FIELD_KIND_TEXT) {
+        const char *quote = field->kind == LOG_FIELD_KIND_ID ? "\"" : "";
+        append_text(out, quote);
+        format_value(field, out);
+        append_text(out, quote);
+    } else if (field->text.len <= LOG_VALUE_LEN_MAX) {
+        json_append_text(out, field->text);
+    } else {
+        uint8_t cut[LOG_VALUE_LEN_MAX + 3];
+        memset(cut, '.', sizeof cut);
+        memcpy(cut, field->text.base, LOG_VALUE_LEN_MAX);
+        json_append_text(out, slice_from(cut, sizeof cut));
+    }
+}
+
+static void format_value(const struct log_field *field, struct buf *out)
+{
+    char number[24];
     switch (field->kind) {
     case LOG_FIELD_KIND_TEXT:
         format_text(field->text, out);

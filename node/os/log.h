@@ -2,6 +2,8 @@
  *
  *   time=2024-05-01T12:00:00.123Z boot_ms=4711 level=warn event=link_down peer=17 why="no bytes"
  *
+ * Or the same as one JSON object a line, with ids as strings.
+ *
  * Both clocks: the wall's for people, CLOCK_BOOTTIME's for counting. Values are escaped so that no
  * terminal and no parser can be driven by them: printable ASCII only, everything else as \xNN. At
  * most LOG_BURST lines of one event in LOG_PERIOD_NS; what was held back is counted, and told with
@@ -16,10 +18,10 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 
-#define LOG_VALUE_LEN_MAX 320u /* bytes of a value before escaping; longer ones are cut */
-#define LOG_LINE_LEN_MAX 3072u /* below PIPE_BUF, so that lines of several writers never mix */
-#define LOG_BURST 20u
-#define LOG_PERIOD_NS 10000000000ull
+#define LOG_VALUE_LEN_MAX 320u  /* bytes of a value before escaping; longer ones are cut */
+#define LOG_LINE_LEN_MAX  3072u /* below PIPE_BUF, so that lines of several writers never mix */
+#define LOG_BURST         20u
+#define LOG_PERIOD_NS     10000000000ull
 
 enum log_level {
     LOG_LEVEL_ERROR = 0,
@@ -30,6 +32,11 @@ enum log_level {
 
 /* "error", "warn", "info", "debug"; never NULL. */
 const char *log_level_name(enum log_level level);
+
+enum log_format {
+    LOG_FORMAT_TEXT = 0,
+    LOG_FORMAT_JSON = 1,
+};
 
 enum log_field_kind {
     LOG_FIELD_KIND_TEXT,
@@ -87,10 +94,14 @@ struct log_line {
 /* Append the line, newline included, at most LOG_LINE_LEN_MAX bytes. Pure. */
 void log_format(const struct log_line *line, struct buf *out);
 
+/* The same as JSON. Where fields do not fit, the object ends with "truncated":true. */
+void log_format_json(const struct log_line *line, struct buf *out);
+
 struct log;
 
 struct log_config {
     enum log_level level; /* this and what is more urgent */
+    enum log_format format;
 
     /* Where lines go, newline included; NULL: stderr. */
     void (*sink)(void *ctx, enum log_level level, struct slice line);
@@ -107,10 +118,10 @@ void log_write(struct log *log, enum log_level level, const char *event,
 
 /* LOG_EVENT(log, LOG_LEVEL_WARN, "link_down", log_u64("peer", id), log_text("why", why)); at least
  * one field; without any: log_event. */
-#define LOG_EVENT(log, level, event, ...)                                          \
-    log_write((log), (level), (event), (const struct log_field[]){__VA_ARGS__},    \
-              (unsigned)(sizeof((const struct log_field[]){__VA_ARGS__}) /         \
-                         sizeof(struct log_field)))
+#define LOG_EVENT(log, level, event, ...)                                                          \
+    log_write(                                                                                     \
+        (log), (level), (event), (const struct log_field[]){__VA_ARGS__},                          \
+        (unsigned)(sizeof((const struct log_field[]){__VA_ARGS__}) / sizeof(struct log_field)))
 
 static inline void log_event(struct log *log, enum log_level level, const char *event)
 {

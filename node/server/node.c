@@ -26,6 +26,7 @@
 #include "node/server/backup.h"
 #include "node/server/preflight.h"
 #include "node/server/status.h"
+#include "node/server/web.h"
 
 #define WHY_LEN     512u
 #define TRANSFER_NS (1500 * NS_PER_MS) /* three election time-outs */
@@ -46,6 +47,7 @@ struct node {
     struct status_log *status_log;
     struct api *api;
     struct service *service;
+    struct web *web;          /* NULL: there is no HTTP port */
     struct loop_timer *timer; /* whatever dispatcher and replica want next */
     unsigned parts_open;      /* that close_all waits for */
 };
@@ -62,6 +64,7 @@ static bool listens_at_any_port(const struct node *node);
 static enum status open_port(struct node *node, const char *listen, char *out_why);
 static enum node_exit open_trust(struct node *node);
 static enum node_exit open_api(struct node *node);
+static enum node_exit open_web(struct node *node);
 static enum status configure_api(const struct node *node, struct api_config *out_config,
                                  char *out_why);
 static enum node_exit refuse(struct node *node, const char *event, enum status status,
@@ -94,6 +97,7 @@ enum node_exit node_create(const struct config *config, const struct node_callba
     node->context.start_ns = loop_clock_ns();
     node->context.log = log_create(&(struct log_config){
         .level = (enum log_level)config->log_level,
+        .format = (enum log_format)config->log_format,
         .sink = callbacks->on_log,
         .ctx = callbacks->ctx,
     });
@@ -230,7 +234,10 @@ static enum node_exit open_all(struct node *node)
     });
     status_log_view(node->status_log);
     cluster_attach(node->cluster);
-    code = open_api(node);
+    code = open_web(node);
+    if (code == NODE_EXIT_STOPPED) {
+        code = open_api(node);
+    }
     if (code != NODE_EXIT_STOPPED) {
         return code;
     }
@@ -279,6 +286,12 @@ static enum node_exit check_addresses(struct node *node)
     if (st != STATUS_OK && !(preflight_is_socket(node->context.config.socket) &&
                              preflight_is_locked(node->context.config.data))) {
         (void)refuse(node, "socket_refused", st, why);
+        return NODE_EXIT_CONFIG;
+    }
+    st = web_check(&node->context.config, why);
+    if (st != STATUS_OK &&
+        !(st == STATUS_IN_USE && preflight_is_locked(node->context.config.data))) {
+        (void)refuse(node, "http_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
     return NODE_EXIT_STOPPED;
@@ -410,6 +423,19 @@ static enum node_exit open_trust(struct node *node)
     const char *event = NULL;
     enum status st = cluster_open(node->cluster, &event, why, sizeof why);
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, event, st, why);
+}
+
+/* Before the local API, out of whose descriptors it is served. */
+static enum node_exit open_web(struct node *node)
+{
+    if (node->context.config.http[0] == '\0') {
+        return NODE_EXIT_STOPPED;
+    }
+    char why[WHY_LEN] = "";
+    struct service_node service_node = service_node_of(node);
+    uint32_t connections_max = descriptors_take(&node->descriptors, HTTP_CONNECTIONS_MAX);
+    enum status st = web_open(&node->context, &service_node, connections_max, why, &node->web);
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "http_refused", st, why);
 }
 
 static enum node_exit open_api(struct node *node)
@@ -579,6 +605,11 @@ static void close_all(struct node *node)
     if (node->context.dispatch != NULL) {
         dispatch_end_orders(node->context.dispatch);
     }
+    if (node->web != NULL) {
+        node->parts_open++;
+        web_close(node->web, on_part_closed, node);
+        node->web = NULL;
+    }
     if (node->api != NULL) {
         node->parts_open++;
         api_flush(node->api);
@@ -702,6 +733,7 @@ static struct status_sources sources_of(struct node *node)
     return (struct status_sources){.context = &node->context,
                                    .cluster = node->cluster,
                                    .api = node->api,
+                                   .web = node->web,
                                    .service = node->service};
 }
 

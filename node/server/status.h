@@ -6,12 +6,15 @@
 #include "node/api/service.h"
 #include "node/cluster/cluster.h"
 
+struct web;
+
 /* What a report is made from; borrowed for the call. */
 struct status_sources {
     struct context *context;
     const struct cluster *cluster;
     struct api *api;
     struct service *service;
+    const struct web *web; /* NULL: there is no HTTP port */
 };
 
 /* As hello, status, metrics and members of struct service_node. */

@@ -44,7 +44,8 @@ BELOW = {
     "node/cluster/trust": ["node/cluster/base"],
     "node/cluster": ["node/cluster/trust"],
     "node/api": ["node/dispatch", "client/rpc"],
-    "node/server": ["node/api", "node/cluster", "raft/recovery"],
+    "node/api/http": ["node/api", "node/config"],
+    "node/server": ["node/api/http", "node/cluster", "raft/recovery"],
     "node": ["node/server"],
 }
 
@@ -69,7 +70,9 @@ LIBRARIES = [
     (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
     (r"libconfig\.h", r"node/config/\w+\.c"),
     (r"openssl/.*", r"node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
-    (r"sodium\.h", r"node/net/gossip/seal\.c|client/rpc/derive\.c"),
+    (r"sodium\.h", r"node/net/gossip/seal\.c|client/rpc/derive\.c"
+                   r"|node/config/password\.c|node/api/http/guard\.c"),
+    (r"microhttpd\.h", r"node/api/http/http_internal\.h"),
     (r"jansson\.h", r"client/cli/.*"),
 ]
 

@@ -1,0 +1,90 @@
+/* The host is judged first, so that a foreign page can't make a browser ask for the password. */
+#include "node/api/http/guard.h"
+
+#include <sodium.h>
+#include <string.h>
+#include <strings.h>
+
+#include "node/os/endpoint.h"
+
+#define SCHEME       "Basic "
+#define SCHEME_LEN   (sizeof SCHEME - 1)
+#define USER_LEN_MAX 256u
+
+static bool is_own_host(const struct guard *guard, struct slice host);
+static bool is_listed(const char *hosts, const char *name);
+static size_t len_without_root(const char *name, size_t len);
+static bool knows_password(const struct guard *guard, struct slice authorization);
+
+enum guard_verdict guard_judge(const struct guard *guard, struct slice host,
+                               struct slice authorization)
+{
+    if (guard->password.len == 0 && !guard->is_loopback) {
+        return GUARD_VERDICT_NO_PASSWORD_SET;
+    }
+    if (!is_own_host(guard, host)) {
+        return GUARD_VERDICT_FOREIGN_HOST;
+    }
+    if (guard->password.len > 0 && !knows_password(guard, authorization)) {
+        return GUARD_VERDICT_WRONG_PASSWORD;
+    }
+    return GUARD_VERDICT_ALLOWED;
+}
+
+/* The port says nothing: tunnels and proxies change it, and browsers leave out 80 and 443. */
+static bool is_own_host(const struct guard *guard, struct slice host)
+{
+    struct endpoint endpoint;
+    if (endpoint_parse(host, &endpoint) != STATUS_OK) {
+        uint8_t with_port[ENDPOINT_TEXT_LEN_MAX];
+        if (host.len == 0 || host.len > ENDPOINT_NAME_LEN_MAX) {
+            return false;
+        }
+        memcpy(with_port, host.base, host.len);
+        with_port[host.len] = ':';
+        with_port[host.len + 1] = '0';
+        if (endpoint_parse(slice_from(with_port, host.len + 2), &endpoint) != STATUS_OK) {
+            return false;
+        }
+    }
+    return endpoint.name[0] == '\0' || is_listed("localhost", endpoint.name) ||
+           is_listed(guard->hosts, endpoint.name);
+}
+
+static bool is_listed(const char *hosts, const char *name)
+{
+    size_t name_len = len_without_root(name, strlen(name));
+    while (*hosts != '\0') {
+        size_t len = strcspn(hosts, ",");
+        if (len_without_root(hosts, len) == name_len && strncasecmp(hosts, name, name_len) == 0) {
+            return true;
+        }
+        hosts += hosts[len] == ',' ? len + 1 : len;
+    }
+    return false;
+}
+
+/* `example.org.` is `example.org`. */
+static size_t len_without_root(const char *name, size_t len)
+{
+    return len > 0 && name[len - 1] == '.' ? len - 1 : len;
+}
+
+static bool knows_password(const struct guard *guard, struct slice authorization)
+{
+    const char *text = (const char *)authorization.base;
+    if (authorization.len <= SCHEME_LEN || strncasecmp(text, SCHEME, SCHEME_LEN) != 0) {
+        return false;
+    }
+    uint8_t pair[USER_LEN_MAX + 1 + PASSWORD_LEN_MAX];
+    size_t len = 0;
+    bool knows = false;
+    if (sodium_base642bin(pair, sizeof pair, text + SCHEME_LEN, authorization.len - SCHEME_LEN, " ",
+                          &len, NULL, sodium_base64_VARIANT_ORIGINAL) == 0) {
+        const uint8_t *colon = memchr(pair, ':', len);
+        size_t from = colon == NULL ? len : (size_t)(colon - pair) + 1;
+        knows = password_matches(&guard->password, slice_from(pair + from, len - from));
+    }
+    explicit_bzero(pair, sizeof pair);
+    return knows;
+}

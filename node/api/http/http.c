@@ -1,0 +1,235 @@
+/* The server's life, and its share of each turn of the loop.
+ *
+ * libmicrohttpd keeps its sockets in an epoll descriptor, which the loop watches. Its own timeout
+ * counts silence, which a client can break with one byte at a time, so the deadlines are ours. One
+ * timer does all the work, and is off while there is no connection. */
+#include "node/api/http/http.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "fsm/base/units.h"
+#include "node/api/http/http_internal.h"
+#include "node/os/close_on_fork.h"
+
+#define CONNECTION_MEMORY_LEN (16u * KIB) /* for the headers of a request and of its reply */
+#define ROUTES_NS_PER_TURN    (NS_PER_MS / 2)
+
+_Static_assert(HTTP_WHY_LEN >= PASSWORD_WHY_LEN, "the sentence about a password file fits");
+
+static enum status prepare_server(struct http *http, const struct http_config *config,
+                                  char out_why[HTTP_WHY_LEN]);
+static struct MHD_Daemon *start_daemon(struct http *http);
+static void free_server(struct http *http);
+static void on_readable(uv_poll_t *poll, int status, int events);
+static void on_timer(void *ctx, uint64_t now_ns);
+static void run_daemon(struct http *http);
+static void run_routes(struct http *http);
+static struct http_request *first_of(const struct list *requests);
+static uint64_t first_deadline_ns(const struct list *requests);
+static void on_poll_closed(uv_handle_t *handle);
+
+enum status http_open(struct loop *loop, const struct http_config *config,
+                      char out_why[HTTP_WHY_LEN], struct http **out_http)
+{
+    CHECK(config->connections_max >= 2);
+    struct http *http = calloc(1, sizeof *http);
+    CHECK(http != NULL);
+    http->loop = loop;
+    http->connections_max = config->connections_max;
+    http->request_ns = ms_to_ns(config->request_ms > 0 ? config->request_ms : HTTP_REQUEST_MS);
+    list_init(&http->timed);
+    list_init(&http->streams);
+    list_init(&http->dropped);
+    list_init(&http->queue);
+    enum status st = prepare_server(http, config, out_why);
+    if (st != STATUS_OK) {
+        free_server(http);
+        return st;
+    }
+    http->daemon = start_daemon(http);
+    if (http->daemon == NULL) {
+        (void)snprintf(out_why, HTTP_WHY_LEN, "libmicrohttpd could not start on %s", http->address);
+        free_server(http); /* it has closed the socket, or never will: the node ends */
+        return STATUS_IO;
+    }
+    close_on_fork_add(http->listen_fd);
+    int epoll_fd = MHD_get_daemon_info(http->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
+    CHECK(uv_poll_init(loop_uv(loop), &http->poll, epoll_fd) == 0);
+    http->poll.data = http;
+    CHECK(uv_poll_start(&http->poll, UV_READABLE, on_readable) == 0);
+    http->timer = loop_timer_create(loop, on_timer, http);
+    http_wake(http);
+    *out_http = http;
+    return STATUS_OK;
+}
+
+enum status http_check(const struct http_config *config, char out_why[HTTP_WHY_LEN])
+{
+    struct http *http = calloc(1, sizeof *http);
+    CHECK(http != NULL);
+    enum status st = prepare_server(http, config, out_why);
+    if (st == STATUS_OK) {
+        (void)close(http->listen_fd);
+    }
+    free_server(http);
+    return st;
+}
+
+void http_close(struct http *http, void (*cb)(void *ctx), void *ctx)
+{
+    CHECK(!http->is_closing);
+    http->is_closing = true;
+    http->on_closed = cb;
+    http->closed_ctx = ctx;
+    run_daemon(http); /* sends the replies that are ready */
+    struct http_request *request;
+    while ((request = first_of(&http->streams)) != NULL ||
+           (request = first_of(&http->timed)) != NULL) {
+        request_drop(request);
+    }
+    while ((request = first_of(&http->dropped)) != NULL) {
+        list_remove(&request->link);
+        request_take_back(request);
+    }
+    uv_close((uv_handle_t *)&http->poll, on_poll_closed);
+}
+
+void http_add_route(struct http *http, const struct http_route *route)
+{
+    CHECK(http->route_count < HTTP_ROUTES_MAX && route->path[0] == '/');
+    http->routes[http->route_count++] = *route;
+}
+
+const char *http_address(const struct http *http)
+{
+    return http->address;
+}
+
+void http_stats(const struct http *http, struct http_stats *out_stats)
+{
+    *out_stats = http->stats;
+}
+
+void http_wake(struct http *http)
+{
+    http->has_work = true;
+    loop_timer_set(http->timer, 0);
+}
+
+/* All that the configuration can get wrong. */
+static enum status prepare_server(struct http *http, const struct http_config *config,
+                                  char out_why[HTTP_WHY_LEN])
+{
+    struct address address;
+    CHECK(address_parse(slice_text(config->listen), &address) == STATUS_OK);
+    http->guard.is_loopback = address_is_loopback(&address);
+    http->guard.hosts = config->hosts;
+    enum status st = STATUS_OK;
+    if (config->password_file[0] != '\0') {
+        st = password_read(config->password_file, &http->guard.password, out_why);
+    }
+    if (st == STATUS_OK) {
+        st = listener_open(&address, out_why, &http->listen_fd);
+    }
+    address_format(&address, http->address);
+    return st;
+}
+
+static struct MHD_Daemon *start_daemon(struct http *http)
+{
+    /* clang-format off */
+    return MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL,
+                            request_on_access, http,
+                            MHD_OPTION_LISTEN_SOCKET, http->listen_fd,
+                            MHD_OPTION_CONNECTION_LIMIT, (unsigned)http->connections_max,
+                            MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY_LEN,
+                            MHD_OPTION_NOTIFY_CONNECTION, request_on_connection, http,
+                            MHD_OPTION_NOTIFY_COMPLETED, request_on_completed, http,
+                            MHD_OPTION_END);
+    /* clang-format on */
+}
+
+static void free_server(struct http *http)
+{
+    explicit_bzero(&http->guard, sizeof http->guard);
+    free(http);
+}
+
+static void on_readable(uv_poll_t *poll, int status, int events)
+{
+    (void)status;
+    (void)events;
+    http_wake(poll->data);
+}
+
+static void on_timer(void *ctx, uint64_t now_ns)
+{
+    struct http *http = ctx;
+    if (http->is_closing) {
+        return;
+    }
+    run_daemon(http);
+    while (first_deadline_ns(&http->timed) <= now_ns) {
+        request_expire(first_of(&http->timed));
+    }
+    while (first_deadline_ns(&http->streams) <= now_ns) {
+        stream_ping(first_of(&http->streams));
+    }
+    run_routes(http);
+    if (http->has_work) {
+        run_daemon(http);
+    }
+    MHD_UNSIGNED_LONG_LONG wait_ms = 0;
+    bool goes_on = http->has_work || !list_empty(&http->queue) ||
+                   MHD_get_timeout(http->daemon, &wait_ms) == MHD_YES;
+    uint64_t at_ns = min_u64(first_deadline_ns(&http->timed), first_deadline_ns(&http->streams));
+    loop_timer_set(http->timer, goes_on ? 0 : at_ns);
+}
+
+static void run_daemon(struct http *http)
+{
+    http->has_work = false;
+    (void)MHD_run(http->daemon);
+}
+
+/* The rest waits for the next turn, behind the calls of lease holders. */
+static void run_routes(struct http *http)
+{
+    uint64_t until_ns = loop_clock_ns() + ROUTES_NS_PER_TURN;
+    struct list *link;
+    while ((link = list_pop(&http->queue)) != NULL) {
+        request_route(CONTAINER_OF(link, struct http_request, queue_link));
+        if (loop_clock_ns() >= until_ns) {
+            return;
+        }
+    }
+}
+
+static struct http_request *first_of(const struct list *requests)
+{
+    struct list *link = list_first(requests);
+    return link == NULL ? NULL : CONTAINER_OF(link, struct http_request, link);
+}
+
+static uint64_t first_deadline_ns(const struct list *requests)
+{
+    return list_empty(requests) ? UINT64_MAX : first_of(requests)->deadline_ns;
+}
+
+static void on_poll_closed(uv_handle_t *handle)
+{
+    struct http *http = handle->data;
+    close_on_fork_remove(http->listen_fd);
+    (void)shutdown(http->listen_fd, SHUT_RDWR); /* also for a copy that a child has */
+    MHD_stop_daemon(http->daemon);
+    CHECK(http->stats.connections == 0 && http->stats.streams == 0 && http->bodies_len == 0);
+    loop_timer_destroy(http->timer);
+    void (*cb)(void *ctx) = http->on_closed;
+    void *ctx = http->closed_ctx;
+    free_server(http);
+    cb(ctx);
+}

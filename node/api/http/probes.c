@@ -1,0 +1,86 @@
+/* Readiness is read from the node's status, as `tenure status --ready` reads it. */
+#include "node/api/http/probes.h"
+
+#include <stdio.h>
+
+#define LINE_LEN 512u
+
+static void on_livez(void *ctx, struct http_request *request);
+static void on_readyz(void *ctx, struct http_request *request);
+static const char *why_not_ready(const struct fields *status, const struct http_request *request);
+static bool is_asked(const struct http_request *request, const char *name);
+static const char *yes_or_no(const struct fields *status, const char *name);
+static const struct proto_field *field_of(const struct fields *status, const char *name);
+static const char *field_text(const struct fields *status, const char *name);
+
+void probes_add_routes(struct http *http, struct service_node *node)
+{
+    http_add_route(
+        http, &(struct http_route){.path = "/livez", .is_public = true, .on_request = on_livez});
+    http_add_route(http,
+                   &(struct http_route){
+                       .path = "/readyz", .is_public = true, .on_request = on_readyz, .ctx = node});
+}
+
+/* Any answer shows that the loop turns. A restart would not bring a leader or a quorum back. */
+static void on_livez(void *ctx, struct http_request *request)
+{
+    (void)ctx;
+    http_reply_text(request, 200, "live");
+}
+
+static void on_readyz(void *ctx, struct http_request *request)
+{
+    const struct service_node *node = ctx;
+    struct fields status;
+    fields_init(&status);
+    node->status(node->ctx, &status);
+    const char *why = why_not_ready(&status, request);
+    char text[LINE_LEN];
+    (void)snprintf(text, sizeof text, "%s%.400s\nrole=%.16s read=%s write=%s",
+                   why == NULL ? "ready" : "not ready: ", why == NULL ? "" : why,
+                   field_text(&status, "role"), yes_or_no(&status, "read"),
+                   yes_or_no(&status, "write"));
+    http_reply_text(request, why == NULL ? 200 : 503, text);
+    fields_deinit(&status);
+}
+
+/* NULL if it is. `?write` and `?voter` ask for more. */
+static const char *why_not_ready(const struct fields *status, const struct http_request *request)
+{
+    if (field_of(status, "ready")->number == 0 ||
+        (is_asked(request, "write") && field_of(status, "write")->number == 0)) {
+        return field_text(status, "reason");
+    }
+    if (is_asked(request, "voter") && strcmp(field_text(status, "role"), "voter") != 0) {
+        return "this node is not a voter";
+    }
+    return NULL;
+}
+
+static bool is_asked(const struct http_request *request, const char *name)
+{
+    struct slice value;
+    return http_query(request, name, &value);
+}
+
+static const char *yes_or_no(const struct fields *status, const char *name)
+{
+    return field_of(status, name)->number != 0 ? "yes" : "no";
+}
+
+static const struct proto_field *field_of(const struct fields *status, const char *name)
+{
+    uint32_t i = 0;
+    while (i < status->count && !slice_equal(status->items[i].name, slice_text(name))) {
+        i++;
+    }
+    CHECK(i < status->count);
+    return &status->items[i];
+}
+
+/* fields_add_text() keeps the NUL. */
+static const char *field_text(const struct fields *status, const char *name)
+{
+    return (const char *)field_of(status, name)->text.base;
+}

@@ -1,0 +1,11 @@
+/* /livez and /readyz, for load balancers and container platforms. They show no key or owner. */
+#ifndef NODE_API_HTTP_PROBES_H_
+#define NODE_API_HTTP_PROBES_H_
+
+#include "node/api/http/http.h"
+#include "node/api/service.h"
+
+/* Borrows `node` until the server is closed. */
+void probes_add_routes(struct http *http, struct service_node *node);
+
+#endif

@@ -1,0 +1,129 @@
+/* Server-sent events. A stream with nothing to send is suspended, or libmicrohttpd would ask for
+ * more without a pause. Nobody watches a suspended socket, so a ping has to find a client that has
+ * hung up; it also keeps proxies from closing a silent stream. */
+#include <poll.h>
+#include <string.h>
+
+#include "fsm/base/units.h"
+#include "node/api/http/http_internal.h"
+
+#define TYPE_EVENTS "text/event-stream"
+#define PING        ":\n\n"
+#define BLOCK_LEN   4096u /* only for HTTP/1.0, which has no chunks */
+
+static bool has_room_for_stream(struct http *http);
+static bool has_hung_up(const struct http_request *request);
+static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max);
+
+bool http_stream_open(struct http_request *request, const struct http_callbacks *callbacks)
+{
+    CHECK(callbacks->on_gone != NULL);
+    if (request->is_head || request->state == REQUEST_STATE_DROPPED) {
+        http_reply(request, &(struct http_reply){.code = MHD_HTTP_OK, .type = TYPE_EVENTS});
+        return false;
+    }
+    if (!has_room_for_stream(request->http)) {
+        http_reply_text(request, MHD_HTTP_SERVICE_UNAVAILABLE,
+                        "Too many streams are open on this node. Close one, or use another node.");
+        return false;
+    }
+    CHECK(request->state == REQUEST_STATE_ROUTED);
+    request->callbacks = *callbacks;
+    request->has_sent = true;
+    request->ping_len = 0;
+    request_enter(request, REQUEST_STATE_STREAMING);
+    struct MHD_Response *response =
+        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, BLOCK_LEN, on_read, request, NULL);
+    CHECK(response != NULL);
+    CHECK(MHD_add_response_header(response, "X-Accel-Buffering", "no") == MHD_YES); /* for nginx */
+    request_respond(request, response, MHD_HTTP_OK, TYPE_EVENTS);
+    return true;
+}
+
+void http_stream_write(struct http_request *request, struct slice events)
+{
+    if (request->state == REQUEST_STATE_DROPPED) {
+        return;
+    }
+    CHECK(request->state == REQUEST_STATE_STREAMING);
+    buf_append(&request->backlog, events.base, events.len);
+    if (buf_overflown(&request->backlog)) {
+        request->http->stats.dropped++;
+        request_drop(request);
+    } else {
+        request_resume(request);
+    }
+}
+
+void http_stream_end(struct http_request *request)
+{
+    request->callbacks = (struct http_callbacks){0};
+    if (request->state != REQUEST_STATE_DROPPED) {
+        CHECK(request->state == REQUEST_STATE_STREAMING);
+        request_enter(request, REQUEST_STATE_REPLYING);
+        request_resume(request);
+    }
+}
+
+void stream_ping(struct http_request *request)
+{
+    bool is_stuck = request->backlog.len > 0 && !request->has_sent;
+    if (is_stuck || has_hung_up(request)) {
+        request->http->stats.dropped += is_stuck ? 1 : 0;
+        request_drop(request);
+        return;
+    }
+    request_enter(request, REQUEST_STATE_STREAMING);
+    request->has_sent = false;
+    if (request->backlog.len == 0) {
+        request->ping_len = sizeof PING - 1;
+        http_stream_write(request, slice_text(PING));
+    }
+}
+
+/* Each reload of a page leaves a stream behind. Half of the connections stay free for requests. */
+static bool has_room_for_stream(struct http *http)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &http->streams)
+    {
+        struct http_request *request = CONTAINER_OF(link, struct http_request, link);
+        if (has_hung_up(request)) {
+            request_drop(request);
+        }
+    }
+    return http->stats.streams < min_u64(HTTP_STREAMS_MAX, http->connections_max / 2);
+}
+
+static bool has_hung_up(const struct http_request *request)
+{
+    struct pollfd socket = {.fd = request->fd, .events = POLLRDHUP};
+    return poll(&socket, 1, 0) > 0;
+}
+
+static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max)
+{
+    (void)position;
+    struct http_request *request = ctx;
+    if (request->state == REQUEST_STATE_DROPPED) {
+        return MHD_CONTENT_READER_END_WITH_ERROR;
+    }
+    size_t len = min_u64(request->backlog.len, len_max);
+    if (len == 0 && request->state != REQUEST_STATE_STREAMING) {
+        return MHD_CONTENT_READER_END_OF_STREAM;
+    }
+    if (len == 0) {
+        request_suspend(request);
+        return 0;
+    }
+    memcpy(out, request->backlog.base, len);
+    buf_consume(&request->backlog, len);
+    request->has_sent = true;
+    size_t ping_len = min_u64(request->ping_len, len);
+    request->ping_len -= ping_len;
+    if (request->callbacks.on_sent != NULL && len > ping_len) {
+        request->callbacks.on_sent(request->callbacks.ctx, len - ping_len);
+    }
+    return (ssize_t)len;
+}
