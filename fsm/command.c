@@ -10,7 +10,8 @@
 
 #include "fsm/base/utf8.h"
 
-#define ENTRIES_MAX_MAX 100000000ull /* what a table may be told to hold: memory ends long before */
+#define ENTRIES_MAX_MAX 100000000ull /* what a table may be told to hold: memory ends long before  \
+                                      */
 
 /* What a setting may be. */
 struct setting_range {
@@ -219,6 +220,9 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
     if (op->add && (!op->redis || op->kind != OP_KIND_RENEW || op->reestablish)) {
         return refuse("add", slice_text("true"), RULE_ONLY_ADD, out_violation);
     }
+    if (op->ephemeral && op->kind != OP_KIND_INVITE) {
+        return refuse("ephemeral", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
     return op->redis ? redis_validate(op, out_violation) : STATUS_OK;
 }
 
@@ -303,9 +307,8 @@ static enum status keys_validate(const struct op *op, const struct op_shape *sha
                                  struct violation *out_violation)
 {
     if (!shape->keys) {
-        return op->key_count == 0
-                   ? STATUS_OK
-                   : refuse_u64("keys", op->key_count, RULE_NOT_HERE, out_violation);
+        return op->key_count == 0 ? STATUS_OK
+                                  : refuse_u64("keys", op->key_count, RULE_NOT_HERE, out_violation);
     }
     if (shape->one_key && op->key_count != 1) {
         return refuse_u64("keys", op->key_count, RULE_ONE_KEY, out_violation);
@@ -423,6 +426,14 @@ static enum status invite_validate(const struct op *op, struct violation *out_vi
     }
     if (op->kind != OP_KIND_INVITE) {
         return STATUS_OK;
+    }
+    if (op->ephemeral && op->uses != 0) {
+        return refuse_u64("uses", op->uses, RULE_INVITE_EPHEMERAL, out_violation);
+    }
+    if (op->ephemeral) {
+        return op->until_s == 0
+                   ? STATUS_OK
+                   : refuse_u64("until_s", op->until_s, RULE_INVITE_EPHEMERAL, out_violation);
     }
     if (op->uses < 1 || op->uses > INVITE_USES_MAX) {
         return refuse_u64("uses", op->uses, RULE_INVITE_USES, out_violation);

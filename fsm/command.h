@@ -56,11 +56,13 @@ static inline uint32_t op_kind_format(uint64_t kind)
 enum op_flag {
     OP_FLAG_REDIS = 1,
     OP_FLAG_ADD = 2,
+    OP_FLAG_EPHEMERAL = 4,
 };
 
 static inline uint32_t op_flags(const struct op *op)
 {
-    return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u);
+    return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u) |
+           (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u);
 }
 
 /* The oldest format in which this operation can be written. 0 for a read without flags. */

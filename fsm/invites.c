@@ -19,6 +19,15 @@ static uint64_t digest_of(const struct invite *invite)
     return digest_numbers(hash, numbers, sizeof numbers / sizeof numbers[0]);
 }
 
+bool invites_have_ephemeral(const struct invites *invites)
+{
+    bool found = false;
+    for (unsigned i = 0; i < invites->count; i++) {
+        found = found || invite_is_ephemeral(&invites->items[i]);
+    }
+    return found;
+}
+
 void invites_init(struct invites *invites)
 {
     *invites = (struct invites){0};
@@ -71,7 +80,7 @@ static void drop(struct invites *invites, unsigned place)
 void invites_forget(struct invites *invites, uint64_t now_s)
 {
     for (unsigned place = invites->count; place > 0; place--) {
-        if (invites->items[place - 1].until_s < now_s) {
+        if (invite_has_expired(&invites->items[place - 1], now_s)) {
             drop(invites, place - 1);
         }
     }
@@ -80,7 +89,7 @@ void invites_forget(struct invites *invites, uint64_t now_s)
 enum status invites_add(struct invites *invites, const uint8_t hash[INVITE_HASH_LEN],
                         uint64_t until_s, uint32_t uses)
 {
-    CHECK(uses > 0 && uses <= INVITE_USES_MAX);
+    CHECK(uses > 0 ? uses <= INVITE_USES_MAX : until_s == 0);
     bool found = false;
     unsigned place = place_of(invites, hash, &found);
     if (found) {
@@ -117,7 +126,8 @@ bool invite_admits(const struct invite *invite, uint64_t node_id)
 {
     bool found = false;
     (void)place_of_node(invite, node_id, &found);
-    return found || invite->node_count < invite->uses;
+    return invite_is_ephemeral(invite) ? node_id_is_ephemeral(node_id)
+                                       : found || invite->node_count < invite->uses;
 }
 
 enum status invites_admit(struct invites *invites, const uint8_t hash[INVITE_HASH_LEN],
@@ -130,8 +140,11 @@ enum status invites_admit(struct invites *invites, const uint8_t hash[INVITE_HAS
     }
     struct invite *invite = &invites->items[place];
     uint32_t at = place_of_node(invite, node_id, &found);
-    if (found || !invite_admits(invite, node_id)) {
-        return found ? STATUS_OK : STATUS_DENIED;
+    if (!invite_admits(invite, node_id)) {
+        return STATUS_DENIED;
+    }
+    if (found || invite_is_ephemeral(invite)) {
+        return STATUS_OK;
     }
     invites->digest -= digest_of(invite);
     invite->nodes = realloc(invite->nodes, (invite->node_count + 1) * sizeof *invite->nodes);
@@ -160,7 +173,7 @@ bool invites_sound(const struct invites *invites)
     bool sound = invites->count <= INVITES_MAX;
     for (unsigned i = 0; i < invites->count && sound; i++) {
         const struct invite *invite = &invites->items[i];
-        sound = invite->uses >= 1 && invite->uses <= INVITE_USES_MAX &&
+        sound = (invite->uses >= 1 || invite->until_s == 0) && invite->uses <= INVITE_USES_MAX &&
                 invite->node_count <= invite->uses &&
                 (i == 0 || memcmp(invite[-1].hash, invite->hash, INVITE_HASH_LEN) < 0);
         for (uint32_t k = 1; k < invite->node_count && sound; k++) {
@@ -197,7 +210,7 @@ bool invites_read_next(struct invites *invites, struct mp_reader *reader)
     mp_read_array_of(reader, INVITE_FIELDS);
     struct slice hash = mp_read_bin(reader);
     uint64_t until_s = mp_read_u64(reader);
-    uint32_t uses = (uint32_t)mp_read_u64_within(reader, 1, INVITE_USES_MAX);
+    uint32_t uses = (uint32_t)mp_read_u64_within(reader, until_s == 0 ? 0 : 1, INVITE_USES_MAX);
     uint32_t node_count = mp_read_array(reader);
     const struct invite *last = invites->count > 0 ? &invites->items[invites->count - 1] : NULL;
     if (reader->failed || hash.len != INVITE_HASH_LEN || node_count > uses ||

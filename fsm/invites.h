@@ -5,6 +5,9 @@
  * Unix time: whoever leads looks at its wall clock before it proposes anything, and passes the time
  * on in the entry, so that what is over can be dropped here without a clock.
  *
+ * An invitation for ephemeral nodes admits any number of them, no others, and records none. It
+ * never expires; its `until_s` and `uses` are 0.
+ *
  * Sorted by hash: equal invitations are equal bytes in a snapshot. */
 #ifndef FSM_INVITES_H_
 #define FSM_INVITES_H_
@@ -16,7 +19,7 @@
 struct invite {
     uint8_t hash[INVITE_HASH_LEN];
     uint64_t until_s; /* Unix time; it is good up to that second */
-    uint32_t uses;    /* 1..INVITE_USES_MAX */
+    uint32_t uses;    /* 1..INVITE_USES_MAX; 0: it is for ephemeral nodes */
     uint32_t node_count;
     uint64_t *nodes; /* owned; rising ids of those that were admitted */
 };
@@ -26,6 +29,18 @@ struct invites {
     unsigned count;
     uint64_t digest; /* sum */
 };
+
+static inline bool invite_is_ephemeral(const struct invite *invite)
+{
+    return invite->uses == 0;
+}
+
+static inline bool invite_has_expired(const struct invite *invite, uint64_t now_s)
+{
+    return !invite_is_ephemeral(invite) && invite->until_s < now_s;
+}
+
+bool invites_have_ephemeral(const struct invites *invites);
 
 void invites_init(struct invites *invites);
 void invites_deinit(struct invites *invites);

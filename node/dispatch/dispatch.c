@@ -240,6 +240,7 @@ void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t no
 {
     view_advance(dispatch->view, now_ns);
     outbox_peer_down(dispatch->outbox, peer_id);
+    forward_gate_peer_down(dispatch->gate, peer_id);
     replica_link_down(dispatch->replica, peer_id, view_now_ns(dispatch->view));
     leadership_peer_down(view_leadership(dispatch->view), peer_id);
     health_peer_down(health_monitor_reports(dispatch->monitor), peer_id);
@@ -291,9 +292,9 @@ enum status dispatch_order(struct dispatch *dispatch, struct dispatch_order *ord
     return reconfig_submit(dispatch->reconfig, order);
 }
 
-uint64_t dispatch_who_makes_room(struct dispatch *dispatch)
+uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t newcomer_id)
 {
-    return reconfig_eviction_candidate(dispatch->reconfig);
+    return reconfig_eviction_candidate(dispatch->reconfig, newcomer_id);
 }
 
 void dispatch_end_orders(struct dispatch *dispatch)

@@ -82,8 +82,8 @@ void dispatch_set_gossip(struct dispatch *dispatch, const struct swim *swim);
  * member means that it was removed. A node with a log need not be told. */
 void dispatch_admitted(struct dispatch *dispatch);
 
-/* This node has gone over to another generation of its cluster, of which it is no member yet. Who
- * led the old one is forgotten: terms may be earlier now. */
+/* This node has gone over to another generation of its cluster, or to another id, and is no member
+ * yet. Who led is forgotten: terms may be earlier now. */
 void dispatch_begin_anew(struct dispatch *dispatch);
 
 /* Have it done by whoever leads (reconfig.h). A node that is still joining leaves once it is a
@@ -93,7 +93,7 @@ NODISCARD enum status dispatch_order(struct dispatch *dispatch, struct dispatch_
 
 /* The cluster is full, and somebody would join: whom to remove for it (order_room). 0: nobody, or
  * this node does not lead. */
-uint64_t dispatch_who_makes_room(struct dispatch *dispatch);
+uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t newcomer_id);
 
 /* The node closes: what is under way ends UNKNOWN. */
 void dispatch_end_orders(struct dispatch *dispatch);

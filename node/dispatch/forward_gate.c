@@ -1,5 +1,5 @@
-/* A table of peers in the order of their ids; a peer stays in it, since what it has in flight
- * outlives its link. */
+/* A table of peers in the order of their ids; a peer stays in it until its place is needed, since
+ * what it has in flight outlives its link. */
 #include "node/dispatch/forward_gate.h"
 
 #include <stdlib.h>
@@ -10,6 +10,7 @@ struct forwarder_peer {
     uint64_t id;
     uint64_t number; /* of its last frame since its link came up */
     uint32_t in_flight;
+    bool down;
 };
 
 struct forward_gate {
@@ -23,8 +24,8 @@ struct forward_gate {
 static struct forwarder_peer *find(struct forward_gate *forwarder, uint64_t peer_id);
 static struct forwarder_peer *find_or_add(struct forward_gate *forwarder, uint64_t peer_id);
 static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id);
-static enum status judge_command(struct forward_gate *forwarder, struct slice bytes,
-                                 uint32_t format);
+static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_id,
+                                 struct slice bytes, uint32_t format);
 
 struct forward_gate *forward_gate_create(void)
 {
@@ -47,6 +48,15 @@ void forward_gate_peer_up(struct forward_gate *forwarder, uint64_t peer_id)
     struct forwarder_peer *peer = find_or_add(forwarder, peer_id);
     if (peer != NULL) {
         peer->number = 0;
+        peer->down = false;
+    }
+}
+
+void forward_gate_peer_down(struct forward_gate *forwarder, uint64_t peer_id)
+{
+    struct forwarder_peer *peer = find(forwarder, peer_id);
+    if (peer != NULL) {
+        peer->down = true;
     }
 }
 
@@ -86,7 +96,7 @@ enum forward_verdict forward_gate_judge(struct forward_gate *forwarder, uint64_t
     } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {
         forwarder->why = STATUS_OVERLOADED;
     } else {
-        forwarder->why = judge_command(forwarder, frame->command, self->format);
+        forwarder->why = judge_command(forwarder, peer_id, frame->command, self->format);
     }
     if (forwarder->why != STATUS_OK) {
         return FORWARD_VERDICT_REFUSE;
@@ -114,17 +124,32 @@ static struct forwarder_peer *find(struct forward_gate *forwarder, uint64_t peer
     return found ? &forwarder->peers[at] : NULL;
 }
 
+static void forget_departed(struct forward_gate *forwarder)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < forwarder->peer_count; i++) {
+        if (!forwarder->peers[i].down || forwarder->peers[i].in_flight > 0) {
+            forwarder->peers[kept++] = forwarder->peers[i];
+        }
+    }
+    forwarder->peer_count = kept;
+}
+
 /* NULL when there is no room for another one. */
 static struct forwarder_peer *find_or_add(struct forward_gate *forwarder, uint64_t peer_id)
 {
-    uint32_t at = place_of(forwarder, peer_id);
-    struct forwarder_peer *peer = &forwarder->peers[at];
-    if (at < forwarder->peer_count && peer->id == peer_id) {
+    struct forwarder_peer *peer = find(forwarder, peer_id);
+    if (peer != NULL) {
         return peer;
+    }
+    if (forwarder->peer_count == FORWARD_GATE_PEERS_MAX) {
+        forget_departed(forwarder);
     }
     if (forwarder->peer_count == FORWARD_GATE_PEERS_MAX) {
         return NULL;
     }
+    uint32_t at = place_of(forwarder, peer_id);
+    peer = &forwarder->peers[at];
     memmove(peer + 1, peer, (forwarder->peer_count - at) * sizeof *peer);
     *peer = (struct forwarder_peer){.id = peer_id};
     forwarder->peer_count++;
@@ -149,8 +174,8 @@ static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id)
 
 /* Only what a router makes: numbered operations, the opening of an origin, settles. The cluster's
  * own commands (birth and the like) are never forwarded. */
-static enum status judge_command(struct forward_gate *forwarder, struct slice bytes,
-                                 uint32_t format)
+static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_id,
+                                 struct slice bytes, uint32_t format)
 {
     struct command command;
     enum status st = command_decode(forwarder->decoder, bytes, &command);
@@ -168,15 +193,16 @@ static enum status judge_command(struct forward_gate *forwarder, struct slice by
     case OP_KIND_RELEASE:
     case OP_KIND_RENEW_ALL:
     case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
     case OP_KIND_OPEN_ORIGIN:
     case OP_KIND_SETTLE:
+        return STATUS_OK;
+    case OP_KIND_PURGE:
     case OP_KIND_CONFIGURE:
     case OP_KIND_INVITE:
     case OP_KIND_ADMIT:
     case OP_KIND_REVOKE:
     case OP_KIND_LOSS:
-        return STATUS_OK;
+        return node_id_is_ephemeral(peer_id) ? STATUS_DENIED : STATUS_OK;
     case OP_KIND_BIRTH:
     case OP_KIND_RESTORE:
     case OP_KIND_RECOVER:

@@ -7,6 +7,8 @@
  * the network made, and is dropped without a word: the sender believes what was said of the first
  * one.
  *
+ * An ephemeral node may forward operations on leases, and no administrator's.
+ *
  * Nothing is ever forwarded again from here. Pure. */
 #ifndef NODE_DISPATCH_FORWARD_GATE_H_
 #define NODE_DISPATCH_FORWARD_GATE_H_
@@ -39,6 +41,7 @@ struct forward_gate *forward_gate_create(void);
 void forward_gate_destroy(struct forward_gate *forwarder);
 
 void forward_gate_peer_up(struct forward_gate *forwarder, uint64_t peer_id);
+void forward_gate_peer_down(struct forward_gate *forwarder, uint64_t peer_id);
 
 /* The loop stalled for so long before the input of this turn was read. */
 void forward_gate_stalled(struct forward_gate *forwarder, uint64_t stall_ns, uint64_t now_ns);

@@ -10,7 +10,7 @@
 #include "client/protocol/protocol.h"
 #include "fsm/fsm.h"
 
-#define READ_REPLY_INVITE_LEN 4u /* fields that show an invitation */
+#define READ_REPLY_INVITE_LEN 5u /* fields that show an invitation */
 #define READ_REPLY_FIELDS_MAX (INVITES_MAX * READ_REPLY_INVITE_LEN)
 
 /* Scratch that replies point into; one at a time. */

@@ -414,6 +414,10 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
         query_free(query);
         return st;
     }
+    if (node_id_is_ephemeral(peer_id) && proto_method_admin(query->request.method)) {
+        query_free(query);
+        return STATUS_DENIED;
+    }
     if (query->request.op.key_count > 0) {
         size_t len = query->request.op.key_count * sizeof *query->keys;
         query->keys = malloc(len);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fsm/fsm.h"
+#include "node/membership/reconfig_plan.h"
 
 /* What is not looked at did not happen, as members.h has it. */
 #define LOOK_NS (1000u * NS_PER_MS)
@@ -197,6 +198,11 @@ static void look(struct autopilot *autopilot)
     }
     struct roles_step step = roles_next(&autopilot->roles, &view);
     bool soon = step.id != 0 ? !take_step(autopilot, &view, &step) : waits_for_standby(&view);
+    uint64_t dead_id = order_dead_ephemeral(&view);
+    if (dead_id != 0) { /* refused while a step is under way, whose end brings the next look */
+        (void)!replica_assign(autopilot->replica, dead_id, REPLICA_MEMBER_ROLE_NONE, on_changed,
+                              autopilot);
+    }
     autopilot->look_at_ns = min_u64(view_now_ns(autopilot->view) + (soon ? LOOK_SOON_NS : LOOK_NS),
                                     roles_timer_ns(&autopilot->roles, &view));
 }

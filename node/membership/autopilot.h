@@ -1,5 +1,6 @@
 /* Keeps the configured number of voters and standbys. While this node leads and serves, it
  * promotes or demotes one member at a time, and transfers leadership if it may not vote itself.
+ * It also removes ephemeral members that are dead.
  * roles.h chooses the step. What it has observed of the members is forgotten with each new term. */
 #ifndef NODE_MEMBERSHIP_AUTOPILOT_H_
 #define NODE_MEMBERSHIP_AUTOPILOT_H_

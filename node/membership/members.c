@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fsm/base/units.h"
+#include "fsm/types.h"
 
 static uint32_t known_count(const struct members_view *view)
 {
@@ -38,7 +39,7 @@ static uint64_t lag_of(const struct members_view *view, const struct members_sea
 static bool may_vote(const struct members_view *view, const struct members_seat *seat,
                      const struct swim_member *known)
 {
-    if (known != NULL && known->about.wish != MEMBER_WISH_ANY) {
+    if (node_id_is_ephemeral(seat->id) || (known != NULL && known->about.wish != MEMBER_WISH_ANY)) {
         return false;
     }
     bool reads = known != NULL && known->incarnation > 0 && known->about.format_max >= view->format;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "fsm/types.h"
 
 static bool has_given_name(const struct members_row *row);
 
@@ -36,5 +37,5 @@ static bool has_given_name(const struct members_row *row)
 {
     bool lives = row->reach != MEMBERS_REACH_SUSPECT && row->reach != MEMBERS_REACH_DOWN;
     return row->seated && lives && row->about != NULL && row->about->name[0] != '\0' &&
-           strchr(row->about->name, ':') == NULL;
+           strchr(row->about->name, ':') == NULL && !node_id_is_ephemeral(row->id);
 }

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "fsm/types.h"
 
 #define FIRST_LINE     "tenure-peers 2"
 #define FIRST_LINE_OLD "tenure-peers 1"
@@ -151,6 +152,9 @@ void peer_table_encode(const struct peer_table *peers, struct buf *out)
     }
     for (uint32_t i = 0; i < peers->count; i++) {
         const struct peer *peer = &peers->items[i];
+        if (node_id_is_ephemeral(peer->id)) {
+            continue;
+        }
         len = snprintf(line, sizeof line,
                        "peer %016" PRIx64 " %s gone=%" PRIu32
                        " wish=%u format_min=%u format_max=%u name=%s version=%s zone=%s\n",

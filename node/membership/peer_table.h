@@ -13,7 +13,7 @@
 #include "node/net/gossip/packet.h"
 
 #define PEER_TABLE_MAX          1024u
-#define PEER_ADDRESS_LEN_MAX 128u /* with the NUL */
+#define PEER_ADDRESS_LEN_MAX    128u /* with the NUL */
 #define PEER_TABLE_FILE_LEN_MAX (512u * 1024u)
 #define PEER_TABLE_LIFE_MAX     (1ull << 40) /* the wall clock's 256ths of a second in 2106 */
 
@@ -64,7 +64,7 @@ void peer_table_note_missed(struct peer_table *peers, uint64_t id);
 
 void peer_table_forget(struct peer_table *peers, uint64_t id);
 
-/* The file's text. */
+/* The file's text. Ephemeral nodes are left out: those that live will dial this one. */
 void peer_table_encode(const struct peer_table *peers, struct buf *out);
 
 /* Take over what a file says, also one of the first version, which had nothing but addresses.

@@ -271,8 +271,10 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
         (frame.order.kind == ORDER_KIND_LEAVE && frame.order.id != peer_id)) {
         return;
     }
-    struct order_verdict verdict;
-    judge(reconfig, &frame.order, &verdict);
+    struct order_verdict verdict = {.status = STATUS_DENIED};
+    if (frame.order.kind == ORDER_KIND_LEAVE || !node_id_is_ephemeral(peer_id)) {
+        judge(reconfig, &frame.order, &verdict);
+    }
     struct frame_order_reply reply = {
         .ticket = frame.ticket,
         .status = verdict.status,
@@ -283,7 +285,7 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
     (void)outbox_send(reconfig->deps.outbox, peer_id, FRAME_TYPE_ORDER_REPLY, false);
 }
 
-uint64_t reconfig_eviction_candidate(struct reconfig *reconfig)
+uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcomer_id)
 {
     if (!view_replica(reconfig->deps.view)->serving) {
         return 0;
@@ -291,7 +293,7 @@ uint64_t reconfig_eviction_candidate(struct reconfig *reconfig)
     struct roles_member members[MEMBERS_SEATS_MAX];
     struct roles_view view;
     autopilot_members(reconfig->deps.autopilot, members, &view);
-    return order_room(&view);
+    return order_room(&view, newcomer_id);
 }
 
 static void judge(struct reconfig *reconfig, const struct order *order,

@@ -73,6 +73,6 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
 
 /* The member to remove from a full cluster for a joining node (order_room). 0: none, or this node
  * does not serve. */
-uint64_t reconfig_eviction_candidate(struct reconfig *reconfig);
+uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcomer_id);
 
 #endif

@@ -13,7 +13,8 @@
 #define RULE_MEMBER "must be a member of this cluster"
 #define RULE_LEADER "must not be the leader: transfer leadership first"
 #define RULE_THERE                                                                                 \
-    "must be unreachable: run `tenure cluster leave` on a running member, or remove it with --force"
+    "must be unreachable: run `tenure cluster leave` on a running member, or remove it with "      \
+    "--force"
 #define RULE_WELL "must be unreachable or far behind: this one is neither"
 
 /* What would be if that member did not vote. */
@@ -71,17 +72,30 @@ void order_judge(const struct order *order, const struct roles_view *view, uint6
     }
 }
 
-uint64_t order_room(const struct roles_view *view)
+/* The spare of that kind that has been dead longest, if for at least so long. */
+static uint64_t longest_dead(const struct roles_view *view, bool ephemeral, uint64_t dead_ns)
 {
     const struct roles_member *found = NULL;
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        if (member->role == ROLE_SPARE && member->dead_ns >= ORDER_DEAD_NS &&
-            (found == NULL || member->dead_ns > found->dead_ns)) {
+        if (member->role == ROLE_SPARE && node_id_is_ephemeral(member->id) == ephemeral &&
+            member->dead_ns >= dead_ns && (found == NULL || member->dead_ns > found->dead_ns)) {
             found = member;
         }
     }
     return found == NULL ? 0 : found->id;
+}
+
+uint64_t order_room(const struct roles_view *view, uint64_t newcomer_id)
+{
+    uint64_t id = longest_dead(view, true, 1);
+    id = id != 0 ? id : longest_dead(view, false, ORDER_DEAD_NS);
+    return id != 0 || node_id_is_ephemeral(newcomer_id) ? id : longest_dead(view, true, 0);
+}
+
+uint64_t order_dead_ephemeral(const struct roles_view *view)
+{
+    return longest_dead(view, true, ORDER_EPHEMERAL_DEAD_NS);
 }
 
 /* NULL: there is none. */
@@ -149,8 +163,7 @@ static void judge_remove(const struct order *order, const struct roles_view *vie
     if (member == NULL && order->begun) {
         say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a member", order->id);
     } else if (member == NULL && order->term != 0) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do",
-            order->id);
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do", order->id);
     } else if (member == NULL) {
         refuse(out, RULE_MEMBER);
     } else if (member->id == view->self_id) {
@@ -173,16 +186,14 @@ static void judge_replace(const struct order *order, const struct roles_view *vi
         say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a voter; there are %u voters",
             order->id, rest.voters);
     } else if (!votes && order->term != 0) {
-        say(out, ORDER_STATE_DONE,
-            "%016" PRIx64 " is not a voter; there are %u voters",
-            order->id, rest.voters);
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a voter; there are %u voters", order->id,
+            rest.voters);
     } else if (!votes || member->id == view->self_id) {
         refuse(out, RULE_VOTER);
     } else if (roles_well(member) && !order->begun) {
         refuse(out, RULE_WELL);
     } else if (rest.heir == NULL && !order->begun) {
-        hinder(out,
-               "no standby is reachable and up to date, so none can replace it as a voter");
+        hinder(out, "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
         let_go(order, view, out);
     }
@@ -247,8 +258,8 @@ static void let_go(const struct order *order, const struct roles_view *view,
     out->step = ORDER_STEP_RELIEVE;
     if (alone) {
         say(out, ORDER_STATE_UNDER_WAY,
-            "%016" PRIx64 " is demoted without a replacement; voters that remain: %u",
-            member->id, left);
+            "%016" PRIx64 " is demoted without a replacement; voters that remain: %u", member->id,
+            left);
     } else if (rest.heir != NULL) {
         say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " becomes a voter in place of %016" PRIx64,
             rest.heir->id, member->id);

@@ -23,6 +23,9 @@
 /* Whoever is dead for less may only be starting again, and would have to join anew. */
 #define ORDER_DEAD_NS (3600ull * 1000000000ull)
 
+/* An ephemeral node that is dead for so long loses its seat. It may only be paused. */
+#define ORDER_EPHEMERAL_DEAD_NS (10ull * 1000000000ull)
+
 enum order_step {
     ORDER_STEP_NONE,
     ORDER_STEP_TRANSFER, /* to order->id; of a leader that leaves: to anybody */
@@ -43,8 +46,12 @@ struct order_verdict {
 void order_judge(const struct order *order, const struct roles_view *view, uint64_t term,
                  struct order_verdict *out_verdict);
 
-/* Whom to remove so that a full cluster has room for a newcomer: of the spares that have been dead
- * for ORDER_DEAD_NS the one that has been so the longest; 0: there is none. */
-uint64_t order_room(const struct roles_view *view);
+/* Whom to remove so that a full cluster has room for a newcomer: a dead ephemeral member; or a
+ * spare that has been dead for ORDER_DEAD_NS; or, unless the newcomer is one itself, an ephemeral
+ * member that lives. Of each kind the one that has been dead longest. 0: there is none. */
+uint64_t order_room(const struct roles_view *view, uint64_t newcomer_id);
+
+/* An ephemeral member that loses its seat now, however many are free; 0: none. */
+uint64_t order_dead_ephemeral(const struct roles_view *view);
 
 #endif

@@ -140,6 +140,7 @@ void role_notice_admitted(struct role_notice *notice)
 void role_notice_reset(struct role_notice *notice)
 {
     notice->admitted = false;
+    notice->removed = false;
     notice->spare_index = 0;
 }
 

@@ -36,7 +36,7 @@ bool role_notice_receive(struct role_notice *notice, struct slice payload);
 /* A leader has added this node: from now on "no member" means removed. */
 void role_notice_admitted(struct role_notice *notice);
 
-/* This node is in a new generation of its cluster, neither admitted nor a spare. */
+/* This node is in a new generation of its cluster or has a new id: neither admitted nor a spare. */
 void role_notice_reset(struct role_notice *notice);
 
 /* This node knows that it was made a member; it may have been removed since. */

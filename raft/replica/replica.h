@@ -359,7 +359,8 @@ NODISCARD enum status replica_admit(struct replica *replica, uint64_t node_id, r
 
 /* Give another member another role, or take it out with NONE. From spare to voter and back it goes
  * by way of standby. BUSY while the ground is not quiet enough for this change: ask again. INVALID
- * for who leads, for a stranger, and for a role that the member has. */
+ * for who leads, for a stranger, for a role that the member has, and for any role of an ephemeral
+ * node. */
 NODISCARD enum status replica_assign(struct replica *replica, uint64_t node_id,
                                      enum replica_member_role role, replica_change_cb cb,
                                      void *ctx);

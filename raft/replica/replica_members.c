@@ -100,7 +100,8 @@ enum status replica_assign(struct replica *replica, uint64_t node_id, enum repli
     struct change_view view;
     view_of_change(replica, members, &view);
     const struct replica_member *member = find(&view, node_id);
-    if (member == NULL || member->role == role || node_id == view.self_id) {
+    if (member == NULL || member->role == role || node_id == view.self_id ||
+        (node_id_is_ephemeral(node_id) && role != REPLICA_MEMBER_ROLE_NONE)) {
         return STATUS_INVALID;
     }
     if (!change_rules_may_assign(&view, node_id, role)) {
@@ -293,8 +294,7 @@ static uint64_t best_heir(const struct replica *replica)
 
 static void on_transfer(struct raft_transfer *request)
 {
-    struct replica_transfer *transfer =
-        CONTAINER_OF(request, struct replica_transfer, request);
+    struct replica_transfer *transfer = CONTAINER_OF(request, struct replica_transfer, request);
     transfer->done = true;
 }
 

@@ -227,7 +227,7 @@ void roster_log_full(struct roster *roster, uint64_t refused_id)
 
 enum status roster_make_room(struct roster *roster, uint64_t newcomer_id)
 {
-    uint64_t dead_id = dispatch_who_makes_room(roster->context->dispatch);
+    uint64_t dead_id = dispatch_who_makes_room(roster->context->dispatch, newcomer_id);
     if (dead_id == 0) {
         roster_log_full(roster, newcomer_id);
         return STATUS_LIMIT;
@@ -247,8 +247,10 @@ enum status roster_make_room(struct roster *roster, uint64_t newcomer_id)
 static void on_removed(void *ctx, enum status status)
 {
     struct removal *removal = ctx;
+    bool routine = node_id_is_ephemeral(removal->removed_id);
     if (status == STATUS_OK) {
-        LOG_EVENT(removal->roster->context->log, LOG_LEVEL_WARN, "dead_member_removed",
+        LOG_EVENT(removal->roster->context->log, routine ? LOG_LEVEL_INFO : LOG_LEVEL_WARN,
+                  routine ? "ephemeral_member_removed" : "dead_member_removed",
                   log_id("node_id", removal->removed_id), log_id("newcomer", removal->newcomer_id));
     }
     free(removal);

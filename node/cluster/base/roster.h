@@ -53,8 +53,8 @@ bool roster_is_full(const struct roster *roster);
 /* Logs, at most once a minute, that this node or a peer was refused for that reason. */
 void roster_log_full(struct roster *roster, uint64_t refused_id);
 
-/* The answer of a full cluster's leader to a joining node. BUSY: a long dead member is being
- * removed, so the node should ask again. LIMIT: there is none, which is logged. */
+/* The answer of a full cluster's leader to a joining node. BUSY: a member is being removed
+ * (order_room), so the node should ask again. LIMIT: there is none, which is logged. */
 enum status roster_make_room(struct roster *roster, uint64_t newcomer_id);
 
 /* Sends the PEERS frame to all linked peers, or to one. Does nothing unless this node leads. */

@@ -30,13 +30,14 @@
 
 /* One member is asked each period, and fewer while links speak for all; others are asked for it
  * after the first time-out. */
-#define SWIM_PERIOD_NS      200000000ull
-#define SWIM_DIRECT_NS      100000000ull
-#define SWIM_INDIRECT_NS    150000000ull
-#define SWIM_SUSPECT_NS_MIN 500000000ull  /* with as many accusers as can be expected */
-#define SWIM_SUSPECT_NS_MAX 1000000000ull /* with one */
-#define SWIM_NEWS_NS        100000000ull  /* between packets that carry nothing but news */
-#define SWIM_FORGET_S       (72u * 3600u)
+#define SWIM_PERIOD_NS          200000000ull
+#define SWIM_DIRECT_NS          100000000ull
+#define SWIM_INDIRECT_NS        150000000ull
+#define SWIM_SUSPECT_NS_MIN     500000000ull  /* with as many accusers as can be expected */
+#define SWIM_SUSPECT_NS_MAX     1000000000ull /* with one */
+#define SWIM_NEWS_NS            100000000ull  /* between packets that carry nothing but news */
+#define SWIM_FORGET_S           (72u * 3600u)
+#define SWIM_FORGET_EPHEMERAL_S 30u /* such a node never starts again */
 
 /* From so many on each watches its successor; among fewer a round is short enough. */
 #define SWIM_RING_MEMBERS_MIN 12u

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/types.h"
 #include "node/net/gossip/swim_internal.h"
 
 #define HEARD_NS         (500 * NS_PER_MS) /* so long a packet proves that its sender lives */
@@ -107,7 +108,8 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
     if (met) {
         /* Without its address nobody could ask whether it is true; and who has forgotten an old
          * death first is not to hear of it from the others again. */
-        bool told = rumour->has_about && rumour->age_s < SWIM_LEARN_S_MAX;
+        bool told = rumour->has_about && rumour->age_s < SWIM_LEARN_S_MAX &&
+                    (alive || !node_id_is_ephemeral(rumour->member_id));
         entry = told ? meet(swim, rumour->member_id, now_ns) : NULL;
         if (entry == NULL) {
             return;
@@ -171,8 +173,10 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns)
 {
     for (uint32_t i = swim->count; i > 0; i--) {
         struct entry *entry = swim->entries[i - 1];
+        uint64_t after_s =
+            node_id_is_ephemeral(entry->member.id) ? SWIM_FORGET_EPHEMERAL_S : SWIM_FORGET_S;
         if (entry->member.state == MEMBER_STATE_DEAD &&
-            now_ns - entry->member.since_ns >= SWIM_FORGET_S * NS_PER_S) {
+            now_ns - entry->member.since_ns >= after_s * NS_PER_S) {
             forget(swim, entry);
         }
     }

@@ -432,7 +432,9 @@ static void meet_generation(struct link *link, const struct link_greeting *greet
         link_close(link, true);
     }
     tell_refused(link, greeting->address, why);
-    links->callbacks.on_generation(links->callbacks.ctx, &greeting->identity);
+    if (!node_id_is_ephemeral(greeting->node_id)) { /* it has no table, and could stop this node */
+        links->callbacks.on_generation(links->callbacks.ctx, &greeting->identity);
+    }
 }
 
 /* Our WELCOME names the cluster and its generation, and that is all there will be. */

@@ -86,13 +86,14 @@ bool link_take_twin_refusal(struct link *link, const struct link_refused *refuse
 {
     struct links *links = link->links;
     bool probe = link_is_twin_probe(link);
-    if (!probe && refused->code != LINK_REFUSAL_TWIN) {
+    bool trusted = !node_id_is_ephemeral(channel_peer_id(link->channel));
+    if (!probe && (refused->code != LINK_REFUSAL_TWIN || !trusted)) {
         return false;
     }
     link_close(link, true);
     if (!probe) {
         yield_to_twin(links, refused->why);
-    } else if (refused->code == LINK_REFUSAL_SELF) {
+    } else if (refused->code == LINK_REFUSAL_SELF && trusted) {
         yield_to_probed(links); /* an earlier release says no more, and does not stop itself */
     } else {
         links->twin_probe.wanted = false; /* the address is somebody else's now */
@@ -152,7 +153,7 @@ void link_take_twin_frame(struct link *link, struct slice payload)
         send_twin_frame(link, &(struct link_twin_frame){.kind = LINK_TWIN_RESPONSE});
     } else if (frame.kind == LINK_TWIN_RESPONSE) {
         twin_answered(&link->incumbent);
-    } else if (frame.kind == LINK_TWIN_NOTICE) {
+    } else if (frame.kind == LINK_TWIN_NOTICE && !node_id_is_ephemeral(link->peer_id)) {
         links->callbacks.on_twin(links->callbacks.ctx, frame.node_id, frame.address);
     }
 }

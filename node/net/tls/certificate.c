@@ -394,8 +394,10 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
     if (public_key != NULL) {
         char name[NAME_LEN + 1];
         write_name(subject->cluster_id, subject->node_id, name);
+        const char *title =
+            node_id_is_ephemeral(subject->node_id) ? "Tenure ephemeral node" : "Tenure node";
         X509 *certificate =
-            new_certificate(public_key, "Tenure node", X509_get_subject_name(authority),
+            new_certificate(public_key, title, X509_get_subject_name(authority),
                             max_u64(signer->now_s - CERTIFICATE_SKEW_S, about.from_s),
                             min_u64(signer->now_s + CERTIFICATE_LIFE_S, about.until_s));
         add_name(certificate, name);
@@ -456,8 +458,7 @@ bool certificate_has_key(struct slice text, struct slice key_text)
 {
     X509 *certificate = certificate_take(&text);
     EVP_PKEY *key = certificate_take_key(&key_text);
-    bool fits =
-        certificate != NULL && key != NULL && X509_check_private_key(certificate, key) == 1;
+    bool fits = certificate != NULL && key != NULL && X509_check_private_key(certificate, key) == 1;
     X509_free(certificate);
     EVP_PKEY_free(key);
     ERR_clear_error();

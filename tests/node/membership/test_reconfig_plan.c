@@ -233,11 +233,25 @@ static void test_reconfig_plan__who_has_been_dead_the_longest_makes_room(void **
         picture.members[i].dead_ns = ORDER_DEAD_NS - 1;
     }
     picture.members[1].dead_ns = picture.members[2].dead_ns = 9 * ORDER_DEAD_NS; /* have a role */
-    assert_int_equal(order_room(&picture.view), 0);
+    assert_int_equal(order_room(&picture.view, 9), 0);
     picture.members[4].dead_ns = ORDER_DEAD_NS;
-    assert_int_equal(order_room(&picture.view), 5);
+    assert_int_equal(order_room(&picture.view, 9), 5);
     picture.members[3].dead_ns = picture.members[5].dead_ns = ORDER_DEAD_NS + 1;
-    assert_int_equal(order_room(&picture.view), 4);
+    assert_int_equal(order_room(&picture.view, 9), 4);
+
+    /* An ephemeral member goes first when it is dead; alive, last and only for a lasting one. */
+    uint64_t id = picture.members[6].id = node_id_ephemeral(7);
+    assert_int_equal(order_room(&picture.view, 9), 4);
+    picture.members[6].dead_ns = 1;
+    assert_int_equal(order_room(&picture.view, node_id_ephemeral(9)), id);
+    assert_int_equal(order_dead_ephemeral(&picture.view), 0);
+    picture.members[6].dead_ns = ORDER_EPHEMERAL_DEAD_NS;
+    assert_int_equal(order_dead_ephemeral(&picture.view), id);
+    for (unsigned i = 3; i < 7; i++) {
+        picture.members[i].dead_ns = 0;
+    }
+    assert_int_equal(order_room(&picture.view, node_id_ephemeral(9)), 0);
+    assert_int_equal(order_room(&picture.view, 9), id);
 }
 
 static void test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_exact(void **state)
