@@ -33,15 +33,19 @@ _Static_assert(RAFT_VERSION_NUMBER == 2201, "files and failure texts are those o
 
 struct uv_loop_s;
 
-/* Which of the two a file has: whether it says what a cluster was founded for. */
-#define DISK_IDENTITY_VERSION         1u
-#define DISK_IDENTITY_VERSION_FOUNDER 2u
+/* Which one a file has: whether it says what a cluster was founded for, and by whom. */
+#define DISK_IDENTITY_VERSION          1u
+#define DISK_IDENTITY_VERSION_FOUNDER  2u
+#define DISK_IDENTITY_VERSION_FOUNDERS 3u
+
+#define DISK_FOUNDERS_MAX 5u
 
 /* What a cluster was asked to be when it was founded here: kept with the identity until, and after,
  * the birth entry says it, so that whoever finishes an interrupted founding knows. */
 struct disk_founding {
     uint64_t voters; /* 0: nothing is kept, as on a node that joined */
     uint64_t token_floor;
+    uint64_t ids[DISK_FOUNDERS_MAX]; /* of the first voters, then zeros; none: this node alone */
 };
 
 struct disk_identity {

@@ -113,12 +113,13 @@ static size_t identity_encode(const struct disk_identity *identity,
     for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
         (void)snprintf(id + 2 * idx, 3, "%02x", identity->cluster.id[idx]);
     }
+    unsigned version = identity->founding.ids[0] != 0   ? DISK_IDENTITY_VERSION_FOUNDERS
+                       : identity->founding.voters != 0 ? DISK_IDENTITY_VERSION_FOUNDER
+                                                        : DISK_IDENTITY_VERSION;
     int len = snprintf(out_text, IDENTITY_TEXT_LEN_MAX,
                        "tenure_identity=%u\ncluster_id=%s\ngeneration=%llu\n"
                        "generation_random=%016llx\nnode_id=%llu\n",
-                       identity->founding.voters != 0 ? DISK_IDENTITY_VERSION_FOUNDER
-                                                      : DISK_IDENTITY_VERSION,
-                       id, (unsigned long long)identity->cluster.generation,
+                       version, id, (unsigned long long)identity->cluster.generation,
                        (unsigned long long)identity->cluster.generation_random,
                        (unsigned long long)identity->node_id);
     CHECK(len > 0 && len < (int)IDENTITY_TEXT_LEN_MAX - 32);
@@ -127,6 +128,11 @@ static size_t identity_encode(const struct disk_identity *identity,
                         "founding_voters=%llu\nfounding_token_floor=%llu\n",
                         (unsigned long long)identity->founding.voters,
                         (unsigned long long)identity->founding.token_floor);
+        CHECK(len < (int)IDENTITY_TEXT_LEN_MAX - 32);
+    }
+    for (size_t idx = 0; idx < DISK_FOUNDERS_MAX && identity->founding.ids[idx] != 0; idx++) {
+        len += snprintf(out_text + len, IDENTITY_TEXT_LEN_MAX - (size_t)len, "founder=%llu\n",
+                        (unsigned long long)identity->founding.ids[idx]);
         CHECK(len < (int)IDENTITY_TEXT_LEN_MAX - 32);
     }
     uint32_t crc = crc32c(0, out_text, (size_t)len);
@@ -146,6 +152,15 @@ static bool hex_decode(const char *text, uint8_t *out_bytes, size_t len)
     return true;
 }
 
+static void founders_decode(const char *text, uint64_t out_ids[DISK_FOUNDERS_MAX])
+{
+    static const char field[] = "\nfounder=";
+    for (size_t idx = 0; idx < DISK_FOUNDERS_MAX && (text = strstr(text, field)) != NULL; idx++) {
+        text += sizeof field - 1;
+        out_ids[idx] = strtoull(text, NULL, 10);
+    }
+}
+
 /* Only the very bytes that identity_encode() makes are accepted, so that a version comes with its
  * own fields alone. */
 static enum status identity_decode(const char *text, size_t len, struct disk_identity *out_identity,
@@ -156,9 +171,9 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
         disk_say(detail, "identity: offset 0: not an identity file");
         return STATUS_CORRUPT;
     }
-    if (version != DISK_IDENTITY_VERSION && version != DISK_IDENTITY_VERSION_FOUNDER) {
-        disk_say(detail, "identity: format version %u, this program knows versions %u and %u",
-                 version, DISK_IDENTITY_VERSION, DISK_IDENTITY_VERSION_FOUNDER);
+    if (version < DISK_IDENTITY_VERSION || version > DISK_IDENTITY_VERSION_FOUNDERS) {
+        disk_say(detail, "identity: format version %u, this program knows versions %u to %u",
+                 version, DISK_IDENTITY_VERSION, DISK_IDENTITY_VERSION_FOUNDERS);
         return STATUS_INCOMPATIBLE;
     }
     char id[2 * CLUSTER_ID_LEN + 1];
@@ -179,6 +194,7 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
         identity.cluster.generation_random = random;
         identity.node_id = node_id;
         identity.founding = (struct disk_founding){.voters = voters, .token_floor = token_floor};
+        founders_decode(text, identity.founding.ids);
         char again[IDENTITY_TEXT_LEN_MAX];
         if (node_id != 0 && identity_encode(&identity, again) == len &&
             memcmp(again, text, len) == 0) {

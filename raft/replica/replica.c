@@ -12,7 +12,10 @@
  * writing its identity and its first log entry knows after the restart that it still has to write
  * that entry; every other node without a log waits to be admitted. What the cluster was asked to be
  * stands in the identity too: written at once, there is no moment in which one is on disk without
- * the other. It holds until the birth is in the log, behind libraft's first entry. */
+ * the other. It holds until the birth is in the log, behind libraft's first entry.
+ *
+ * Nodes that found a cluster together have each other's ids in the identity instead. Each writes
+ * the same first entry, and whichever leads a table that is not born proposes the birth. */
 #include "raft/replica/replica_internal.h"
 
 #include <inttypes.h>
@@ -39,14 +42,18 @@
 
 #define WHY_LEN 256u /* of replica_open's text */
 
+_Static_assert(REPLICA_FOUNDERS_MAX == DISK_FOUNDERS_MAX, "the identity names every founder");
+
 static enum status become(struct replica *replica, const struct disk_identity *identity,
                           const char *what);
+static enum status found(struct replica *replica, const struct disk_identity *identity);
 static void config_default(struct replica_config *config);
 static enum status open_disk(struct replica *replica, char *out_why);
 static enum status start(struct replica *replica, bool bootstrap, char *out_why);
 static enum status start_disk(struct replica *replica, bool *bootstrap, struct raft_io **out_io,
                               char *out_why);
 static enum status start_raft(struct replica *replica, bool bootstrap, char *out_why);
+static int write_first_entry(struct replica *replica);
 static enum status start_or_stop(struct replica *replica, bool bootstrap);
 static void start_failed(struct replica *replica, enum status status, const char *why);
 static void raft_settings(struct replica *replica);
@@ -156,16 +163,54 @@ enum status replica_init_cluster(struct replica *replica, uint64_t token_floor,
         .voters = voters_wanted != 0 ? voters_wanted : replica->config.voters_wanted,
         .token_floor = token_floor,
     };
-    struct op birth = replica_birth_op(&identity);
+    return found(replica, &identity);
+}
+
+enum status replica_found_together(struct replica *replica, const struct cluster_identity *cluster,
+                                   uint64_t node_id, const struct replica_founders *founders,
+                                   uint64_t token_floor)
+{
+    CHECK(founders->count <= REPLICA_FOUNDERS_MAX);
+    if (replica->state != REPLICA_STATE_EMPTY) {
+        return STATUS_BUSY;
+    }
+    struct disk_identity identity = {
+        .cluster = *cluster,
+        .node_id = node_id,
+        .founding = {.voters = founders->count, .token_floor = token_floor},
+    };
+    bool named = false;
+    for (unsigned i = 0; i < founders->count; i++) {
+        CHECK(founders->ids[i] > (i > 0 ? founders->ids[i - 1] : 0));
+        identity.founding.ids[i] = founders->ids[i];
+        named = named || founders->ids[i] == node_id;
+    }
+    return named ? found(replica, &identity) : STATUS_INVALID;
+}
+
+struct replica_founders replica_founders(const struct replica *replica)
+{
+    const uint64_t *ids = replica->identity.founding.ids;
+    struct replica_founders founders = {0};
+    while (founders.count < REPLICA_FOUNDERS_MAX && ids[founders.count] != 0) {
+        founders.ids[founders.count] = ids[founders.count];
+        founders.count++;
+    }
+    return founders;
+}
+
+static enum status found(struct replica *replica, const struct disk_identity *identity)
+{
+    struct op birth = replica_birth_op(identity);
     struct violation violation;
     if (op_validate(&birth, &violation) != STATUS_OK) {
         return STATUS_INVALID;
     }
-    enum status status = become(replica, &identity, "init");
+    enum status status = become(replica, identity, "init");
     if (status != STATUS_OK) {
         return status;
     }
-    replica->config.voters_wanted = (unsigned)identity.founding.voters;
+    replica->config.voters_wanted = (unsigned)identity->founding.voters;
     replica->birth_due = true;
     return start_or_stop(replica, true);
 }
@@ -272,7 +317,8 @@ static void config_default(struct replica_config *config)
 
 static bool founder(const struct disk_identity *identity)
 {
-    return memcmp(&identity->node_id, identity->cluster.id, sizeof identity->node_id) == 0;
+    return identity->founding.ids[0] != 0 ||
+           memcmp(&identity->node_id, identity->cluster.id, sizeof identity->node_id) == 0;
 }
 
 /* Has this node still to write the birth, and does it know which? */
@@ -449,14 +495,7 @@ static enum status start_raft(struct replica *replica, bool bootstrap, char *out
     }
     raft_settings(replica);
     if (bootstrap) {
-        struct raft_configuration configuration;
-        raft_configuration_init(&configuration);
-        rv = raft_configuration_add(&configuration, replica->identity.node_id, replica->address,
-                                    RAFT_VOTER);
-        if (rv == 0) {
-            rv = raft_bootstrap(raft, &configuration);
-        }
-        raft_configuration_close(&configuration);
+        rv = write_first_entry(replica);
     }
     if (rv == 0) {
         rv = raft_start(raft);
@@ -471,6 +510,28 @@ static enum status start_raft(struct replica *replica, bool bootstrap, char *out
     raft_set_heartbeat_timeout(raft, REPLICA_HEARTBEAT_MS);
     replica->state = REPLICA_STATE_RUNNING;
     return STATUS_OK;
+}
+
+/* The founders, or this node alone, as voters. Returns libraft's code. */
+static int write_first_entry(struct replica *replica)
+{
+    struct replica_founders founders = replica_founders(replica);
+    if (founders.count == 0) {
+        founders.ids[founders.count++] = replica->identity.node_id;
+    }
+    struct raft_configuration configuration;
+    raft_configuration_init(&configuration);
+    int rv = 0;
+    for (unsigned i = 0; i < founders.count && rv == 0; i++) {
+        char address[sizeof replica->address];
+        (void)snprintf(address, sizeof address, "%" PRIu64, founders.ids[i]);
+        rv = raft_configuration_add(&configuration, founders.ids[i], address, RAFT_VOTER);
+    }
+    if (rv == 0) {
+        rv = raft_bootstrap(&replica->raft, &configuration);
+    }
+    raft_configuration_close(&configuration);
+    return rv;
 }
 
 static void raft_settings(struct replica *replica)

@@ -24,7 +24,8 @@ struct batch_entry;
 struct raft_io;
 struct replica;
 
-#define REPLICA_MEMBERS_MAX 64u
+#define REPLICA_MEMBERS_MAX  64u
+#define REPLICA_FOUNDERS_MAX 5u
 
 /* No message that `send` is given is longer. */
 #define REPLICA_MESSAGE_LEN_MAX (5u * 1024u * 1024u)
@@ -219,6 +220,23 @@ void replica_destroy(struct replica *replica);
  * then founds the cluster. */
 NODISCARD enum status replica_init_cluster(struct replica *replica, uint64_t token_floor,
                                            uint64_t voters_wanted, const uint8_t random[40]);
+
+struct replica_founders {
+    uint64_t ids[REPLICA_FOUNDERS_MAX]; /* rising */
+    unsigned count;
+};
+
+/* The same for one of several nodes that found a cluster together, and are its first voters. Each
+ * calls this with the same identity and founders; the cluster is born once a majority has. INVALID
+ * also where `node_id` is none of them. */
+NODISCARD enum status replica_found_together(struct replica *replica,
+                                             const struct cluster_identity *identity,
+                                             uint64_t node_id,
+                                             const struct replica_founders *founders,
+                                             uint64_t token_floor);
+
+/* What that was called with, also before a restart. None on other nodes, and after a recovery. */
+struct replica_founders replica_founders(const struct replica *replica);
 
 /* Become a node of that cluster: write the identity with this new node id, start without a log.
  * Only while EMPTY. The leader then adds the node (replica_admit). UNKNOWN and a failing start

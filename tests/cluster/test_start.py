@@ -160,7 +160,7 @@ def patch_identity(data):
     with open(path, "r+b") as file:
         check(file.read(18) == b"tenure_identity=2\n", "an identity of version 2")
         file.seek(16)
-        file.write(b"3")
+        file.write(b"4")
 
 
 def patch_entry(data):
@@ -224,7 +224,7 @@ def other_versions(cluster, place):
         for number in range(300):
             api.take(f"k{number}", owner="a", ttl_ms=60000)
     check(node.stop() == 0, "stops")
-    for patch, words in ((patch_identity, ["identity", "version 3", "versions 1 and 2"]),
+    for patch, words in ((patch_identity, ["identity", "version 4", "versions 1 to 3"]),
                          (patch_entry, ["version 7", "version 2"]),
                          (patch_snapshot, ["snapshot", "version 7", "version 2"])):
         data = place.path("data")

@@ -79,6 +79,15 @@ static void test_disk__what_a_founder_was_asked_for_survives(void **state)
     struct disk_identity again = {0};
     assert_int_equal(disk_identity_load(disk, &again, &detail), STATUS_OK);
     assert_memory_equal(&again, &identity, sizeof(again));
+
+    for (size_t idx = 0; idx < DISK_FOUNDERS_MAX; idx++) {
+        identity.founding.ids[idx] = UINT64_MAX - idx;
+    }
+    assert_int_equal(disk_identity_store(disk, &identity, &detail), STATUS_OK);
+    (void)bed_file_read(dir, "identity", text, sizeof(text) - 1);
+    assert_memory_equal(text, "tenure_identity=3\n", 18);
+    assert_int_equal(disk_identity_load(disk, &again, &detail), STATUS_OK);
+    assert_memory_equal(&again, &identity, sizeof(again));
     disk_close(disk, NULL, NULL);
 }
 
@@ -105,10 +114,10 @@ static void test_disk__damaged_identity_is_refused(void **state)
     memcpy(good + len, "\n", 1);
     bed_file_write(dir, "identity", good, len + 1);
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_CORRUPT);
-    bed_file_write(dir, "identity", "tenure_identity=3\nnode=9\n", 25);
+    bed_file_write(dir, "identity", "tenure_identity=4\nnode=9\n", 25);
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_INCOMPATIBLE);
-    assert_non_null(strstr(detail.text, "version 3"));
-    assert_non_null(strstr(detail.text, "versions 1 and 2"));
+    assert_non_null(strstr(detail.text, "version 4"));
+    assert_non_null(strstr(detail.text, "versions 1 to 3"));
     disk_close(disk, NULL, NULL);
 }
 
