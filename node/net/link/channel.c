@@ -63,6 +63,17 @@ void channel_allow_clear(struct channel *channel)
     channel->allows_clear = true;
 }
 
+void channel_use_secret(struct channel *channel, const struct tls_secret *secret)
+{
+    CHECK(channel->session != NULL);
+    tls_session_use_secret(channel->session, secret);
+}
+
+bool channel_proves_secret(const struct channel *channel)
+{
+    return channel->session != NULL && tls_session_proves_secret(channel->session);
+}
+
 bool channel_is_sealed(const struct channel *channel)
 {
     return channel->session != NULL;

@@ -26,6 +26,10 @@ struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dia
 /* Before channel_start(): let the other end speak in clear as well, as its first byte says. */
 void channel_allow_clear(struct channel *channel);
 
+/* As tls_session_use_secret(), before channel_start(), and tls_session_proves_secret(). */
+void channel_use_secret(struct channel *channel, const struct tls_secret *secret);
+bool channel_proves_secret(const struct channel *channel);
+
 /* Whether what comes over it was sealed; known with the first bytes. */
 bool channel_is_sealed(const struct channel *channel);
 

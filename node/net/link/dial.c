@@ -12,12 +12,12 @@
 #include "node/net/link/link_internal.h"
 #include "node/os/close_on_fork.h"
 
-#define WHY_LEN 256u
-#define DIAL_NS (500 * NS_PER_MS)     /* to be connected */
-#define WELCOME_NS (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
-#define HELLO_NS (5000 * NS_PER_MS)   /* from accepted to UP */
+#define WHY_LEN       256u
+#define DIAL_NS       (500 * NS_PER_MS)  /* to be connected */
+#define WELCOME_NS    (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
+#define HELLO_NS      (5000 * NS_PER_MS) /* from accepted to UP */
 #define STRANGERS_MAX 64u
-#define NOTSENT_LEN (128u * 1024u)
+#define NOTSENT_LEN   (128u * 1024u)
 
 /* The pause between two twin probes is a quarter of the uptime, within these bounds. */
 #define PROBE_PART   4u
@@ -32,9 +32,8 @@ static struct link *create_link(struct links *links, enum link_state state, stru
 static void set_socket_options(struct link *link);
 static void drop_oldest_stranger(struct links *links);
 static bool find_descriptor(struct links *links, const char *address, bool dialled);
-static bool mute(const struct links *links);
+static bool mute(const struct links *links, const struct tls *tls);
 static bool lives_no_more(const struct links *links, const struct link_target *target);
-static void socket_address(const struct address *address, struct sockaddr_storage *out_name);
 
 enum status links_set_addresses(struct links *links, const struct link_config *config,
                                 struct address *out_listen, char *out_why)
@@ -67,7 +66,7 @@ enum status links_bind_server(struct links *links, const struct address *address
 {
     struct sockaddr_storage name;
     int name_len = sizeof name;
-    socket_address(address, &name);
+    link_socket_address(address, &name);
     CHECK(uv_tcp_init(loop_uv(links->loop), &links->server) == 0);
     links->server.data = links;
     links->server_open = true;
@@ -100,12 +99,11 @@ void links_step_targets(struct links *links, uint64_t now_ns)
     struct link_targets *targets = &links->targets;
     link_targets_forget_tried(targets, now_ns);
     for (unsigned i = 0; i < targets->peer_count + targets->seed_count; i++) {
-        struct link_target *target = i < targets->peer_count
-                                         ? targets->peers[i]
-                                         : targets->seeds[i - targets->peer_count];
+        struct link_target *target =
+            i < targets->peer_count ? targets->peers[i] : targets->seeds[i - targets->peer_count];
         bool known = target->id == 0 || links->self.node_id != 0;
         bool done = target->up != NULL && target->reached;
-        if (!known || mute(links) || done || target->dial != NULL) {
+        if (!known || mute(links, links->tls) || done || target->dial != NULL) {
             continue;
         }
         if (target->dial_at_ns <= now_ns && lives_no_more(links, target)) {
@@ -135,8 +133,7 @@ void links_step_twin_probe(struct links *links, uint64_t now_ns)
     links_wake(links, probe->dial != NULL ? probe->dial->deadline_ns : links->twin_probe_at_ns);
 }
 
-static enum status refuse_open(char *out_why, enum status status, const char *what,
-                               const char *why)
+static enum status refuse_open(char *out_why, enum status status, const char *what, const char *why)
 {
     (void)snprintf(out_why, WHY_LEN, "%.80s: %s", what, why);
     return status;
@@ -152,7 +149,11 @@ static void on_connection(uv_stream_t *server, int st)
         drop_oldest_stranger(links);
     }
     bool room = find_descriptor(links, "", false);
-    struct link *link = create_link(links, LINK_STATE_EXPECTING, links->tls);
+    struct tls *tls = links->tls != NULL ? links->tls : links->secret_tls;
+    struct link *link = create_link(links, LINK_STATE_EXPECTING, tls);
+    if (links->secret_tls != NULL) {
+        channel_use_secret(link->channel, &links->secret);
+    }
     list_append(&links->strangers, &link->stranger);
     links->stranger_count++;
     if (uv_accept(server, channel_stream(link->channel)) != 0) {
@@ -160,7 +161,7 @@ static void on_connection(uv_stream_t *server, int st)
         return;
     }
     links->stats.accepted++;
-    if (!room || mute(links)) {
+    if (!room || mute(links, tls)) {
         link_close(link, false);
         return;
     }
@@ -250,7 +251,7 @@ void links_dial(struct links *links, struct link_target *target, uint64_t now_ns
     link->connect.data = link;
     target->dial = link;
     links->stats.dialled++;
-    socket_address(&target->address, &name);
+    link_socket_address(&target->address, &name);
     if (uv_tcp_connect(&link->connect, (uv_tcp_t *)channel_stream(link->channel),
                        (const struct sockaddr *)&name, on_connect) != 0) {
         link_close(link, false);
@@ -289,12 +290,12 @@ static bool lives_no_more(const struct links *links, const struct link_target *t
 
 /* It is held, is to speak with TLS and could not prove yet who it is, or can't say where it is
  * reached. */
-static bool mute(const struct links *links)
+static bool mute(const struct links *links, const struct tls *tls)
 {
-    return links->held || (links->sealed && links->tls == NULL) || links->address[0] == '\0';
+    return links->held || (links->sealed && tls == NULL) || links->address[0] == '\0';
 }
 
-static void socket_address(const struct address *address, struct sockaddr_storage *out_name)
+void link_socket_address(const struct address *address, struct sockaddr_storage *out_name)
 {
     memset(out_name, 0, sizeof *out_name);
     if (address->v6) {

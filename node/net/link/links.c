@@ -16,10 +16,10 @@
 #include "node/net/link/link_internal.h"
 #include "node/os/close_on_fork.h"
 
-#define SILENT_NS (300 * NS_PER_MS)
+#define SILENT_NS      (300 * NS_PER_MS)
 #define REST_SILENT_NS (600 * NS_PER_MS) /* of a peer that rests */
-#define STALL_NS (200 * NS_PER_MS) /* a turn that comes later than this was kept from running */
-#define REST_STALL_NS (450 * NS_PER_MS) /* while this node rests */
+#define STALL_NS       (200 * NS_PER_MS) /* a turn that comes later than this was kept from running */
+#define REST_STALL_NS  (450 * NS_PER_MS) /* while this node rests */
 
 /* One message per link may be incomplete; this is far beyond what a cluster's links keep. */
 #define INPUT_LEN_MAX (256u * 1024u * 1024u)
@@ -110,6 +110,24 @@ void links_set_tls(struct links *links, struct tls *tls)
     if (!links->closing) {
         links_wake(links, loop_now_ns(links->loop));
     }
+}
+
+void links_set_secret(struct links *links, const struct tls_secret *secret)
+{
+    CHECK(links->sealed && links->secret_tls == NULL);
+    links->secret_tls = tls_create_anonymous();
+    links->secret = *secret;
+}
+
+bool links_guest_has_secret(const struct links *links, uint64_t guest)
+{
+    for (const struct list *at = links->strangers.next; at != &links->strangers; at = at->next) {
+        const struct link *link = CONTAINER_OF_CONST(at, struct link, stranger);
+        if (link->guest == guest) {
+            return channel_proves_secret(link->channel);
+        }
+    }
+    return false;
 }
 
 bool links_move(struct links *links, const char *address)

@@ -31,16 +31,17 @@
 #include "node/os/loop.h"
 
 #define LINK_ADDRESS_LEN_MAX 128u
-#define LINK_QUEUE_LEN_MAX (64u * 1024u * 1024u) /* bytes per peer; beyond: send says false */
-#define LINK_PEERS_MAX 1024u
+#define LINK_QUEUE_LEN_MAX   (64u * 1024u * 1024u) /* bytes per peer; beyond: send says false */
+#define LINK_PEERS_MAX       1024u
 
 struct links;
 struct tls;
+struct tls_secret;
 
 /* Who this node says it is. */
 struct link_self {
-    uint64_t node_id;                 /* 0: none yet (a joiner that does not know itself) */
-    struct cluster_identity identity; /* all zero: none yet */
+    uint64_t node_id;                   /* 0: none yet (a joiner that does not know itself) */
+    struct cluster_identity identity;   /* all zero: none yet */
     char address[LINK_ADDRESS_LEN_MAX]; /* host:port where others reach it */
 };
 
@@ -107,6 +108,13 @@ void links_set_self(struct links *links, const struct link_self *self);
 /* What sealed links prove themselves with, and whom they believe, from now on; takes it. Links that
  * are up stay so. Before the first one a sealed node dials nobody and hears nobody who dials. */
 void links_set_tls(struct links *links, struct tls *tls);
+
+/* Sealed links also hear strangers that have this secret (inquiry.h), even before links_set_tls().
+ * What they ask comes to on_join. Once; copies it. */
+void links_set_secret(struct links *links, const struct tls_secret *secret);
+
+/* Whether that stranger of on_join has proved that it has the secret. */
+bool links_guest_has_secret(const struct links *links, uint64_t guest);
 
 /* Seeds are not greeted but asked for a certificate, with this payload of a JOIN, until this node
  * belongs to a cluster. Copies it. */

@@ -24,6 +24,8 @@
 #define SECURITY_LEVEL_MAX 3 /* 128 bits, which P-256, X25519 and AES-128 have */
 #define HANDSHAKE_LEN_MAX  (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
 
+#define SECRET_NAME "tenure bootstrap 1" /* the key's identity, which travels in clear */
+
 #define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
 
 /* The server name by which a joining node asks for a certificate that the anchor has signed. */
@@ -55,6 +57,8 @@ struct tls_session {
     bool unwanted; /* a message came, or was asked for, that no node sends */
     uint64_t peer_id;
     struct certificate_why why;
+    struct tls_secret secret;
+    bool secret_offered; /* by either end */
 };
 
 /* What a ServerHello that asks for another greeting has in the place of random bytes, the first of
@@ -477,6 +481,15 @@ struct tls *tls_create(const struct tls_options *options, struct certificate_why
     return tls;
 }
 
+struct tls *tls_create_anonymous(void)
+{
+    static const uint8_t nobody[CERTIFICATE_FINGERPRINT_LEN];
+    struct certificate_why why;
+    struct tls *tls = tls_create(&(struct tls_options){.fingerprint = nobody}, &why);
+    CHECK(tls != NULL); /* self_test.h has tried OpenSSL's configuration */
+    return tls;
+}
+
 void tls_destroy(struct tls *tls)
 {
     if (tls != NULL && --tls->users == 0) {
@@ -554,8 +567,70 @@ void tls_session_destroy(struct tls_session *session)
     if (session != NULL) {
         SSL_free(session->ssl);
         tls_destroy(session->tls);
+        explicit_bzero(&session->secret, sizeof session->secret);
         free(session);
     }
+}
+
+void tls_secret_derive(struct slice text, struct tls_secret *out_secret)
+{
+    size_t len = 0;
+    CHECK(EVP_Q_mac(NULL, "HMAC", NULL, "SHA256", NULL, SECRET_NAME, sizeof SECRET_NAME - 1,
+                    text.base, text.len, out_secret->key, sizeof out_secret->key, &len) != NULL &&
+          len == sizeof out_secret->key);
+}
+
+/* OpenSSL takes a pre-shared key as a session to resume. Of its cipher only the hash counts, which
+ * is SHA-256 in both of ours. */
+static SSL_SESSION *new_secret_session(SSL *ssl)
+{
+    static const uint8_t aes_128_gcm_sha256[] = {0x13, 0x01};
+    struct tls_session *session = SSL_get_app_data(ssl);
+    const SSL_CIPHER *cipher = SSL_CIPHER_find(ssl, aes_128_gcm_sha256);
+    SSL_SESSION *shared = SSL_SESSION_new();
+    CHECK(cipher != NULL && shared != NULL && SSL_SESSION_set_cipher(shared, cipher) == 1 &&
+          SSL_SESSION_set_protocol_version(shared, TLS1_3_VERSION) == 1 &&
+          SSL_SESSION_set1_master_key(shared, session->secret.key, sizeof session->secret.key) ==
+              1);
+    session->secret_offered = true;
+    return shared;
+}
+
+static int on_offer_secret(SSL *ssl, const EVP_MD *digest, const uint8_t **out_name,
+                           size_t *out_name_len, SSL_SESSION **out_shared)
+{
+    (void)digest;
+    *out_name = (const uint8_t *)SECRET_NAME;
+    *out_name_len = sizeof SECRET_NAME - 1;
+    *out_shared = new_secret_session(ssl);
+    return 1;
+}
+
+static int on_secret_offered(SSL *ssl, const uint8_t *name, size_t name_len,
+                             SSL_SESSION **out_shared)
+{
+    bool ours = slice_equal(slice_from(name, name_len), slice_text(SECRET_NAME));
+    *out_shared = ours ? new_secret_session(ssl) : NULL;
+    return 1;
+}
+
+void tls_session_use_secret(struct tls_session *session, const struct tls_secret *secret)
+{
+    session->secret = *secret;
+    if (SSL_is_server(session->ssl) == 1) {
+        /* Without one, an end that asks for certificates resumes nothing. */
+        CHECK(SSL_set_session_id_context(session->ssl, (const uint8_t *)SECRET_NAME,
+                                         sizeof SECRET_NAME - 1) == 1);
+        SSL_set_psk_find_session_callback(session->ssl, on_secret_offered);
+    } else {
+        SSL_set_psk_use_session_callback(session->ssl, on_offer_secret);
+    }
+}
+
+/* There are no tickets and no cache, so nothing else is ever resumed. */
+bool tls_session_proves_secret(const struct tls_session *session)
+{
+    return session->ready && session->secret_offered && SSL_session_reused(session->ssl) == 1;
 }
 
 static void refuse(struct tls_session *session, enum status status, const char *why)
@@ -668,7 +743,10 @@ enum status tls_session_receive(struct tls_session *session, struct slice bytes,
         bytes = slice_from(bytes.base + session->input.len, bytes.len - session->input.len);
         read_input(session, out_plain);
     }
-    if (session->unwanted) {
+    /* A node without a certificate has nothing to say to one that wants to see it. */
+    bool mute = SSL_is_server(session->ssl) == 1 && SSL_get_certificate(session->ssl) == NULL &&
+                !session->secret_offered;
+    if (session->unwanted || mute) {
         out->len = out_len;
     }
     session->output = NULL;

@@ -8,6 +8,9 @@
  * be believed when the first bytes in clear have come over it. Whoever is refused gets an alert
  * that says why: write what came out, then close.
  *
+ * Two nodes that share a secret need no certificates: each proves that it has it, as an external
+ * pre-shared key with a key exchange (RFC 8446, section 2.2). The secret itself never travels.
+ *
  * Strangers are cheap: a first message of more than TLS_GREETING_LEN_MAX bytes, more than
  * TLS_STRANGER_LEN_MAX bytes before it is known who sends them, a key that is costly to read
  * (key_screen.h), and any attempt to agree on keys again end the session. */
@@ -40,6 +43,13 @@ struct tls_options {
     void *now_ctx;
 };
 
+struct tls_secret {
+    uint8_t key[32];
+};
+
+/* From a text that is hard to guess: the hash is a fast one. */
+void tls_secret_derive(struct slice text, struct tls_secret *out_secret);
+
 /* What the sessions of one node share. They keep it: to change keys or authorities destroy it and
  * make another one, for those that begin later. */
 struct tls;
@@ -48,6 +58,9 @@ struct tls;
  * forbids what nodes use. */
 struct tls *tls_create(const struct tls_options *options, struct certificate_why *out_why);
 void tls_destroy(struct tls *tls);
+
+/* Shows no certificate and trusts none: its sessions come about by a secret, or not at all. */
+struct tls *tls_create_anonymous(void);
 
 /* Have two ends with these options greet each other in memory. False with a reason: nodes that show
  * this certificate would not get a link. */
@@ -58,6 +71,13 @@ struct tls_session;
 
 struct tls_session *tls_session_create(struct tls *tls, bool dialled);
 void tls_session_destroy(struct tls_session *session);
+
+/* Before the first bytes: the end that dialled offers the secret, the other one accepts it beside
+ * certificates. Copies it. */
+void tls_session_use_secret(struct tls_session *session, const struct tls_secret *secret);
+
+/* The other end has proved that it has the secret. */
+bool tls_session_proves_secret(const struct tls_session *session);
 
 /* The first bytes of the end that dialled. Where there are none, the first tls_session_receive()
  * says why. */
