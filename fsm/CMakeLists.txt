@@ -31,6 +31,7 @@ tenure_library(fsm SOURCES
     invariants.c
     invites.c
     key_index.c
+    key_order.c
     lease_table.c
     marks.c
     origin_table.c
@@ -38,5 +39,6 @@ tenure_library(fsm SOURCES
     result.c
     snapshot.c
     snapshot_load.c
+    snapshot_rows.c
     LIBS fsm-base
 )

@@ -34,7 +34,7 @@ void expiry_insert(struct expiry *expiry, struct expiry_node *node, uint64_t at_
 void expiry_insert_ranked(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms,
                           uint64_t rank)
 {
-    CHECK(!expiry_contains(node));
+    CHECK(!expiry_contains(node) && expiry->count < EXPIRY_NOWHERE);
     if (expiry->count == expiry->cap) {
         size_t cap = expiry->cap == 0 ? EXPIRY_CAP_FIRST : expiry->cap * 2;
         struct expiry_entry *entries = realloc(expiry->entries, cap * sizeof *entries);
@@ -145,7 +145,7 @@ static bool comes_before(const struct expiry *expiry, struct expiry_entry a, str
 static void place(struct expiry *expiry, size_t idx, struct expiry_entry entry)
 {
     expiry->entries[idx] = entry;
-    entry.node->idx = idx;
+    entry.node->idx = (uint32_t)idx;
 }
 
 static void sift_up(struct expiry *expiry, size_t idx)

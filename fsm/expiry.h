@@ -10,11 +10,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define EXPIRY_NOWHERE ((size_t)-1)
-#define EXPIRY_NEVER UINT64_MAX
+#define EXPIRY_NOWHERE UINT32_MAX
+#define EXPIRY_NEVER   UINT64_MAX
 
 struct expiry_node {
-    size_t idx; /* EXPIRY_NOWHERE while in no queue */
+    uint32_t idx; /* EXPIRY_NOWHERE while in no queue */
 };
 
 /* Of two elements with the same time: true when `a` comes before `b`. */

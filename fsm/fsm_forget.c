@@ -57,7 +57,7 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm)
         return fsm->clock_ms;
     }
     uint64_t retention_ms = settings->tombstone_retention_ms;
-    uint64_t next_ms = lease == NULL ? EXPIRY_NEVER : past(lease->expiry_ms, 0);
+    uint64_t next_ms = lease == NULL ? EXPIRY_NEVER : past(lease_expiry_ms(lease), 0);
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->table.ages), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->table.floors), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->owners.idle), retention_ms));
@@ -129,7 +129,7 @@ static void sweep_leases(struct fsm *fsm)
     }
     for (uint64_t i = 0; i < slice; i++) {
         lease = lease_table_first_due(&fsm->table);
-        if (lease == NULL || lease->expiry_ms >= fsm->clock_ms) {
+        if (lease == NULL || lease_expiry_ms(lease) >= fsm->clock_ms) {
             break;
         }
         fsm_lease_end_dead(fsm, lease);

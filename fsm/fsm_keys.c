@@ -118,7 +118,7 @@ static bool adds_too_much(struct fsm *fsm, const struct op *op)
     return lease != NULL && lease->state == LEASE_STATE_OWN &&
            slice_equal(owner_name(lease->owner), op->owner) &&
            (!item->has_if_token || item->if_token == lease->token) &&
-           lease->expiry_ms - fsm->clock_ms + op->ttl_ms > TTL_MS_MAX;
+           lease_expiry_ms(lease) - fsm->clock_ms + op->ttl_ms > TTL_MS_MAX;
 }
 
 static void attempt_key(struct attempt *attempt, const struct key_item *item,
@@ -376,13 +376,13 @@ static void carry_out(struct attempt *attempt, enum action action)
         return;
     }
     outcome->token = lease->token;
-    outcome->expiry_ms = lease->expiry_ms;
+    outcome->expiry_ms = lease_expiry_ms(lease);
 }
 
 /* After an addition the lease's TTL is what it has left, which is what a recovery gives it anew. */
 static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
 {
-    uint64_t expiry_ms = fsm_after_ms(op->add ? lease->expiry_ms : fsm->clock_ms, op->ttl_ms);
+    uint64_t expiry_ms = fsm_after_ms(op->add ? lease_expiry_ms(lease) : fsm->clock_ms, op->ttl_ms);
     uint64_t ttl_ms = max_u64(expiry_ms - fsm->clock_ms, TTL_MS_MIN);
     lease_extend(&fsm->table, lease, ttl_ms, expiry_ms, fsm_position(fsm));
 }
@@ -404,7 +404,7 @@ static struct holder holder_of(const struct fsm *fsm, const struct lease *lease)
         .owner = owner_name(lease->owner),
         .state = lease->state,
         .token = lease->token,
-        .ms_left = lease->expiry_ms - fsm->clock_ms,
+        .ms_left = lease_expiry_ms(lease) - fsm->clock_ms,
     };
 }
 
@@ -415,7 +415,7 @@ static void answer_granted(struct attempt *attempt, const struct lease *lease, b
     struct fsm *fsm = attempt->fsm;
     attempt->outcome->kind = OUTCOME_KIND_GRANTED;
     attempt->outcome->token = lease->token;
-    attempt->outcome->expiry_ms = lease->expiry_ms;
+    attempt->outcome->expiry_ms = lease_expiry_ms(lease);
     attempt->outcome->held_before = held_before;
     if (!held_before && !attempt->op->redis) {
         struct origin_grant grant = {.token = lease->token, .key = lease_key(lease)};

@@ -13,10 +13,10 @@ struct tombstone_end fsm_dead_end(const struct lease *lease)
         .state = lease->state,
         .token = lease->token,
         .reason = END_REASON_EXPIRED,
-        .ended_ms = lease->expiry_ms,
+        .ended_ms = lease_expiry_ms(lease),
     };
     const struct mark *mark = mark_of(lease);
-    if (mark != NULL && lease->expiry_ms >= mark->set_ms) {
+    if (mark != NULL && lease_expiry_ms(lease) >= mark->set_ms) {
         end.reason = mark->owner != NULL ? END_REASON_RELEASED : END_REASON_PURGED;
         end.ended_ms = mark->set_ms;
     }
@@ -79,7 +79,7 @@ void fsm_end_all_dead(struct fsm *fsm)
         fsm_lease_end_dead(fsm, lease);
     }
     while ((lease = lease_table_first_due(&fsm->table)) != NULL &&
-           lease->expiry_ms < fsm->clock_ms) {
+           lease_expiry_ms(lease) < fsm->clock_ms) {
         fsm_lease_end_dead(fsm, lease);
     }
 }
@@ -129,7 +129,7 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
         return;
     }
     CHECK(lease->state == LEASE_STATE_OWN);
-    struct owner *owner = owner_get(&fsm->owners, lease->space, op->owner, fsm->clock_ms);
+    struct owner *owner = owner_get(&fsm->owners, lease_space(lease), op->owner, fsm->clock_ms);
     struct slice previous = self ? slice_from(NULL, 0) : owner_name(lease->owner);
     if (!self || destroy) {
         depart(fsm, lease, self ? END_REASON_TEARDOWN : END_REASON_TAKEN);
@@ -148,7 +148,7 @@ void fsm_note(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
     struct change change = {
         .kind = kind,
         .position = fsm_position(fsm),
-        .ns = space_name(lease->space),
+        .ns = space_name(lease_space(lease)),
         .key = lease_key(lease),
         .owner = owner_name(lease->owner),
         .previous_owner = previous_owner,
@@ -199,7 +199,7 @@ static void remember(struct fsm *fsm, struct lease *lease, const struct tombston
         forgotten_add(&table->forgotten, end->ended_ms, end->token);
         return;
     }
-    tombstone_add(table, lease->space, lease_key(lease), end);
+    tombstone_add(table, lease_space(lease), lease_key(lease), end);
     if (table->tombstone_count > fsm->settings.tombstones_max) {
         tombstone_forget(table, lease_table_oldest_tombstone(table));
     }

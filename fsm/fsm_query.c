@@ -75,7 +75,7 @@ bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns, struct slice ke
     struct due_search search = {.key_or_prefix = key_or_prefix, .exact = exact};
     if (exact) {
         struct lease *lease = lease_find(space, key_or_prefix);
-        return lease != NULL && lease->expiry_ms < now_ms && !lease_marked(lease);
+        return lease != NULL && lease_expiry_ms(lease) < now_ms && !lease_marked(lease);
     }
     expiry_visit_due(&space->due, now_ms, on_due, &search);
     return search.found;
@@ -217,12 +217,12 @@ static bool last_end(const struct fsm *fsm, const struct space *space, struct sl
 static struct lease_view view_of(const struct lease *lease)
 {
     return (struct lease_view){
-        .ns = space_name(lease->space),
+        .ns = space_name(lease_space(lease)),
         .key = lease_key(lease),
         .owner = owner_name(lease->owner),
         .state = lease->state,
         .ttl_ms = lease->ttl_ms,
-        .expiry_ms = lease->expiry_ms,
+        .expiry_ms = lease_expiry_ms(lease),
         .token = lease->token,
         .since_ms = lease->since_ms,
         .meta = lease_meta(lease),
@@ -273,16 +273,14 @@ static const struct lease *list_walked(const struct space *space, const struct o
                                        const struct listing *listing, uint64_t steps)
 {
     const struct fsm_filter *filter = listing->filter;
-    const struct lease *lease = NULL;
-    struct tree_node *node = tree_find_from(&space->leases, filter->prefix);
-    if (filter->after.base != NULL && slice_compare(filter->after, filter->prefix) >= 0) {
-        node = tree_find_after(&space->leases, filter->after);
-    }
-    for (; node != NULL; node = tree_next(node)) {
+    bool after = filter->after.base != NULL && slice_compare(filter->after, filter->prefix) >= 0;
+    struct key_order_walk walk = after ? key_order_after(&space->leases, filter->after)
+                                       : key_order_from(&space->leases, filter->prefix);
+    const struct lease *passed = NULL;
+    for (const struct lease *lease; (lease = key_order_next(&walk)) != NULL; passed = lease) {
         if (steps-- == 0) {
-            return lease;
+            return passed;
         }
-        lease = CONTAINER_OF(node, struct lease, node);
         if (!slice_starts_with(lease_key(lease), filter->prefix)) {
             return NULL; /* every later key is beyond the prefix too */
         }

@@ -55,7 +55,7 @@ void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *
             break; /* and so is every one with a smaller token */
         }
         covered++;
-        if (lease->expiry_ms >= fsm->clock_ms) {
+        if (lease_expiry_ms(lease) >= fsm->clock_ms) {
             out_result->count++;
         }
     }

@@ -100,7 +100,7 @@ uint64_t fsm_draw_token(struct fsm *fsm);
 /* Due or under a mark at this clock: absent, removed or not. */
 static inline bool fsm_lease_dead(const struct lease *lease, uint64_t now_ms)
 {
-    return lease->expiry_ms < now_ms || lease_marked(lease);
+    return lease_expiry_ms(lease) < now_ms || lease_marked(lease);
 }
 
 /* A lease of the Redis port leaves no tombstone and no departure: each random value is an owner,
@@ -109,7 +109,7 @@ static inline bool fsm_lease_dead(const struct lease *lease, uint64_t now_ms)
 static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease *lease)
 {
     return fsm->redis_token != 0 && lease->token > fsm->redis_token &&
-           redis_namespace(space_name(lease->space));
+           redis_namespace(space_name(lease_space(lease)));
 }
 
 /* Why and when a dead lease ended. */

@@ -98,11 +98,10 @@ const char *invariants_check_step(const struct fsm *before, const struct fsm *af
          at = tree_next(at)) {
         const struct space *old = CONTAINER_OF_CONST(at, struct space, node);
         const struct space *new = space_find(&after->table, tree_key(at));
-        for (const struct tree_node *node = tree_first(&old->leases); new != NULL && node != NULL;
-             node = tree_next(node)) {
-            const struct lease *lease = lease_find(new, tree_key(node));
-            if (lease != NULL &&
-                lease->token < CONTAINER_OF_CONST(node, struct lease, node)->token) {
+        struct key_order_walk walk = key_order_all(&old->leases);
+        for (const struct lease *was; new != NULL && (was = key_order_next(&walk)) != NULL;) {
+            const struct lease *lease = lease_find(new, lease_key(was));
+            if (lease != NULL && lease->token < was->token) {
                 return "a key's token went back";
             }
         }
@@ -148,7 +147,7 @@ static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retentio
 
 static const char *check_space(const struct fsm *fsm, struct space *space, struct sums *sums)
 {
-    if (!tree_sound(&space->leases) || !tree_sound(&space->tombstones) ||
+    if (!key_order_sound(&space->leases) || !tree_sound(&space->tombstones) ||
         !tree_sound(&space->owners)) {
         return "a tree of a namespace is out of order";
     }
@@ -179,11 +178,10 @@ static const char *check_space(const struct fsm *fsm, struct space *space, struc
     uint64_t own = sums->own;
     uint64_t del = sums->del;
     const char *broken = check_token_order(space);
-    for (struct tree_node *node = tree_first(&space->leases); broken == NULL && node != NULL;
-         node = tree_next(node)) {
-        const struct lease *lease = CONTAINER_OF(node, struct lease, node);
-        broken = lease->space != space ? "a lease is in the wrong namespace"
-                                       : check_lease(fsm, lease, sums);
+    struct key_order_walk walk = key_order_all(&space->leases);
+    for (const struct lease *lease; broken == NULL && (lease = key_order_next(&walk)) != NULL;) {
+        broken = lease_space(lease) != space ? "a lease is in the wrong namespace"
+                                             : check_lease(fsm, lease, sums);
     }
     if (broken == NULL &&
         (sums->own - own != space->own_count || sums->del - del != space->del_count)) {
@@ -211,29 +209,31 @@ static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
     if (lease->state != LEASE_STATE_OWN && lease->state != LEASE_STATE_DEL) {
         return "a lease has no state";
     }
+    const struct expiry *due = &lease_space(lease)->due;
+    if (lease->due_node.idx >= due->count ||
+        due->entries[lease->due_node.idx].node != &lease->due_node) {
+        return "a lease is not in the queue";
+    }
     if (lease->ttl_ms < TTL_MS_MIN || lease->ttl_ms > TTL_MS_MAX ||
-        lease->expiry_ms > fsm_after_ms(fsm->clock_ms, lease->ttl_ms) ||
+        lease_expiry_ms(lease) > fsm_after_ms(fsm->clock_ms, lease->ttl_ms) ||
         lease->since_ms > fsm->clock_ms || lease->written_index > fsm->index) {
         return "a lease has impossible times";
     }
-    if (lease_find(lease->space, lease_key(lease)) != lease) {
+    if (lease_find(lease_space(lease), lease_key(lease)) != lease) {
         return "a lease is not found by its key";
     }
-    if (tombstone_find(lease->space, lease_key(lease)) != NULL) {
+    if (tombstone_find(lease_space(lease), lease_key(lease)) != NULL) {
         return "a key has a lease and a tombstone";
     }
-    if (owner_find(lease->space, owner_name(lease->owner)) != lease->owner) {
+    if (owner_find(lease_space(lease), owner_name(lease->owner)) != lease->owner) {
         return "a lease names an owner that is not there";
     }
-    if (lease->space->due.entries[lease->due_node.idx].at_ms != lease->expiry_ms) {
-        return "a lease stands in the queue with another expiry";
-    }
-    if (lease->digest_fixed != lease_digest_fixed(lease) || lease->digest != lease_digest(lease)) {
+    if (!lease_digest_sound(lease)) {
         return "the digest of a lease is wrong";
     }
     sums->own += lease->state == LEASE_STATE_OWN;
     sums->del += lease->state == LEASE_STATE_DEL;
-    sums->lease_digest += lease->digest;
+    sums->lease_digest += lease_digest(lease);
     return NULL;
 }
 

@@ -16,8 +16,11 @@
 
 #define BUCKETS_MIN 8u        /* a cache line; from the first insertion on */
 #define SEGMENT_BUCKETS 4096u /* a power of two; 32 KiB */
-#define SEGMENTS_FIRST 4u
+#define SEGMENTS_FIRST  4u
+#define FILL_AHEAD      16u /* about as many misses as a core has under way */
 
+static uint64_t hash_of(const struct key_index *index, const struct key_index_node *node);
+static void link_first(struct key_index *index, struct key_index_node *node, uint64_t hash);
 static size_t mask_of(size_t bucket_count);
 static struct key_index_bucket *bucket_at(const struct key_index *index, size_t number);
 static struct key_index_bucket *bucket_of(const struct key_index *index, uint64_t hash);
@@ -28,9 +31,10 @@ static void make_room(struct key_index *index);
 static void give_back(struct key_index *index);
 static void resize_first(struct key_index *index, size_t from, size_t to);
 
-void key_index_init(struct key_index *index, const struct hash_key *hash_key)
+void key_index_init(struct key_index *index, const struct hash_key *hash_key,
+                    key_index_key_cb key_of)
 {
-    *index = (struct key_index){.hash_key = *hash_key};
+    *index = (struct key_index){.hash_key = *hash_key, .key_of = key_of};
 }
 
 void key_index_deinit(struct key_index *index)
@@ -39,26 +43,23 @@ void key_index_deinit(struct key_index *index)
         free(index->segments[i]);
     }
     free(index->segments);
-    *index = (struct key_index){.hash_key = index->hash_key};
+    *index = (struct key_index){.hash_key = index->hash_key, .key_of = index->key_of};
 }
 
-void key_index_insert(struct key_index *index, struct key_index_node *node, uint64_t hash)
+void key_index_insert(struct key_index *index, struct key_index_node *node)
 {
     if (index->bucket_count == 0) {
         begin(index);
     } else if (index->count >= index->bucket_count) {
         split(index);
     }
-    struct key_index_bucket *bucket = bucket_of(index, hash);
-    *node = (struct key_index_node){.next = bucket->first, .hash = hash};
-    bucket->first = node;
-    index->count++;
+    link_first(index, node, hash_of(index, node));
 }
 
 void key_index_remove(struct key_index *index, struct key_index_node *node)
 {
     CHECK(index->count > 0);
-    struct key_index_node **link = &bucket_of(index, node->hash)->first;
+    struct key_index_node **link = &bucket_of(index, hash_of(index, node))->first;
     while (*link != node) {
         CHECK(*link != NULL);
         link = &(*link)->next;
@@ -72,25 +73,29 @@ void key_index_remove(struct key_index *index, struct key_index_node *node)
     }
 }
 
-struct key_index_node *key_index_first(const struct key_index *index, uint64_t hash)
+void key_index_fill(struct key_index *index, struct key_index_node *const *nodes, size_t count)
 {
-    if (index->count == 0) {
-        return NULL;
+    CHECK(index->bucket_count == 0 && count > 0);
+    begin(index);
+    while (index->bucket_count < count) {
+        split(index);
     }
-    struct key_index_node *node = bucket_of(index, hash)->first;
-    while (node != NULL && node->hash != hash) {
-        node = node->next;
+    for (size_t first = 0; first < count; first += FILL_AHEAD) {
+        uint64_t hashes[FILL_AHEAD];
+        size_t group = count - first < FILL_AHEAD ? count - first : FILL_AHEAD;
+        for (size_t i = 0; i < group; i++) {
+            hashes[i] = hash_of(index, nodes[first + i]);
+            __builtin_prefetch(bucket_of(index, hashes[i]));
+        }
+        for (size_t i = 0; i < group; i++) {
+            link_first(index, nodes[first + i], hashes[i]);
+        }
     }
-    return node;
 }
 
-struct key_index_node *key_index_next(const struct key_index_node *node)
+struct key_index_node *key_index_chain(const struct key_index *index, uint64_t hash)
 {
-    struct key_index_node *next = node->next;
-    while (next != NULL && next->hash != node->hash) {
-        next = next->next;
-    }
-    return next;
+    return index->count == 0 ? NULL : bucket_of(index, hash)->first;
 }
 
 void key_index_prefetch(const struct key_index *index, uint64_t hash)
@@ -98,11 +103,6 @@ void key_index_prefetch(const struct key_index *index, uint64_t hash)
     if (index->count > 0) {
         __builtin_prefetch(bucket_of(index, hash));
     }
-}
-
-const struct key_index_node *key_index_bucket_first(const struct key_index *index, uint64_t hash)
-{
-    return index->count == 0 ? NULL : bucket_of(index, hash)->first;
 }
 
 size_t key_index_memory(const struct key_index *index)
@@ -122,12 +122,25 @@ bool key_index_sound(const struct key_index *index)
     for (size_t number = 0; number < index->bucket_count; number++) {
         const struct key_index_bucket *bucket = bucket_at(index, number);
         for (const struct key_index_node *node = bucket->first; node != NULL; node = node->next) {
-            if (bucket_of(index, node->hash) != bucket || ++count > index->count) {
+            if (bucket_of(index, hash_of(index, node)) != bucket || ++count > index->count) {
                 return false;
             }
         }
     }
     return count == index->count;
+}
+
+static uint64_t hash_of(const struct key_index *index, const struct key_index_node *node)
+{
+    return key_index_hash(index, index->key_of(node));
+}
+
+static void link_first(struct key_index *index, struct key_index_node *node, uint64_t hash)
+{
+    struct key_index_bucket *bucket = bucket_of(index, hash);
+    node->next = bucket->first;
+    bucket->first = node;
+    index->count++;
 }
 
 /* Ones in as many bits as the largest bucket number has. */
@@ -169,7 +182,7 @@ static void split(struct key_index *index)
     bucket->first = NULL;
     while (*link != NULL) {
         struct key_index_node *node = *link;
-        if (((size_t)node->hash & mask) == number) {
+        if (((size_t)hash_of(index, node) & mask) == number) {
             *link = node->next;
             node->next = bucket->first;
             bucket->first = node;

@@ -9,6 +9,7 @@
 #include "fsm/owner_index.h"
 
 struct attachment {
+    uint64_t digest_fixed; /* the lease's, which has this pointer in its place */
     bool has_meta;
     bool has_identity;
     uint16_t meta_len;
@@ -16,20 +17,27 @@ struct attachment {
     uint8_t bytes[]; /* metadata, identity */
 };
 
+static struct slice key_of_lease(const void *lease);
+static struct slice key_of_key_node(const struct key_index_node *node);
+static uint64_t digest_fixed_anew(const struct lease *lease);
+static uint64_t digest_with_expiry(const struct lease *lease, uint64_t expiry_ms);
 static bool lease_due_before(const struct expiry_node *a, const struct expiry_node *b);
 static bool space_due_before(const struct expiry_node *a, const struct expiry_node *b);
 static bool space_floor_before(const struct expiry_node *a, const struct expiry_node *b);
 static bool tombstone_age_before(const struct expiry_node *a, const struct expiry_node *b);
 static bool space_is_empty(const struct space *space);
 static void space_free(struct lease_table *table, struct space *space);
+static void space_free_leases(struct lease_table *table, struct space *space);
+static size_t space_index_len(const struct space *space);
 static void space_due_changed(struct lease_table *table, struct space *space);
+static void lease_will_change(struct lease_table *table, const struct lease *lease);
+static void lease_free(struct lease_table *table, struct lease *lease);
 static void write_grant(struct lease_table *table, struct lease *lease,
                         const struct lease_grant *grant);
-static void attach(struct lease_table *table, struct lease *lease,
-                   const struct lease_grant *grant);
-static size_t attachment_len(const struct attachment *attachment);
-static void write_extension(struct lease *lease, uint64_t ttl_ms, uint64_t expiry_ms,
-                            struct position written);
+static void attach(struct lease_table *table, struct lease *lease, const struct lease_grant *grant);
+static size_t attachment_len(const struct lease *lease);
+static void write_extension(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
+                            uint64_t expiry_ms, struct position written);
 static void count_lease(struct lease_table *table, const struct lease *lease, uint64_t by);
 
 void lease_table_init(struct lease_table *table)
@@ -52,12 +60,8 @@ void lease_table_deinit(struct lease_table *table)
     struct tree_node *node;
     while ((node = tree_first(&table->spaces)) != NULL) {
         struct space *space = CONTAINER_OF(node, struct space, node);
-        CHECK(space->owners.count == 0);
-        while ((node = space->leases.root) != NULL) {
-            struct lease *lease = CONTAINER_OF(node, struct lease, node);
-            list_init(&lease->owner_link); /* the owner is freed already */
-            lease_remove(table, lease);
-        }
+        CHECK(space->owners.count == 0 && list_empty(&space->observers));
+        space_free_leases(table, space);
         while ((node = space->tombstones.root) != NULL) {
             tombstone_remove(table, CONTAINER_OF(node, struct tombstone, node));
         }
@@ -86,13 +90,15 @@ struct space *space_get(struct lease_table *table, struct slice name)
     CHECK(space != NULL);
     memcpy(space->name, name.base, name.len);
     space->name_len = name.len;
-    key_index_init(&space->keys, &table->hash_key);
+    key_order_init(&space->leases, key_of_lease);
+    key_index_init(&space->keys, &table->hash_key, key_of_key_node);
     expiry_init(&space->due, lease_due_before);
     expiry_node_init(&space->due_node);
     expiry_node_init(&space->floor_node);
     list_init(&space->by_token);
     list_init(&space->marks);
     list_init(&space->loose);
+    list_init(&space->observers);
     tree_insert(&table->spaces, &space->node, space_name(space));
     space->digest = space_digest(space);
     table->space_digest += space->digest;
@@ -133,11 +139,17 @@ void lease_table_tidy(struct lease_table *table)
     }
 }
 
+void space_observe(struct space *space, struct space_observer *observer, space_observer_cb cb)
+{
+    *observer = (struct space_observer){.space = space, .cb = cb};
+    list_init(&observer->link);
+    list_append(&space->observers, &observer->link);
+}
+
 struct lease *lease_find(const struct space *space, struct slice key)
 {
-    struct key_index_node *node =
-        key_index_first(&space->keys, key_index_hash(&space->keys, key));
-    for (; node != NULL; node = key_index_next(node)) {
+    struct key_index_node *node = key_index_chain(&space->keys, key_index_hash(&space->keys, key));
+    for (; node != NULL; node = node->next) {
         struct lease *lease = CONTAINER_OF(node, struct lease, key_node);
         if (slice_equal(lease_key(lease), key)) {
             return lease;
@@ -155,11 +167,11 @@ void lease_prefetch(const struct space *space, const struct key_item *items, uin
         key_index_prefetch(&space->keys, hashes[i]);
     }
     for (uint32_t i = 0; i < count; i++) {
-        const struct key_index_node *node = key_index_bucket_first(&space->keys, hashes[i]);
+        const struct key_index_node *node = key_index_chain(&space->keys, hashes[i]);
         if (node != NULL) {
             const struct lease *lease = CONTAINER_OF_CONST(node, struct lease, key_node);
-            __builtin_prefetch(&lease->key_node);
-            __builtin_prefetch(&lease->due_node);
+            __builtin_prefetch(&lease->owner);
+            __builtin_prefetch(lease->key);
         }
     }
 }
@@ -167,57 +179,83 @@ void lease_prefetch(const struct space *space, const struct key_item *items, uin
 struct lease *lease_add(struct lease_table *table, struct space *space, struct slice key,
                         struct owner *owner, const struct lease_grant *grant)
 {
+    CHECK(owner->space == space);
+    struct lease *lease = lease_add_unindexed(table, key, owner, grant);
+    table->index_len -= key_index_memory(&space->keys);
+    key_index_insert(&space->keys, &lease->key_node);
+    table->index_len += key_index_memory(&space->keys);
+    return lease;
+}
+
+struct lease *lease_add_unindexed(struct lease_table *table, struct slice key, struct owner *owner,
+                                  const struct lease_grant *grant)
+{
     CHECK(key.len >= 1 && key.len <= KEY_LEN_MAX);
-    struct lease *lease = calloc(1, sizeof *lease + key.len);
+    struct space *space = owner->space;
+    struct lease *lease = malloc(sizeof *lease + key.len);
     CHECK(lease != NULL);
+    *lease = (struct lease){.owner = owner, .key_len = (uint16_t)key.len};
     memcpy(lease->key, key.base, key.len);
-    lease->key_len = key.len;
-    lease->space = space;
-    lease->owner = owner;
     expiry_node_init(&lease->due_node);
     list_init(&lease->token_link);
     list_init(&lease->owner_link);
-    tree_insert(&space->leases, &lease->node, lease_key(lease));
-    table->index_len -= key_index_memory(&space->keys);
-    key_index_insert(&space->keys, &lease->key_node, key_index_hash(&space->keys, key));
-    table->index_len += key_index_memory(&space->keys);
-    expiry_insert_ranked(&space->due, &lease->due_node, grant->expiry_ms, lease->node.prefix);
+    space_announce(space, RECORD_KIND_LEASE, lease, true);
+    table->index_len -= space->leases.memory_len;
+    key_order_insert(&space->leases, lease);
+    table->index_len += space->leases.memory_len;
+    expiry_insert_ranked(&space->due, &lease->due_node, grant->expiry_ms, tree_prefix(key));
     table->memory_len += sizeof *lease + key.len;
     write_grant(table, lease, grant);
     return lease;
 }
 
+void space_index_leases(struct lease_table *table, struct space *space)
+{
+    size_t count = space->leases.count;
+    if (count == 0) {
+        return;
+    }
+    struct key_index_node **nodes = calloc(count, sizeof(struct key_index_node *));
+    CHECK(nodes != NULL);
+    struct key_order_walk walk = key_order_all(&space->leases);
+    for (size_t i = 0; i < count; i++) {
+        nodes[i] = &((struct lease *)key_order_next(&walk))->key_node;
+    }
+    key_index_fill(&space->keys, nodes, count);
+    table->index_len += key_index_memory(&space->keys);
+    free(nodes);
+}
+
 void lease_regrant(struct lease_table *table, struct lease *lease, struct owner *owner,
                    const struct lease_grant *grant)
 {
-    CHECK(owner->space == lease->space && grant->token >= lease->token);
-    table->lease_digest -= lease->digest;
+    CHECK(owner->space == lease_space(lease) && grant->token >= lease->token);
+    lease_will_change(table, lease);
     count_lease(table, lease, (uint64_t)-1);
     lease->owner = owner;
-    expiry_move(&lease->space->due, &lease->due_node, grant->expiry_ms);
+    expiry_move(&owner->space->due, &lease->due_node, grant->expiry_ms);
     write_grant(table, lease, grant);
 }
 
 void lease_extend(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                   uint64_t expiry_ms, struct position written)
 {
-    table->lease_digest -= lease->digest;
-    write_extension(lease, ttl_ms, expiry_ms, written);
-    table->lease_digest += lease->digest;
+    struct space *space = lease_space(lease);
+    lease_will_change(table, lease);
+    write_extension(table, lease, ttl_ms, expiry_ms, written);
     bool first = lease->due_node.idx == 0;
-    expiry_move(&lease->space->due, &lease->due_node, expiry_ms);
+    expiry_move(&space->due, &lease->due_node, expiry_ms);
     if (first || lease->due_node.idx == 0) {
-        space_due_changed(table, lease->space);
+        space_due_changed(table, space);
     }
 }
 
 void lease_extend_many(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                        uint64_t expiry_ms, struct position written)
 {
-    table->lease_digest -= lease->digest;
-    write_extension(lease, ttl_ms, expiry_ms, written);
-    table->lease_digest += lease->digest;
-    expiry_set(&lease->space->due, &lease->due_node, expiry_ms);
+    lease_will_change(table, lease);
+    write_extension(table, lease, ttl_ms, expiry_ms, written);
+    expiry_set(&lease_space(lease)->due, &lease->due_node, expiry_ms);
 }
 
 void lease_extend_end(struct lease_table *table, struct space *space)
@@ -229,56 +267,46 @@ void lease_extend_end(struct lease_table *table, struct space *space)
 void lease_remove(struct lease_table *table, struct lease *lease)
 {
     CHECK(!list_linked(&lease->owner_link));
-    struct space *space = lease->space;
-    table->lease_digest -= lease->digest;
+    struct space *space = lease_space(lease);
+    lease_will_change(table, lease);
     count_lease(table, lease, (uint64_t)-1);
-    tree_remove(&space->leases, &lease->node);
-    table->index_len -= key_index_memory(&space->keys);
+    table->index_len -= space_index_len(space);
+    key_order_remove(&space->leases, lease);
     key_index_remove(&space->keys, &lease->key_node);
-    table->index_len += key_index_memory(&space->keys);
+    table->index_len += space_index_len(space);
     expiry_remove(&space->due, &lease->due_node);
     list_remove(&lease->token_link);
     space_due_changed(table, space);
     space_loosen(table, space);
-    table->memory_len -= sizeof *lease + lease->key_len + attachment_len(lease->attachment);
-    free(lease->attachment);
-    free(lease);
+    lease_free(table, lease);
 }
 
 struct slice lease_meta(const struct lease *lease)
 {
-    const struct attachment *attachment = lease->attachment;
-    if (attachment == NULL || !attachment->has_meta) {
+    if (!lease->attached || !lease->attachment->has_meta) {
         return slice_from(NULL, 0);
     }
-    return slice_from(attachment->bytes, attachment->meta_len);
+    return slice_from(lease->attachment->bytes, lease->attachment->meta_len);
 }
 
 struct slice lease_identity(const struct lease *lease)
 {
-    const struct attachment *attachment = lease->attachment;
-    if (attachment == NULL || !attachment->has_identity) {
+    if (!lease->attached || !lease->attachment->has_identity) {
         return slice_from(NULL, 0);
     }
+    const struct attachment *attachment = lease->attachment;
     return slice_from(attachment->bytes + attachment->meta_len, attachment->identity_len);
 }
 
 uint64_t lease_digest(const struct lease *lease)
 {
-    uint64_t numbers[] = {lease->ttl_ms, lease->expiry_ms, lease->written_index,
-                          lease->written_place};
-    return digest_numbers(lease->digest_fixed, numbers, sizeof numbers / sizeof numbers[0]);
+    return digest_with_expiry(lease, lease_expiry_ms(lease));
 }
 
-uint64_t lease_digest_fixed(const struct lease *lease)
+bool lease_digest_sound(const struct lease *lease)
 {
-    uint64_t digest = digest_slice(DIGEST_SEED_LEASE, space_name(lease->space));
-    digest = digest_slice(digest, lease_key(lease));
-    digest = digest_slice(digest, owner_name(lease->owner));
-    digest = digest_slice(digest, lease_meta(lease));
-    digest = digest_slice(digest, lease_identity(lease));
-    uint64_t numbers[] = {lease->token, lease->since_ms, (uint64_t)lease->state};
-    return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
+    uint64_t stored = lease->attached ? lease->attachment->digest_fixed : lease->digest_fixed;
+    return stored == digest_fixed_anew(lease);
 }
 
 struct lease *lease_table_first_due(const struct lease_table *table)
@@ -321,6 +349,7 @@ void tombstone_add(struct lease_table *table, struct space *space, struct slice 
     tombstone->reason = end->reason;
     tombstone->digest = tombstone_digest(tombstone);
     expiry_node_init(&tombstone->age_node);
+    space_announce(space, RECORD_KIND_TOMBSTONE, tombstone, true);
     tree_insert(&space->tombstones, &tombstone->node, tombstone_key(tombstone));
     expiry_insert(&table->ages, &tombstone->age_node, tombstone->ended_ms);
     table->tombstone_count++;
@@ -331,6 +360,7 @@ void tombstone_add(struct lease_table *table, struct space *space, struct slice 
 void tombstone_remove(struct lease_table *table, struct tombstone *tombstone)
 {
     struct space *space = tombstone->space;
+    space_announce(space, RECORD_KIND_TOMBSTONE, tombstone, false);
     tree_remove(&space->tombstones, &tombstone->node);
     expiry_remove(&table->ages, &tombstone->age_node);
     table->tombstone_count--;
@@ -373,11 +403,39 @@ uint64_t tombstone_digest(const struct tombstone *tombstone)
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }
 
+static struct slice key_of_lease(const void *lease)
+{
+    return lease_key(lease);
+}
+
+static struct slice key_of_key_node(const struct key_index_node *node)
+{
+    return lease_key(CONTAINER_OF_CONST(node, struct lease, key_node));
+}
+
+static uint64_t digest_fixed_anew(const struct lease *lease)
+{
+    uint64_t digest = digest_slice(DIGEST_SEED_LEASE, space_name(lease_space(lease)));
+    digest = digest_slice(digest, lease_key(lease));
+    digest = digest_slice(digest, owner_name(lease->owner));
+    digest = digest_slice(digest, lease_meta(lease));
+    digest = digest_slice(digest, lease_identity(lease));
+    uint64_t numbers[] = {lease->token, lease->since_ms, lease->state};
+    return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
+}
+
+static uint64_t digest_with_expiry(const struct lease *lease, uint64_t expiry_ms)
+{
+    uint64_t fixed = lease->attached ? lease->attachment->digest_fixed : lease->digest_fixed;
+    uint64_t numbers[] = {lease->ttl_ms, expiry_ms, lease->written_index, lease->written_place};
+    return digest_numbers(fixed, numbers, sizeof numbers / sizeof numbers[0]);
+}
+
 static bool lease_due_before(const struct expiry_node *a, const struct expiry_node *b)
 {
     const struct lease *x = CONTAINER_OF_CONST(a, struct lease, due_node);
     const struct lease *y = CONTAINER_OF_CONST(b, struct lease, due_node);
-    return tree_node_before(&x->node, &y->node);
+    return slice_compare(lease_key(x), lease_key(y)) < 0;
 }
 
 static bool space_due_before(const struct expiry_node *a, const struct expiry_node *b)
@@ -411,6 +469,10 @@ static bool space_is_empty(const struct space *space)
 static void space_free(struct lease_table *table, struct space *space)
 {
     CHECK(space_is_empty(space) && list_empty(&space->marks) && list_empty(&space->by_token));
+    struct list *link;
+    while ((link = list_pop(&space->observers)) != NULL) {
+        CONTAINER_OF(link, struct space_observer, link)->space = NULL;
+    }
     list_remove(&space->loose);
     tree_remove(&table->spaces, &space->node);
     table->space_digest -= space->digest;
@@ -419,6 +481,28 @@ static void space_free(struct lease_table *table, struct space *space)
     key_index_deinit(&space->keys);
     expiry_deinit(&space->due);
     free(space);
+}
+
+/* All at once, when the table ends: their owners are freed already, and nothing is kept in order.
+ */
+static void space_free_leases(struct lease_table *table, struct space *space)
+{
+    struct key_order_walk walk = key_order_all(&space->leases);
+    for (struct lease *lease; (lease = key_order_next(&walk)) != NULL;) {
+        uint64_t expiry_ms = space->due.entries[lease->due_node.idx].at_ms;
+        table->lease_digest -= digest_with_expiry(lease, expiry_ms);
+        lease_free(table, lease);
+    }
+    table->index_len -= space->leases.memory_len;
+    key_order_deinit(&space->leases);
+    list_init(&space->by_token);
+    expiry_deinit(&space->due);
+    space_due_changed(table, space);
+}
+
+static size_t space_index_len(const struct space *space)
+{
+    return space->leases.memory_len + key_index_memory(&space->keys);
 }
 
 /* The namespace's first lease may be another one now, or have another expiry. */
@@ -436,23 +520,39 @@ static void space_due_changed(struct lease_table *table, struct space *space)
     }
 }
 
+/* Tells the observers, and takes it out of the digest's sum. */
+static void lease_will_change(struct lease_table *table, const struct lease *lease)
+{
+    space_announce(lease_space(lease), RECORD_KIND_LEASE, lease, false);
+    table->lease_digest -= lease_digest(lease);
+}
+
+static void lease_free(struct lease_table *table, struct lease *lease)
+{
+    table->memory_len -= sizeof *lease + lease->key_len + attachment_len(lease);
+    if (lease->attached) {
+        free(lease->attachment);
+    }
+    free(lease);
+}
+
 /* Everything that a grant writes; the lease is in no sum and no count. */
 static void write_grant(struct lease_table *table, struct lease *lease,
                         const struct lease_grant *grant)
 {
     if (grant->token != lease->token) {
         list_remove(&lease->token_link);
-        list_append(&lease->space->by_token, &lease->token_link);
+        list_append(&lease_space(lease)->by_token, &lease->token_link);
     }
-    lease->state = grant->state;
+    lease->state = (uint8_t)grant->state;
     lease->token = grant->token;
     lease->since_ms = grant->since_ms;
     attach(table, lease, grant);
-    lease->digest_fixed = lease_digest_fixed(lease);
-    write_extension(lease, grant->ttl_ms, grant->expiry_ms, grant->written);
+    uint64_t *fixed = lease->attached ? &lease->attachment->digest_fixed : &lease->digest_fixed;
+    *fixed = digest_fixed_anew(lease);
+    write_extension(table, lease, grant->ttl_ms, grant->expiry_ms, grant->written);
     count_lease(table, lease, 1);
-    table->lease_digest += lease->digest;
-    space_due_changed(table, lease->space);
+    space_due_changed(table, lease_space(lease));
 }
 
 /* New metadata or a new identity, where the grant carries one. */
@@ -477,35 +577,40 @@ static void attach(struct lease_table *table, struct lease *lease, const struct 
     if (identity.len > 0) {
         memcpy(attachment->bytes + meta.len, identity.base, identity.len);
     }
-    table->memory_len += attachment_len(attachment) - attachment_len(lease->attachment);
-    free(lease->attachment);
+    table->memory_len -= attachment_len(lease);
+    if (lease->attached) {
+        free(lease->attachment);
+    }
+    lease->attached = true;
     lease->attachment = attachment;
+    table->memory_len += attachment_len(lease);
 }
 
-static size_t attachment_len(const struct attachment *attachment)
+static size_t attachment_len(const struct lease *lease)
 {
-    return attachment == NULL
-               ? 0
-               : sizeof *attachment + attachment->meta_len + attachment->identity_len;
+    return lease->attached
+               ? sizeof(struct attachment) + lease_meta(lease).len + lease_identity(lease).len
+               : 0;
 }
 
-static void write_extension(struct lease *lease, uint64_t ttl_ms, uint64_t expiry_ms,
-                            struct position written)
+/* And puts the lease into the digest's sum. The expiry's place is the queue: the caller's work. */
+static void write_extension(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
+                            uint64_t expiry_ms, struct position written)
 {
-    lease->ttl_ms = ttl_ms;
-    lease->expiry_ms = expiry_ms;
+    CHECK(ttl_ms <= TTL_MS_MAX);
+    lease->ttl_ms = (uint32_t)ttl_ms;
     lease->written_index = written.index;
     lease->written_place = written.place;
-    lease->digest = lease_digest(lease);
+    table->lease_digest += digest_with_expiry(lease, expiry_ms);
 }
 
 static void count_lease(struct lease_table *table, const struct lease *lease, uint64_t by)
 {
     if (lease->state == LEASE_STATE_OWN) {
         table->own_count += by;
-        lease->space->own_count += by;
+        lease_space(lease)->own_count += by;
     } else {
         table->del_count += by;
-        lease->space->del_count += by;
+        lease_space(lease)->del_count += by;
     }
 }

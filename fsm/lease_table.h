@@ -15,13 +15,14 @@
 #include "fsm/base/tree.h"
 #include "fsm/expiry.h"
 #include "fsm/key_index.h"
+#include "fsm/key_order.h"
 #include "fsm/types.h"
 
 struct owner; /* owner_index.h */
 
 struct space {
     struct tree_node node; /* in lease_table.spaces, by name */
-    struct tree leases;    /* by key */
+    struct key_order leases;
     struct key_index keys; /* leases again, for finding one */
     struct tree tombstones;
     struct tree owners; /* struct owner, by name */
@@ -31,39 +32,64 @@ struct space {
     struct list by_token;          /* leases, ascending */
     struct list marks;             /* of this namespace and of its owners, ascending */
     struct list loose;             /* in lease_table.loose while perhaps empty */
-    uint64_t own_count;   /* leases in state `own` */
-    uint64_t del_count;   /* and in state `del` */
-    uint64_t purge_upto;  /* every lease up to this token is under a purge; 0: none */
-    uint64_t marked;      /* leases that are under some mark */
-    uint64_t purged_ms;   /* cluster time of the last purge while that matters; 0: none */
+    struct list observers;         /* struct space_observer */
+    uint64_t own_count;            /* leases in state `own` */
+    uint64_t del_count;            /* and in state `del` */
+    uint64_t purge_upto;           /* every lease up to this token is under a purge; 0: none */
+    uint64_t marked;               /* leases that are under some mark */
+    uint64_t purged_ms;            /* cluster time of the last purge while that matters; 0: none */
     uint64_t digest;
     size_t name_len;
     uint8_t name[];
 };
 
-/* What a renewal reads and writes stands together, before the key; what the queue compares and what
- * it writes stand side by side. */
+/* In the order of a snapshot's sections. */
+enum record_kind {
+    RECORD_KIND_OWNER,     /* struct owner */
+    RECORD_KIND_DEPARTURE, /* struct departed */
+    RECORD_KIND_LEASE,
+    RECORD_KIND_TOMBSTONE,
+    RECORD_KIND_MARK, /* struct mark */
+};
+
+/* Hears of each record of a namespace before it changes or goes, and of a new one once it has its
+ * key. Not of marks, nor of the addition of a departure, which its version tells. */
+struct space_observer;
+typedef void (*space_observer_cb)(struct space_observer *observer, enum record_kind kind,
+                                  const void *record, bool is_new);
+
+struct space_observer {
+    struct list link;    /* in space.observers; take it out to stop observing */
+    struct space *space; /* borrowed; NULL once it is freed */
+    space_observer_cb cb;
+};
+
+/* A large table is little else than these, so a lease stores nothing that it can reach: its
+ * namespace is its owner's, its expiry stands in the queue (lease_space, lease_expiry_ms in
+ * owner_index.h). What a renewal reads and writes stands together, before the key. */
 struct lease {
-    struct list token_link;        /* in space.by_token */
-    struct list owner_link;        /* in owner.own or owner.del */
-    struct attachment *attachment; /* owned; NULL: neither metadata nor identity */
+    struct list token_link; /* in space.by_token */
+    struct list owner_link; /* in owner.own or owner.del */
     uint64_t since_ms;
-    struct tree_node node;       /* in space.leases */
-    struct expiry_node due_node; /* in space.due */
-    struct space *space;         /* borrowed */
-    struct owner *owner;         /* borrowed; lives as long as a lease names it */
+    struct owner *owner; /* borrowed; lives as long as a lease names it */
     uint64_t token;
-    uint64_t ttl_ms;
-    uint64_t expiry_ms;
+    union {
+        uint64_t digest_fixed;         /* of what a renewal leaves as it is */
+        struct attachment *attachment; /* owned, if `attached`: that digest, metadata, identity */
+    };
     uint64_t written_index; /* position of the last write, for settling */
-    uint64_t digest_fixed;  /* of what a renewal leaves as it is */
-    uint64_t digest;        /* as it stands in the sum */
     uint32_t written_place; /* see written_index */
-    enum lease_state state;
+    uint32_t ttl_ms;
     struct key_index_node key_node; /* in space.keys */
-    size_t key_len;
+    struct expiry_node due_node;    /* in space.due */
+    uint16_t key_len;
+    uint8_t state; /* enum lease_state */
+    bool attached;
     uint8_t key[];
 };
+
+_Static_assert(sizeof(struct lease) <= 96, "the memory of a million leases is a published figure");
+_Static_assert(TTL_MS_MAX <= UINT32_MAX && KEY_LEN_MAX <= UINT16_MAX, "they fit a lease");
 
 struct tombstone {
     struct tree_node node;       /* in space.tombstones */
@@ -105,7 +131,7 @@ struct lease_table {
     uint64_t tombstone_digest;
     struct forgotten forgotten; /* tombstones and purges that were removed as forgotten */
     uint64_t memory_len;        /* of all records, estimated */
-    uint64_t index_len;         /* bytes of all namespaces' indexes of keys */
+    uint64_t index_len;         /* bytes of all namespaces' indexes and orders of keys */
     struct hash_key hash_key;   /* for the next namespace */
 };
 
@@ -129,6 +155,18 @@ void lease_table_tidy(struct lease_table *table);
 static inline struct slice space_name(const struct space *space)
 {
     return slice_from(space->name, space->name_len);
+}
+
+/* The table must outlive its observers. */
+void space_observe(struct space *space, struct space_observer *observer, space_observer_cb cb);
+
+static inline void space_announce(const struct space *space, enum record_kind kind,
+                                  const void *record, bool is_new)
+{
+    for (struct list *link = space->observers.next; link != &space->observers; link = link->next) {
+        struct space_observer *observer = CONTAINER_OF(link, struct space_observer, link);
+        observer->cb(observer, kind, record, is_new);
+    }
 }
 
 /* --- Leases. */
@@ -156,6 +194,11 @@ void lease_prefetch(const struct space *space, const struct key_item *items, uin
  * is the largest in the namespace. */
 struct lease *lease_add(struct lease_table *table, struct space *space, struct slice key,
                         struct owner *owner, const struct lease_grant *grant);
+/* Loading a snapshot: as lease_add, but lease_find knows nothing of the namespace's leases until
+ * space_index_leases has been called for it, once. */
+struct lease *lease_add_unindexed(struct lease_table *table, struct slice key, struct owner *owner,
+                                  const struct lease_grant *grant);
+void space_index_leases(struct lease_table *table, struct space *space);
 /* Another grant of the same lease, perhaps to another owner; linking is the caller's again. A token
  * other than the present one is the largest in the namespace. */
 void lease_regrant(struct lease_table *table, struct lease *lease, struct owner *owner,
@@ -176,8 +219,9 @@ static inline struct slice lease_key(const struct lease *lease)
 }
 struct slice lease_meta(const struct lease *lease);     /* absent: none */
 struct slice lease_identity(const struct lease *lease); /* absent: none */
-uint64_t lease_digest(const struct lease *lease);       /* computed anew */
-uint64_t lease_digest_fixed(const struct lease *lease); /* likewise */
+uint64_t lease_digest(const struct lease *lease);       /* as it stands in the sum */
+/* True when what is stored of the digest is what the fields give. */
+bool lease_digest_sound(const struct lease *lease);
 
 static inline uint64_t lease_table_count(const struct lease_table *table)
 {

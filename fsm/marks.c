@@ -56,8 +56,8 @@ struct mark *mark_of(const struct lease *lease)
 {
     struct mark *purge = NULL;
     struct mark *release = NULL;
-    if (lease->token <= lease->space->purge_upto) {
-        purge = first_reaching(&lease->space->marks, false, lease->token);
+    if (lease->token <= lease_space(lease)->purge_upto) {
+        purge = first_reaching(&lease_space(lease)->marks, false, lease->token);
     }
     if (lease->state == LEASE_STATE_OWN && lease->token <= lease->owner->mark_upto) {
         release = first_reaching(&lease->owner->marks, true, lease->token);

@@ -48,7 +48,7 @@ void marks_set(struct marks *marks, const struct mark_scope *scope);
 /* True when the lease is under a mark: it is absent. */
 static inline bool lease_marked(const struct lease *lease)
 {
-    return lease->token <= lease->space->purge_upto ||
+    return lease->token <= lease_space(lease)->purge_upto ||
            (lease->state == LEASE_STATE_OWN && lease->token <= lease->owner->mark_upto);
 }
 

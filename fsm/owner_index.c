@@ -8,6 +8,7 @@
 #include "fsm/digest.h"
 
 static bool idle_before(const struct expiry_node *a, const struct expiry_node *b);
+static void announce_change(const struct owner *owner);
 static void refresh_digest(struct owner_index *index, struct owner *owner);
 static void set_idle(struct owner_index *index, struct owner *owner, uint64_t now_ms);
 static void loosen(struct owner_index *index, struct owner *owner);
@@ -67,6 +68,7 @@ struct owner *owner_get(struct owner_index *index, struct space *space, struct s
     list_init(&owner->marks);
     list_init(&owner->loose);
     expiry_node_init(&owner->idle_node);
+    space_announce(space, RECORD_KIND_OWNER, owner, true);
     tree_insert(&space->owners, &owner->node, owner_name(owner));
     owner->digest_name = digest_slice(digest_slice(DIGEST_SEED_OWNER, space_name(space)),
                                       owner_name(owner));
@@ -89,6 +91,7 @@ void owner_link(struct owner_index *index, struct lease *lease)
         owner->del_count++;
     }
     if (expiry_contains(&owner->idle_node)) {
+        announce_change(owner);
         expiry_remove(&index->idle, &owner->idle_node);
         refresh_digest(index, owner);
     }
@@ -107,6 +110,7 @@ void owner_unlink(struct owner_index *index, struct lease *lease, uint64_t now_m
         owner->del_count--;
     }
     if (owner->own_count + owner->del_count == 0) {
+        announce_change(owner);
         set_idle(index, owner, now_ms);
     }
 }
@@ -115,6 +119,7 @@ void owner_depart(struct owner_index *index, struct owner *owner,
                   const struct departing *departing)
 {
     CHECK(departing->version > owner->set_version);
+    announce_change(owner);
     owner->set_version = departing->version;
     owner_restore_departure(index, owner, departing);
     refresh_digest(index, owner);
@@ -125,6 +130,7 @@ void owner_forget_departure(struct owner_index *index, struct owner *owner)
     struct list *link = list_first(&owner->departures);
     CHECK(link != NULL);
     struct departed *departed = CONTAINER_OF(link, struct departed, owner_link);
+    announce_change(owner);
     owner->forgotten_version = departed->version;
     departed_free(index, departed);
     refresh_digest(index, owner);
@@ -141,6 +147,7 @@ void owner_index_forget_departure(struct owner_index *index)
 void owner_forget(struct owner_index *index, struct lease_table *table, struct owner *owner)
 {
     CHECK(owner->own_count + owner->del_count == 0 && list_empty(&owner->marks));
+    announce_change(owner);
     struct list *link;
     while ((link = list_first(&owner->departures)) != NULL) {
         departed_free(index, CONTAINER_OF(link, struct departed, owner_link));
@@ -236,6 +243,11 @@ static bool idle_before(const struct expiry_node *a, const struct expiry_node *b
     return slice_compare(owner_name(x), owner_name(y)) < 0;
 }
 
+static void announce_change(const struct owner *owner)
+{
+    space_announce(owner->space, RECORD_KIND_OWNER, owner, false);
+}
+
 static void refresh_digest(struct owner_index *index, struct owner *owner)
 {
     index->owner_digest -= owner->digest;
@@ -265,6 +277,7 @@ static bool is_superfluous(const struct owner *owner)
 
 static void departed_free(struct owner_index *index, struct departed *departed)
 {
+    space_announce(departed->owner->space, RECORD_KIND_DEPARTURE, departed, false);
     list_remove(&departed->owner_link);
     list_remove(&departed->age_link);
     departed->owner->departure_count--;

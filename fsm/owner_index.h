@@ -73,6 +73,16 @@ static inline struct slice owner_name(const struct owner *owner)
     return slice_from(owner->name, owner->name_len);
 }
 
+static inline struct space *lease_space(const struct lease *lease)
+{
+    return lease->owner->space;
+}
+
+static inline uint64_t lease_expiry_ms(const struct lease *lease)
+{
+    return lease_space(lease)->due.entries[lease->due_node.idx].at_ms;
+}
+
 /* Put a lease into its owner's list, or take it out. The token is the largest of the owner's. */
 void owner_link(struct owner_index *index, struct lease *lease);
 void owner_unlink(struct owner_index *index, struct lease *lease, uint64_t now_ms);

@@ -1,8 +1,8 @@
-/* Writing a snapshot: one walk per section, every record packed straight into the buffer.
+/* Writing a snapshot. The small sections, before and behind the large ones, are encoded at the
+ * start; snapshot_rows.h gives the records between them as they were then.
  *
- * Records refer to owners and namespaces by their number in the walk. The number is handed out
- * while walking and looked up through a sorted table of addresses, so that nothing is written into
- * the state (it is const here) and no name is compared. */
+ * Records refer to owners by their number. An owner may be gone by the time that its lease is
+ * written, so the number is searched for by name, among the owners that have been written. */
 #include "fsm/snapshot.h"
 
 #include <stdlib.h>
@@ -10,72 +10,109 @@
 #include "fsm/base/bytes.h"
 #include "fsm/base/mp_codec.h"
 #include "fsm/snapshot_format.h"
+#include "fsm/snapshot_rows.h"
 
 /* More than any record needs beside its bytes of text: some ten numbers of nine bytes, headers. */
 #define RECORD_LEN_MAX 160u
 #define HEAD_LEN_MAX 512u
 
-/* Numbers of records by address. */
-struct numbered {
-    const void *record;
-    uint64_t number;
-};
+/* A record that is skipped takes about as long as writing so many bytes. */
+#define ABSENT_LEN 64u
 
-struct writer {
-    const struct fsm *fsm;
+#define OWNER_HINTS 1024u /* with more owners than that a search becomes the rule */
+
+struct snapshot_writer {
     struct buf *out;
-    struct numbered *spaces; /* owned, sorted by address */
-    struct numbered *owners; /* likewise */
-    size_t space_count;
+    size_t start;  /* of the snapshot in `out` */
+    size_t summed; /* `crc` is that of the body up to here */
+    uint32_t crc;
+    uint32_t format;
+    struct snapshot_rows *rows; /* owned */
+    struct buf tail;            /* the sections behind the rows */
+    size_t *first_owners;       /* owned: of each namespace and behind the last, a number */
+    size_t *owner_offsets;      /* owned: where in `out` each name stands */
     size_t owner_count;
+    size_t owner_hints[OWNER_HINTS]; /* by hash: the number that was found last */
 };
 
-static void number_records(struct writer *writer);
-static uint64_t number_of(const struct numbered *table, size_t count, const void *record);
-static int compare_addresses(const void *a, const void *b);
-static void write_head(struct writer *writer);
-static void write_settings(struct writer *writer);
-static void write_spaces(struct writer *writer);
-static void write_owners(struct writer *writer);
-static void write_departures(struct writer *writer);
-static void write_leases(struct writer *writer);
-static void write_lease(struct writer *writer, const struct lease *lease);
-static void write_tombstones(struct writer *writer);
-static void write_marks(struct writer *writer);
-static void write_origins(struct writer *writer);
-static void write_outcomes(struct writer *writer);
+static void write_row(struct snapshot_writer *writer, const struct row *row);
+static size_t owner_number(struct snapshot_writer *writer, const struct row *row);
+static struct slice owner_written(const struct snapshot_writer *writer, size_t number);
+static void write_header(struct snapshot_writer *writer);
+static void write_head(const struct fsm *fsm, struct buf *out);
+static void write_settings(const struct fsm *fsm, struct buf *out);
+static void write_spaces(struct snapshot_writer *writer, const struct fsm *fsm);
+static void write_tail(const struct fsm *fsm, struct buf *out);
+static void write_origins(const struct fsm *fsm, struct buf *out);
+static void write_outcomes(const struct fsm *fsm, struct buf *out);
 
 void snapshot_encode(const struct fsm *fsm, struct buf *out)
 {
-    struct writer writer = {.fsm = fsm, .out = out};
-    size_t start = out->len;
-    (void)buf_reserve(out, snapshot_len_estimate(fsm)); /* grow once */
-    buf_append_zeros(out, SNAPSHOT_HEADER_LEN);
-    number_records(&writer);
-    write_head(&writer);
-    write_spaces(&writer);
-    write_owners(&writer);
-    write_departures(&writer);
-    write_leases(&writer);
-    write_tombstones(&writer);
-    write_marks(&writer);
-    write_origins(&writer);
-    write_outcomes(&writer);
-    for (unsigned i = 0; i < fsm->invites.count; i++) {
-        invite_write(&fsm->invites.items[i], out);
-    }
-    free(writer.spaces);
-    free(writer.owners);
+    struct snapshot_writer *writer = snapshot_writer_create(fsm, out);
+    CHECK(snapshot_writer_step(writer, SIZE_MAX));
+    snapshot_writer_destroy(writer);
+}
 
-    size_t body_len = out->len - start - SNAPSHOT_HEADER_LEN;
-    buf_append_zeros(out, (8 - body_len % 8) % 8);
-    CHECK(!buf_overflown(out));
-    uint8_t *header = out->base + start;
-    bytes_store_u32(header, SNAPSHOT_MAGIC);
-    bytes_store_u32(header + 4, fsm->format);
-    bytes_store_u64(header + 8, body_len);
-    bytes_store_u32(header + SNAPSHOT_CRC_AT,
-                    snapshot_crc(header, slice_from(header + SNAPSHOT_HEADER_LEN, body_len)));
+struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf *out)
+{
+    struct snapshot_writer *writer = malloc(sizeof *writer);
+    CHECK(writer != NULL);
+    *writer = (struct snapshot_writer){
+        .out = out,
+        .start = out->len,
+        .summed = out->len + SNAPSHOT_HEADER_LEN,
+        .format = fsm->format,
+        .rows = snapshot_rows_create(fsm),
+        .first_owners = calloc(fsm->table.spaces.count + 1, sizeof(size_t)),
+        .owner_offsets = malloc((fsm->owners.owner_count + 1) * sizeof(size_t)),
+    };
+    CHECK(writer->first_owners != NULL && writer->owner_offsets != NULL);
+    size_t len_max = snapshot_len_estimate(fsm);
+    CHECK(buf_reserve(out, len_max) != NULL); /* grow once */
+    buf_append_zeros(out, SNAPSHOT_HEADER_LEN);
+    write_head(fsm, out);
+    write_spaces(writer, fsm);
+    buf_init(&writer->tail, len_max);
+    write_tail(fsm, &writer->tail);
+    return writer;
+}
+
+void snapshot_writer_destroy(struct snapshot_writer *writer)
+{
+    snapshot_rows_destroy(writer->rows);
+    buf_deinit(&writer->tail);
+    free(writer->first_owners);
+    free(writer->owner_offsets);
+    free(writer);
+}
+
+bool snapshot_writer_step(struct snapshot_writer *writer, size_t len)
+{
+    struct buf *out = writer->out;
+    size_t before_len = out->len;
+    size_t skipped_len = 0;
+    struct row row;
+    bool more;
+    while ((more = snapshot_rows_next(writer->rows, &row))) {
+        if (row.absent) {
+            skipped_len += ABSENT_LEN;
+        } else {
+            write_row(writer, &row);
+        }
+        if (out->len - before_len + skipped_len >= len) {
+            break;
+        }
+    }
+    if (!more) {
+        buf_append(out, writer->tail.base, writer->tail.len);
+    }
+    CHECK(!buf_overflown(out) && !buf_overflown(&writer->tail));
+    writer->crc = crc32c(writer->crc, out->base + writer->summed, out->len - writer->summed);
+    writer->summed = out->len;
+    if (!more) {
+        write_header(writer);
+    }
+    return !more;
 }
 
 /* Every byte of text is counted by memory_len, which also counts structures that are larger than
@@ -99,60 +136,83 @@ size_t snapshot_len_estimate(const struct fsm *fsm)
            invites_len_max(&fsm->invites);
 }
 
-static void number_records(struct writer *writer)
+static void write_row(struct snapshot_writer *writer, const struct row *row)
 {
-    const struct lease_table *table = &writer->fsm->table;
-    size_t owners = writer->fsm->owners.owner_count;
-    writer->spaces = calloc(table->spaces.count + 1, sizeof *writer->spaces);
-    writer->owners = calloc(owners + 1, sizeof *writer->owners);
-    CHECK(writer->spaces != NULL && writer->owners != NULL);
-    for (struct tree_node *at = tree_first(&table->spaces); at != NULL; at = tree_next(at)) {
-        struct space *space = CONTAINER_OF(at, struct space, node);
-        writer->spaces[writer->space_count] =
-            (struct numbered){.record = space, .number = writer->space_count};
-        writer->space_count++;
-        for (struct tree_node *node = tree_first(&space->owners); node != NULL;
-             node = tree_next(node)) {
-            CHECK(writer->owner_count < owners);
-            writer->owners[writer->owner_count] =
-                (struct numbered){.record = CONTAINER_OF(node, struct owner, node),
-                                  .number = writer->owner_count};
-            writer->owner_count++;
-        }
-    }
-    qsort(writer->spaces, writer->space_count, sizeof *writer->spaces, compare_addresses);
-    qsort(writer->owners, writer->owner_count, sizeof *writer->owners, compare_addresses);
-}
-
-static uint64_t number_of(const struct numbered *table, size_t count, const void *record)
-{
-    size_t low = 0;
-    size_t high = count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if ((uintptr_t)table[middle].record < (uintptr_t)record) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    CHECK(low < count && table[low].record == record);
-    return table[low].number;
-}
-
-static int compare_addresses(const void *a, const void *b)
-{
-    const struct numbered *x = a;
-    const struct numbered *y = b;
-    uintptr_t left = (uintptr_t)x->record;
-    uintptr_t right = (uintptr_t)y->record;
-    return left < right ? -1 : left > right ? 1 : 0;
-}
-
-static void write_head(struct writer *writer)
-{
-    const struct fsm *fsm = writer->fsm;
     struct buf *out = writer->out;
+    switch (row->kind) {
+    case RECORD_KIND_OWNER:
+        mp_write_array(out, 5);
+        mp_write_u64(out, row->space_number);
+        writer->owner_offsets[writer->owner_count++] = out->len;
+        break;
+    case RECORD_KIND_DEPARTURE:
+        mp_write_array(out, 5);
+        mp_write_u64(out, owner_number(writer, row));
+        break;
+    case RECORD_KIND_LEASE:
+        mp_write_array(out, 11);
+        mp_write_u64(out, owner_number(writer, row));
+        break;
+    case RECORD_KIND_TOMBSTONE:
+        mp_write_array(out, 7);
+        mp_write_u64(out, row->space_number);
+        break;
+    case RECORD_KIND_MARK: {
+        bool has_owner = row->owner.base != NULL;
+        mp_write_array(out, 4);
+        mp_write_u64(out, row->space_number);
+        mp_write_optional_u64(out, has_owner, has_owner ? owner_number(writer, row) : 0);
+        break;
+    }
+    }
+    buf_append(out, row->fields.base, row->fields.len);
+}
+
+static size_t owner_number(struct snapshot_writer *writer, const struct row *row)
+{
+    size_t low = writer->first_owners[row->space_number];
+    size_t high = writer->first_owners[row->space_number + 1];
+    size_t *hint = &writer->owner_hints[row->owner_hash % OWNER_HINTS];
+    size_t number = *hint >= low && *hint < high ? *hint : low;
+    for (;; number = low + (high - low) / 2) {
+        CHECK(low < high && high <= writer->owner_count);
+        int order = slice_compare(row->owner, owner_written(writer, number));
+        if (order == 0) {
+            *hint = number;
+            return number;
+        }
+        if (order < 0) {
+            high = number;
+        } else {
+            low = number + 1;
+        }
+    }
+}
+
+static struct slice owner_written(const struct snapshot_writer *writer, size_t number)
+{
+    size_t offset = writer->owner_offsets[number];
+    struct mp_reader reader =
+        mp_reader_of(slice_from(writer->out->base + offset, writer->out->len - offset));
+    return mp_read_bin(&reader);
+}
+
+/* And the padding. The checksum is that of snapshot_crc. */
+static void write_header(struct snapshot_writer *writer)
+{
+    struct buf *out = writer->out;
+    size_t body_len = out->len - writer->start - SNAPSHOT_HEADER_LEN;
+    buf_append_zeros(out, (8 - body_len % 8) % 8);
+    CHECK(!buf_overflown(out));
+    uint8_t *header = out->base + writer->start;
+    bytes_store_u32(header, SNAPSHOT_MAGIC);
+    bytes_store_u32(header + 4, writer->format);
+    bytes_store_u64(header + 8, body_len);
+    bytes_store_u32(header + SNAPSHOT_CRC_AT, crc32c(writer->crc, header, SNAPSHOT_CRC_AT));
+}
+
+static void write_head(const struct fsm *fsm, struct buf *out)
+{
     mp_write_array(out, snapshot_head_count(fsm->format));
     mp_write_u64(out, fsm->index);
     mp_write_u64(out, fsm->clock_ms);
@@ -161,7 +221,7 @@ static void write_head(struct writer *writer)
     mp_write_bin(out, slice_from(fsm->identity.id, CLUSTER_ID_LEN));
     mp_write_u64(out, fsm->identity.generation);
     mp_write_u64(out, fsm->identity.generation_random);
-    write_settings(writer);
+    write_settings(fsm, out);
     mp_write_u64(out, fsm->lost_ms);
     mp_write_u64(out, fsm->grace_end_ms);
     mp_write_u64(out, fsm->forgotten_before_ms);
@@ -190,135 +250,42 @@ static void write_head(struct writer *writer)
     }
 }
 
-static void write_settings(struct writer *writer)
+static void write_settings(const struct fsm *fsm, struct buf *out)
 {
-    struct settings settings = writer->fsm->settings;
-    unsigned count = snapshot_settings_count(writer->fsm->format);
-    mp_write_array(writer->out, count);
+    struct settings settings = fsm->settings;
+    unsigned count = snapshot_settings_count(fsm->format);
+    mp_write_array(out, count);
     for (unsigned i = 0; i < count; i++) {
-        mp_write_u64(writer->out, *settings_at(&settings, i));
+        mp_write_u64(out, *settings_at(&settings, i));
     }
 }
 
-static void write_spaces(struct writer *writer)
+static void write_spaces(struct snapshot_writer *writer, const struct fsm *fsm)
 {
     struct buf *out = writer->out;
-    for (struct tree_node *at = tree_first(&writer->fsm->table.spaces); at != NULL;
-         at = tree_next(at)) {
+    size_t *first_owner = writer->first_owners;
+    for (struct tree_node *at = tree_first(&fsm->table.spaces); at != NULL;
+         at = tree_next(at), first_owner++) {
         const struct space *space = CONTAINER_OF(at, struct space, node);
         mp_write_array(out, 2);
         mp_write_bin(out, space_name(space));
         mp_write_u64(out, space->purged_ms);
+        first_owner[1] = first_owner[0] + space->owners.count;
     }
 }
 
-static void write_owners(struct writer *writer)
+static void write_tail(const struct fsm *fsm, struct buf *out)
 {
-    struct buf *out = writer->out;
-    uint64_t space_number = 0;
-    for (struct tree_node *at = tree_first(&writer->fsm->table.spaces); at != NULL;
-         at = tree_next(at), space_number++) {
-        const struct space *space = CONTAINER_OF(at, struct space, node);
-        for (struct tree_node *node = tree_first(&space->owners); node != NULL;
-             node = tree_next(node)) {
-            const struct owner *owner = CONTAINER_OF(node, struct owner, node);
-            mp_write_array(out, 5);
-            mp_write_u64(out, space_number);
-            mp_write_bin(out, owner_name(owner));
-            mp_write_u64(out, owner->set_version);
-            mp_write_u64(out, owner->forgotten_version);
-            mp_write_optional_u64(out, expiry_contains(&owner->idle_node), owner->idle_ms);
-        }
+    write_origins(fsm, out);
+    write_outcomes(fsm, out);
+    for (unsigned i = 0; i < fsm->invites.count; i++) {
+        invite_write(&fsm->invites.items[i], out);
     }
 }
 
-static void write_departures(struct writer *writer)
+static void write_origins(const struct fsm *fsm, struct buf *out)
 {
-    struct buf *out = writer->out;
-    const struct list *head = &writer->fsm->owners.departures;
-    for (const struct list *link = head->next; link != head; link = link->next) {
-        const struct departed *departed = CONTAINER_OF_CONST(link, struct departed, age_link);
-        mp_write_array(out, 5);
-        mp_write_u64(out, number_of(writer->owners, writer->owner_count, departed->owner));
-        mp_write_u64(out, departed->version);
-        mp_write_u64(out, departed->token);
-        mp_write_u64(out, (uint64_t)departed->reason);
-        mp_write_bin(out, departed_key(departed));
-    }
-}
-
-static void write_leases(struct writer *writer)
-{
-    for (struct tree_node *at = tree_first(&writer->fsm->table.spaces); at != NULL;
-         at = tree_next(at)) {
-        const struct space *space = CONTAINER_OF(at, struct space, node);
-        for (struct tree_node *node = tree_first(&space->leases); node != NULL;
-             node = tree_next(node)) {
-            write_lease(writer, CONTAINER_OF(node, struct lease, node));
-        }
-    }
-}
-
-static void write_lease(struct writer *writer, const struct lease *lease)
-{
-    struct buf *out = writer->out;
-    mp_write_array(out, 11);
-    mp_write_u64(out, number_of(writer->owners, writer->owner_count, lease->owner));
-    mp_write_bin(out, lease_key(lease));
-    mp_write_u64(out, (uint64_t)lease->state);
-    mp_write_u64(out, lease->token);
-    mp_write_u64(out, lease->ttl_ms);
-    mp_write_u64(out, lease->expiry_ms);
-    mp_write_u64(out, lease->since_ms);
-    mp_write_u64(out, lease->written_index);
-    mp_write_u64(out, lease->written_place);
-    mp_write_optional_bin(out, lease_meta(lease));
-    mp_write_optional_bin(out, lease_identity(lease));
-}
-
-static void write_tombstones(struct writer *writer)
-{
-    struct buf *out = writer->out;
-    uint64_t space_number = 0;
-    for (struct tree_node *at = tree_first(&writer->fsm->table.spaces); at != NULL;
-         at = tree_next(at), space_number++) {
-        const struct space *space = CONTAINER_OF(at, struct space, node);
-        for (struct tree_node *node = tree_first(&space->tombstones); node != NULL;
-             node = tree_next(node)) {
-            const struct tombstone *tombstone = CONTAINER_OF(node, struct tombstone, node);
-            mp_write_array(out, 7);
-            mp_write_u64(out, space_number);
-            mp_write_bin(out, tombstone_key(tombstone));
-            mp_write_bin(out, tombstone_owner(tombstone));
-            mp_write_u64(out, (uint64_t)tombstone->state);
-            mp_write_u64(out, tombstone->token);
-            mp_write_u64(out, (uint64_t)tombstone->reason);
-            mp_write_u64(out, tombstone->ended_ms);
-        }
-    }
-}
-
-static void write_marks(struct writer *writer)
-{
-    struct buf *out = writer->out;
-    const struct list *head = &writer->fsm->marks.all;
-    for (const struct list *link = head->next; link != head; link = link->next) {
-        const struct mark *mark = CONTAINER_OF_CONST(link, struct mark, link);
-        mp_write_array(out, 4);
-        mp_write_u64(out, number_of(writer->spaces, writer->space_count, mark->space));
-        bool has_owner = mark->owner != NULL;
-        mp_write_optional_u64(
-            out, has_owner,
-            has_owner ? number_of(writer->owners, writer->owner_count, mark->owner) : 0);
-        mp_write_u64(out, mark->upto);
-        mp_write_u64(out, mark->set_ms);
-    }
-}
-
-static void write_origins(struct writer *writer)
-{
-    struct buf *out = writer->out;
-    for (struct tree_node *node = tree_first(&writer->fsm->origins.origins); node != NULL;
+    for (struct tree_node *node = tree_first(&fsm->origins.origins); node != NULL;
          node = tree_next(node)) {
         const struct origin *origin = CONTAINER_OF(node, struct origin, node);
         mp_write_array(out, 5);
@@ -330,11 +297,10 @@ static void write_origins(struct writer *writer)
     }
 }
 
-static void write_outcomes(struct writer *writer)
+static void write_outcomes(const struct fsm *fsm, struct buf *out)
 {
-    struct buf *out = writer->out;
     uint64_t origin_number = 0;
-    for (struct tree_node *node = tree_first(&writer->fsm->origins.origins); node != NULL;
+    for (struct tree_node *node = tree_first(&fsm->origins.origins); node != NULL;
          node = tree_next(node), origin_number++) {
         const struct origin *origin = CONTAINER_OF(node, struct origin, node);
         for (size_t i = 0; i < origin->count; i++) {

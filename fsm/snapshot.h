@@ -32,6 +32,19 @@
  * (CHECK): its maximum is at least snapshot_len_estimate more than what it holds. */
 void snapshot_encode(const struct fsm *fsm, struct buf *out);
 
+/* The same bytes in slices, between which the fsm may go on applying entries: the snapshot is of
+ * the state at snapshot_writer_create. That call costs as much as there are namespaces, marks and
+ * unconfirmed results; owners, departures, leases and tombstones are left to the steps. Until it is
+ * destroyed, which must be before the fsm is, the writer keeps a copy of each of those that changes
+ * before it is written. It borrows `out`, which is as for snapshot_encode. */
+struct snapshot_writer;
+struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf *out);
+void snapshot_writer_destroy(struct snapshot_writer *writer);
+
+/* Writes about `len` bytes more, and at least one record. True when the snapshot is complete; then
+ * only destroy the writer. */
+bool snapshot_writer_step(struct snapshot_writer *writer, size_t len);
+
 /* An upper estimate of the snapshot's length, to map memory beforehand. */
 size_t snapshot_len_estimate(const struct fsm *fsm);
 

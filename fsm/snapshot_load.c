@@ -375,13 +375,13 @@ static void load_lease(struct loader *loader, uint64_t number)
     }
     if (number > 0) {
         const struct lease *before = loader->leases[number - 1];
-        int order = slice_compare(space_name(before->space), space_name(owner->space));
+        int order = slice_compare(space_name(lease_space(before)), space_name(owner->space));
         if (order > 0 || (order == 0 && slice_compare(lease_key(before), key) >= 0)) {
             fail(loader, "the leases are not in order");
             return;
         }
     }
-    loader->leases[number] = lease_add(&loader->fsm->table, owner->space, key, owner, &grant);
+    loader->leases[number] = lease_add_unindexed(&loader->fsm->table, key, owner, &grant);
 }
 
 static void load_tombstone(struct loader *loader, uint64_t number)
@@ -520,6 +520,9 @@ static bool grants_fine(struct slice ns, struct slice grants, uint64_t count)
 static void link_leases(struct loader *loader)
 {
     size_t count = loader->counts[SNAPSHOT_SECTION_LEASES];
+    for (size_t i = 0; i < loader->counts[SNAPSHOT_SECTION_SPACES]; i++) {
+        space_index_leases(&loader->fsm->table, loader->spaces[i]);
+    }
     qsort(loader->leases, count, sizeof(struct lease *), compare_tokens);
     for (size_t i = 0; i < count; i++) {
         struct lease *lease = loader->leases[i];
@@ -530,7 +533,7 @@ static void link_leases(struct loader *loader)
             fail(loader, "an idle owner has a lease");
         }
         list_remove(&lease->token_link);
-        list_append(&lease->space->by_token, &lease->token_link);
+        list_append(&lease_space(lease)->by_token, &lease->token_link);
         owner_link(&loader->fsm->owners, lease);
     }
 }

@@ -5,7 +5,6 @@
 
 #include "fsm/base/check.h"
 
-static uint64_t prefix_of(struct slice key);
 static int compare(uint64_t prefix, struct slice key, const struct tree_node *node);
 static uint32_t height_of(const struct tree_node *node);
 static void update_height(struct tree_node *node);
@@ -24,7 +23,7 @@ void tree_insert(struct tree *tree, struct tree_node *node, struct slice key)
     CHECK(key.len <= UINT32_MAX);
     *node = (struct tree_node){
         .key = key.base,
-        .prefix = prefix_of(key),
+        .prefix = tree_prefix(key),
         .key_len = (uint32_t)key.len,
         .height = 1,
     };
@@ -71,7 +70,7 @@ void tree_remove(struct tree *tree, struct tree_node *node)
 
 struct tree_node *tree_find(const struct tree *tree, struct slice key)
 {
-    uint64_t prefix = prefix_of(key);
+    uint64_t prefix = tree_prefix(key);
     struct tree_node *node = tree->root;
     while (node != NULL) {
         int order = compare(prefix, key, node);
@@ -85,7 +84,7 @@ struct tree_node *tree_find(const struct tree *tree, struct slice key)
 
 struct tree_node *tree_find_from(const struct tree *tree, struct slice key)
 {
-    uint64_t prefix = prefix_of(key);
+    uint64_t prefix = tree_prefix(key);
     struct tree_node *best = NULL;
     struct tree_node *node = tree->root;
     while (node != NULL) {
@@ -155,7 +154,7 @@ bool tree_sound(const struct tree *tree)
         if (before != NULL && slice_compare(tree_key(before), tree_key(node)) >= 0) {
             return false;
         }
-        if (node->prefix != prefix_of(tree_key(node)) || ++count > tree->count) {
+        if (node->prefix != tree_prefix(tree_key(node)) || ++count > tree->count) {
             return false;
         }
         before = node;
@@ -163,7 +162,7 @@ bool tree_sound(const struct tree *tree)
     return count == tree->count;
 }
 
-static uint64_t prefix_of(struct slice key)
+uint64_t tree_prefix(struct slice key)
 {
     uint64_t prefix = 0;
     if (key.len >= 8) {

@@ -56,6 +56,9 @@ static inline bool tree_node_before(const struct tree_node *a, const struct tree
                                   : slice_compare(tree_key(a), tree_key(b)) < 0;
 }
 
+/* The first eight bytes as a number. Where those of two keys differ, they have the keys' order. */
+uint64_t tree_prefix(struct slice key);
+
 /* True when order, balance, links and the count are right. For tests and invariants. */
 bool tree_sound(const struct tree *tree);
 

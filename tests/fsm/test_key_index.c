@@ -1,5 +1,5 @@
 /* The index of keys: what is in is found and nothing else is, at every size on the way up and down;
- * growth and shrinking go in steps of a bucket or two; equal hashes do no harm. */
+ * growth and shrinking go in steps of a bucket or two. */
 #include "fsm/key_index.h"
 
 #include <setjmp.h>
@@ -27,18 +27,23 @@ static struct slice key_of(const struct element *element)
     return slice_from(&element->number, sizeof element->number);
 }
 
+static struct slice key_of_node(const struct key_index_node *node)
+{
+    return key_of(CONTAINER_OF_CONST(node, struct element, node));
+}
+
 static struct element *find(const struct key_index *index, const struct element *wanted)
 {
-    struct key_index_node *node = key_index_first(index, key_index_hash(index, key_of(wanted)));
+    struct key_index_node *node = key_index_chain(index, key_index_hash(index, key_of(wanted)));
     while (node != NULL && CONTAINER_OF(node, struct element, node)->number != wanted->number) {
-        node = key_index_next(node);
+        node = node->next;
     }
     return node == NULL ? NULL : CONTAINER_OF(node, struct element, node);
 }
 
 static void put(struct key_index *index, struct element *element)
 {
-    key_index_insert(index, &element->node, key_index_hash(index, key_of(element)));
+    key_index_insert(index, &element->node);
     element->in = true;
 }
 
@@ -70,7 +75,7 @@ static void test_key_index__nothing_is_in_an_empty_one(void **state)
 {
     (void)state;
     struct key_index index;
-    key_index_init(&index, &hash_key);
+    key_index_init(&index, &hash_key, key_of_node);
     struct element element = {.number = 1};
     assert_null(find(&index, &element));
     assert_true(key_index_sound(&index));
@@ -88,7 +93,7 @@ static void test_key_index__an_insertion_adds_one_bucket_at_most(void **state)
     (void)state;
     struct element *elements = make_elements();
     struct key_index index;
-    key_index_init(&index, &hash_key);
+    key_index_init(&index, &hash_key, key_of_node);
     put(&index, &elements[0]);
     assert_int_equal(index.bucket_count, 8);
     for (unsigned i = 1; i < ELEMENTS; i++) {
@@ -110,7 +115,7 @@ static void test_key_index__counts_the_memory_that_it_has(void **state)
     (void)state;
     struct element *elements = make_elements();
     struct key_index index;
-    key_index_init(&index, &hash_key);
+    key_index_init(&index, &hash_key, key_of_node);
     assert_int_equal(key_index_memory(&index), 0);
     const struct {
         unsigned elements;
@@ -138,7 +143,7 @@ static void test_key_index__a_removal_takes_two_buckets_away_at_most(void **stat
     (void)state;
     struct element *elements = make_elements();
     struct key_index index;
-    key_index_init(&index, &hash_key);
+    key_index_init(&index, &hash_key, key_of_node);
     for (unsigned i = 0; i < ELEMENTS; i++) {
         put(&index, &elements[i]);
     }
@@ -162,7 +167,7 @@ static void test_key_index__what_comes_and_goes_moves_nothing(void **state)
     (void)state;
     struct element *elements = make_elements();
     struct key_index index;
-    key_index_init(&index, &hash_key);
+    key_index_init(&index, &hash_key, key_of_node);
     for (unsigned i = 0; i < 5000; i++) {
         put(&index, &elements[i]);
         size_t buckets = index.bucket_count;
@@ -185,7 +190,7 @@ static void test_key_index__random_changes_match_a_plain_array(void **state)
     struct rng rng;
     rng_init(&rng, 5);
     struct key_index index;
-    key_index_init(&index, &hash_key);
+    key_index_init(&index, &hash_key, key_of_node);
     for (unsigned phase = 0; phase < 12; phase++) {
         unsigned grow = phase % 2 == 0 ? 800 : 200;
         for (unsigned i = 0; i < 12000; i++) {
@@ -204,31 +209,30 @@ static void test_key_index__random_changes_match_a_plain_array(void **state)
     free(elements);
 }
 
-/* Neither splitting nor joining can part them. */
-static void test_key_index__equal_hashes_are_told_apart_by_the_caller(void **state)
+static void test_key_index__one_that_is_filled_at_once_grows_and_shrinks_like_another(void **state)
 {
     (void)state;
-    struct element elements[100];
-    struct key_index index;
-    key_index_init(&index, &hash_key);
-    for (unsigned i = 0; i < 100; i++) {
-        elements[i] = (struct element){.number = i};
-        key_index_insert(&index, &elements[i].node, i % 2 == 0 ? 7 : UINT64_MAX);
+    static struct key_index_node *nodes[ELEMENTS];
+    static const unsigned counts[] = {1, 8, 9, 16, 17, 4096, 4097, ELEMENTS - 1};
+    for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
+        struct element *elements = make_elements();
+        struct key_index index;
+        key_index_init(&index, &hash_key, key_of_node);
+        for (unsigned at = 0; at < counts[i]; at++) {
+            nodes[at] = &elements[at].node;
+            elements[at].in = true;
+        }
+        key_index_fill(&index, nodes, counts[i]);
+        assert_int_equal(index.bucket_count, counts[i] < 8 ? 8 : counts[i]);
+        check_all(&index, elements);
+        put(&index, &elements[counts[i]]);
+        for (unsigned at = 0; at < counts[i]; at++) {
+            drop(&index, &elements[at]);
+        }
+        check_all(&index, elements);
+        key_index_deinit(&index);
+        free(elements);
     }
-    assert_true(key_index_sound(&index));
-    for (unsigned i = 0; i < 100; i += 4) {
-        key_index_remove(&index, &elements[i].node);
-    }
-    assert_true(key_index_sound(&index));
-    unsigned seen = 0;
-    for (struct key_index_node *node = key_index_first(&index, 7); node != NULL;
-         node = key_index_next(node)) {
-        assert_int_equal(CONTAINER_OF(node, struct element, node)->number % 4, 2);
-        seen++;
-    }
-    assert_int_equal(seen, 25);
-    assert_null(key_index_first(&index, 15));
-    key_index_deinit(&index);
 }
 
 /* The longest chain of what is stored under one key stays short under another. */
@@ -238,7 +242,7 @@ static void test_key_index__keys_made_for_one_hash_key_are_scattered_by_another(
     struct element *elements = make_elements();
     static const struct hash_key other = {{1, 3}};
     struct key_index index;
-    key_index_init(&index, &other);
+    key_index_init(&index, &other, key_of_node);
     unsigned chosen = 0;
     for (unsigned i = 0; chosen < 64; i++) {
         elements[chosen].number = i;
@@ -267,14 +271,14 @@ static void test_key_index__a_misplaced_element_or_a_wrong_count_is_not_sound(vo
     (void)state;
     struct element elements[20];
     struct key_index index;
-    key_index_init(&index, &hash_key);
+    key_index_init(&index, &hash_key, key_of_node);
     for (unsigned i = 0; i < 20; i++) {
         elements[i] = (struct element){.number = i};
         put(&index, &elements[i]);
     }
-    elements[3].node.hash ^= 1; /* another bucket's */
+    elements[3].number += 100; /* another bucket's */
     assert_false(key_index_sound(&index));
-    elements[3].node.hash ^= 1;
+    elements[3].number -= 100;
     index.count++;
     assert_false(key_index_sound(&index));
     index.count--;
@@ -291,7 +295,7 @@ int main(void)
         cmocka_unit_test(test_key_index__a_removal_takes_two_buckets_away_at_most),
         cmocka_unit_test(test_key_index__what_comes_and_goes_moves_nothing),
         cmocka_unit_test(test_key_index__random_changes_match_a_plain_array),
-        cmocka_unit_test(test_key_index__equal_hashes_are_told_apart_by_the_caller),
+        cmocka_unit_test(test_key_index__one_that_is_filled_at_once_grows_and_shrinks_like_another),
         cmocka_unit_test(test_key_index__keys_made_for_one_hash_key_are_scattered_by_another),
         cmocka_unit_test(test_key_index__a_misplaced_element_or_a_wrong_count_is_not_sound),
     };

@@ -85,7 +85,7 @@ static void test_lease_table__a_namespace_lives_as_long_as_something_is_in_it(vo
 {
     struct tables *tables = *state;
     struct lease *lease = add(tables, "ns", "A", "k", 10);
-    struct space *space = lease->space;
+    struct space *space = lease_space(lease);
     tidy(tables);
     assert_ptr_equal(space_find(&tables->table, slice_text("ns")), space);
     space_set_purged(&tables->table, space, 5);
@@ -137,11 +137,12 @@ static void test_lease_table__leases_are_found_whatever_the_hash_key(void **stat
             key[1] = (char)('0' + k / 10);
             key[2] = (char)('0' + k % 10);
             struct lease *lease = add(tables, "ns", "A", key, 100 - k);
-            assert_ptr_equal(lease_find(lease->space, slice_text(key)), lease);
+            assert_ptr_equal(lease_find(lease_space(lease), slice_text(key)), lease);
         }
         digests[i] = tables->table.lease_digest;
         struct space *space = space_find(&tables->table, slice_text("ns"));
-        assert_int_equal(tables->table.index_len, key_index_memory(&space->keys));
+        assert_int_equal(tables->table.index_len,
+                         key_index_memory(&space->keys) + space->leases.memory_len);
         assert_null(lease_find(space, slice_text("k")));
         for (unsigned k = 100; k-- > 0;) {
             struct lease *lease = lease_table_first_due(&tables->table);
@@ -159,7 +160,7 @@ static void test_lease_table__a_regrant_moves_to_the_end_of_the_tokens(void **st
     struct tables *tables = *state;
     struct lease *first = add(tables, "ns", "A", "1", 10);
     struct lease *second = add(tables, "ns", "A", "2", 10);
-    struct list *tokens = &first->space->by_token;
+    struct list *tokens = &lease_space(first)->by_token;
     assert_ptr_equal(list_first(tokens), &first->token_link);
     struct lease_grant grant = {
         .state = LEASE_STATE_DEL, .token = ++tables->token, .ttl_ms = 100, .expiry_ms = 50};
@@ -295,7 +296,7 @@ static void test_marks__a_lease_belongs_to_the_mark_that_was_set_first(void **st
     struct tables *tables = *state;
     struct lease *a1 = add(tables, "ns", "A", "1", 10);
     struct lease *b1 = add(tables, "ns", "B", "2", 10);
-    struct space *space = a1->space;
+    struct space *space = lease_space(a1);
     set_mark(tables, space, a1->owner, 1);
     struct lease *a2 = add(tables, "ns", "A", "3", 10);
     assert_true(lease_marked(a1) && !lease_marked(b1) && !lease_marked(a2));
@@ -331,10 +332,10 @@ static void test_marks__a_mark_goes_with_its_last_lease_whatever_the_order(void 
 {
     struct tables *tables = *state;
     struct lease *one = add(tables, "ns", "A", "1", 10);
-    set_mark(tables, one->space, one->owner, 1);
+    set_mark(tables, lease_space(one), one->owner, 1);
     uint64_t first_upto = tables->token;
     struct lease *two = add(tables, "ns", "A", "2", 10);
-    set_mark(tables, one->space, one->owner, 1);
+    set_mark(tables, lease_space(one), one->owner, 1);
     drop(tables, two);
     assert_int_equal(tables->marks.count, 1);
     assert_true(one->owner->mark_upto == first_upto);
@@ -351,7 +352,7 @@ static void test_marks__of_release_all_spare_markers(void **state)
     owner_unlink(&tables->owners, del, 0);
     lease_regrant(&tables->table, del, del->owner, &grant);
     owner_link(&tables->owners, del);
-    set_mark(tables, own->space, own->owner, 1);
+    set_mark(tables, lease_space(own), own->owner, 1);
     assert_true(lease_marked(own));
     assert_false(lease_marked(del));
     assert_null(mark_of(del));

@@ -1,0 +1,449 @@
+/* Owners, leases and tombstones are walked namespace by namespace, each by its key. The walk
+ * remembers the last key, and searches for its place again after a change. Departures and marks
+ * have one order over all namespaces, by the token that they drew. Marks are few, and all copied at
+ * the start.
+ *
+ * The digests of the rows must add up to those of the table at the start (CHECK): a change that the
+ * tables did not announce ends the node instead of reaching its disk. */
+#include "fsm/snapshot_rows.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/mp_codec.h"
+
+#define TOKEN_KEY_LEN  8u
+#define FIELDS_LEN_MAX ((size_t)ENTRY_LEN_MAX) /* a record comes from one command */
+
+/* What a record was at the start. */
+struct copy {
+    struct tree_node node; /* in range.copies */
+    struct row row;
+    uint64_t digest;
+    uint8_t bytes[]; /* key, owner, fields */
+};
+
+/* Records of one kind that have one order. */
+struct range {
+    struct tree copies; /* of those ahead of the walk, by key */
+    uint64_t left;      /* rows to come, without the absent */
+};
+
+/* A namespace that was there at the start. */
+struct part {
+    struct space_observer observer;
+    struct snapshot_rows *rows;
+    struct range owners;
+    struct range leases;
+    struct range tombstones;
+};
+
+struct snapshot_rows {
+    struct part *parts; /* owned, in the order of names */
+    size_t part_count;
+    struct range departures;
+    struct range marks;
+
+    /* Where the walk is. */
+    enum record_kind kind;
+    size_t part_idx;
+    struct buf last_key; /* empty at the start of a range */
+    bool placed;         /* `live` and `walk` are valid */
+    const void *live;    /* the first record of the table behind last_key; NULL: none */
+    struct key_order_walk walk;
+    const struct departed *departed; /* the first of the table that is to come; NULL: none */
+    const struct list *departures_head;
+    uint64_t token; /* the last one drawn before the start */
+
+    struct copy *spent; /* owned: the last row borrows from it */
+    struct buf fields;  /* likewise */
+    uint64_t digest;    /* the sum of the rows to come */
+};
+
+static void on_record_change(struct space_observer *observer, enum record_kind kind,
+                             const void *record, bool is_new);
+static void copy_marks(struct snapshot_rows *rows, const struct fsm *fsm);
+static struct range *range_of(struct snapshot_rows *rows, enum record_kind kind, size_t part_idx);
+static void range_clear(struct range *range);
+static struct range *range_ahead(struct snapshot_rows *rows);
+static const void *live_peek(struct snapshot_rows *rows);
+static void live_pass(struct snapshot_rows *rows);
+static void departure_go_to(struct snapshot_rows *rows, const struct list *link);
+static const void *record_of_node(enum record_kind kind, const struct tree_node *node);
+static struct slice record_key(enum record_kind kind, const void *record, uint8_t *token_key);
+static uint64_t record_describe(struct snapshot_rows *rows, const void *record, struct row *row);
+static uint64_t describe_lease(const struct lease *lease, struct buf *out);
+static size_t space_number_of(const struct snapshot_rows *rows, const struct space *space);
+static void copy_keep(struct range *range, struct slice key, const struct row *row,
+                      uint64_t digest);
+static struct slice copy_slice(uint8_t **at, struct slice bytes);
+
+struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
+{
+    struct snapshot_rows *rows = malloc(sizeof *rows);
+    CHECK(rows != NULL);
+    *rows = (struct snapshot_rows){
+        .parts = calloc(fsm->table.spaces.count + 1, sizeof *rows->parts),
+        .departures.left = fsm->owners.departure_count,
+        .marks.left = fsm->marks.count,
+        .kind = RECORD_KIND_OWNER,
+        .departures_head = &fsm->owners.departures,
+        .token = fsm->token,
+        .digest = fsm->owners.owner_digest + fsm->owners.departure_digest +
+                  fsm->table.lease_digest + fsm->table.tombstone_digest + fsm->marks.digest,
+    };
+    CHECK(rows->parts != NULL);
+    buf_init(&rows->last_key, KEY_LEN_MAX);
+    buf_init(&rows->fields, FIELDS_LEN_MAX);
+    for (struct tree_node *at = tree_first(&fsm->table.spaces); at != NULL; at = tree_next(at)) {
+        struct space *space = CONTAINER_OF(at, struct space, node);
+        struct part *part = &rows->parts[rows->part_count++];
+        part->rows = rows;
+        part->owners.left = space->owners.count;
+        part->leases.left = space->leases.count;
+        part->tombstones.left = space->tombstones.count;
+        space_observe(space, &part->observer, on_record_change);
+    }
+    departure_go_to(rows, rows->departures_head->next);
+    copy_marks(rows, fsm);
+    return rows;
+}
+
+void snapshot_rows_destroy(struct snapshot_rows *rows)
+{
+    for (size_t idx = 0; idx < rows->part_count; idx++) {
+        struct part *part = &rows->parts[idx];
+        list_remove(&part->observer.link);
+        range_clear(&part->owners);
+        range_clear(&part->leases);
+        range_clear(&part->tombstones);
+    }
+    range_clear(&rows->departures);
+    range_clear(&rows->marks);
+    buf_deinit(&rows->last_key);
+    buf_deinit(&rows->fields);
+    free(rows->spent);
+    free(rows->parts);
+    free(rows);
+}
+
+bool snapshot_rows_next(struct snapshot_rows *rows, struct row *out_row)
+{
+    free(rows->spent);
+    rows->spent = NULL;
+    struct range *range = range_ahead(rows);
+    if (range == NULL) {
+        CHECK(rows->digest == 0);
+        return false;
+    }
+    uint8_t token_key[TOKEN_KEY_LEN];
+    const void *live = live_peek(rows);
+    struct tree_node *copied = tree_first(&range->copies);
+    CHECK(live != NULL || copied != NULL);
+    struct slice key = live != NULL ? record_key(rows->kind, live, token_key) : tree_key(copied);
+    int order = live == NULL ? 1 : copied == NULL ? -1 : slice_compare(key, tree_key(copied));
+    if (order < 0) {
+        *out_row = (struct row){.kind = rows->kind, .space_number = rows->part_idx};
+        if (rows->kind == RECORD_KIND_DEPARTURE) {
+            out_row->space_number = space_number_of(rows, rows->departed->owner->space);
+        }
+        rows->digest -= record_describe(rows, live, out_row);
+    } else {
+        key = tree_key(copied);
+        tree_remove(&range->copies, copied);
+        rows->spent = CONTAINER_OF(copied, struct copy, node);
+        *out_row = rows->spent->row;
+        rows->digest -= rows->spent->digest;
+    }
+    if (order <= 0) {
+        live_pass(rows);
+    }
+    buf_clear(&rows->last_key);
+    buf_append(&rows->last_key, key.base, key.len);
+    range->left -= out_row->absent ? 0 : 1;
+    return true;
+}
+
+/* --- Copies. */
+
+static void on_record_change(struct space_observer *observer, enum record_kind kind,
+                             const void *record, bool is_new)
+{
+    struct part *part = CONTAINER_OF(observer, struct part, observer);
+    struct snapshot_rows *rows = part->rows;
+    size_t part_idx = (size_t)(part - rows->parts);
+    struct range *range = range_of(rows, kind, part_idx);
+    uint8_t token_key[TOKEN_KEY_LEN];
+    struct slice key = record_key(kind, record, token_key);
+    if (range == range_of(rows, rows->kind, rows->part_idx)) {
+        rows->placed = false;
+        if (slice_compare(key, buf_slice(&rows->last_key)) <= 0) {
+            return;
+        }
+    }
+    if (kind == RECORD_KIND_DEPARTURE) {
+        const struct departed *departed = record;
+        if (departed->version > rows->token) {
+            return;
+        }
+        if (departed == rows->departed) {
+            departure_go_to(rows, departed->age_link.next);
+        }
+    }
+    if (range->left > 0 && tree_find(&range->copies, key) == NULL) {
+        struct row row = {.kind = kind, .absent = is_new, .space_number = part_idx};
+        uint64_t digest = is_new ? 0 : record_describe(rows, record, &row);
+        copy_keep(range, key, &row, digest);
+    }
+}
+
+static void copy_marks(struct snapshot_rows *rows, const struct fsm *fsm)
+{
+    const struct list *head = &fsm->marks.all;
+    for (const struct list *link = head->next; link != head; link = link->next) {
+        const struct mark *mark = CONTAINER_OF_CONST(link, struct mark, link);
+        uint8_t token_key[TOKEN_KEY_LEN];
+        struct row row = {.kind = RECORD_KIND_MARK,
+                          .space_number = space_number_of(rows, mark->space)};
+        uint64_t digest = record_describe(rows, mark, &row);
+        copy_keep(&rows->marks, record_key(row.kind, mark, token_key), &row, digest);
+    }
+}
+
+static void copy_keep(struct range *range, struct slice key, const struct row *row, uint64_t digest)
+{
+    struct copy *copy = malloc(sizeof *copy + key.len + row->owner.len + row->fields.len);
+    CHECK(copy != NULL);
+    uint8_t *at = copy->bytes;
+    tree_insert(&range->copies, &copy->node, copy_slice(&at, key));
+    copy->row = *row;
+    copy->row.owner = copy_slice(&at, row->owner);
+    copy->row.fields = copy_slice(&at, row->fields);
+    copy->digest = digest;
+}
+
+/* An absent slice stays absent. */
+static struct slice copy_slice(uint8_t **at, struct slice bytes)
+{
+    if (bytes.base != NULL) {
+        bytes.base = memcpy(*at, bytes.base, bytes.len);
+        *at += bytes.len;
+    }
+    return bytes;
+}
+
+/* --- The walk. */
+
+static struct range *range_of(struct snapshot_rows *rows, enum record_kind kind, size_t part_idx)
+{
+    switch (kind) {
+    case RECORD_KIND_OWNER:
+        return &rows->parts[part_idx].owners;
+    case RECORD_KIND_DEPARTURE:
+        return &rows->departures;
+    case RECORD_KIND_LEASE:
+        return &rows->parts[part_idx].leases;
+    case RECORD_KIND_TOMBSTONE:
+        return &rows->parts[part_idx].tombstones;
+    case RECORD_KIND_MARK:
+        break;
+    }
+    return &rows->marks;
+}
+
+static void range_clear(struct range *range)
+{
+    struct tree_node *node;
+    while ((node = tree_first(&range->copies)) != NULL) {
+        tree_remove(&range->copies, node);
+        free(CONTAINER_OF(node, struct copy, node));
+    }
+}
+
+/* Moves the walk to the first range that has rows left; NULL: none has. */
+static struct range *range_ahead(struct snapshot_rows *rows)
+{
+    struct range *range;
+    while ((range = range_of(rows, rows->kind, rows->part_idx))->left == 0) {
+        if (rows->kind == RECORD_KIND_MARK) {
+            return NULL;
+        }
+        if (++rows->part_idx >= rows->part_count) {
+            rows->part_idx = 0;
+            rows->kind++;
+        }
+        buf_clear(&rows->last_key);
+        rows->placed = false;
+    }
+    return range;
+}
+
+static const void *live_peek(struct snapshot_rows *rows)
+{
+    if (rows->kind == RECORD_KIND_DEPARTURE) {
+        return rows->departed;
+    }
+    if (rows->placed) {
+        return rows->live;
+    }
+    const struct space *space = rows->parts[rows->part_idx].observer.space;
+    struct slice last_key = buf_slice(&rows->last_key);
+    rows->placed = true;
+    if (space == NULL || rows->kind == RECORD_KIND_MARK) {
+        rows->live = NULL;
+    } else if (rows->kind == RECORD_KIND_LEASE) {
+        rows->walk = key_order_after(&space->leases, last_key);
+        rows->live = key_order_next(&rows->walk);
+    } else {
+        bool owners = rows->kind == RECORD_KIND_OWNER;
+        const struct tree *tree = owners ? &space->owners : &space->tombstones;
+        rows->live = record_of_node(rows->kind, tree_find_after(tree, last_key));
+    }
+    return rows->live;
+}
+
+static void live_pass(struct snapshot_rows *rows)
+{
+    if (rows->kind == RECORD_KIND_DEPARTURE) {
+        departure_go_to(rows, rows->departed->age_link.next);
+    } else if (rows->kind == RECORD_KIND_LEASE) {
+        rows->live = key_order_next(&rows->walk);
+    } else {
+        const struct tree_node *node = rows->kind == RECORD_KIND_OWNER
+                                           ? &((const struct owner *)rows->live)->node
+                                           : &((const struct tombstone *)rows->live)->node;
+        rows->live = record_of_node(rows->kind, tree_next(node));
+    }
+}
+
+/* Never to a departure newer than the start, whose namespace may not be observed. */
+static void departure_go_to(struct snapshot_rows *rows, const struct list *link)
+{
+    rows->departed = NULL;
+    if (link != rows->departures_head) {
+        const struct departed *departed = CONTAINER_OF_CONST(link, struct departed, age_link);
+        rows->departed = departed->version <= rows->token ? departed : NULL;
+    }
+}
+
+static size_t space_number_of(const struct snapshot_rows *rows, const struct space *space)
+{
+    for (const struct list *link = space->observers.next;; link = link->next) {
+        CHECK(link != &space->observers);
+        const struct part *part = CONTAINER_OF_CONST(link, struct part, observer.link);
+        if (part->rows == rows) {
+            return (size_t)(part - rows->parts);
+        }
+    }
+}
+
+/* --- Records. */
+
+static const void *record_of_node(enum record_kind kind, const struct tree_node *node)
+{
+    if (node == NULL) {
+        return NULL;
+    }
+    if (kind == RECORD_KIND_OWNER) {
+        return CONTAINER_OF_CONST(node, struct owner, node);
+    }
+    return CONTAINER_OF_CONST(node, struct tombstone, node);
+}
+
+/* What orders it in its range. A token is written to `token_key`, most significant byte first. */
+static struct slice record_key(enum record_kind kind, const void *record, uint8_t *token_key)
+{
+    uint64_t token = 0;
+    switch (kind) {
+    case RECORD_KIND_OWNER:
+        return owner_name(record);
+    case RECORD_KIND_LEASE:
+        return lease_key(record);
+    case RECORD_KIND_TOMBSTONE:
+        return tombstone_key(record);
+    case RECORD_KIND_DEPARTURE:
+        token = ((const struct departed *)record)->version;
+        break;
+    case RECORD_KIND_MARK:
+        token = ((const struct mark *)record)->upto;
+        break;
+    }
+    for (unsigned idx = 0; idx < TOKEN_KEY_LEN; idx++) {
+        token_key[idx] = (uint8_t)(token >> (56 - 8 * idx));
+    }
+    return slice_from(token_key, TOKEN_KEY_LEN);
+}
+
+/* Sets the owner and the fields of a row whose kind is set; returns the record's digest. */
+static uint64_t record_describe(struct snapshot_rows *rows, const void *record, struct row *row)
+{
+    struct buf *out = &rows->fields;
+    const struct owner *referred = NULL;
+    uint64_t digest = 0;
+    buf_clear(out);
+    switch (row->kind) {
+    case RECORD_KIND_OWNER: {
+        const struct owner *owner = record;
+        mp_write_bin(out, owner_name(owner));
+        mp_write_u64(out, owner->set_version);
+        mp_write_u64(out, owner->forgotten_version);
+        mp_write_optional_u64(out, expiry_contains(&owner->idle_node), owner->idle_ms);
+        digest = owner_digest(owner);
+        break;
+    }
+    case RECORD_KIND_DEPARTURE: {
+        const struct departed *departed = record;
+        referred = departed->owner;
+        mp_write_u64(out, departed->version);
+        mp_write_u64(out, departed->token);
+        mp_write_u64(out, (uint64_t)departed->reason);
+        mp_write_bin(out, departed_key(departed));
+        digest = departed_digest(departed);
+        break;
+    }
+    case RECORD_KIND_LEASE:
+        referred = ((const struct lease *)record)->owner;
+        digest = describe_lease(record, out);
+        break;
+    case RECORD_KIND_TOMBSTONE: {
+        const struct tombstone *tombstone = record;
+        mp_write_bin(out, tombstone_key(tombstone));
+        mp_write_bin(out, tombstone_owner(tombstone));
+        mp_write_u64(out, (uint64_t)tombstone->state);
+        mp_write_u64(out, tombstone->token);
+        mp_write_u64(out, (uint64_t)tombstone->reason);
+        mp_write_u64(out, tombstone->ended_ms);
+        digest = tombstone->digest;
+        break;
+    }
+    case RECORD_KIND_MARK: {
+        const struct mark *mark = record;
+        referred = mark->owner;
+        mp_write_u64(out, mark->upto);
+        mp_write_u64(out, mark->set_ms);
+        digest = mark_digest(mark);
+        break;
+    }
+    }
+    CHECK(!buf_overflown(out));
+    row->fields = buf_slice(out);
+    if (referred != NULL) {
+        row->owner = owner_name(referred);
+        row->owner_hash = referred->digest_name;
+    }
+    return digest;
+}
+
+static uint64_t describe_lease(const struct lease *lease, struct buf *out)
+{
+    mp_write_bin(out, lease_key(lease));
+    mp_write_u64(out, lease->state);
+    mp_write_u64(out, lease->token);
+    mp_write_u64(out, lease->ttl_ms);
+    mp_write_u64(out, lease_expiry_ms(lease));
+    mp_write_u64(out, lease->since_ms);
+    mp_write_u64(out, lease->written_index);
+    mp_write_u64(out, lease->written_place);
+    mp_write_optional_bin(out, lease_meta(lease));
+    mp_write_optional_bin(out, lease_identity(lease));
+    return lease_digest(lease);
+}
