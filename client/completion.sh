@@ -42,7 +42,7 @@ _tenure_words()
             rotate-keys rotate-authority recover dev ;;
         'cluster init') echo --voters=1,3,5 --ca-cert=FILE --ca-key=FILE --token-floor= ;;
         'cluster members') echo ;;
-        'cluster invite') echo --ttl= --uses= ;;
+        'cluster invite') echo --ttl= --uses= --ephemeral ;;
         'cluster invites') echo ;;
         'cluster revoke') echo ;;
         'cluster transfer') echo --dry-run ;;

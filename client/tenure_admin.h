@@ -31,8 +31,8 @@ struct tenure_cluster_call {
     uint64_t uses;      /* invite: how many nodes it lets in, 1..1024; 0: one */
     uint64_t ttl_ms;    /* invite: for how long, 1 s .. 30 days; 0: 1 h */
     uint64_t invite_id; /* revoke */
-    uint64_t snapshot; /* snapshot: the field of that name in the first reply; 0: begin */
-    uint64_t offset;   /* snapshot: how many bytes are here already */
+    uint64_t snapshot;  /* snapshot: the field of that name in the first reply; 0: begin */
+    uint64_t offset;    /* snapshot: how many bytes are here already */
 };
 
 /* Make a cluster of this node alone. Succeeds when it is on the node's disk, and again on a node
@@ -91,6 +91,13 @@ TENURE_API enum tenure_error tenure_cluster_invite(struct tenure_client *client,
                                                    const struct tenure_cluster_call *call,
                                                    struct tenure_reply **out_reply,
                                                    struct tenure_failure *out_failure);
+
+/* The same for any number of ephemeral nodes and no others, until it is revoked: `uses` and
+ * `ttl_ms` must be 0. Ask a voter or a standby. */
+TENURE_API enum tenure_error tenure_cluster_invite_ephemeral(struct tenure_client *client,
+                                                             const struct tenure_cluster_call *call,
+                                                             struct tenure_reply **out_reply,
+                                                             struct tenure_failure *out_failure);
 
 /* The invitations that there are: row_len fields each, without the token. */
 TENURE_API enum tenure_error tenure_cluster_invites(struct tenure_client *client,

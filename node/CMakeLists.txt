@@ -123,6 +123,7 @@ tenure_library(node-cluster SOURCES
     cluster/dns.c
     cluster/generation.c
     cluster/join.c
+    cluster/rejoin.c
     cluster/seeds.c
     cluster/superseded.c
     cluster/twin_guard.c

@@ -70,6 +70,7 @@ struct options {
     bool has_token_floor;
     bool has_uses;
     bool destroy;
+    bool ephemeral;
     bool adopt;
     bool reestablish;
     bool stale;

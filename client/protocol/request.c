@@ -46,8 +46,8 @@ enum param_kind {
 #define WRITES                                                                                     \
     (METHOD_BIT(TAKE) | METHOD_BIT(CLAIM) | METHOD_BIT(RENEW) | METHOD_BIT(HEARTBEAT) |            \
      METHOD_BIT(RELEASE) | METHOD_BIT(RENEW_ALL) | METHOD_BIT(RELEASE_ALL) | METHOD_BIT(PURGE))
-#define LISTS      (METHOD_BIT(LIST) | METHOD_BIT(COUNT))
-#define READS      (METHOD_BIT(OWNER) | LISTS)
+#define LISTS (METHOD_BIT(LIST) | METHOD_BIT(COUNT))
+#define READS (METHOD_BIT(OWNER) | LISTS)
 #define NAMED_ORDERS                                                                               \
     (METHOD_BIT(CLUSTER_TRANSFER) | METHOD_BIT(CLUSTER_REMOVE) | METHOD_BIT(CLUSTER_REPLACE))
 #define WATCH      METHOD_BIT(WATCH)
@@ -125,6 +125,8 @@ static const struct param request_params[] = {
      AT(op), NO_FLAG, 0},
     {NAME("uses"), "uses", RULE_INVITE_USES, PARAM_KIND_U64, METHOD_BIT(CLUSTER_INVITE),
      AT(op.uses), NO_FLAG, UINT64_MAX},
+    {NAME("ephemeral"), "ephemeral", RULE_BOOL, PARAM_KIND_BOOL, METHOD_BIT(CLUSTER_INVITE),
+     AT(op.ephemeral), NO_FLAG, 0},
     {NAME("invite_id"), "invite_id", RULE_U64, PARAM_KIND_U64, METHOD_BIT(CLUSTER_REVOKE),
      AT(invite_id), NO_FLAG, UINT64_MAX},
     {NAME("snapshot"), "snapshot", RULE_U64, PARAM_KIND_U64, METHOD_BIT(SNAPSHOT), AT(snapshot),
@@ -236,6 +238,9 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
     pack_op(&map, request);
     if (request->stale) {
         proto_map_bool(&map, "stale", true);
+    }
+    if (request->op.ephemeral) {
+        proto_map_bool(&map, "ephemeral", true);
     }
     if (request->force) {
         proto_map_bool(&map, "force", true);
@@ -563,8 +568,7 @@ static enum status deadline_check(const struct reading *reading, uint64_t now_ns
 static const struct param *param_find(const struct param *params, size_t count, struct slice name)
 {
     for (size_t i = 0; i < count; i++) {
-        if (params[i].name_len == name.len &&
-            memcmp(params[i].name, name.base, name.len) == 0) {
+        if (params[i].name_len == name.len && memcmp(params[i].name, name.base, name.len) == 0) {
             return &params[i];
         }
     }

@@ -239,6 +239,21 @@ CLUSTER_CALL(revoke, REVOKE)
 CLUSTER_CALL(rotate_keys, ROTATE_KEYS)
 CLUSTER_CALL(rotate_authority, ROTATE_AUTHORITY)
 
+enum tenure_error tenure_cluster_invite_ephemeral(struct tenure_client *client,
+                                                  const struct tenure_cluster_call *call,
+                                                  struct tenure_reply **out_reply,
+                                                  struct tenure_failure *out_failure)
+{
+    static const struct tenure_cluster_call nothing;
+    const struct tenure_cluster_call *given = call == NULL ? &nothing : call;
+    struct proto_request request = {
+        .method = PROTO_METHOD_CLUSTER_INVITE,
+        .op = {.ephemeral = true, .ttl_ms = given->ttl_ms, .uses = given->uses},
+    };
+    const struct call_end end = {.deadline_ms = given->deadline_ms};
+    return run(client, &request, end, out_reply, out_failure);
+}
+
 enum tenure_error tenure_snapshot(struct tenure_client *client,
                                   const struct tenure_cluster_call *call,
                                   struct tenure_reply **out_reply,

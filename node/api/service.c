@@ -16,6 +16,8 @@
 #define DETAIL_INVITES "there are 64 invitations already; revoke one, or wait until one expires"
 _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 
+#define DETAIL_EPHEMERAL "an ephemeral node takes no administrative requests: ask a voter"
+
 #define INVITE_TTL_MS_DEFAULT 3600000u
 #define INVITE_USES_DEFAULT   1u
 #define JOIN_TOKEN_LEN_MAX    1024u
@@ -199,6 +201,12 @@ static void handle(struct service_call *call, const struct api_peer *peer)
         call_answer_error(call, STATUS_DENIED, "only for root and the node's own user", NULL);
         return;
     }
+    if (service->config.ephemeral && proto_method_admin(call->request.method) &&
+        call->request.method != PROTO_METHOD_CLUSTER_LEAVE) { /* as the leader would */
+        service->stats.denied++;
+        call_answer_error(call, STATUS_DENIED, DETAIL_EPHEMERAL, NULL);
+        return;
+    }
     struct violation violation = {0};
     const char *detail = NULL;
     enum status st = prepare(call, &violation, &detail);
@@ -249,18 +257,24 @@ static enum status prepare(struct service_call *call, struct violation *out_viol
     if (op->kind != OP_KIND_INVITE) {
         return STATUS_OK;
     }
+    if (op->ephemeral && op->ttl_ms != 0) {
+        violation_set_u64(out_violation, "ttl_ms", op->ttl_ms, RULE_INVITE_EPHEMERAL);
+        return STATUS_INVALID;
+    }
     uint64_t ttl_ms = op->ttl_ms == 0 ? INVITE_TTL_MS_DEFAULT : op->ttl_ms;
     if (ttl_ms < MS_PER_S || ttl_ms > INVITE_TTL_S_MAX * MS_PER_S) {
         violation_set_u64(out_violation, "ttl_ms", ttl_ms, RULE_INVITE_TTL_MS);
         return STATUS_INVALID;
     }
     op->ttl_ms = 0;
-    op->uses = op->uses == 0 ? INVITE_USES_DEFAULT : op->uses;
     op->now_s = node->wall_s(node->ctx);
-    op->until_s = op->now_s + ttl_ms / MS_PER_S;
+    if (!op->ephemeral) {
+        op->uses = op->uses == 0 ? INVITE_USES_DEFAULT : op->uses;
+        op->until_s = op->now_s + ttl_ms / MS_PER_S;
+    }
     op->invite = slice_from(call->invite, INVITE_HASH_LEN);
     buf_init(&call->join_token, JOIN_TOKEN_LEN_MAX);
-    return node->join_token(node->ctx, call->invite, &call->join_token, out_detail);
+    return node->join_token(node->ctx, op->ephemeral, call->invite, &call->join_token, out_detail);
 }
 
 static void submit(struct service_call *call)
@@ -328,6 +342,7 @@ static void answer_invited(struct service_call *call, struct proto_reply *reply)
     fields_add_id(&fields, "invite_id", id);
     fields_add_u64(&fields, "until_s", call->request.op.until_s);
     fields_add_u64(&fields, "uses", call->request.op.uses);
+    fields_add_bool(&fields, "ephemeral", call->request.op.ephemeral);
     reply->fields = fields.items;
     reply->field_count = fields.count;
     call_answer(call, reply);

@@ -49,8 +49,8 @@ struct service_node {
      * text to an empty buffer and says the secret's hash, which is all that the cluster keeps.
      * NO_TLS: this cluster has nothing that a newcomer could know it by; what to do instead is in
      * *out_detail (static). UNINITIALISED: there is none yet. */
-    enum status (*join_token)(void *ctx, uint8_t out_hash[INVITE_HASH_LEN], struct buf *out_text,
-                              const char **out_detail);
+    enum status (*join_token)(void *ctx, bool ephemeral, uint8_t out_hash[INVITE_HASH_LEN],
+                              struct buf *out_text, const char **out_detail);
 
     /* Give gossip another key; `cb` once and later, when every member has it, unless the status is
      * not OK: then why, in *out_detail (static). */
@@ -81,6 +81,7 @@ struct service_config {
     struct dispatch *dispatch;
     struct service_node node;
     uint32_t admin_uid; /* beside root */
+    bool ephemeral;     /* this node: no caller is an administrator of the cluster */
 };
 
 struct service *service_create(const struct service_config *config);
@@ -96,7 +97,7 @@ struct service_stats {
     uint64_t calls;
     uint64_t invalid;
     uint64_t denied;
-    uint64_t in_flight; /* gauge */
+    uint64_t in_flight;       /* gauge */
     uint64_t owners_shared;   /* gauge; see shared_owners.h */
     const char *owner_shared; /* one of them, or ""; borrowed until the next message */
 };

@@ -151,6 +151,9 @@ static enum status judge(struct admission *admission, const struct frame_join *j
         *out_why = "not a valid certificate signing request";
         return STATUS_INVALID;
     }
+    if (guest->invited && invite_is_ephemeral(invite)) {
+        guest->node_id = node_id_ephemeral(guest->node_id);
+    }
     bool signs = admission->credentials->authority_key.len > 0;
     if (guest->invited && signs && roster_is_member(admission->roster, guest->node_id)) {
         return STATUS_OK; /* the request is signed with its key */
@@ -168,7 +171,7 @@ static enum status judge(struct admission *admission, const struct frame_join *j
         *out_why = "there is no such invitation: it was revoked or has expired";
         return STATUS_DENIED;
     }
-    if (invite->until_s < keyring_now_s(admission->keyring)) {
+    if (invite_has_expired(invite, keyring_now_s(admission->keyring))) {
         *out_why = "the invitation has expired";
         return STATUS_DENIED;
     }
@@ -179,7 +182,7 @@ static enum status judge(struct admission *admission, const struct frame_join *j
     if (roster_is_full(admission->roster)) {
         enum status st = roster_make_room(admission->roster, guest->node_id);
         *out_why = st == STATUS_LIMIT ? ROSTER_WHY_FULL
-                                      : "a dead member is being removed to make room; try again";
+                                      : "a member is being removed to make room; try again";
         return st;
     }
     return STATUS_OK;

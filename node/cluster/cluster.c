@@ -36,6 +36,8 @@ struct cluster *cluster_create(struct context *context)
         seeds_create(context, cluster->book, cluster->discovery, cluster->keyring, cluster->dns);
     cluster->join =
         join_create(context, cluster->book, cluster->roster, cluster->keyring, cluster->seeds);
+    cluster->rejoin = rejoin_create(context, cluster->book, cluster->roster, cluster->discovery,
+                                    cluster->keyring, cluster->join);
     cluster->admission = admission_create(context, cluster->book, cluster->roster, cluster->keyring,
                                           cluster->rotation);
     cluster->bootstrap = bootstrap_create(context, cluster->keyring, cluster->seeds);
@@ -51,6 +53,7 @@ void cluster_destroy(struct cluster *cluster)
     generation_destroy(cluster->generation);
     bootstrap_destroy(cluster->bootstrap);
     admission_destroy(cluster->admission);
+    rejoin_destroy(cluster->rejoin);
     join_destroy(cluster->join);
     seeds_destroy(cluster->seeds);
     dns_destroy(cluster->dns);
@@ -167,6 +170,7 @@ void cluster_on_view(struct cluster *cluster)
 void cluster_turn(struct cluster *cluster)
 {
     bootstrap_turn(cluster->bootstrap);
+    rejoin_turn(cluster->rejoin);
     roster_turn(cluster->roster);
 }
 
@@ -236,12 +240,17 @@ static void on_link_up(void *ctx, uint64_t peer_id)
 static void on_link_down(void *ctx, uint64_t peer_id)
 {
     struct cluster *cluster = ctx;
-    LOG_EVENT(cluster->context->log, LOG_LEVEL_WARN, "link_down", log_id("peer", peer_id));
+    LOG_EVENT(cluster->context->log,
+              node_id_is_ephemeral(peer_id) ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "link_down",
+              log_id("peer", peer_id));
     if (cluster->context->phase != NODE_PHASE_CLOSING) {
         dispatch_peer_down(cluster->context->dispatch, peer_id,
                            loop_now_ns(cluster->context->loop));
         discovery_set_link(cluster->discovery, peer_id, SWIM_LINK_DOWN);
         dns_refresh(cluster->dns);
+    }
+    if (node_id_is_ephemeral(peer_id) && cluster->context->view.leader) {
+        context_wake(cluster->context); /* a rotation waits for it no more */
     }
 }
 
@@ -265,11 +274,24 @@ static void on_link_heard(void *ctx, uint64_t peer_id)
     }
 }
 
+/* An ephemeral node asks; it answers nothing and says nothing of the log or of who leads. Each
+ * receiver of these frames refuses what only an administrator may ask. */
+static bool is_for_ephemeral_peers(enum frame_type type)
+{
+    return type == FRAME_TYPE_FORWARD || type == FRAME_TYPE_READ_POINT ||
+           type == FRAME_TYPE_QUERY || type == FRAME_TYPE_ADMIT || type == FRAME_TYPE_GOSSIP ||
+           type == FRAME_TYPE_TRUST_ASK || type == FRAME_TYPE_ORDER;
+}
+
 static void on_frame(void *ctx, uint64_t peer_id, enum frame_type type, struct slice payload)
 {
     struct cluster *cluster = ctx;
     struct context *context = cluster->context;
     if (context->phase == NODE_PHASE_CLOSING || context->failed) {
+        return;
+    }
+    if ((node_id_is_ephemeral(peer_id) && !is_for_ephemeral_peers(type)) ||
+        (context->config.ephemeral && type == FRAME_TYPE_REPLICA)) {
         return;
     }
     if (type == FRAME_TYPE_PEERS) {
@@ -320,6 +342,9 @@ static void on_link_refused(void *ctx, const char *address, const char *why, boo
 {
     struct cluster *cluster = ctx;
     join_on_link_refused(cluster->join, address, why, dialled);
+    if (dialled) {
+        rejoin_on_refused(cluster->rejoin, address);
+    }
 }
 
 static void on_twin(void *ctx, uint64_t node_id, const char *address)

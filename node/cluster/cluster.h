@@ -10,7 +10,7 @@
 #include "node/cluster/admission.h"
 #include "node/cluster/bootstrap.h"
 #include "node/cluster/generation.h"
-#include "node/cluster/join.h"
+#include "node/cluster/rejoin.h"
 #include "node/cluster/trust/trust_sync.h"
 #include "node/cluster/twin_guard.h"
 
@@ -27,6 +27,7 @@ struct cluster {
     struct dns *dns;
     struct seeds *seeds;
     struct join *join;
+    struct rejoin *rejoin;
     struct admission *admission;
     struct bootstrap *bootstrap;
     struct generation *generation;

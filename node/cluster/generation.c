@@ -62,6 +62,9 @@ void generation_on_met(struct generation *generation, const struct cluster_ident
     }
     struct replica_view view;
     replica_view(context->replica, &view);
+    if (theirs->generation < view.identity.generation && context->config.ephemeral) {
+        return; /* the older node goes on: it takes no such news from this one */
+    }
     if (theirs->generation < view.identity.generation) {
         uint64_t now_ns = loop_now_ns(context->loop);
         LOG_EVENT(context->log, LOG_LEVEL_WARN, "older_generation_met",
@@ -107,6 +110,9 @@ static void stop_superseded(struct generation *generation, const struct cluster_
               log_text("why", superseded_why(how)));
     context->superseded = true;
     context->exit = NODE_EXIT_REFUSED;
+    if (context->config.ephemeral) {
+        return;
+    }
     superseded_mark(context->config.data, how, theirs->generation);
     if (how == SUPERSEDED_TWICE) {
         generation->unreported = true;

@@ -39,6 +39,10 @@
     "joining a cluster takes a join token: `tenure cluster invite` on a member prints one (or "    \
     "use --no-tls if all nodes use plaintext)"
 
+#define WHY_EPHEMERAL_TOKEN "this join token admits only ephemeral nodes: add --ephemeral"
+#define WHY_ORDINARY_TOKEN                                                                         \
+    "an ephemeral node needs a join token from `tenure cluster invite --ephemeral`"
+
 _Static_assert(PEER_FRAME_SECRET_LEN == JOIN_TOKEN_SECRET_LEN, "a token's secret fits its frame");
 _Static_assert(PEER_FRAME_TRUST_LEN_MAX == CREDENTIALS_TEXT_LEN_MAX, "as does trust");
 _Static_assert(INVITE_HASH_LEN == JOIN_TOKEN_HASH_LEN, "and its hash the table of invitations");
@@ -68,6 +72,7 @@ struct join {
 
 static enum status stay(struct join *join, const struct replica_view *view, char *out_why,
                         size_t why_len);
+static enum status check_kind(const struct join *join, char *out_why, size_t why_len);
 static enum status ask(struct join *join, char *out_why, size_t why_len);
 static void become_member(struct join *join, const struct frame_join_reply *reply);
 static bool take_papers(struct join *join, const struct frame_join_reply *reply);
@@ -109,7 +114,29 @@ enum status join_check(struct join *join, bool is_new, char *out_why, size_t why
         (void)snprintf(out_why, why_len, "%s", by_token ? WHY_NO_TLS : WHY_NO_TOKEN);
         return STATUS_INVALID;
     }
-    return STATUS_OK;
+    return check_kind(join, out_why, why_len);
+}
+
+/* The token decides what the cluster makes of this node, which has to be prepared for that. */
+static enum status check_kind(const struct join *join, char *out_why, size_t why_len)
+{
+    const struct join_token *token = seeds_token(join->seeds);
+    if (token == NULL || token->ephemeral == join->context->config.ephemeral) {
+        return STATUS_OK;
+    }
+    (void)snprintf(out_why, why_len, "%s",
+                   token->ephemeral ? WHY_EPHEMERAL_TOKEN : WHY_ORDINARY_TOKEN);
+    return STATUS_INVALID;
+}
+
+void join_restart(struct join *join)
+{
+    char why[sizeof join->outbound.why];
+    join->denied_ns = 0;
+    if (node_config_sealed(&join->context->config)) {
+        CHECK(ask(join, why, sizeof why) == STATUS_OK); /* it did before, and writes no file */
+    }
+    seeds_announce_self(join->seeds);
 }
 
 enum status join_open(struct join *join, char *out_why, size_t why_len)
@@ -213,7 +240,12 @@ static enum status ask(struct join *join, char *out_why, size_t why_len)
         return STATUS_INVALID;
     }
     CHECK(seeds_token(join->seeds) != NULL);
-    struct tls_options options = {.fingerprint = seeds_token(join->seeds)->fingerprint,
+    if (check_kind(join, out_why, why_len) != STATUS_OK) {
+        return STATUS_INVALID;
+    }
+    const struct join_token *token = seeds_token(join->seeds);
+    struct tls_options options = {.fingerprint = token->ephemeral ? NULL : token->fingerprint,
+                                  .anchor = token->ephemeral ? token->fingerprint : NULL,
                                   .now_s = on_time};
     memcpy(options.cluster_id, seeds_token(join->seeds)->cluster_id, CLUSTER_ID_LEN);
     struct certificate_why why;
@@ -333,8 +365,8 @@ static void become_member(struct join *join, const struct frame_join_reply *repl
                          ? STATUS_OK
                          : enter_cluster(join, &reply->identity, reply->leader_id, leader);
     LOG_EVENT(join->context->log, st == STATUS_OK ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR, "joining",
-              log_id("node_id", credentials_node_id(join->credentials)),
-              log_id("leader", reply->leader_id), log_text("status", status_name(st)));
+              log_id("node_id", keyring_node_id(join->keyring)), log_id("leader", reply->leader_id),
+              log_text("status", status_name(st)));
     if (st == STATUS_OK) {
         keyring_use(join->keyring);
         address_book_learn(join->book, reply->leader_id, leader, true);
@@ -353,7 +385,7 @@ static bool take_papers(struct join *join, const struct frame_join_reply *reply)
     bool good = token != NULL &&
                 memcmp(reply->identity.id, token->cluster_id, CLUSTER_ID_LEN) == 0 &&
                 certificate_read(reply->certificate, &about) == STATUS_OK &&
-                about.node_id == credentials_node_id(join->credentials) &&
+                about.node_id == keyring_node_id(join->keyring) &&
                 certificate_has_key(reply->certificate, buf_slice(&join->credentials->key)) &&
                 credentials_read(reply->trust, &theirs) == STATUS_OK && theirs.trust_version > 0;
     if (good) {
@@ -378,7 +410,7 @@ void join_on_cluster_met(struct join *join, const struct cluster_identity *ident
         return;
     }
     /* In clear it proves nothing by its key, but may have to later. */
-    uint64_t node_id = credentials_node_id(join->credentials);
+    uint64_t node_id = keyring_node_id(join->keyring);
     if (!keyring_save_now(join->keyring)) {
         return; /* asked again in a moment */
     }
@@ -398,8 +430,7 @@ static enum status enter_cluster(struct join *join, const struct cluster_identit
 {
     address_book_learn(join->book, peer_id, address, true);
     address_book_save_now(join->book);
-    return replica_join_cluster(join->context->replica, identity,
-                                credentials_node_id(join->credentials));
+    return replica_join_cluster(join->context->replica, identity, keyring_node_id(join->keyring));
 }
 
 /* Whether the log has to say it, again. */
@@ -422,7 +453,7 @@ void join_on_link_refused(struct join *join, const char *address, const char *wh
     struct refusal *refusal = dialled ? &join->outbound : &join->inbound;
     struct replica_view view;
     replica_view(join->context->replica, &view);
-    if (view.state == REPLICA_STATE_EMPTY &&
+    if ((view.state == REPLICA_STATE_EMPTY || join->context->config.ephemeral) &&
         !is_news(refusal, why, loop_now_ns(join->context->loop))) {
         return;
     }

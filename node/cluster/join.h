@@ -22,6 +22,9 @@ NODISCARD enum status join_check(struct join *join, bool is_new, char *out_why, 
  * failure, a sentence. INVALID: bad configuration. INCOMPATIBLE: a token of another cluster. */
 NODISCARD enum status join_open(struct join *join, char *out_why, size_t why_len);
 
+/* Closes all links and joins once more, with the keyring's new key. */
+void join_restart(struct join *join);
+
 /* With each tick: looks for an awaited token. True when it has just been accepted. */
 bool join_poll_token(struct join *join);
 

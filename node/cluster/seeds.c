@@ -173,20 +173,44 @@ void seeds_describe(const struct seeds *seeds, char out_text[JOIN_TOKEN_ADDRESSE
     }
 }
 
-enum status seeds_issue_token(struct seeds *seeds, uint8_t out_hash[INVITE_HASH_LEN],
-                              struct buf *out_text, const char **out_detail)
+/* A rotation keeps the anchor only for invitations that it finds at its second step. */
+static enum status pin_anchor(const struct credentials *credentials, struct join_token *token,
+                              const char **out_detail)
+{
+    _Static_assert(sizeof token->fingerprint == ANCHOR_LEN, "one takes the other's place");
+    uint8_t secret[ANCHOR_LEN];
+    const char *why = NULL;
+    if (credentials->authority_rotation != CREDENTIALS_ROTATION_NONE) {
+        why = "a CA rotation is in progress: invite ephemeral nodes when it has ended";
+    } else if (!credentials_anchor(credentials, secret)) {
+        why = "this node does not have the CA key: invite ephemeral nodes on a voter or a standby";
+    } else if (!anchor_public_key(secret, token->fingerprint)) {
+        why = "OpenSSL's configuration does not allow Ed25519, which such a token needs";
+    }
+    explicit_bzero(secret, sizeof secret);
+    *out_detail = why;
+    return why == NULL ? STATUS_OK : STATUS_HINDERED;
+}
+
+enum status seeds_issue_token(struct seeds *seeds, bool ephemeral,
+                              uint8_t out_hash[INVITE_HASH_LEN], struct buf *out_text,
+                              const char **out_detail)
 {
     struct replica_view view;
     replica_view(seeds->context->replica, &view);
     if (view.state != REPLICA_STATE_RUNNING) {
         return view.state == REPLICA_STATE_EMPTY ? STATUS_UNINITIALISED : STATUS_CLOSING;
     }
-    struct join_token token = {0};
+    struct join_token token = {.ephemeral = ephemeral};
     if (certificate_fingerprint(buf_slice(&keyring_credentials(seeds->keyring)->authorities),
                                 token.fingerprint) != STATUS_OK) {
         *out_detail = "no join token is needed: start the new node with --join HOST:PORT; to turn "
                       "TLS on, invite from the node that bootstrapped the cluster";
         return STATUS_NO_TLS;
+    }
+    if (ephemeral &&
+        pin_anchor(keyring_credentials(seeds->keyring), &token, out_detail) != STATUS_OK) {
+        return STATUS_HINDERED;
     }
     memcpy(token.cluster_id, view.identity.id, CLUSTER_ID_LEN);
     join_token_draw_secret(token.secret);
@@ -211,9 +235,12 @@ static void write_addresses(const struct seeds *seeds, const struct replica_view
     if (leader != NULL) {
         append_address(leader->address, &len, out_text);
     }
-    for (uint32_t i = 0; i < seeds->peers->count && i < CONFIG_JOIN_MAX - 2; i++) {
-        if (&seeds->peers->items[i] != leader) {
-            append_address(seeds->peers->items[i].address, &len, out_text);
+    unsigned others = 0;
+    for (uint32_t i = 0; i < seeds->peers->count && others < CONFIG_JOIN_MAX - 2; i++) {
+        const struct peer *peer = &seeds->peers->items[i];
+        if (peer != leader && !node_id_is_ephemeral(peer->id)) {
+            append_address(peer->address, &len, out_text);
+            others++;
         }
     }
 }

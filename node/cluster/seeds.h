@@ -37,7 +37,8 @@ void seeds_describe(const struct seeds *seeds, char out_text[JOIN_TOKEN_ADDRESSE
 
 /* Appends a new join token to an empty buffer, and returns the hash of its secret. NO_TLS, with
  * *out_detail; UNINITIALISED; CLOSING. */
-enum status seeds_issue_token(struct seeds *seeds, uint8_t out_hash[INVITE_HASH_LEN],
-                              struct buf *out_text, const char **out_detail);
+enum status seeds_issue_token(struct seeds *seeds, bool ephemeral,
+                              uint8_t out_hash[INVITE_HASH_LEN], struct buf *out_text,
+                              const char **out_detail);
 
 #endif

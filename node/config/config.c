@@ -75,6 +75,9 @@ static const struct spec specs[] = {
      "ZONE", "Failure domain of this node, such as a rack. Voters are spread across zones."},
     {"no_vote", KIND_SWITCH, AT(no_vote), 0, 1, "must be true or false", NULL,
      "Never make this node a voter or a standby."},
+    {"ephemeral", KIND_SWITCH, AT(ephemeral), 0, 1, "must be true or false", NULL,
+     "Run as a sidecar: use no data directory, never vote, and leave the cluster on shutdown. It "
+     "needs a token from `tenure cluster invite --ephemeral`."},
     {"voters", KIND_COUNT, AT(voters), 1, 5, "must be 1, 3 or 5", "N",
      "Number of voters of a cluster that is bootstrapped on this node: 1, 3 or 5."},
     {"tls", KIND_SWITCH, AT(tls), 0, 1, "must be true or false", NULL,
@@ -302,6 +305,11 @@ enum status node_config_validate(struct config *config, struct config_error *out
                        duration_exact(config->election_ms).text,
                        duration_exact(config->tick_ms).text);
         say(out_error, "election", 0, text);
+        return STATUS_INVALID;
+    }
+    if (config->ephemeral && config->join_count == 0 && config->join_token[0] == '\0' &&
+        config->join_file[0] == '\0') {
+        say(out_error, "ephemeral", 0, "needs join_file or join: such a node starts no cluster");
         return STATUS_INVALID;
     }
     choose_listen(config);

@@ -47,6 +47,7 @@ struct config {
     char name[CONFIG_NAME_LEN_MAX + 1];        /* for people; empty: the host's name */
     char zone[CONFIG_ZONE_LEN_MAX + 1]; /* members of one zone may fail together; empty: alone */
     bool no_vote;                       /* never a voter, nor a standby */
+    bool ephemeral;                     /* likewise, and it stores nothing */
     uint64_t voters;                    /* 1, 3 or 5 */
     bool tls;                           /* see node_config_sealed() */
     bool insecure_network;

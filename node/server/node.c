@@ -49,6 +49,7 @@ struct node {
     struct service *service;
     struct web *web;          /* NULL: there is no HTTP port */
     struct loop_timer *timer; /* whatever dispatcher and replica want next */
+    bool leaving;             /* an ephemeral node gives up its seat before it drains */
     unsigned parts_open;      /* that close_all waits for */
 };
 
@@ -75,6 +76,8 @@ static void on_tick(void *ctx, uint64_t now_ns);
 static void on_stop(void *ctx);
 static void on_signal(void *ctx, int signal_number);
 static void on_transferred(void *ctx, enum status status);
+static bool leave(struct node *node);
+static void on_left(void *ctx, enum status status, const char *text);
 static bool is_succeeded(const struct node *node);
 static void drain(struct node *node);
 static void on_drained(void *ctx);
@@ -93,6 +96,9 @@ enum node_exit node_create(const struct config *config, const struct node_callba
     struct node *node = calloc(1, sizeof *node);
     CHECK(node != NULL);
     node->context.config = *config;
+    if (config->ephemeral) {
+        node->context.config.data[0] = '\0';
+    }
     node->callbacks = *callbacks;
     node->context.start_ns = loop_clock_ns();
     node->context.log = log_create(&(struct log_config){
@@ -146,9 +152,13 @@ void node_stop(struct node *node)
         return;
     }
     log_event(node->context.log, LOG_LEVEL_INFO, "stopping");
+    node->leaving = leave(node);
     struct replica_view view;
     replica_view(node->context.replica, &view);
     node->context.phase = NODE_PHASE_TRANSFERRING;
+    if (node->leaving) {
+        return;
+    }
     if (!view.leader ||
         replica_transfer(node->context.replica, dispatch_transfer_target(node->context.dispatch),
                          on_transferred, node) != STATUS_OK) {
@@ -208,7 +218,7 @@ static enum node_exit open_all(struct node *node)
     if (code != NODE_EXIT_STOPPED || node->callbacks.checks_only) {
         return code;
     }
-    code = open_directory(node);
+    code = node->context.config.ephemeral ? code : open_directory(node);
     if (code == NODE_EXIT_STOPPED) {
         code = open_replica(node);
     }
@@ -253,13 +263,15 @@ static enum node_exit open_all(struct node *node)
 static enum node_exit check_start(struct node *node)
 {
     char why[WHY_LEN] = "";
-    enum status st = join_check(node->cluster->join, preflight_is_new(node->context.config.data),
-                                why, sizeof why);
+    bool ephemeral = node->context.config.ephemeral;
+    enum status st =
+        join_check(node->cluster->join, ephemeral || preflight_is_new(node->context.config.data),
+                   why, sizeof why);
     if (st != STATUS_OK) {
         enum node_exit code = refuse(node, "join_refused", st, why);
         return st == STATUS_INCOMPATIBLE ? code : NODE_EXIT_CONFIG;
     }
-    enum node_exit code = check_directory(node);
+    enum node_exit code = ephemeral ? NODE_EXIT_STOPPED : check_directory(node);
     return code == NODE_EXIT_STOPPED ? check_addresses(node) : code;
 }
 
@@ -332,7 +344,7 @@ static enum node_exit open_replica(struct node *node)
         return refuse(node, "no_randomness", STATUS_IO, strerror(errno));
     }
     struct replica_config config = {
-        .dir = node->context.config.data,
+        .dir = node->context.config.ephemeral ? NULL : node->context.config.data,
         .loop = loop_uv(node->context.loop),
         .seed = seed,
         .hash_key = hash_key,
@@ -350,7 +362,9 @@ static enum node_exit open_replica(struct node *node)
     if (st != STATUS_OK) {
         return refuse(node, "data_refused", st, why);
     }
-    close_on_fork_add(replica_lock_fd(node->context.replica));
+    if (config.dir != NULL) {
+        close_on_fork_add(replica_lock_fd(node->context.replica));
+    }
     /* Only now: the lock says that nobody else writes here. */
     cluster_load(node->cluster);
     return NODE_EXIT_STOPPED;
@@ -445,6 +459,7 @@ static enum node_exit open_api(struct node *node)
         .dispatch = node->context.dispatch,
         .node = service_node_of(node),
         .admin_uid = (uint32_t)geteuid(),
+        .ephemeral = node->context.config.ephemeral,
     });
     struct api_config config;
     struct api_callbacks callbacks = service_api_callbacks(node->service);
@@ -508,7 +523,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     dispatch_turn(node->context.dispatch, now_ns);
     status_log_consistency(node->status_log);
     cluster_turn(node->cluster);
-    if (node->context.phase == NODE_PHASE_TRANSFERRING && is_succeeded(node)) {
+    if (node->context.phase == NODE_PHASE_TRANSFERRING && !node->leaving && is_succeeded(node)) {
         drain(node);
     }
     bool rests = replica_quiet(node->context.replica);
@@ -566,6 +581,33 @@ static void on_transferred(void *ctx, enum status status)
     struct node *node = ctx;
     LOG_EVENT(node->context.log, LOG_LEVEL_INFO, "leadership_handed_over",
               log_text("status", status_name(status)));
+}
+
+/* True if the leader is being asked. Where that fails, it finds this node dead a little later. */
+static bool leave(struct node *node)
+{
+    struct dispatch_view known;
+    dispatch_view(node->context.dispatch, &known);
+    uint64_t deadline_ns = loop_now_ns(node->context.loop) + TRANSFER_NS;
+    if (!node->context.config.ephemeral || known.left ||
+        !roster_is_admitted(node->cluster->roster) ||
+        roster_reconfigure(node->cluster->roster, &(struct order){.kind = ORDER_KIND_LEAVE},
+                           deadline_ns, on_left, node) != STATUS_OK) {
+        return false;
+    }
+    loop_timer_set(node->context.tick, deadline_ns);
+    return true;
+}
+
+static void on_left(void *ctx, enum status status, const char *text)
+{
+    (void)text;
+    struct node *node = ctx;
+    LOG_EVENT(node->context.log, LOG_LEVEL_INFO, status == STATUS_OK ? "left" : "leave_unconfirmed",
+              log_text("status", status_name(status)));
+    if (node->context.phase == NODE_PHASE_TRANSFERRING) {
+        loop_timer_set(node->context.tick, loop_now_ns(node->context.loop));
+    }
 }
 
 /* Whoever leads next may need this node's vote, and has it when it is heard to lead. */
@@ -768,11 +810,11 @@ static enum status on_cluster_init(void *ctx, const struct proto_request *reques
     return bootstrap_init_cluster(node->cluster->bootstrap, request, out_detail, cb, call);
 }
 
-static enum status on_join_token(void *ctx, uint8_t out_hash[INVITE_HASH_LEN], struct buf *out_text,
-                                 const char **out_detail)
+static enum status on_join_token(void *ctx, bool ephemeral, uint8_t out_hash[INVITE_HASH_LEN],
+                                 struct buf *out_text, const char **out_detail)
 {
     struct node *node = ctx;
-    return seeds_issue_token(node->cluster->seeds, out_hash, out_text, out_detail);
+    return seeds_issue_token(node->cluster->seeds, ephemeral, out_hash, out_text, out_detail);
 }
 
 static enum status on_rotate_keys(void *ctx, const char **out_detail, service_later_cb cb,

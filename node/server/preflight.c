@@ -54,6 +54,9 @@ bool preflight_is_new(const char *dir)
 
 bool preflight_is_locked(const char *dir)
 {
+    if (dir[0] == '\0') {
+        return false;
+    }
     char path[PATH_LEN];
     (void)snprintf(path, sizeof path, "%s/lock", dir);
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);

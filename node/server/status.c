@@ -386,6 +386,7 @@ static void add_health(const struct status_sources *sources, const struct replic
         role = "spare"; /* no log says so; the leader does */
     }
     fields_add_text(out, "role", role);
+    fields_add_bool(out, "ephemeral", sources->context->config.ephemeral);
     fields_add_text(out, "state", state_name(sources, view));
     if (known.leader_id == 0) {
         fields_add_text(out, "leader_id", "");

@@ -13,7 +13,7 @@
 #include "fsm/base/units.h"
 #include "node/membership/name_conflict.h"
 
-#define MEMBERS_ROW_LEN 12u
+#define MEMBERS_ROW_LEN 13u
 #define ROWS_MAX        (SWIM_MEMBERS_MAX + MEMBERS_SEATS_MAX)
 #define WALL_DIFFERS_MS 60000u /* what people see as one time: a minute */
 #define NAMES_LEN       512u
@@ -155,6 +155,7 @@ static void add_member(const struct status_sources *sources, const struct roll *
                     self ? node_config_sealed(&sources->context->config)
                          : links_peer_sealed(sources->context->links, row->id));
     fields_add_bool(out, "old_keys", has_old_keys(sources, roll, row));
+    fields_add_bool(out, "ephemeral", node_id_is_ephemeral(row->id));
 }
 
 static const char *reach_name(enum members_reach reach)
@@ -178,12 +179,15 @@ static const char *reach_name(enum members_reach reach)
     return "down";
 }
 
-/* Of those who have a role: who was removed, or only passed by, is nobody's worry. */
+/* Of those who have a role: who was removed, or only passed by, is nobody's worry. Nor is an
+ * ephemeral node that has died. */
 static unsigned count_of(const struct roll *roll, enum members_reach reach)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < roll->count; i++) {
-        count += roll->rows[i].seated && roll->rows[i].reach == reach ? 1 : 0;
+        const struct members_row *row = &roll->rows[i];
+        bool expected = reach == MEMBERS_REACH_DOWN && node_id_is_ephemeral(row->id);
+        count += row->seated && row->reach == reach && !expected ? 1 : 0;
     }
     return count;
 }
@@ -208,7 +212,9 @@ static uint64_t newest_trust(const struct status_sources *sources)
     uint64_t newest = discovery_trust_version(sources->cluster->discovery);
     const struct peer_table *peers = address_book_peers(sources->cluster->book);
     for (uint32_t i = 0; i < peers->count; i++) {
-        newest = max_u64(newest, peers->items[i].trust_version);
+        if (!node_id_is_ephemeral(peers->items[i].id)) {
+            newest = max_u64(newest, peers->items[i].trust_version);
+        }
     }
     return newest;
 }
@@ -224,7 +230,8 @@ static bool has_old_keys(const struct status_sources *sources, const struct roll
                                       : 0;
     bool awaited = keyring_credentials(sources->cluster->keyring)->authority_rotation !=
                    CREDENTIALS_ROTATION_NONE;
-    return row->seated && version < newest_trust(sources) && (version != 0 || awaited);
+    return row->seated && !node_id_is_ephemeral(row->id) && version < newest_trust(sources) &&
+           (version != 0 || awaited);
 }
 
 /* As many as fit, by their names; by their ids where they have none. */

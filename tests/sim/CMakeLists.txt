@@ -13,7 +13,8 @@ add_library(sim-glue OBJECT sim_glue.c sim_machine.c sim_seams.c sim_trust.c
     ${node}/cluster/base/discovery.c ${node}/cluster/base/roster.c ${node}/cluster/trust/keyring.c
     ${node}/cluster/trust/rotation.c ${node}/cluster/trust/trust_sync.c ${node}/cluster/admission.c
     ${node}/cluster/bootstrap.c ${node}/cluster/cluster.c ${node}/cluster/generation.c
-    ${node}/cluster/join.c ${node}/cluster/seeds.c ${node}/cluster/twin_guard.c)
+    ${node}/cluster/join.c ${node}/cluster/rejoin.c
+    ${node}/cluster/seeds.c ${node}/cluster/twin_guard.c)
 target_compile_options(sim-glue PRIVATE
     "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/sim_seams.h")
 target_compile_definitions(sim-glue PRIVATE TENURE_VERSION="${PROJECT_VERSION}")

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
+#include "node/cluster/cluster.h"
 #include "node/net/tls/session.h"
 #include "node/os/wall_clock.h"
-#include "node/cluster/cluster.h"
 #include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_members.h"
@@ -103,8 +103,8 @@ static void invite(struct sim_node *node)
     invitation->node = node;
     buf_init(&invitation->token, JOIN_TOKEN_TEXT_LEN_MAX);
     const char *detail = "";
-    CHECK(seeds_issue_token(node->self->seeds, invitation->hash, &invitation->token, &detail) ==
-          STATUS_OK);
+    CHECK(seeds_issue_token(node->self->seeds, false, invitation->hash, &invitation->token,
+                            &detail) == STATUS_OK);
     uint64_t now_s = keyring_now_s(node->self->keyring);
     invitation->request = (struct proto_request){
         .method = PROTO_METHOD_CLUSTER_INVITE,

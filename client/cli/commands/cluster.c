@@ -8,8 +8,8 @@
 #include "client/cli/commands/members.h"
 #include "client/cli/screen.h"
 
-#define ID_LEN      16u /* hex digits, as members shows them */
-#define COLUMNS_MAX 32u /* of a table */
+#define ID_LEN      16u   /* hex digits, as members shows them */
+#define COLUMNS_MAX 32u   /* of a table */
 #define PEM_LEN_MAX 8192u /* as nodes take it */
 
 /* A standby may have to take a vote over first, and catch up before. */
@@ -196,10 +196,21 @@ void show_rows(const struct cli *cli, const char *name, const struct tenure_repl
     json_print(object);
 }
 
+/* The last column `ephemeral` shows only if a row has it set: scripts count columns. */
+static size_t count_columns(const struct tenure_reply *reply)
+{
+    bool needed = reply->field_count == 0;
+    for (size_t end = reply->row_len; end > 0 && end <= reply->field_count; end += reply->row_len) {
+        const struct tenure_field *last = &reply->fields[end - 1];
+        needed = needed || strcmp(last->name, "ephemeral") != 0 || last->number != 0;
+    }
+    return needed || reply->row_len == 0 ? reply->row_len : reply->row_len - 1;
+}
+
 /* Each column as wide as what is in it. */
 static void show_table(const struct tenure_reply *reply)
 {
-    size_t columns = reply->row_len < COLUMNS_MAX ? reply->row_len : COLUMNS_MAX;
+    size_t columns = min_u64(count_columns(reply), COLUMNS_MAX);
     size_t widths[COLUMNS_MAX] = {0};
     if (columns == 0) {
         return;

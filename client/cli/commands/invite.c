@@ -34,8 +34,17 @@ enum exit_code command_cluster_invite(struct cli *cli)
     if (options->has_ttl && options->ttl_ms == 0) { /* which the node would take for none given */
         return usage_error(cli, "--ttl must be a duration in 1s..30d, got: 0s", NULL);
     }
+    if (options->ephemeral && (options->has_ttl || options->has_uses)) {
+        return usage_error(cli,
+                           "--ephemeral admits any number of nodes until it is revoked: leave out "
+                           "--ttl and --uses",
+                           NULL);
+    }
     bool here = is_reached_here_only(cli);
-    if (tenure_cluster_invite(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+    enum tenure_error error =
+        options->ephemeral ? tenure_cluster_invite_ephemeral(cli->client, &call, &reply, &failure)
+                           : tenure_cluster_invite(cli->client, &call, &reply, &failure);
+    if (error != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     if (options->json) {
@@ -46,7 +55,12 @@ enum exit_code command_cluster_invite(struct cli *cli)
         putchar('\n');
     }
     (void)fflush(stdout);
-    if (!options->json) {
+    if (!options->json && options->ephemeral) {
+        fputs("This secret token admits any number of ephemeral nodes until it is revoked. Give it "
+              "to each as the file join-token, and run there:\n"
+              "  tenured --ephemeral --join-file join-token --advertise ADDRESS:PORT\n",
+              stderr);
+    } else if (!options->json) {
         fprintf(stderr,
                 "This secret token admits %llu node%s within %s. Save it as the file join-token on "
                 "the new host, and run there:\n"

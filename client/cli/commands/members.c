@@ -72,7 +72,8 @@ enum exit_code members_confirm_leave(const struct cli *cli)
         bool is_voter = strcmp(reply_text(&row, "role"), "voter") == 0;
         voters += is_voter ? 1 : 0;
         is_self_voter |= is_voter && reply_number(&row, "self") != 0;
-        has_successor |= !is_voter && strcmp(reply_text(&row, "state"), "up") == 0;
+        has_successor |= !is_voter && reply_number(&row, "ephemeral") == 0 &&
+                         strcmp(reply_text(&row, "state"), "up") == 0;
     }
     tenure_reply_free(members);
     if (voters != 3 || !is_self_voter || has_successor) {
@@ -113,8 +114,9 @@ static void print_members(const struct tenure_reply *members)
             table_add(table, COLOUR_NONE, "");
         }
         table_add(table, COLOUR_NONE, reply_text(&row, "version"));
-        char notes[sizeof ",self,plaintext,old-keys"] = "";
-        (void)snprintf(notes, sizeof notes, "%s%s%s", reply_number(&row, "self") ? ",self" : "",
+        char notes[sizeof ",self,ephemeral,plaintext,old-keys"] = "";
+        (void)snprintf(notes, sizeof notes, "%s%s%s%s", reply_number(&row, "self") ? ",self" : "",
+                       reply_number(&row, "ephemeral") ? ",ephemeral" : "",
                        is_up && reply_number(&row, "tls") == 0 ? ",plaintext" : "",
                        reply_number(&row, "old_keys") ? ",old-keys" : "");
         table_add(table, COLOUR_NONE, notes + 1);

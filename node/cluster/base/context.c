@@ -7,6 +7,10 @@
 
 void context_path(const struct context *context, const char *name, char out_path[CONTEXT_PATH_LEN])
 {
+    if (context->config.ephemeral) {
+        out_path[0] = '\0';
+        return;
+    }
     int len = snprintf(out_path, CONTEXT_PATH_LEN, "%s/%s", context->config.data, name);
     CHECK(len > 0 && (size_t)len < CONTEXT_PATH_LEN);
 }

@@ -46,7 +46,7 @@ struct context {
     void *owner;
 };
 
-/* The path of a file in the data directory. */
+/* The path of a file in the data directory; empty on an ephemeral node, see atomic_file.h. */
 void context_path(const struct context *context, const char *name, char out_path[CONTEXT_PATH_LEN]);
 
 /* Brings the next tick forward to now. Does nothing unless the node is running. */

@@ -79,6 +79,8 @@ static void log_foreign(struct discovery *discovery, uint64_t now_ns);
 static void log_udp_lost(struct discovery *discovery);
 static void log_one_way(struct discovery *discovery);
 static void forget_lost(struct discovery *discovery);
+static void forget_ephemeral(struct discovery *discovery);
+static void forget_peer(struct discovery *discovery, uint64_t id);
 static void judge_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms);
 static bool votes(const struct discovery *discovery, uint64_t id);
 static void give_way(struct discovery *discovery, const struct swim_member *other);
@@ -171,6 +173,18 @@ void discovery_begin(struct discovery *discovery)
     dispatch_set_gossip(discovery->context->dispatch, gossip_swim(discovery->gossip));
 }
 
+void discovery_reset(struct discovery *discovery)
+{
+    if (discovery->begun) {
+        dispatch_set_gossip(discovery->context->dispatch, NULL);
+        gossip_end(discovery->gossip);
+    }
+    discovery->begun = false;
+    discovery->trust_version = 0;
+    discovery->name_settled_ns = 0;
+    forget_ephemeral(discovery);
+}
+
 struct gossip *discovery_gossip(const struct discovery *discovery)
 {
     return discovery->begun ? discovery->gossip : NULL;
@@ -227,7 +241,8 @@ static void describe_self(const struct discovery *discovery, struct member_about
         .version = TENURE_VERSION,
         .format_min = FORMAT_FIRST,
         .format_max = FORMAT_VERSION,
-        .wish = context->config.no_vote ? MEMBER_WISH_NO_VOTE : MEMBER_WISH_ANY,
+        .wish = context->config.no_vote || context->config.ephemeral ? MEMBER_WISH_NO_VOTE
+                                                                     : MEMBER_WISH_ANY,
     };
     memcpy(out_about->zone, context->config.zone, sizeof out_about->zone);
     (void)snprintf(out_about->address, sizeof out_about->address, "%s", address);
@@ -379,11 +394,15 @@ static void on_changed(void *ctx, const struct swim_member *member)
         return;
     }
     bool up = links_peer_up(context->links, member->id);
-    if (!up) {
+    bool gone = !up && node_id_is_ephemeral(member->id) && member->state == MEMBER_STATE_DEAD;
+    if (!up && !gone) {
         address_book_learn(discovery->book, member->id, member->about.address, true);
     }
     gossip_link(discovery->gossip, member->id, up ? SWIM_LINK_UP : member->link);
     log_change(discovery, member);
+    if (gone) {
+        forget_peer(discovery, member->id);
+    }
     const struct peer *peer = peer_table_find(discovery->peers, member->id);
     bool new_format = peer != NULL && peer->format_max != member->about.format_max;
     describe(discovery, member);
@@ -400,7 +419,8 @@ static void log_change(struct discovery *discovery, const struct swim_member *me
     const struct peer *peer = peer_table_find(discovery->peers, member->id);
     bool dead = member->state == MEMBER_STATE_DEAD;
     if (peer != NULL && dead != (peer->gone_s > 0)) {
-        bool missed = dead && roster_has_role(discovery->roster, member->id);
+        bool missed = dead && !node_id_is_ephemeral(member->id) &&
+                      roster_has_role(discovery->roster, member->id);
         LOG_EVENT(discovery->context->log, missed ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
                   dead ? "member_down" : "member_back", log_id("member", member->id),
                   log_text("name", member->about.name), log_text("address", peer->address));
@@ -428,6 +448,9 @@ void discovery_tick(struct discovery *discovery, uint64_t now_ns)
 {
     discovery_update_format(
         discovery); /* a spare's view does not change with the roles of others */
+    if (discovery->begun) {
+        forget_ephemeral(discovery);
+    }
     if (discovery->begun && now_ns - address_book_saved_ns(discovery->book) >= REMEMBER_NS) {
         forget_lost(discovery);
         address_book_mark_dirty(discovery->book);
@@ -513,10 +536,30 @@ static void forget_lost(struct discovery *discovery)
         if (roster_has_role(discovery->roster, id)) {
             introduce(discovery, peer, SWIM_FORGET_S - 2 * (uint32_t)(REMEMBER_NS / NS_PER_S));
         } else {
-            links_remove_peer(discovery->context->links, id);
-            peer_table_forget(discovery->peers, id);
+            forget_peer(discovery, id);
         }
     }
+}
+
+/* All but those that gossip or a link shows to be alive. One that is alive after all dials us. */
+static void forget_ephemeral(struct discovery *discovery)
+{
+    for (uint32_t i = discovery->peers->count; i > 0; i--) {
+        uint64_t id = discovery->peers->items[i - 1].id;
+        const struct swim_member *known =
+            discovery->begun ? swim_find(gossip_swim(discovery->gossip), id) : NULL;
+        bool lives = (known != NULL && known->state != MEMBER_STATE_DEAD) ||
+                     (discovery->begun && links_peer_up(discovery->context->links, id));
+        if (node_id_is_ephemeral(id) && !lives) {
+            forget_peer(discovery, id);
+        }
+    }
+}
+
+static void forget_peer(struct discovery *discovery, uint64_t id)
+{
+    links_remove_peer(discovery->context->links, id);
+    peer_table_forget(discovery->peers, id);
 }
 
 /* --- everybody */
@@ -641,7 +684,7 @@ static void give_way(struct discovery *discovery, const struct swim_member *othe
 
 /* Another node that lives and has this one's name: that member, or any for 0. Not who was known
  * before this start and has not been heard since, nor who was reached where this node is: that is
- * its forerunner. */
+ * its forerunner. Names of ephemeral nodes decide nothing: a pod may overlap with its successor. */
 static const struct swim_member *namesake(const struct discovery *discovery, uint64_t id)
 {
     const struct swim *swim = gossip_swim(discovery->gossip);
@@ -649,6 +692,7 @@ static const struct swim_member *namesake(const struct discovery *discovery, uin
     for (uint32_t i = 0; i < swim_count(swim); i++) {
         const struct swim_member *other = swim_at(swim, i);
         if ((id == 0 || other->id == id) && other->state == MEMBER_STATE_ALIVE &&
+            !node_id_is_ephemeral(other->id) && !discovery->context->config.ephemeral &&
             other->incarnation > 0 && discovery->context->config.name[0] != '\0' &&
             strcmp(other->about.name, discovery->context->config.name) == 0 &&
             strcmp(other->about.address, address) != 0) {

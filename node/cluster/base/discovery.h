@@ -29,6 +29,10 @@ void discovery_begin(struct discovery *discovery);
 /* NULL unless gossip has begun. */
 struct gossip *discovery_gossip(const struct discovery *discovery);
 
+/* This node is about to have another id: gossip ends until discovery_begin(), and ephemeral peers
+ * are forgotten. Not from a callback of gossip or of the links. */
+void discovery_reset(struct discovery *discovery);
+
 /* Gossip sends with the first key and accepts all. With TLS they are set before it begins. */
 void discovery_set_keys(struct discovery *discovery, const struct seal_key *keys, unsigned count);
 

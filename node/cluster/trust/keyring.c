@@ -27,6 +27,7 @@ struct keyring {
     struct credentials credentials;
     struct atomic_file *file;
     bool write_failed;
+    bool missed_rotation;
     bool on_disk;                      /* the file holds the credentials as they are here */
     uint64_t wall_at_0_s;              /* as in struct peer, for this node, at the last tick */
     bool wall_jumped;                  /* between the last two ticks */
@@ -89,6 +90,25 @@ struct atomic_file *keyring_file(const struct keyring *keyring)
 struct credentials *keyring_credentials(struct keyring *keyring)
 {
     return &keyring->credentials;
+}
+
+uint64_t keyring_node_id(struct keyring *keyring)
+{
+    uint64_t key_id = credentials_node_id(&keyring->credentials);
+    return keyring->context->config.ephemeral ? node_id_ephemeral(key_id) : key_id;
+}
+
+void keyring_reset(struct keyring *keyring)
+{
+    CHECK(keyring->context->config.ephemeral);
+    credentials_deinit(&keyring->credentials);
+    credentials_init(&keyring->credentials);
+    keyring->missed_rotation = false;
+}
+
+bool keyring_missed_rotation(const struct keyring *keyring)
+{
+    return keyring->missed_rotation;
 }
 
 bool keyring_lacks_certificate(const struct keyring *keyring)
@@ -224,7 +244,11 @@ static struct tls *make_tls(struct keyring *keyring, struct certificate_why *out
         .now_ctx = keyring, /* which the links don't outlive */
     };
     memcpy(options.cluster_id, view.identity.id, CLUSTER_ID_LEN);
-    return tls_create(&options, out_why);
+    uint8_t anchor[ANCHOR_LEN];
+    options.anchor_secret = credentials_anchor(&keyring->credentials, anchor) ? anchor : NULL;
+    struct tls *tls = tls_create(&options, out_why);
+    explicit_bzero(anchor, sizeof anchor);
+    return tls;
 }
 
 bool keyring_save_now(struct keyring *keyring)
@@ -340,6 +364,8 @@ static bool take_trust(struct keyring *keyring, const struct replica_view *view,
     bool signs = view->role >= REPLICA_MEMBER_ROLE_STANDBY && !known.spare;
     bool refused = good && signs && credentials_would_lose_key(&keyring->credentials, &theirs);
     bool changed = good && !refused && credentials_take(&keyring->credentials, &theirs);
+    keyring->missed_rotation =
+        good && !refused && theirs.trust_version > keyring->credentials.trust_version;
     credentials_deinit(&theirs);
     if (refused && view->serving && credentials_claim(&keyring->credentials, view->term)) {
         keyring_spread(keyring, view);
@@ -375,7 +401,8 @@ static uint64_t time_s(const struct keyring *keyring)
     uint64_t up_s = loop_now_ns(keyring->context->loop) / NS_PER_S;
     unsigned count = 1;
     for (uint32_t i = 0; i < keyring->peers->count && count < MAJORITY_CLOCK_CLOCKS_MAX; i++) {
-        if (keyring->peers->items[i].wall_at_0_s != 0) {
+        if (keyring->peers->items[i].wall_at_0_s != 0 &&
+            !node_id_is_ephemeral(keyring->peers->items[i].id)) {
             clocks_s[count++] = keyring->peers->items[i].wall_at_0_s + up_s;
         }
     }
@@ -464,7 +491,8 @@ void keyring_sign_renewal(struct keyring *keyring, uint64_t node_id, struct slic
     struct certificate_subject subject = {.node_id = node_id};
     memcpy(subject.cluster_id, view.identity.id, CLUSTER_ID_LEN);
     uint64_t key_id = 0;
-    if (certificate_node_id(request, &key_id) != STATUS_OK || key_id != node_id ||
+    if (certificate_node_id(request, &key_id) != STATUS_OK ||
+        (node_id_is_ephemeral(node_id) ? node_id_ephemeral(key_id) : key_id) != node_id ||
         credentials_sign(&keyring->credentials, request, &subject, keyring_now_s(keyring), out) !=
             STATUS_OK) {
         LOG_EVENT(keyring->context->log, LOG_LEVEL_WARN, "certificate_unsigned",

@@ -24,6 +24,15 @@ struct atomic_file *keyring_file(const struct keyring *keyring);
  */
 struct credentials *keyring_credentials(struct keyring *keyring);
 
+/* The id that belongs to this node's key, which is drawn if there is none. */
+uint64_t keyring_node_id(struct keyring *keyring);
+
+/* Forgets the key and all else, for an ephemeral node that joins again. */
+void keyring_reset(struct keyring *keyring);
+
+/* The leader trusts only a CA that has not signed this node's certificate. */
+bool keyring_missed_rotation(const struct keyring *keyring);
+
 /* True for a member that is configured for TLS and has no certificate yet. */
 bool keyring_lacks_certificate(const struct keyring *keyring);
 

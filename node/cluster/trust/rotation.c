@@ -7,7 +7,8 @@
  *
  * A gossip key waits for members that are linked: who is away needs no gossip to come back, it gets
  * the keys over its first link. An authority waits for all, since who is away could believe nobody
- * and would not be believed; one that won't come back has to be removed.
+ * and would not be believed; one that won't come back has to be removed. An ephemeral member is
+ * waited for only while it is linked, and not for long: it can join again.
  *
  * The wish may be any member's, which asks until it sees the first step, and knows by the last one
  * that it is done; so it outlives leaders. */
@@ -23,6 +24,8 @@
 
 /* Who was let in asks to be a member within a second or two. */
 #define NEWCOMER_NS (10 * NS_PER_S)
+
+#define EPHEMERAL_NS (5 * NS_PER_S) /* for each step */
 
 struct caller {
     struct list link;
@@ -50,6 +53,7 @@ struct rotation {
     struct peer_table *peers;        /* the address book's */
     struct credentials *credentials; /* the keyring's */
     struct pending pending[ROTATION_KIND_COUNT];
+    uint64_t spread_ns; /* when this node last told all of a change */
     uint64_t joiner_ns; /* when a joining node may last have got a certificate, here or elsewhere */
 };
 
@@ -198,6 +202,7 @@ void rotation_step(struct rotation *rotation, const struct replica_view *view)
         return;
     }
     if (credentials_claim(rotation->credentials, view->term)) {
+        rotation->spread_ns = loop_now_ns(rotation->context->loop);
         keyring_spread(rotation->keyring, view);
     } else if (key && may_step(rotation, view, ROTATION_KIND_GOSSIP_KEY)) {
         step(rotation, view, ROTATION_KIND_GOSSIP_KEY);
@@ -246,6 +251,7 @@ static bool all_have(const struct rotation *rotation, const struct replica_view 
                      bool absent_too)
 {
     uint64_t version = rotation->credentials->trust_version;
+    bool lately = loop_now_ns(rotation->context->loop) - rotation->spread_ns < EPHEMERAL_NS;
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(rotation->context->replica, members);
     for (unsigned i = 0; i < count; i++) {
@@ -253,8 +259,11 @@ static bool all_have(const struct rotation *rotation, const struct replica_view 
         bool has = members[i].id == view->node_id
                        ? discovery_trust_version(rotation->discovery) == version
                        : peer != NULL && peer->trust_version == version;
-        if (!has && (absent_too || members[i].id == view->node_id ||
-                     links_peer_up(rotation->context->links, members[i].id))) {
+        bool linked = links_peer_up(rotation->context->links, members[i].id);
+        bool awaited = node_id_is_ephemeral(members[i].id)
+                           ? linked && lately
+                           : linked || absent_too || members[i].id == view->node_id;
+        if (!has && awaited) {
             return false;
         }
     }
@@ -269,12 +278,17 @@ static void step(struct rotation *rotation, const struct replica_view *view,
     if (key) {
         credentials_rotate(credentials, view->term);
     } else {
+        if (credentials->authority_rotation == CREDENTIALS_ROTATION_KNOWN) {
+            const struct fsm *fsm = replica_fsm(rotation->context->replica);
+            credentials_keep_anchor(credentials, invites_have_ephemeral(fsm_invites(fsm)));
+        }
         credentials_rotate_authority(credentials, view->identity.id,
                                      keyring_now_s(rotation->keyring), view->term);
     }
     LOG_EVENT(rotation->context->log, LOG_LEVEL_INFO, key ? "keys_rotating" : "authority_rotating",
               log_u64("step", (uint64_t)state_of(rotation, kind)),
               log_u64("version", credentials->trust_version));
+    rotation->spread_ns = loop_now_ns(rotation->context->loop);
     keyring_spread(rotation->keyring, view);
     rotation_on_trust_changed(rotation);
 }

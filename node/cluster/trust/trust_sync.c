@@ -90,10 +90,10 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
     replica_view(trust_sync->context->replica, &view);
     if (view.leader && node_config_sealed(&trust_sync->context->config) &&
         frame.version == trust_sync->credentials->trust_version) {
-        if (frame.other_key) {
+        if (frame.other_key && !node_id_is_ephemeral(peer_id)) {
             rotation_receive_request(trust_sync->rotation, ROTATION_KIND_GOSSIP_KEY);
         }
-        if (frame.other_authority) {
+        if (frame.other_authority && !node_id_is_ephemeral(peer_id)) {
             rotation_receive_request(trust_sync->rotation, ROTATION_KIND_CA);
         }
         rotation_step(trust_sync->rotation, &view);

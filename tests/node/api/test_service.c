@@ -80,10 +80,11 @@ static void on_hello(void *ctx, struct fields *out_fields)
     fields_add_text(out_fields, "cluster_id", "c1");
 }
 
-static enum status on_join_token(void *ctx, uint8_t out_hash[INVITE_HASH_LEN], struct buf *out_text,
-                                 const char **out_detail)
+static enum status on_join_token(void *ctx, bool ephemeral, uint8_t out_hash[INVITE_HASH_LEN],
+                                 struct buf *out_text, const char **out_detail)
 {
     (void)ctx;
+    (void)ephemeral;
     (void)out_hash;
     (void)out_text;
     *out_detail = "this node has no seal";

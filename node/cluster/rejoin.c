@@ -1,0 +1,109 @@
+/* Silence is no reason to begin again: the cluster may only be down, and the token revoked. */
+#include "node/cluster/rejoin.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
+
+/* Refusals without a leader that last so long are not those of a node that is starting. */
+#define REFUSED_NS (2 * NS_PER_S)
+
+struct rejoin {
+    struct context *context;
+    struct roster *roster;
+    struct discovery *discovery;
+    struct keyring *keyring;
+    struct join *join;
+    struct peer_table *peers;  /* the address book's */
+    uint64_t first_refused_ns; /* since the leader was last linked; 0: never */
+    uint64_t last_refused_ns;
+};
+
+static const char *why_lost(struct rejoin *rejoin);
+
+struct rejoin *rejoin_create(struct context *context, struct address_book *book,
+                             struct roster *roster, struct discovery *discovery,
+                             struct keyring *keyring, struct join *join)
+{
+    struct rejoin *rejoin = malloc(sizeof *rejoin);
+    CHECK(rejoin != NULL);
+    *rejoin = (struct rejoin){.context = context,
+                              .roster = roster,
+                              .discovery = discovery,
+                              .keyring = keyring,
+                              .join = join,
+                              .peers = address_book_peers(book)};
+    return rejoin;
+}
+
+void rejoin_destroy(struct rejoin *rejoin)
+{
+    free(rejoin);
+}
+
+/* Other ephemeral nodes come and go, and their addresses pass to anybody. */
+void rejoin_on_refused(struct rejoin *rejoin, const char *address)
+{
+    for (uint32_t i = 0; i < rejoin->peers->count; i++) {
+        if (node_id_is_ephemeral(rejoin->peers->items[i].id) &&
+            strcmp(rejoin->peers->items[i].address, address) == 0) {
+            return;
+        }
+    }
+    rejoin->last_refused_ns = loop_now_ns(rejoin->context->loop);
+    if (rejoin->first_refused_ns == 0) {
+        rejoin->first_refused_ns = rejoin->last_refused_ns;
+    }
+}
+
+void rejoin_turn(struct rejoin *rejoin)
+{
+    struct context *context = rejoin->context;
+    if (!context->config.ephemeral || context->phase != NODE_PHASE_RUNNING) {
+        return;
+    }
+    const char *why = why_lost(rejoin);
+    if (why == NULL) {
+        return;
+    }
+    keyring_reset(rejoin->keyring);
+    uint64_t node_id = keyring_node_id(rejoin->keyring);
+    LOG_EVENT(context->log, LOG_LEVEL_WARN, "rejoining", log_id("node_id", node_id),
+              log_text("why", why));
+    rejoin->first_refused_ns = rejoin->last_refused_ns = 0;
+    discovery_reset(rejoin->discovery);
+    replica_change_id(context->replica, node_id);
+    roster_set_admitted(rejoin->roster, false);
+    roster_forget_announced(rejoin->roster);
+    join_restart(rejoin->join);
+    dispatch_begin_anew(context->dispatch); /* behind the last word of the old links */
+    context_wake(context);
+}
+
+/* NULL: this node can go on as it is. */
+static const char *why_lost(struct rejoin *rejoin)
+{
+    struct replica_view view;
+    struct dispatch_view known;
+    replica_view(rejoin->context->replica, &view);
+    dispatch_view(rejoin->context->dispatch, &known);
+    bool joins = view.state != REPLICA_STATE_RUNNING || keyring_lacks_certificate(rejoin->keyring);
+    if (joins || links_peer_up(rejoin->context->links, known.leader_id)) {
+        rejoin->first_refused_ns = rejoin->last_refused_ns = 0;
+    }
+    if (joins || known.left) {
+        return NULL;
+    }
+    if (known.removed) {
+        return "the cluster has given this node's seat away";
+    }
+    if (keyring_missed_rotation(rejoin->keyring)) {
+        return "this node has missed a CA rotation";
+    }
+    bool refused = rejoin->last_refused_ns - rejoin->first_refused_ns >= REFUSED_NS;
+    return refused && node_config_sealed(&rejoin->context->config)
+               ? "members refuse this node's certificate, or it refuses theirs"
+               : NULL;
+}
