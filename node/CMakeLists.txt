@@ -151,6 +151,7 @@ tenure_library(node-http SOURCES
     api/http/stream.c
     LIBS node-api node-config PkgConfig::MICROHTTPD
 )
+add_subdirectory(api/dashboard)
 tenure_library(node-server SOURCES
     server/backup.c
     server/node.c
@@ -162,7 +163,7 @@ tenure_library(node-server SOURCES
     server/status_members.c
     server/status_warnings.c
     server/web.c
-    LIBS node-api node-http node-cluster
+    LIBS node-api node-http node-dashboard node-cluster
 )
 
 # A node inside another process: `node-embedded` is what tests link, `libtenure-node` the same code

@@ -3,11 +3,13 @@
 
 #include <stdlib.h>
 
+#include "node/api/dashboard/dashboard.h"
 #include "node/api/http/probes.h"
 
 struct web {
     struct http *http;
     struct service_node node;
+    struct dashboard *dashboard; /* owned */
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 };
@@ -34,6 +36,7 @@ enum status web_open(struct context *context, const struct service_node *node,
     CHECK(web != NULL);
     *web = (struct web){.http = http, .node = *node};
     probes_add_routes(http, &web->node);
+    web->dashboard = dashboard_create(http, context->loop, context->dispatch, node);
     LOG_EVENT(context->log, LOG_LEVEL_INFO, "http_listening",
               log_text("address", http_address(http)));
     *out_web = web;
@@ -45,6 +48,7 @@ void web_close(struct web *web, void (*cb)(void *ctx), void *ctx)
     web->on_closed = cb;
     web->closed_ctx = ctx;
     http_close(web->http, on_http_closed, web);
+    dashboard_destroy(web->dashboard);
 }
 
 void web_add_status(const struct web *web, struct fields *out)

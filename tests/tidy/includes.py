@@ -45,7 +45,8 @@ BELOW = {
     "node/cluster": ["node/cluster/trust"],
     "node/api": ["node/dispatch", "client/rpc"],
     "node/api/http": ["node/api", "node/config"],
-    "node/server": ["node/api/http", "node/cluster", "raft/recovery"],
+    "node/api/dashboard": ["node/api/http", "client/findings"],
+    "node/server": ["node/api/dashboard", "node/cluster", "raft/recovery"],
     "node": ["node/server"],
 }
 
@@ -73,7 +74,7 @@ LIBRARIES = [
     (r"sodium\.h", r"node/net/gossip/seal\.c|client/rpc/derive\.c"
                    r"|node/config/password\.c|node/api/http/guard\.c"),
     (r"microhttpd\.h", r"node/api/http/http_internal\.h"),
-    (r"jansson\.h", r"client/cli/.*"),
+    (r"jansson\.h", r"client/cli/.*|node/api/dashboard/.*"),
 ]
 
 # Files that decide and do nothing else.

@@ -1,0 +1,152 @@
+/* Running out of memory is fatal here as in the rest of the node: jansson reports it when a value
+ * is stored or written, and that is checked. */
+#include "node/api/dashboard/dashboard_json.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "fsm/base/utf8.h"
+
+#define HIDDEN_PREFIX "redis:"
+#define REPLACEMENT   "\xef\xbf\xbd"
+
+static json_t *name_lease(struct slice ns, struct slice key, enum lease_state state,
+                          uint64_t token);
+static void set_hex(json_t *object, const char *name, struct slice bytes);
+static int on_dump(const char *bytes, size_t len, void *ctx);
+
+bool dashboard_hides_holders(struct slice ns)
+{
+    return slice_starts_with(ns, slice_text(HIDDEN_PREFIX));
+}
+
+json_t *dashboard_json_text(struct slice text)
+{
+    json_t *value = json_stringn(text.len > 0 ? (const char *)text.base : "", text.len);
+    if (value != NULL) {
+        return value;
+    }
+    struct buf valid;
+    buf_init(&valid, text.len * strlen(REPLACEMENT));
+    for (size_t at = 0; at < text.len;) {
+        uint32_t code = 0;
+        unsigned len = utf8_decode(text, at, &code);
+        struct slice part = len > 0 ? slice_from(text.base + at, len) : slice_text(REPLACEMENT);
+        buf_append(&valid, part.base, part.len);
+        at += len > 0 ? len : 1;
+    }
+    value = json_stringn((const char *)valid.base, valid.len);
+    CHECK(value != NULL);
+    buf_deinit(&valid);
+    return value;
+}
+
+json_t *dashboard_json_u64(uint64_t number)
+{
+    char digits[sizeof "18446744073709551615"];
+    (void)snprintf(digits, sizeof digits, "%" PRIu64, number);
+    return dashboard_json_text(slice_text(digits));
+}
+
+json_t *dashboard_json_field(const struct proto_field *field)
+{
+    switch (field->kind) {
+    case PROTO_VALUE_KIND_U64:
+        return dashboard_json_u64(field->number);
+    case PROTO_VALUE_KIND_BOOL:
+        return json_boolean(field->number != 0);
+    case PROTO_VALUE_KIND_TEXT:
+        break;
+    }
+    return dashboard_json_text(field->text);
+}
+
+json_t *dashboard_json_lease(const struct lease_view *lease, uint64_t clock_ms)
+{
+    json_t *object = name_lease(lease->ns, lease->key, lease->state, lease->token);
+    dashboard_json_set(object, "ttl_ms", dashboard_json_u64(lease->ttl_ms));
+    dashboard_json_set(object, "left_ms",
+                       dashboard_json_u64(sub_or_zero_u64(lease->expiry_ms, clock_ms)));
+    dashboard_json_set(object, "held_ms",
+                       dashboard_json_u64(sub_or_zero_u64(clock_ms, lease->since_ms)));
+    if (!dashboard_hides_holders(lease->ns)) {
+        dashboard_json_set(object, "owner", dashboard_json_text(lease->owner));
+        set_hex(object, "meta", lease->meta);
+        set_hex(object, "identity", lease->identity);
+    }
+    return object;
+}
+
+json_t *dashboard_json_change(const struct change *change)
+{
+    json_t *object = name_lease(change->ns, change->key, change->state, change->token);
+    dashboard_json_set(object, "change", json_string(change_kind_name(change->kind)));
+    if (!dashboard_hides_holders(change->ns)) {
+        dashboard_json_set(object, "owner", dashboard_json_text(change->owner));
+        dashboard_json_set(object, "previous_owner", dashboard_json_text(change->previous_owner));
+    }
+    return object;
+}
+
+void dashboard_json_set(json_t *object, const char *name, json_t *value)
+{
+    int error = json_object_set_new(object, name, value);
+    CHECK(error == 0);
+}
+
+void dashboard_json_append(json_t *array, json_t *value)
+{
+    int error = json_array_append_new(array, value);
+    CHECK(error == 0);
+}
+
+void dashboard_json_write(json_t *value, struct buf *out)
+{
+    int error = json_dump_callback(value, on_dump, out, JSON_COMPACT);
+    CHECK(error == 0);
+    json_decref(value);
+}
+
+void dashboard_json_reply(struct http_request *request, json_t *value)
+{
+    struct buf body;
+    buf_init(&body, HTTP_BODY_LEN_MAX);
+    dashboard_json_write(value, &body);
+    if (buf_overflown(&body)) {
+        http_reply_text(request, 500, "The reply is too large.");
+    } else {
+        http_reply(request, &(struct http_reply){200, "application/json", buf_slice(&body)});
+    }
+    buf_deinit(&body);
+}
+
+/* What may be said of a lease in any namespace. */
+static json_t *name_lease(struct slice ns, struct slice key, enum lease_state state, uint64_t token)
+{
+    json_t *object = json_object();
+    dashboard_json_set(object, "ns", dashboard_json_text(ns));
+    dashboard_json_set(object, "key", dashboard_json_text(key));
+    dashboard_json_set(object, "state", json_string(lease_state_name(state)));
+    dashboard_json_set(object, "token", dashboard_json_u64(token));
+    dashboard_json_set(object, "hidden", json_boolean(dashboard_hides_holders(ns)));
+    return object;
+}
+
+static void set_hex(json_t *object, const char *name, struct slice bytes)
+{
+    static const char digits[] = "0123456789abcdef";
+    char hex[2 * META_LEN_MAX];
+    size_t len = min_u64(bytes.len, META_LEN_MAX);
+    for (size_t i = 0; i < len; i++) {
+        hex[2 * i] = digits[bytes.base[i] >> 4];
+        hex[2 * i + 1] = digits[bytes.base[i] & 0xf];
+    }
+    if (len > 0) {
+        dashboard_json_set(object, name, json_stringn_nocheck(hex, 2 * len));
+    }
+}
+
+static int on_dump(const char *bytes, size_t len, void *ctx)
+{
+    return buf_write_cb(ctx, bytes, len);
+}

@@ -1,0 +1,190 @@
+/* One timer does both: it sends what has gathered, and asks for the watch while there is none. */
+#include "node/api/dashboard/event_feed.h"
+
+#include <stdlib.h>
+
+#include "node/api/dashboard/dashboard_json.h"
+
+#define RETRY_MS   250u
+#define KINDS_MAX  16u /* above every enum change_kind */
+#define WHY_BEHIND "this node has skipped changes"
+
+struct event_feed {
+    struct loop *loop;
+    struct dispatch *dispatch;
+    struct loop_timer *timer; /* owned */
+    struct list streams;
+
+    struct dispatch_watch watch;
+    const char *why_not_watching; /* static; NULL: it watches */
+
+    json_t *shown; /* owned; NULL: nothing has gathered */
+    uint64_t counts[KINDS_MAX];
+    uint64_t sent_ns;
+};
+
+struct stream {
+    struct list link;
+    struct event_feed *feed;
+    struct http_request *request;
+};
+
+static void on_stream_gone(void *ctx);
+static void on_timer(void *ctx, uint64_t now_ns);
+static void start_watch(struct event_feed *feed, uint64_t now_ns);
+static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part);
+static void on_watch_end(struct dispatch_watch *watch, bool slow);
+static void send_changes(struct event_feed *feed);
+static void send_state(struct event_feed *feed);
+static void send_event(struct event_feed *feed, const char *head, json_t *data);
+
+struct event_feed *event_feed_create(struct loop *loop, struct dispatch *dispatch)
+{
+    struct event_feed *feed = calloc(1, sizeof *feed);
+    CHECK(feed != NULL);
+    feed->loop = loop;
+    feed->dispatch = dispatch;
+    feed->why_not_watching = "";
+    list_init(&feed->streams);
+    return feed;
+}
+
+void event_feed_destroy(struct event_feed *feed)
+{
+    CHECK(list_empty(&feed->streams));
+    free(feed);
+}
+
+void event_feed_add(struct event_feed *feed, struct http_request *request)
+{
+    struct stream *stream = malloc(sizeof *stream);
+    CHECK(stream != NULL);
+    *stream = (struct stream){.feed = feed, .request = request};
+    if (!http_stream_open(request,
+                          &(struct http_callbacks){.ctx = stream, .on_gone = on_stream_gone})) {
+        free(stream);
+        return;
+    }
+    if (list_empty(&feed->streams)) {
+        feed->timer = loop_timer_create(feed->loop, on_timer, feed);
+        start_watch(feed, loop_now_ns(feed->loop));
+    }
+    list_init(&stream->link);
+    list_append(&feed->streams, &stream->link);
+    send_state(feed);
+}
+
+static void on_stream_gone(void *ctx)
+{
+    struct stream *stream = ctx;
+    struct event_feed *feed = stream->feed;
+    list_remove(&stream->link);
+    free(stream);
+    if (!list_empty(&feed->streams)) {
+        return;
+    }
+    if (feed->why_not_watching == NULL) {
+        dispatch_unwatch(feed->dispatch, &feed->watch);
+        feed->why_not_watching = "";
+    }
+    send_changes(feed); /* to nobody */
+    loop_timer_destroy(feed->timer);
+    feed->timer = NULL;
+}
+
+static void on_timer(void *ctx, uint64_t now_ns)
+{
+    struct event_feed *feed = ctx;
+    send_changes(feed);
+    const char *why = feed->why_not_watching;
+    if (why != NULL) {
+        start_watch(feed, now_ns);
+    }
+    if (why != feed->why_not_watching) {
+        send_state(feed);
+    }
+}
+
+static void start_watch(struct event_feed *feed, uint64_t now_ns)
+{
+    const struct proto_request everything = {.id = 1, .method = PROTO_METHOD_WATCH};
+    feed->watch = (struct dispatch_watch){.on_changes = on_changes, .on_end = on_watch_end};
+    enum status st = dispatch_watch(feed->dispatch, &feed->watch, &everything, now_ns);
+    feed->why_not_watching = st == STATUS_OK ? NULL : status_text(st);
+    if (st != STATUS_OK) {
+        loop_timer_set(feed->timer, now_ns + ms_to_ns(RETRY_MS));
+    }
+}
+
+/* Nothing counts as queued, since what gathers here is bounded. */
+static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part)
+{
+    struct event_feed *feed = CONTAINER_OF(watch, struct event_feed, watch);
+    if (part->change_count > 0 && feed->shown == NULL) {
+        feed->shown = json_array();
+        loop_timer_set(feed->timer, feed->sent_ns + ms_to_ns(EVENT_FEED_PERIOD_MS));
+    }
+    for (uint32_t i = 0; i < part->change_count; i++) {
+        const struct change *change = &part->changes[i];
+        CHECK(change->kind < KINDS_MAX);
+        if (feed->counts[change->kind]++ < EVENT_FEED_SHOWN_MAX) {
+            dashboard_json_append(feed->shown, dashboard_json_change(change));
+        }
+    }
+    return 0;
+}
+
+static void on_watch_end(struct dispatch_watch *watch, bool slow)
+{
+    (void)slow;
+    struct event_feed *feed = CONTAINER_OF(watch, struct event_feed, watch);
+    feed->why_not_watching = WHY_BEHIND;
+    send_changes(feed);
+    send_state(feed);
+    loop_timer_set(feed->timer, loop_now_ns(feed->loop) + ms_to_ns(EVENT_FEED_PERIOD_MS));
+}
+
+static void send_changes(struct event_feed *feed)
+{
+    if (feed->shown == NULL) {
+        return;
+    }
+    json_t *counts = json_object();
+    for (unsigned kind = 0; kind < KINDS_MAX; kind++) {
+        if (feed->counts[kind] > 0) {
+            dashboard_json_set(counts, change_kind_name((enum change_kind)kind),
+                               dashboard_json_u64(feed->counts[kind]));
+            feed->counts[kind] = 0;
+        }
+    }
+    json_t *data = json_object();
+    dashboard_json_set(data, "changes", feed->shown);
+    dashboard_json_set(data, "counts", counts);
+    feed->shown = NULL;
+    feed->sent_ns = loop_now_ns(feed->loop);
+    send_event(feed, "event: changes\ndata: ", data);
+}
+
+static void send_state(struct event_feed *feed)
+{
+    const char *why = feed->why_not_watching;
+    json_t *data = json_object();
+    dashboard_json_set(data, "live", json_boolean(why == NULL));
+    dashboard_json_set(data, "why", json_string(why == NULL ? "" : why));
+    send_event(feed, "event: state\ndata: ", data);
+}
+
+/* To every stream. Takes `data`. */
+static void send_event(struct event_feed *feed, const char *head, json_t *data)
+{
+    struct buf event;
+    buf_init(&event, HTTP_BODY_LEN_MAX);
+    buf_append(&event, head, strlen(head));
+    dashboard_json_write(data, &event);
+    buf_append(&event, "\n\n", 2);
+    CHECK(!buf_overflown(&event));
+    for (struct list *link = feed->streams.next; link != &feed->streams; link = link->next) {
+        http_stream_write(CONTAINER_OF(link, struct stream, link)->request, buf_slice(&event));
+    }
+    buf_deinit(&event);
+}

@@ -1,0 +1,328 @@
+/* A search asks the dispatcher as a client would, so it works on a node without a table too: it
+ * takes a page of `namespaces`, lists each of those, and takes the next page. A timer stands
+ * between two calls, since a call made inside on_done would be answered in the same turn. */
+#include "node/api/dashboard/lease_search.h"
+
+#include <stdlib.h>
+
+#include "fsm/command.h"
+#include "node/api/dashboard/dashboard_json.h"
+
+#define STEP_LEASES   500u /* well below a millisecond with the usual names */
+#define STEPS_MAX     64u  /* of a request */
+#define STEP_MS_MAX   2000u
+#define QUERY_LEN_MAX KEY_LEN_MAX
+
+struct lease_searches {
+    struct loop *loop;
+    struct dispatch *dispatch;
+    unsigned count;
+};
+
+struct name {
+    uint8_t bytes[NAMESPACE_LEN_MAX];
+    size_t len;
+};
+
+struct search {
+    struct lease_searches *searches;
+    struct http_request *request;
+    struct loop_timer *timer; /* owned */
+
+    uint8_t query[QUERY_LEN_MAX]; /* in lower case */
+    size_t query_len;
+    enum lease_state state; /* 0: both */
+    uint32_t limit;
+
+    /* Everything up to this key of this namespace is examined. */
+    struct name ns;
+    uint8_t after[KEY_LEN_MAX];
+    size_t after_len;
+    bool ns_has_more;
+
+    /* The namespaces that come next. */
+    struct name names[PROTO_NAMESPACES_MAX];
+    uint32_t name_count;
+    uint32_t name_idx;
+    bool names_have_more;
+
+    struct proto_request asked;
+    struct dispatch_call call;
+    bool calling;
+    unsigned steps;
+    uint64_t examined;
+    json_t *found; /* owned */
+};
+
+static const char *read_query(struct search *search, const struct http_request *request);
+static const char *read_cursor(struct search *search, const struct http_request *request);
+static void on_step(void *ctx, uint64_t now_ns);
+static void on_reply(struct dispatch_call *call, const struct proto_reply *reply);
+static void take_names(struct search *search, const struct proto_reply *reply);
+static void take_leases(struct search *search, const struct proto_reply *reply);
+static bool lease_matches(const struct search *search, const struct lease_view *lease);
+static size_t copy_lower(uint8_t *out, size_t size, struct slice text);
+static void search_answer(struct search *search, bool has_more);
+static void search_fail(struct search *search, enum status status);
+static void search_destroy(void *ctx);
+
+struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch)
+{
+    struct lease_searches *searches = malloc(sizeof *searches);
+    CHECK(searches != NULL);
+    *searches = (struct lease_searches){.loop = loop, .dispatch = dispatch};
+    return searches;
+}
+
+void lease_searches_destroy(struct lease_searches *searches)
+{
+    CHECK(searches->count == 0);
+    free(searches);
+}
+
+void lease_searches_start(struct lease_searches *searches, struct http_request *request)
+{
+    if (searches->count == LEASE_SEARCHES_MAX) {
+        http_reply_text(request, 503, "too many searches are under way");
+        return;
+    }
+    struct search *search = calloc(1, sizeof *search);
+    CHECK(search != NULL);
+    const char *why = read_query(search, request);
+    why = why != NULL ? why : read_cursor(search, request);
+    if (why != NULL) {
+        http_reply_text(request, 400, why);
+        free(search);
+        return;
+    }
+    searches->count++;
+    search->searches = searches;
+    search->request = request;
+    search->names_have_more = true;
+    search->found = json_array();
+    search->timer = loop_timer_create(searches->loop, on_step, search);
+    loop_timer_set(search->timer, loop_now_ns(searches->loop));
+    http_defer(request, &(struct http_callbacks){.ctx = search, .on_gone = search_destroy});
+}
+
+/* NULL, or the rule that is broken; so with the next function. */
+static const char *read_query(struct search *search, const struct http_request *request)
+{
+    struct slice value;
+    if (http_query(request, "q", &value)) {
+        if (value.len > QUERY_LEN_MAX) {
+            return "the query must be at most 512 bytes";
+        }
+        search->query_len = copy_lower(search->query, sizeof search->query, value);
+    }
+    if (http_query(request, "state", &value) && !lease_state_of(value, &search->state)) {
+        return "state must be own or del";
+    }
+    search->limit = LEASE_SEARCH_LIMIT_MAX;
+    if (http_query(request, "limit", &value)) {
+        uint32_t limit = 0;
+        for (size_t i = 0; i < value.len && limit <= LEASE_SEARCH_LIMIT_MAX; i++) {
+            bool is_digit = value.base[i] >= '0' && value.base[i] <= '9';
+            limit = is_digit ? limit * 10 + (uint32_t)(value.base[i] - '0') : UINT32_MAX;
+        }
+        if (limit < 1 || limit > LEASE_SEARCH_LIMIT_MAX) {
+            return "limit must be a whole number in 1..100";
+        }
+        search->limit = limit;
+    }
+    return NULL;
+}
+
+static const char *read_cursor(struct search *search, const struct http_request *request)
+{
+    struct violation violation;
+    struct slice value;
+    if (http_query(request, "ns", &value) && value.len > 0) {
+        if (namespace_validate(value, &violation) != STATUS_OK) {
+            return "ns " RULE_NAMESPACE;
+        }
+        memcpy(search->ns.bytes, value.base, value.len);
+        search->ns.len = value.len;
+        search->ns_has_more = true;
+    }
+    if (http_query(request, "after", &value) && value.len > 0) {
+        if (search->ns.len == 0) {
+            return "after goes with ns only";
+        }
+        if (key_validate(value, &violation) != STATUS_OK) {
+            return "after " RULE_KEY;
+        }
+        memcpy(search->after, value.base, value.len);
+        search->after_len = value.len;
+    }
+    return NULL;
+}
+
+static void on_step(void *ctx, uint64_t now_ns)
+{
+    struct search *search = ctx;
+    if (!search->ns_has_more && search->name_idx < search->name_count) {
+        search->ns = search->names[search->name_idx++];
+        search->after_len = 0;
+        search->ns_has_more = true;
+    }
+    bool has_more = search->ns_has_more || search->names_have_more;
+    size_t missing = search->limit - json_array_size(search->found);
+    if (!has_more || missing == 0 || search->steps++ == STEPS_MAX) {
+        search_answer(search, has_more);
+        return;
+    }
+    struct slice ns = slice_from(search->ns.bytes, search->ns.len);
+    struct slice after = search->ns_has_more ? slice_from(search->after, search->after_len) : ns;
+    search->asked = (struct proto_request){
+        .id = 1,
+        .method = PROTO_METHOD_NAMESPACES,
+        .stale = true,
+        .after = after.len > 0 ? after : (struct slice){0},
+    };
+    if (search->ns_has_more) {
+        bool all_match = search->query_len == 0 && search->state == 0;
+        search->asked.method = PROTO_METHOD_LIST;
+        search->asked.op.ns = ns;
+        search->asked.limit = all_match ? (uint32_t)missing : STEP_LEASES;
+    }
+    search->call = (struct dispatch_call){
+        .request = &search->asked,
+        .deadline_ns = now_ns + ms_to_ns(STEP_MS_MAX),
+        .on_done = on_reply,
+        .ctx = search,
+    };
+    enum status st = dispatch_submit(search->searches->dispatch, &search->call, now_ns);
+    search->calling = st == STATUS_OK;
+    if (st != STATUS_OK) {
+        search_fail(search, st);
+    }
+}
+
+static void on_reply(struct dispatch_call *call, const struct proto_reply *reply)
+{
+    struct search *search = call->ctx;
+    enum status st = reply->status;
+    if (st == STATUS_OK && search->asked.method == PROTO_METHOD_LIST) {
+        take_leases(search, reply);
+    } else if (st == STATUS_OK) {
+        take_names(search, reply);
+    }
+    uint64_t now_ns = loop_now_ns(search->searches->loop);
+    search->calling = false;
+    dispatch_delivered(search->searches->dispatch, call, true, now_ns);
+    if (st == STATUS_OK) {
+        loop_timer_set(search->timer, now_ns);
+    } else {
+        search_fail(search, st);
+    }
+}
+
+/* The reply may be a peer's, so nothing of it is taken to fit. */
+static void take_names(struct search *search, const struct proto_reply *reply)
+{
+    search->name_idx = 0;
+    search->name_count = 0;
+    for (uint32_t i = 0; i < reply->field_count && search->name_count < PROTO_NAMESPACES_MAX; i++) {
+        const struct proto_field *field = &reply->fields[i];
+        struct violation violation;
+        if (slice_equal(field->name, slice_text("namespace")) &&
+            namespace_validate(field->text, &violation) == STATUS_OK) {
+            struct name *name = &search->names[search->name_count++];
+            memcpy(name->bytes, field->text.base, field->text.len);
+            name->len = field->text.len;
+        }
+    }
+    search->names_have_more = reply->more;
+}
+
+static void take_leases(struct search *search, const struct proto_reply *reply)
+{
+    uint32_t count = 0;
+    while (count < reply->lease_count && json_array_size(search->found) < search->limit) {
+        const struct lease_view *lease = &reply->leases[count++];
+        if (lease_matches(search, lease)) {
+            dashboard_json_append(search->found, dashboard_json_lease(lease, reply->clock_ms));
+        }
+    }
+    struct slice last = count > 0 ? reply->leases[count - 1].key : (struct slice){0};
+    if (last.len > 0 && last.len <= sizeof search->after) {
+        memcpy(search->after, last.base, last.len);
+        search->after_len = last.len;
+    }
+    search->examined += count;
+    search->ns_has_more = reply->more || count < reply->lease_count;
+}
+
+/* The names are joined by spaces, which no word contains. */
+static bool lease_matches(const struct search *search, const struct lease_view *lease)
+{
+    if (search->state != 0 && lease->state != search->state) {
+        return false;
+    }
+    uint8_t names[NAMESPACE_LEN_MAX + 1 + KEY_LEN_MAX + 1 + OWNER_LEN_MAX];
+    size_t len = copy_lower(names, NAMESPACE_LEN_MAX, lease->ns);
+    names[len++] = ' ';
+    len += copy_lower(names + len, KEY_LEN_MAX, lease->key);
+    if (!dashboard_hides_holders(lease->ns)) {
+        names[len++] = ' ';
+        len += copy_lower(names + len, OWNER_LEN_MAX, lease->owner);
+    }
+    for (size_t at = 0; at < search->query_len;) {
+        const uint8_t *word = search->query + at;
+        const uint8_t *space = memchr(word, ' ', search->query_len - at);
+        size_t word_len = space != NULL ? (size_t)(space - word) : search->query_len - at;
+        if (memmem(names, len, word, word_len) == NULL) {
+            return false;
+        }
+        at += word_len + 1;
+    }
+    return true;
+}
+
+/* Not tolower(): the host of an embedded node may have set a locale. Returns the bytes copied. */
+static size_t copy_lower(uint8_t *out, size_t size, struct slice text)
+{
+    size_t len = min_u64(text.len, size);
+    for (size_t i = 0; i < len; i++) {
+        uint8_t byte = text.base[i];
+        out[i] = byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte - 'A' + 'a') : byte;
+    }
+    return len;
+}
+
+static void search_answer(struct search *search, bool has_more)
+{
+    json_t *next = has_more ? json_object() : json_null();
+    if (has_more) {
+        dashboard_json_set(next, "ns",
+                           dashboard_json_text(slice_from(search->ns.bytes, search->ns.len)));
+        dashboard_json_set(next, "after",
+                           dashboard_json_text(slice_from(search->after, search->after_len)));
+    }
+    json_t *answer = json_object();
+    dashboard_json_set(answer, "leases", json_incref(search->found));
+    dashboard_json_set(answer, "examined", dashboard_json_u64(search->examined));
+    dashboard_json_set(answer, "next", next);
+    dashboard_json_reply(search->request, answer);
+    search_destroy(search);
+}
+
+static void search_fail(struct search *search, enum status status)
+{
+    http_reply_text(search->request, 503, status_text(status));
+    search_destroy(search);
+}
+
+static void search_destroy(void *ctx)
+{
+    struct search *search = ctx;
+    struct lease_searches *searches = search->searches;
+    if (search->calling) {
+        dispatch_abandon(searches->dispatch, &search->call, loop_now_ns(searches->loop));
+    }
+    loop_timer_destroy(search->timer);
+    json_decref(search->found);
+    searches->count--;
+    free(search);
+}

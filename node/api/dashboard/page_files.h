@@ -1,0 +1,16 @@
+/* The files of node/api/http/page, which page_files.cmake compiles into the program. */
+#ifndef NODE_API_DASHBOARD_PAGE_FILES_H_
+#define NODE_API_DASHBOARD_PAGE_FILES_H_
+
+#include "fsm/base/slice.h"
+
+struct page_file {
+    const char *path; /* "/" for index.html, else "/NAME" */
+    const char *type; /* Content-Type */
+    struct slice bytes;
+};
+
+/* Static memory. */
+const struct page_file *page_files(size_t *out_count);
+
+#endif

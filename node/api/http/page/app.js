@@ -1,0 +1,89 @@
+// Asks the node for its overview twice a second, and hands it to the parts of the page.
+import { $, ask, duration, html, isPressed, route, setChildren, setPressed, setText, sleep }
+  from "./common.js";
+import { noteClusterChanges, setStreamWanted } from "./activity.js";
+import { showCluster } from "./cluster.js";
+import { showHealth, showUnreachable } from "./health.js";
+import { refreshLeases } from "./leases.js";
+import { addSample } from "./plots.js";
+
+const POLL_MS = 500;
+
+// A forgotten tab must not keep the node busy, nor one of the browser's six connections to it.
+const HIDDEN_MS_MAX = 120000;
+
+function setUpTheme() {
+  const system = matchMedia("(prefers-color-scheme: dark)");
+  const apply = (dark) => {
+    document.documentElement.dataset.theme = dark ? "dark" : "light";
+    setPressed($("theme"), dark);
+  };
+  // Only a choice that differs from the system's is kept. A browser may refuse storage.
+  const stored = (action) => {
+    try {
+      return action(localStorage);
+    } catch {
+      return null;
+    }
+  };
+  const follow = () => {
+    const chosen = stored((storage) => storage.getItem("theme"));
+    apply(chosen ? chosen === "dark" : system.matches);
+  };
+  $("theme").addEventListener("click", () => {
+    const dark = !isPressed($("theme"));
+    apply(dark);
+    stored((storage) => storage.setItem("theme", dark === system.matches ? ""
+      : document.documentElement.dataset.theme));
+  });
+  system.addEventListener("change", follow);
+  follow();
+}
+
+function showIdentity({ status }) {
+  const fact = (label, value) => value && html("span", {}, `${label} `, html("b", {}, value));
+  setChildren($("identity"), fact("cluster", status.cluster_id.slice(0, 8)),
+    fact("seen from", status.name || status.address));
+  setText($("about"), [
+    `Tenure ${status.version}`,
+    status.address,
+    status.tls ? "peers use TLS" : "peers use plaintext",
+    `up for ${duration(Number(status.uptime_ms))}`,
+    "read-only",
+  ].filter(Boolean).join("  ·  "));
+}
+
+async function poll() {
+  let last = null;
+  let heardAt = null;
+  let seenAt = Date.now();
+  for (;; await sleep(POLL_MS)) {
+    seenAt = document.hidden ? seenAt : Date.now();
+    if (Date.now() - seenAt > HIDDEN_MS_MAX) {
+      setStreamWanted(false);
+      continue;
+    }
+    let overview;
+    try {
+      overview = await ask(route("api/overview"));
+    } catch (error) {
+      document.body.classList.add("stale");
+      showUnreachable(error.message, heardAt);
+      setStreamWanted(false);
+      continue;
+    }
+    heardAt = Date.now();
+    document.body.classList.remove("stale");
+    setStreamWanted(true);
+    showIdentity(overview);
+    showHealth(overview);
+    showCluster(overview);
+    addSample(overview);
+    noteClusterChanges(last, overview);
+    refreshLeases();
+    last = overview;
+  }
+}
+
+setUpTheme();
+poll();

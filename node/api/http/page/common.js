@@ -1,0 +1,114 @@
+// What all parts of the page use: building elements, wording numbers, and asking the node.
+//
+// Whatever the node sends becomes a text node and never markup. Its numbers are strings of digits:
+// they are shown as they are, and converted only for plots and durations.
+
+export const $ = (id) => document.getElementById(id);
+
+function build(element, attributes, children) {
+  for (const [name, value] of Object.entries(attributes)) {
+    element.setAttribute(name, value);
+  }
+  element.append(...children.filter(Boolean));
+  return element;
+}
+
+export function html(tag, attributes = {}, ...children) {
+  return build(document.createElement(tag), attributes, children);
+}
+
+export function svg(tag, attributes = {}, ...children) {
+  return build(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+}
+
+// These two leave alone what has not changed, so that a selection and an animation last and a
+// screen reader is not told again.
+export function setText(element, text) {
+  if (element.textContent !== text) {
+    element.textContent = text;
+  }
+}
+
+export function setChildren(element, ...children) {
+  const wanted = children.filter(Boolean);
+  wanted.forEach((child, index) => {
+    const present = element.childNodes[index];
+    if (!present) {
+      element.append(child);
+    } else if (!present.isEqualNode(child)) {
+      present.replaceWith(child);
+    }
+  });
+  while (element.childNodes.length > wanted.length) {
+    element.lastChild.remove();
+  }
+}
+
+export const isPressed = (button) => button.getAttribute("aria-pressed") === "true";
+export const setPressed = (button, pressed) => button.setAttribute("aria-pressed", pressed);
+
+// Characters that are invisible or reorder their neighbours could make one name look like another.
+export function visible(text) {
+  return text.replace(/[^\P{Cc}\n\t]|[\p{Cf}\p{Zl}\p{Zp}]/gu,
+    (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+}
+
+export function name(text) {
+  return html("bdi", { class: "name", title: visible(text) }, visible(text));
+}
+
+export const exact = (digits) => BigInt(digits).toLocaleString("en");
+
+export function plural(count, word) {
+  return `${exact(count)} ${word}${Number(count) === 1 ? "" : "s"}`;
+}
+
+const THREE_DIGITS = new Intl.NumberFormat("en", {
+  notation: "compact",
+  maximumSignificantDigits: 3,
+});
+
+export const rounded = (number) => THREE_DIGITS.format(Math.round(number * 100) / 100);
+
+export function duration(ms) {
+  const s = Math.floor(ms / 1000);
+  const [days, hours, minutes] = [s / 86400, s / 3600 % 24, s / 60 % 60].map(Math.floor);
+  if (s < 10) {
+    return `${(Math.floor(ms / 100) / 10)}s`;
+  }
+  const parts = [[days, "d"], [hours, "h"], [minutes, "m"], [s % 60, "s"]];
+  const first = parts.findIndex(([count]) => count > 0);
+  return parts.slice(first, first + 2).filter(([count]) => count > 0)
+    .map(([count, unit]) => count + unit).join(" ");
+}
+
+export const clockTime = (ms) => new Date(ms).toLocaleTimeString("en-GB");
+
+export const sleep = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
+
+// Relative to the page, so that it works behind a proxy's prefix, and without the password that
+// its address may have: fetch() refuses those.
+export function route(path, query = {}) {
+  const url = new URL(path, location.origin + location.pathname);
+  url.search = Object.entries(query).filter(([, value]) => value !== "")
+    .map(([key, value]) => `${key}=${encodeURIComponent(value)}`).join("&");
+  return url;
+}
+
+const ANSWER_MS = 3000;
+
+// Throws an Error with a few words on why there is no answer.
+export async function ask(url) {
+  let response;
+  let body;
+  try {
+    response = await fetch(url, { signal: AbortSignal.timeout(ANSWER_MS) });
+    body = await response.text();
+  } catch {
+    throw new Error("the node does not answer");
+  }
+  if (!response.ok) {
+    throw new Error(body.trim().slice(0, 300).replace(/\.$/, "") || `status ${response.status}`);
+  }
+  return JSON.parse(body);
+}
