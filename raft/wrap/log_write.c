@@ -11,23 +11,36 @@
  * time for each context, and only the loop thread of its node starts asynchronous ones.
  *
  * Libraft asks for durability with RWF_DSYNC. Where the kernel or a sandbox refuses that flag, or
- * pwritev2 itself, the pool writes without it and calls fdatasync. */
+ * pwritev2 itself, the pool writes without it and calls fdatasync.
+ *
+ * A segment's blocks are allocated but unwritten. The first write to each changes the file's
+ * metadata, which costs further writes and a thread. So a short write that enters unwritten blocks
+ * carries zeros for those after it, and the next ones only overwrite. A context serves one
+ * segment, which grows at its end alone: the zeros replace nothing. */
 #include <errno.h>
 #include <liburing.h>
 #include <linux/aio_abi.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "fsm/base/units.h"
+
+#define ZEROS_LEN     (128u * 1024u)
+#define ZEROS_ALIGN   4096u           /* for direct I/O */
+#define SHORT_LEN_MAX (ZEROS_LEN / 8) /* longer writes would use the zeros up too soon */
 
 struct context {
     struct io_uring ring;
     bool has_ring;
     bool asks_ring;
-    bool under_way; /* a write, in the ring */
-    int event_fd;   /* told when a write is over; -1: none yet */
+    bool under_way;       /* a write, in the ring */
+    int event_fd;         /* told when a write is over; -1: none yet */
+    uint64_t written_len; /* of the segment, zeros included */
 };
 
 /* The linker's names. Zero or a count for success, a negative errno for errors. */
@@ -38,7 +51,10 @@ int on_getevents(aio_context_t id, long count_min, long count_max, struct io_eve
                  struct timespec *timeout) __asm__("__wrap_UvOsIoGetevents");
 
 static int start_write(struct context *context, struct iocb *request);
-static void write_now(const struct iocb *request);
+static void write_now(struct context *context, const struct iocb *request);
+static uint64_t end_of(const struct iocb *request);
+static size_t zeros_after(const struct context *context, const struct iocb *request);
+static ssize_t write_durably(const struct iocb *request, const struct iovec *parts, int count);
 static bool is_unsupported(int error);
 static int wait_for_ring(struct context *context, struct io_uring_cqe **out_done);
 static int fetch(struct context *context, struct io_event *out_event);
@@ -76,10 +92,12 @@ __attribute__((used)) int on_destroy(aio_context_t id)
 __attribute__((used)) int on_submit(aio_context_t id, long count, struct iocb **requests)
 {
     (void)count; /* always one */
+    struct context *context = (struct context *)(uintptr_t)id;
     if ((requests[0]->aio_flags & IOCB_FLAG_RESFD) != 0) {
-        return start_write((struct context *)(uintptr_t)id, requests[0]);
+        bool overwrites = end_of(requests[0]) <= context->written_len;
+        return overwrites ? start_write(context, requests[0]) : -EAGAIN;
     }
-    write_now(requests[0]);
+    write_now(context, requests[0]);
     return 0;
 }
 
@@ -128,21 +146,61 @@ static int start_write(struct context *context, struct iocb *request)
 }
 
 /* Also libraft's probe of the file system, the only one that has no vector. */
-static void write_now(const struct iocb *request)
+static void write_now(struct context *context, const struct iocb *request)
 {
-    struct iovec whole = {.iov_base = (void *)(uintptr_t)request->aio_buf,
-                          .iov_len = request->aio_nbytes};
-    bool vector = request->aio_lio_opcode == IOCB_CMD_PWRITEV;
-    const struct iovec *parts = vector ? whole.iov_base : &whole;
-    int count = vector ? (int)request->aio_nbytes : 1;
-    ssize_t len = pwritev2((int)request->aio_fildes, parts, count, request->aio_offset,
-                           request->aio_rw_flags);
-    if (len < 0 && vector && is_unsupported(errno)) {
-        len = pwritev((int)request->aio_fildes, parts, count, request->aio_offset);
-        len = len >= 0 && fdatasync((int)request->aio_fildes) != 0 ? -1 : len;
+    static _Alignas(ZEROS_ALIGN) uint8_t zeros[ZEROS_LEN]; /* never touched, so never resident */
+    const struct iovec *parts = (const struct iovec *)(uintptr_t)request->aio_buf;
+    ssize_t len = 0;
+    if (request->aio_lio_opcode != IOCB_CMD_PWRITEV) {
+        struct iovec whole = {.iov_base = (void *)(uintptr_t)request->aio_buf,
+                              .iov_len = request->aio_nbytes};
+        len = pwritev2((int)request->aio_fildes, &whole, 1, request->aio_offset,
+                       request->aio_rw_flags);
+    } else {
+        struct iovec padded[] = {parts[0], {zeros, zeros_after(context, request)}};
+        len = padded[1].iov_len > 0 ? write_durably(request, padded, 2)
+                                    : write_durably(request, parts, (int)request->aio_nbytes);
+        if (len > 0) {
+            uint64_t end = (uint64_t)(request->aio_offset + len);
+            context->written_len = max_u64(context->written_len, end);
+            len = (ssize_t)min_u64(end, end_of(request)) - request->aio_offset;
+        }
     }
     written = (struct io_event){
         .data = request->aio_data, .obj = (uintptr_t)request, .res = len < 0 ? -errno : len};
+}
+
+static uint64_t end_of(const struct iocb *request)
+{
+    const struct iovec *parts = (const struct iovec *)(uintptr_t)request->aio_buf;
+    uint64_t end = (uint64_t)request->aio_offset;
+    for (uint64_t i = 0; i < request->aio_nbytes; i++) {
+        end += parts[i].iov_len;
+    }
+    return end;
+}
+
+/* Never beyond the end of the file, whose space is certain. */
+static size_t zeros_after(const struct context *context, const struct iocb *request)
+{
+    uint64_t end = end_of(request);
+    struct stat file;
+    if (end <= context->written_len || end - (uint64_t)request->aio_offset > SHORT_LEN_MAX ||
+        request->aio_nbytes != 1 || fstat((int)request->aio_fildes, &file) != 0) {
+        return 0;
+    }
+    return min_u64(ZEROS_LEN, sub_or_zero_u64((uint64_t)file.st_size, end));
+}
+
+static ssize_t write_durably(const struct iocb *request, const struct iovec *parts, int count)
+{
+    int fd = (int)request->aio_fildes;
+    ssize_t len = pwritev2(fd, parts, count, request->aio_offset, request->aio_rw_flags);
+    if (len < 0 && is_unsupported(errno)) {
+        len = pwritev(fd, parts, count, request->aio_offset);
+        len = len >= 0 && fdatasync(fd) != 0 ? -1 : len;
+    }
+    return len;
 }
 
 /* How a flag or a call is refused. If the write itself is at fault, the plain one fails too. */

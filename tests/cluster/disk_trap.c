@@ -596,14 +596,15 @@ static ssize_t write_log(int fd, const struct iovec *parts, int count, off64_t a
         errno = outcome;
         return -1;
     }
-    struct iovec bytes = *parts;
+    struct iovec bytes = *parts; /* a second part is zeros, where there are zeros already */
     if (outcome == OUTCOME_SHORT) {
         bytes.iov_len = bytes.iov_len / 2 / SECTOR_LEN * SECTOR_LEN;
     }
     journal_lock();
     log_begun(fd, &bytes, (uint64_t)at, parts);
     journal_unlock();
-    ssize_t len = NEXT(pwritev64v2)(fd, &bytes, count, at, flags);
+    ssize_t len = outcome == OUTCOME_SHORT ? NEXT(pwritev64v2)(fd, &bytes, 1, at, flags)
+                                           : NEXT(pwritev64v2)(fd, parts, count, at, flags);
     log_ended(parts, len > 0, flags);
     return len;
 }

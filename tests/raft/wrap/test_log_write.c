@@ -72,6 +72,32 @@ static int begin(struct fixture *fixture)
     return io_begin(fixture->id, 1, &request);
 }
 
+/* As the pool does it. */
+static int64_t write_in_pool(const struct fixture *fixture, struct iovec bytes, int64_t at)
+{
+    struct iocb plain = fixture->request;
+    plain.aio_buf = (uintptr_t)&bytes;
+    plain.aio_nbytes = 1;
+    plain.aio_offset = at;
+    plain.aio_rw_flags = RWF_DSYNC;
+    plain.aio_flags = 0;
+    struct iocb *request = &plain;
+    struct io_event event;
+    assert_int_equal(io_begin(fixture->id, 1, &request), 0);
+    assert_int_equal(io_fetch(fixture->id, 1, 1, &event, NULL), 1);
+    return event.res;
+}
+
+/* The ring only overwrites: this makes a context that has written zeros up to `len`. */
+static void make_context(struct fixture *fixture, int64_t len)
+{
+    static _Alignas(PART_LEN) char zeros[PART_LEN];
+    assert_int_equal(io_make(1, &fixture->id), 0);
+    assert_int_equal(write_in_pool(fixture, (struct iovec){zeros, PART_LEN}, 0), PART_LEN);
+    assert_int_equal(write_in_pool(fixture, (struct iovec){zeros, PART_LEN}, len - PART_LEN),
+                     PART_LEN);
+}
+
 static void expect_in_file(const struct fixture *fixture)
 {
     static _Alignas(PART_LEN) char bytes[FILE_LEN];
@@ -102,7 +128,7 @@ static void test_log_write__tells_the_event_file_when_it_is_done(void **state)
     (void)state;
     struct fixture fixture;
     set_up(&fixture);
-    assert_int_equal(io_make(1, &fixture.id), 0);
+    make_context(&fixture, FILE_LEN);
     for (int i = 0; i < 3; i++) {
         int code = begin(&fixture);
         if (i == 0 && code == -EAGAIN) {
@@ -120,13 +146,41 @@ static void test_log_write__tells_the_event_file_when_it_is_done(void **state)
     tear_down(&fixture);
 }
 
+/* Bytes that are not zero stand for unwritten blocks here, to show where the zeros go. */
+static void test_log_write__a_short_write_prepares_the_blocks_after_it_once(void **state)
+{
+    (void)state;
+    static _Alignas(PART_LEN) char bytes[200 * 1024];
+    const int64_t prepared = PART_LEN + 128 * 1024;
+    struct fixture fixture;
+    set_up(&fixture);
+    memset(bytes, 'x', sizeof bytes);
+    assert_int_equal(pwrite(fixture.fd, bytes, sizeof bytes, 0), sizeof bytes);
+    assert_int_equal(io_make(1, &fixture.id), 0);
+    assert_int_equal(begin(&fixture), -EAGAIN);
+
+    assert_int_equal(write_in_pool(&fixture, fixture.parts[0], 0), PART_LEN);
+    assert_int_equal(write_in_pool(&fixture, fixture.parts[1], PART_LEN), PART_LEN);
+    assert_int_equal(pread(fixture.fd, bytes, sizeof bytes, 0), sizeof bytes);
+    assert_memory_equal(bytes, fixture.parts[0].iov_base, 2 * PART_LEN);
+    assert_int_equal(bytes[2 * PART_LEN], 0);
+    assert_int_equal(bytes[prepared - 1], 0);
+    assert_int_equal(bytes[prepared], 'x');
+
+    assert_int_equal(write_in_pool(&fixture, fixture.parts[0], prepared), PART_LEN);
+    assert_int_equal(pread(fixture.fd, bytes, sizeof bytes, 0), sizeof bytes);
+    assert_int_equal(bytes[sizeof bytes - 1], 0);
+    assert_int_equal(lseek(fixture.fd, 0, SEEK_END), sizeof bytes);
+    tear_down(&fixture);
+}
+
 /* Whoever ends a context frees the bytes of a write under way next. */
 static void test_log_write__is_over_when_its_context_ends(void **state)
 {
     (void)state;
     struct fixture fixture;
     set_up(&fixture);
-    assert_int_equal(io_make(1, &fixture.id), 0);
+    make_context(&fixture, FILE_LEN);
     int code = begin(&fixture);
     assert_int_equal(io_end(fixture.id), 0);
     if (code == 0) {
@@ -145,7 +199,7 @@ static void test_log_write__goes_to_the_pool_where_io_uring_is_refused(void **st
     struct rlimit before;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &before), 0);
     struct rlimit none = {.rlim_cur = 0, .rlim_max = before.rlim_max};
-    assert_int_equal(io_make(1, &fixture.id), 0);
+    make_context(&fixture, FILE_LEN);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
     int code = begin(&fixture);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
@@ -161,7 +215,7 @@ static void test_log_write__says_why_a_write_failed(void **state)
     (void)state;
     struct fixture fixture;
     set_up(&fixture);
-    assert_int_equal(io_make(1, &fixture.id), 0);
+    make_context(&fixture, FILE_LEN);
     int closed = fcntl(STDIN_FILENO, F_DUPFD, 100); /* nobody gets that number next */
     assert_int_equal(close(closed), 0);
     fixture.request.aio_fildes = (uint32_t)closed;
@@ -197,7 +251,8 @@ static bool write_and_die(int fd, uint8_t number)
         fixture.request.aio_fildes = (uint32_t)fd;
         struct io_event event = {.res = 1};
         struct pollfd told = {.fd = fixture.event_fd, .events = POLLIN};
-        bool begun = io_make(1, &fixture.id) == 0 && begin(&fixture) == 0;
+        make_context(&fixture, LONG_LEN);
+        bool begun = begin(&fixture) == 0;
         if (begun && poll(&told, 1, 0) == 1) { /* refused, unless the disk is very fast */
             (void)io_fetch(fixture.id, 1, 1, &event, NULL);
         }
@@ -283,6 +338,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_log_write__tells_the_event_file_when_it_is_done),
+        cmocka_unit_test(test_log_write__a_short_write_prepares_the_blocks_after_it_once),
         cmocka_unit_test(test_log_write__is_over_when_its_context_ends),
         cmocka_unit_test(test_log_write__goes_to_the_pool_where_io_uring_is_refused),
         cmocka_unit_test(test_log_write__says_why_a_write_failed),
