@@ -88,6 +88,10 @@ struct guard {
     /* While libraft handles a message of an older term. */
     bool stale;
 
+    /* While libraft handles a message that only moves the commit index. */
+    bool commit_notice;
+    raft_time answered_ms; /* when the last AppendEntries result left */
+
     /* While libraft handles a rejection: what it sends then was asked for. */
     bool rejected;
 

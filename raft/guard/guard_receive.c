@@ -84,7 +84,10 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
         guard->stats.commits_held++;
     }
     guard->stale = append->term < raft->current_term;
+    guard->commit_notice = append->term == raft->current_term && append->n_entries == 0 &&
+                           append->leader_commit > raft->commit_index;
     guard->recv(&guard->io, message);
+    guard->commit_notice = false;
     guard->stale = false;
     return true;
 }

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define ANSWER_FRESH_MS 5u /* far less than a tick, after which a follower counts as silent */
+
 void guard_link_lost(struct guard *guard, raft_id peer_id)
 {
     for (size_t idx = 0; idx < GUARD_PEERS_MAX; idx++) {
@@ -161,6 +163,19 @@ bool guard_notify_commit(struct guard *guard)
     return notified;
 }
 
+/* Accepting a commit notice tells the leader only that we live, and would wake it for that after
+ * each entry. What we store is acknowledged when the write ends. */
+static bool guard_answer_is_needless(struct guard *guard, const struct raft_message *message)
+{
+    raft_time now = guard->backend->time(guard->backend);
+    if (guard->commit_notice && message->append_entries_result.rejected == 0 &&
+        now < guard->answered_ms + ANSWER_FRESH_MS) {
+        return true;
+    }
+    guard->answered_ms = now;
+    return false;
+}
+
 static void guard_queue_send(struct guard *guard, struct raft_io_send *req)
 {
     if (guard->send_count == guard->send_cap) {
@@ -205,6 +220,9 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
         cleared.append_entries_result.last_log_index = 0;
         guard->stats.answers_cleared++;
         guard->options.on_send(guard->options.ctx, &cleared);
+        return 0;
+    }
+    if (message->type == RAFT_APPEND_ENTRIES_RESULT && guard_answer_is_needless(guard, message)) {
         return 0;
     }
     struct raft_message corrected = *message;

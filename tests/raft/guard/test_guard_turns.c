@@ -470,6 +470,39 @@ static struct one_node *follower_new(raft_id id, unsigned voters, unsigned spare
     return node;
 }
 
+/* How many answers a message without entries gets. */
+static unsigned answers_to(struct one_node *node, raft_index prev_index, raft_index commit)
+{
+    unsigned since = node->sent_count;
+    const struct one_node_append append = {
+        .from = 1, .term = 1, .prev_index = prev_index, .prev_term = 1, .commit = commit};
+    CHECK(one_node_append(node, &append));
+    return one_node_count_sent(node, since, RAFT_APPEND_ENTRIES_RESULT, NULL);
+}
+
+static void test_guard__commit_notice_is_answered_only_after_a_silence(void **state)
+{
+    (void)state;
+    struct one_node *node = follower_new(2, 3, 0);
+    const struct one_node_entry entries[] = {{.term = 1}, {.term = 1}, {.term = 1}};
+    const struct one_node_append append = {.from = 1,
+                                           .term = 1,
+                                           .prev_index = 1,
+                                           .prev_term = 1,
+                                           .commit = 1,
+                                           .entries = entries,
+                                           .count = COUNT_OF(entries)};
+    assert_true(one_node_append(node, &append));
+    one_node_run_ms(node, 3);
+    assert_int_equal(answers_to(node, 4, 2), 0);
+    assert_int_equal(raft_commit_index(&node->raft), 2);
+    assert_int_equal(answers_to(node, 4, 2), 1); /* a heartbeat */
+    assert_int_equal(answers_to(node, 9, 3), 1); /* a rejection */
+    one_node_run_ms(node, 5);
+    assert_int_equal(answers_to(node, 4, 3), 1);
+    one_node_destroy(node);
+}
+
 static bool grants_pre_vote(struct one_node *node)
 {
     unsigned since = node->sent_count;
@@ -596,6 +629,7 @@ int main(void)
         cmocka_unit_test(test_guard__close_cancels_what_was_sent),
         cmocka_unit_test(test_guard__message_before_start_or_after_failure_is_freed),
         cmocka_unit_test(test_guard__followers_learn_of_a_commit_in_the_same_turn),
+        cmocka_unit_test(test_guard__commit_notice_is_answered_only_after_a_silence),
         cmocka_unit_test(test_guard__commit_does_not_repeat_entries_for_who_lags),
         cmocka_unit_test(test_guard__entry_that_follows_carries_the_commit),
         cmocka_unit_test(test_guard__follower_has_nobody_to_notify),
