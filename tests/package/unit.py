@@ -7,8 +7,9 @@ import shutil
 import socket
 import stat
 import subprocess
+import urllib.request
 
-from harness import Cluster, Skip, check, wait_until
+from harness import Cluster, Skip, check, free_port, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DEBIAN = ROOT / "deploy" / "debian"
@@ -68,9 +69,14 @@ def allowed_calls():
 
 
 def use_everything(cluster):
-    """Joins, names, snapshots, a change of leader and of keys, a restart."""
+    """Joins, names, HTTP, snapshots, a change of leader and of keys, a restart."""
     first = cluster.nodes[0]
+    http = f"127.0.0.1:{free_port()}"
+    first.options = ["--http", http]
     cluster.start()
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with direct.open(f"http://{http}/livez", timeout=20) as page:
+        check(page.status == 200, "the probe")
     with first.api() as api:
         for number in range(40):
             api.retry(lambda key=f"k{number}": api.take(key, owner="a", ttl_ms=600000))
