@@ -110,7 +110,9 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
         return STATUS_QUARANTINED;
     }
     if (op_format(&call->request->op) > view_command_format(dispatch->view)) {
-        return STATUS_INCOMPATIBLE;
+        /* Redis clients retry what is unavailable, and the missing report is usually on its way. */
+        bool unreported = call->request->op.redis && view_format(dispatch->view) == 0;
+        return unreported ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
     }
     /* Who watches wants to hear of a takeover at once, also beside his own renewals. */
     router_cut_finely(dispatch->router, watch_hub_is_watched(dispatch->hub));

@@ -40,8 +40,8 @@ struct dispatch *dispatch_create(const struct dispatch_config *config);
 void dispatch_set_format(struct dispatch *dispatch, uint32_t format);
 
 /* Take a call. Refused at once (no on_done): OVERLOADED, CLOSING, UNINITIALISED, INCOMPATIBLE for
- * an operation that some member does not know, and QUARANTINED while the state here can't be
- * believed. */
+ * an operation that some member does not know, HINDERED for one of the Redis port while a member
+ * has not reported its format, and QUARANTINED while the state here can't be believed. */
 NODISCARD enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call,
                                       uint64_t now_ns);
 

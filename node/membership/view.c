@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/fsm.h"
 #include "node/net/peer_frame.h"
 
 struct view {
@@ -116,10 +117,15 @@ uint32_t view_format(const struct view *view)
     return view->format;
 }
 
-/* A cluster is bootstrapped with the first format, so no member has to report that it knows it. */
+/* No member has to report that it knows the format which the state has already: else a voter that
+ * is down and was never heard of would stop the Redis port. */
 uint32_t view_command_format(const struct view *view)
 {
-    return view->format == 0 ? FORMAT_FIRST : view->format;
+    if (view->format != 0) {
+        return view->format;
+    }
+    const struct fsm *fsm = replica_fsm(view->config.replica);
+    return fsm != NULL ? fsm_format(fsm) : FORMAT_FIRST;
 }
 
 void view_send_leader(struct view *view, uint64_t peer_id)

@@ -54,7 +54,7 @@ struct leadership *view_leadership(struct view *view);
 void view_set_format(struct view *view, uint32_t format);
 uint32_t view_format(const struct view *view);
 
-/* The newest format that a command may need now: the first one while view_format() is 0. */
+/* The newest format that a command may need now: that of the state while view_format() is 0. */
 uint32_t view_command_format(const struct view *view);
 
 /* Sends the peer a LEADER frame, unless no leader is known or the peer is the leader. */

@@ -103,6 +103,8 @@ struct op driver_op(enum op_kind kind, const struct ask *ask, struct key_item *o
         .adopt = ask->adopt,
         .grace_ms = ask->grace_ms,
         .reestablish = ask->reestablish,
+        .redis = ask->redis,
+        .add = ask->add,
         .has_set_version = ask->has_set_version,
         .set_version = ask->set_version,
     };

@@ -55,6 +55,8 @@ struct ask {
     bool adopt;
     uint64_t grace_ms;
     bool reestablish;
+    bool redis;
+    bool add;
     bool guarded;
     uint64_t if_token;
     struct slice meta;

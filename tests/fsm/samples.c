@@ -46,6 +46,8 @@ static const struct key_item two_keys_guarded[] = {
     "\xb0\xb1\xb2\xb3\xb4\xb5\xb6\xb7"                                                             \
     "12345678abcdefgh87654321"
 
+#define REDIS .redis = true, .ns = TEXT("redis:15"), .owner = TEXT("5f0e"), .key_count = 1
+
 static const struct sample_command commands[] = {
     {"take",
      {NUMBERED,
@@ -143,6 +145,13 @@ static const struct sample_command commands[] = {
                        .now_s = 1800000002,
                        .invite = TEXT("\xb0\xb1\xb2\xb3\xb4\xb5\xb6\xb7")}}},
     {"loss", {NUMBERED, .op = {.kind = OP_KIND_LOSS, .token_floor = 1843200000000000}}},
+    {"redis_claim",
+     {NUMBERED, .op = {.kind = OP_KIND_CLAIM, REDIS, .ttl_ms = 30000, .keys = one_key_full}}},
+    {"redis_renew_add",
+     {NUMBERED, .op = {.kind = OP_KIND_RENEW, REDIS, .add = true, .ttl_ms = 1, .keys = one_key}}},
+    {"redis_release", {NUMBERED, .op = {.kind = OP_KIND_RELEASE, REDIS, .keys = one_key_guarded}}},
+    {"redis_take",
+     {NUMBERED, .op = {.kind = OP_KIND_TAKE, REDIS, .ttl_ms = 90000, .keys = one_key}}},
 };
 
 #define HOLDER \

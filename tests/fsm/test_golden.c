@@ -21,9 +21,10 @@ struct entry_range {
 
 /* Entries of no, of one and of several sample commands. */
 static const struct entry_range ranges[] = {
-    {"empty", 0, 0},  {"one", 0, 1},
-    {"three", 3, 3},  {"origin_and_settle", 15, 2},
-    {"birth", 17, 1}, {"invite_and_admit", 21, 2},
+    {"empty", 0, 0},           {"one", 0, 1},
+    {"three", 3, 3},           {"origin_and_settle", 15, 2},
+    {"birth", 17, 1},          {"invite_and_admit", 21, 2},
+    {"loss_and_redis", 24, 3},
 };
 
 static void encode_command(size_t idx, struct buf *out)

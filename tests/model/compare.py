@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 
-from model import DEL, OWN, Difference, Model
+from model import DEL, OWN, REDIS, TTL_MAX, Difference, Model
 
 EPISODE_COMMANDS = 5000
 TRACE_ENTRIES = 12
@@ -77,6 +77,9 @@ class Episode:
         self.settings = settings_for(rng)
         self.model = Model(self.settings)
         self.namespaces = ["default", "b", "c", "d"][:rng.choice([1, 2, 2, 4])]
+        # The Redis port begins when native leases are in its namespaces already; redis:16 is none.
+        self.namespaces += rng.choice([[], ["redis%3a0"], ["redis%3a15", "redis%3a16"]])
+        self.port_from = rng.choice([0, 300, 2000])
         self.keys = [f"k{i}" for i in range(rng.choice([2, 5, 12, 40]))]
         self.owners = [f"o{i}" for i in range(rng.choice([2, 3, 6]))]
         self.ttls = rng.choice([[10, 30, 100], [100, 400, 1500], [10, 200, 5000, 86400000]])
@@ -113,9 +116,30 @@ class Episode:
                 item["i"] = rng.choice(["x", "x", "y"])
         return item
 
+    def redis_command(self, ns):
+        rng = self.rng
+        kind, flag = rng.choice([("take", ""), ("claim", ""), ("claim", ""), ("claim", "destroy"),
+                                 ("renew", ""), ("renew", "add"), ("renew", "reestablish"),
+                                 ("release", "")])
+        cmd = {"kind": kind, "ns": ns, "owner": rng.choice(self.owners), "redis": True}
+        key = rng.choice(self.keys)
+        if flag:
+            cmd[flag] = True
+        if kind != "release":
+            cmd["ttl"] = rng.choice(self.ttls)
+        lease = self.model.live_at((ns, key))
+        if flag == "add" and lease is not None:
+            room = TTL_MAX - (lease.expiry - max(self.stamp, self.model.clock))
+            cmd["ttl"] = min(TTL_MAX, rng.choice([0, 1, room, room + 1] + [cmd["ttl"]] * 4))
+        writes = kind in ("take", "claim") or flag == "reestablish"
+        cmd["items"] = [self.item(ns, key, not writes or flag == "destroy", writes)]
+        return cmd
+
     def caller_command(self):
         rng = self.rng
         ns = rng.choice(self.namespaces)
+        if ns in REDIS and self.commands >= self.port_from and rng.random() < 0.8:
+            return self.redis_command(ns)
         kind = rng.choices(
             ["take", "claim", "renew", "heartbeat", "release", "renew_all", "release_all",
              "purge"],
@@ -233,7 +257,7 @@ class Episode:
                      "node", "nonce", "floor", "id", "generation", "hash", "now", "until", "uses"):
             if name in cmd:
                 words.append(f"{name}={cmd[name]}")
-        for name in ("destroy", "reestablish"):
+        for name in ("destroy", "reestablish", "redis", "add"):
             if cmd.get(name):
                 words.append(f"{name}=1")
         for name, value in cmd.get("settings", {}).items():

@@ -192,6 +192,10 @@ static void read_field(struct driver *driver, struct command *command, const cha
         op->destroy = number(value) != 0;
     } else if (strcmp(name, "reestablish") == 0) {
         op->reestablish = number(value) != 0;
+    } else if (strcmp(name, "redis") == 0) {
+        op->redis = number(value) != 0;
+    } else if (strcmp(name, "add") == 0) {
+        op->add = number(value) != 0;
     } else if (strcmp(name, "hash") == 0) {
         op->invite = unescape(value);
     } else if (strcmp(name, "id") == 0) {

@@ -8,19 +8,23 @@ versions and origins only have to be new and to grow. Everything else must be eq
 
 OWN, DEL = "own", "del"
 END_OF_ENTRY = 4294967295  # the place of what no command did
+TTL_MIN, TTL_MAX = 10, 86400000
+REDIS = {f"redis%3a{number}" for number in range(16)}  # as the driver escapes them
+PROLONGING = {"take", "claim", "renew", "heartbeat", "renew_all"}
 
 
 class Lease:
     """A stored lease. It may have ended already: due, or under a mark, and not removed yet."""
 
     __slots__ = ("where", "owner", "state", "ttl", "expiry", "token", "since", "meta", "identity",
-                 "written", "marked", "cover")
+                 "written", "marked", "cover", "traceless")
 
     def __init__(self, where, owner, state):
         self.where = where
         self.owner = owner
         self.state = state
         self.meta = self.identity = None
+        self.traceless = False  # granted through the Redis port: nothing remembers its end
         self.marked = None  # (reason, time) of the mark that ended it
         self.cover = None  # number of the mark that removes it; it may have been due before
 
@@ -96,6 +100,7 @@ class Model:
         self.clock = self.index = self.place = 0
         self.born_at = self.restored_at = self.recovered_at = 0
         self.purged_at = {}
+        self.reserved = False  # the Redis port has written
         self.leases = {}
         self.tombs = {}
         self.forgotten_until = self.forgotten_token = 0  # of what was removed
@@ -158,7 +163,7 @@ class Model:
         ends = [(tomb.ended, tomb.token) for tomb in self.tombs.values()]
         ends += [(purged, 0) for purged in self.purged_at.values()]
         ends += [(self.end_of(lease)[1], lease.token) for lease in self.leases.values()
-                 if not self.live(lease)]
+                 if not self.live(lease) and not lease.traceless]
         ends = [end for end in ends if end[0] < self.forgotten_before]
         ends.append((self.forgotten_until, self.forgotten_token))
         return max(end[0] for end in ends), max(end[1] for end in ends)
@@ -176,7 +181,7 @@ class Model:
 
     def depart(self, lease, reason):
         """The lease leaves its owner's set."""
-        if lease.state == OWN:
+        if lease.state == OWN and not lease.traceless:
             owned = self.owner_set(lease.where[0], lease.owner)
             owned.departures.append((lease.where[1], lease.token, reason))
             owned.numbers.append(self.departed)
@@ -225,6 +230,8 @@ class Model:
         where = lease.where
         del self.leases[where]
         self.look_at(where[0], lease.owner)
+        if lease.traceless:
+            return
         self.tombs[where] = Tombstone(lease.owner, lease.state, lease.token, reason, ended)
         if ended < self.forgotten_before:
             self.forget(where)
@@ -279,7 +286,7 @@ class Model:
         self.tombs.pop(where, None)
         lease = self.leases[where] = Lease(where, owner, state)
         self.look_at(where[0], owner)
-        lease.token = token
+        lease.token, lease.traceless = token, self.reserved and where[0] in REDIS
         lease.since = self.clock
         self.write(lease, ttl, item)
         return lease
@@ -312,9 +319,9 @@ class Model:
     def holder(self, lease):
         return f"{lease.owner},{lease.state},{lease.token},{lease.expiry - self.clock}"
 
-    def differs(self, lease, item):
+    def differs(self, cmd, lease, item):
         identity = item.get("i")
-        return (identity is not None and lease.identity is not None and
+        return (identity is not None and (lease.identity is not None or "redis" in cmd) and
                 identity != lease.identity)
 
     def grant_held(self, cmd, item, lease, got, state=OWN):
@@ -323,7 +330,7 @@ class Model:
         token = self.draw(fields[1] if len(fields) > 1 else "")
         if state == DEL and lease.state == OWN:
             self.depart(lease, "teardown")
-        lease.token, lease.state = token, state
+        lease.token, lease.state, lease.traceless = token, state, "redis" in cmd
         self.tell("regranted" if state == OWN else "teardown", lease)
         self.write(lease, cmd["ttl"], item)
         return f"GRANTED,{token},{lease.expiry},1"
@@ -334,7 +341,7 @@ class Model:
             return self.grant_absent(cmd, item, OWN, got)
         if lease.state == DEL:
             return "TEARDOWN," + self.holder(lease)
-        if self.differs(lease, item):
+        if self.differs(cmd, lease, item):
             return "MISMATCH," + self.holder(lease)
         if lease.owner == cmd["owner"]:
             return self.grant_held(cmd, item, lease, got)
@@ -343,6 +350,7 @@ class Model:
         fields = got.split(",")
         lease.token = token = self.draw(fields[1] if len(fields) > 1 else "")
         previous_owner, lease.owner = lease.owner, cmd["owner"]
+        lease.traceless = "redis" in cmd
         self.look_at(lease.where[0], previous_owner)
         self.look_at(lease.where[0], lease.owner)
         self.tell("transferred", lease, previous_owner)
@@ -370,7 +378,7 @@ class Model:
             return "TEARDOWN," + self.holder(lease)
         if guard is not None and guard != lease.token:
             return "STALE," + self.holder(lease)
-        if self.differs(lease, item):
+        if self.differs(cmd, lease, item):
             return "MISMATCH," + self.holder(lease)
         if lease.state == DEL:
             self.write(lease, cmd["ttl"], item)
@@ -411,7 +419,11 @@ class Model:
             return "STALE," + self.holder(lease)
         if lease.state == DEL:
             return "LOST," + self.holder(lease)
-        self.write(lease, cmd["ttl"], None)
+        ttl = cmd["ttl"] + (lease.expiry - self.clock if "add" in cmd else 0)
+        if ttl > TTL_MAX:
+            return "INVALID"
+        self.write(lease, ttl, None)
+        lease.ttl = max(ttl, TTL_MIN)
         return f"RENEWED,{lease.token},{lease.expiry}"
 
     def heartbeat(self, cmd, item, _got):
@@ -550,7 +562,8 @@ class Model:
             return known.text
         self.fresh = []
         expected = self.run(cmd, kind)
-        origin.outcomes[sequence] = Outcome(self.actual, (self.index, self.place), self.fresh)
+        fresh = () if "redis" in cmd else self.fresh  # a settle takes nothing of the port back
+        origin.outcomes[sequence] = Outcome(self.actual, (self.index, self.place), fresh)
         return expected
 
     def meet_origin(self, number):
@@ -575,6 +588,10 @@ class Model:
         """Carries out what has not been carried out yet."""
         if kind in self.admin:
             return self.admin[kind](cmd)
+        if "redis" in cmd:
+            self.reserved = True
+        elif self.reserved and cmd["ns"] in REDIS and kind in PROLONGING:
+            return self.head("DENIED", kind)
         head = self.head("OK", kind)
         body = self.actual[len(head) + 1:]
         items = cmd.get("items")
@@ -586,8 +603,8 @@ class Model:
         got = body.split(" ")
         if len(got) != len(items):
             got = [""] * len(items)
-        return head + " " + " ".join(
-            [handler(cmd, item, text) for item, text in zip(items, got)])
+        outcomes = [handler(cmd, item, text) for item, text in zip(items, got)]
+        return self.head("INVALID", kind) if "INVALID" in outcomes else " ".join([head, *outcomes])
 
     def settle(self, cmd):
         origin = self.meet_origin(cmd["origin"])

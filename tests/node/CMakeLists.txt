@@ -74,6 +74,7 @@ tenure_test(dispatch/test_dispatch_reads SOURCES dispatch/dispatch_bed.c LIBS si
 tenure_test(dispatch/test_dispatch_waiting SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(dispatch/test_dispatch_unanswered SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(dispatch/test_dispatch_drain SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
+tenure_test(dispatch/test_dispatch_redis SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(dispatch/test_dispatch_peers SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(cluster/test_discovery_resend SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(cluster/test_roster SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
