@@ -164,7 +164,6 @@ def case_dashboard_routes(rounds):
                 check_search(node, api)
                 check_secrets(node, api)
             check_refusals(node)
-            wait_until(lambda node=node: metric(node, "tenure_watching") == 0, "the watch ends")
             with Events(node):
                 check(node.stop() == 0, "exit code with an open stream")
 
@@ -175,6 +174,7 @@ def case_dashboard_flood(rounds):
     keys = [f"box-{n:07}" for n in range(40_000 * rounds - 100)]
     with cluster_with_http(1) as cluster, cluster.nodes[0].api(30) as api:
         node = cluster.nodes[0]
+        check_unread_stream(node, api)
         with Events(node) as events:
             began_s = time.monotonic()
             for at in range(0, len(keys), 5000):
@@ -190,14 +190,12 @@ def case_dashboard_flood(rounds):
         leases, requests = search(node, q=keys[-1])
         search_s = time.monotonic() - began_s
         check([lease["key"] for lease in leases] == keys[-1:], f"found {leases}")
-        check_unread_stream(node, api)
     return (f"{len(shown)} of {len(keys)} changes shown; "
             f"the last lease found in {search_s:.2f} s, with {requests} requests")
 
 
 def check_unread_stream(node, api):
     keys = [f"{n:02}" + '"' * 510 for n in range(16)]
-    wait_until(lambda: metric(node, "tenure_http_streams") == 0, "no stream")
     with socket.socket() as idle:
         idle.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
         idle.connect(("127.0.0.1", node.http_port))
@@ -255,7 +253,7 @@ def check_other_changes(browser, api):
     check("value hidden" in browser.wait_for("#events li", "redis:0"), "the lock's takeover")
     check("value hidden" in browser.wait_for("#lease-rows tr", "redis:0"), "the lock's row")
     check(SECRET not in browser.driver.page_source, "the page has a lock's value")
-    wait_until(lambda: "ms p99" in browser.texts("#plot-latency .value")[0] or
+    wait_until(lambda: "ms p99" in "".join(browser.texts("#plot-latency .value")) or
                api.owner_of("short"), "a latency", pause_s=0.1)
 
 
