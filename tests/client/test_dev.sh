@@ -12,6 +12,10 @@ trap '"$tenure" cluster dev --stop --dir "$dir" >/dev/null 2>&1 || true; rm -rf 
 fail() { echo "test_dev: $*" >&2; exit 1; }
 expect() { [ "$2" = "$3" ] || fail "$1: expected '$2', got '$3'"; }
 pid_of() { cat "$dir/$1/pid"; }
+http_of() {
+    "$tenure" status --json --socket "$dir/$1/api.sock" |
+        sed -n 's/.*"http_address": "\(127.0.0.1:[0-9]*\)".*/\1/p'
+}
 ms() { echo $(($(date +%s%N) / 1000000)); }
 
 # Each node has proved to each other one who it is.
@@ -24,7 +28,8 @@ sealed() {
 }
 
 began=$(ms)
-"$tenure" cluster dev 3 --dir "$dir" >"$folder/out" || fail "cluster dev 3: exit $?"
+"$tenure" cluster dev 3 --dir "$dir" >"$folder/out" 2>"$folder/err" ||
+    fail "cluster dev 3: exit $?: $(cat "$folder/err")"
 until sealed; do
     [ $(($(ms) - began)) -lt 10000 ] || fail "10 s, and not all links have TLS"
     sleep 0.1
@@ -33,6 +38,8 @@ took=$(($(ms) - began))
 [ $took -lt 10000 ] || fail "three voters with TLS after $took ms"
 started=$(grep -c "^node [1-3]: socket .*/api.sock address 127.0.0.1:[0-9]* pid" "$folder/out")
 expect "lines" 3 "$started"
+expect "other lines" 3 "$(wc -l <"$folder/out")"
+expect "dashboard" "dashboard: http://$(http_of 1)/" "$(cat "$folder/err")"
 voters=$("$tenure" cluster members --socket "$dir/2/api.sock" | grep -c ' voter ')
 expect "voters" 3 "$voters"
 "$tenure" take box --owner gateway-a --ttl 5m --socket "$dir/3/api.sock" >/dev/null
@@ -44,9 +51,11 @@ expect "pids" "$before" "$(pid_of 1) $(pid_of 2) $(pid_of 3)"
 
 # One that died is started, the others are left alone, and it has its address again.
 address=$(cat "$dir/2/address")
+http=$(http_of 2)
 kill -9 "$(pid_of 2)"
 "$tenure" cluster dev 3 --dir "$dir" >/dev/null || fail "one dead: exit $?"
 expect "address" "$address" "$(cat "$dir/2/address")"
+expect "HTTP address" "$http" "$(http_of 2)"
 expect "pid of 1" "${before%% *}" "$(pid_of 1)"
 
 "$tenure" cluster dev --stop --dir "$dir" >"$folder/out" || fail "stop: exit $?"
@@ -59,6 +68,8 @@ echo $$ >"$dir/1/pid"
 "$tenure" cluster dev --stop --dir "$dir" >"$folder/out" || fail "foreign pid: exit $?"
 expect "foreign pid" "stopped 0 nodes" "$(cat "$folder/out")"
 
+# Node 3 finds its HTTP port taken, here by node 1, and gets another.
+cp "$dir/1/http-address" "$dir/3/http-address"
 "$tenure" cluster dev 3 --dir "$dir" >/dev/null || fail "after a full stop: exit $?"
 "$tenure" owner box --socket "$dir/1/api.sock" | grep -q 'owner=gateway-a' ||
     fail "the lease did not survive"

@@ -1,9 +1,9 @@
 /* cluster dev: a cluster of N nodes on this machine, in the background, to try things on.
  *
- * DIR/1 .. DIR/N have each node's data, api.sock, log, pid and address. The first start lets the
- * kernel choose the ports; a node that is started again gets the address that it had, so that the
- * others find it. Running it again starts what does not run. A pid counts as ours only while its
- * command line names our data directory.
+ * DIR/1 .. DIR/N have each node's data, api.sock, log, pid, address and http-address. The first
+ * start lets the kernel choose the ports; a node that is started again gets the addresses that it
+ * had, so that the others and an open dashboard find it. Running it again starts what does not run.
+ * A pid counts as ours only while its command line names our data directory.
  *
  * The first node founds the cluster. Whoever is no member yet, which shows in its data, is invited
  * by a file `join-token`, once the members run. */
@@ -12,11 +12,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <netinet/in.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -30,6 +32,8 @@
 #define VOTERS_WANTED  3u
 #define ENDING_MS_MAX  1000u
 #define TEXT_LEN_MAX   256u
+#define LOOPBACK       "127.0.0.1:"
+#define ANY_PORT       LOOPBACK "0"
 
 /* One node of the cluster and where its things are. */
 struct node {
@@ -40,6 +44,7 @@ struct node {
     char log[PATH_MAX];
     char pid_file[PATH_MAX];
     char address_file[PATH_MAX];
+    char http_file[PATH_MAX];
     char identity[PATH_MAX]; /* there once it belongs to a cluster */
     char token_file[PATH_MAX];
     pid_t pid;    /* 0: does not run */
@@ -47,6 +52,7 @@ struct node {
     bool started; /* by this process */
     bool joins;   /* it belongs to no cluster yet, and is not the first */
     char address[TEXT_LEN_MAX];
+    char http[TEXT_LEN_MAX]; /* "": it was started without */
     struct tenure_client *client;
 };
 
@@ -68,6 +74,7 @@ static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
 static enum exit_code write_tokens(const struct dev *dev, const struct tenure_reply *reply);
 static bool node_start(struct dev *dev, struct node *node);
+static bool is_port_free(const char *address);
 static void node_run(const struct dev *dev, const struct node *node);
 static bool node_await(struct dev *dev, struct node *node);
 static bool node_lives(struct node *node);
@@ -275,6 +282,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         !path_of(node->socket, node->folder, "api.sock") ||
         !path_of(node->log, node->folder, "log") || !path_of(node->pid_file, node->folder, "pid") ||
         !path_of(node->address_file, node->folder, "address") ||
+        !path_of(node->http_file, node->folder, "http-address") ||
         !path_of(node->identity, node->data, "identity") ||
         !path_of(node->token_file, node->folder, "join-token")) {
         return false;
@@ -341,7 +349,10 @@ static bool node_start(struct dev *dev, struct node *node)
     }
     end_await(node);
     if (!read_line(node->address_file, node->address, sizeof node->address)) {
-        memcpy(node->address, "127.0.0.1:0", sizeof "127.0.0.1:0");
+        memcpy(node->address, ANY_PORT, sizeof ANY_PORT);
+    }
+    if (!read_line(node->http_file, node->http, sizeof node->http) || !is_port_free(node->http)) {
+        memcpy(node->http, ANY_PORT, sizeof ANY_PORT); /* a dashboard is not worth a failed start */
     }
     (void)fflush(stdout);
     pid_t pid = fork();
@@ -360,6 +371,28 @@ static bool node_start(struct dev *dev, struct node *node)
     return write_line(node->pid_file, line);
 }
 
+/* False also for what is no port of loopback. */
+static bool is_port_free(const char *address)
+{
+    uint64_t port = 0;
+    if (strncmp(address, LOOPBACK, strlen(LOOPBACK)) != 0 ||
+        !parse_u64(address + strlen(LOOPBACK), &port) || port > UINT16_MAX) {
+        return false;
+    }
+    const struct sockaddr_in where = {.sin_family = AF_INET,
+                                      .sin_port = htons((uint16_t)port),
+                                      .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    const int yes = 1;
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return false;
+    }
+    bool is_free = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
+                   bind(fd, (const struct sockaddr *)&where, sizeof where) == 0;
+    (void)close(fd);
+    return is_free;
+}
+
 /* In the child: becomes the node, away from terminal and descriptors of ours. */
 __attribute__((noreturn)) static void node_run(const struct dev *dev, const struct node *node)
 {
@@ -373,13 +406,13 @@ __attribute__((noreturn)) static void node_run(const struct dev *dev, const stru
     }
     const char *how = !node->joins ? NULL : dev->no_tls ? "--join" : "--join-file";
     execlp(dev->program, "tenured", "--data", node->data, "--socket", node->socket, "--listen",
-           node->address, dev->no_tls ? "--no-tls" : "--tls", how,
+           node->address, "--http", node->http, dev->no_tls ? "--no-tls" : "--tls", how,
            dev->no_tls ? dev->nodes[0].address : node->token_file, NULL);
     fprintf(stderr, "cannot run %s: %s\n", dev->program, strerror(errno));
     _exit(127);
 }
 
-/* Until it answers; then its address is known. */
+/* Until it answers; then its addresses are known. */
 static bool node_await(struct dev *dev, struct node *node)
 {
     char address[TEXT_LEN_MAX];
@@ -400,7 +433,10 @@ static bool node_await(struct dev *dev, struct node *node)
         step_wait();
     }
     memcpy(node->address, address, sizeof address);
-    return write_line(node->address_file, address);
+    if (!status_field(node, "http_address", node->http)) {
+        node->http[0] = '\0';
+    }
+    return write_line(node->address_file, address) && write_line(node->http_file, node->http);
 }
 
 static bool node_lives(struct node *node)
@@ -592,6 +628,7 @@ static void step_wait(void)
     (void)poll(NULL, 0, STEP_MS);
 }
 
+/* The dashboard goes to standard error, since programs read a line for each node. */
 static void show(const struct cli *cli, const struct dev *dev)
 {
     json_t *nodes = cli->options.json ? json_array() : NULL;
@@ -610,11 +647,17 @@ static void show(const struct cli *cli, const struct dev *dev)
         json_set(object, "socket", json_text(node->socket));
         json_set(object, "address", json_text(node->address));
         json_set(object, "pid", json_number((uint64_t)node->pid));
+        json_set(object, "http_address", json_text(node->http));
         json_array_append_new(nodes, object);
     }
     if (nodes != NULL) {
         json_t *object = json_object();
         json_set(object, "nodes", nodes);
         json_print(object);
+    } else if (dev->nodes[0].http[0] != '\0') {
+        (void)fflush(stdout);
+        fputs("dashboard: http://", stderr);
+        print_text(stderr, dev->nodes[0].http);
+        fputs("/\n", stderr);
     }
 }
