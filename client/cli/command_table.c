@@ -339,7 +339,9 @@ const struct command command_table[] = {
         .run = command_cluster_dev,
         .summary = "Run a development cluster on this machine",
         .description = "Starts N nodes (1..15) in the background, with the sockets DIR/1/api.sock, "
-                       "DIR/2/api.sock and so on. Run again, it starts those that have stopped.",
+                       "DIR/2/api.sock and so on. Run again, it starts those that have stopped. "
+                       "Each serves a dashboard on loopback; the address of the first goes to "
+                       "standard error.",
         .example = "tenure cluster dev 3\ntenure cluster dev --stop",
     },
     {
