@@ -32,9 +32,11 @@ tenure_library(node-router SOURCES
 tenure_library(node-tls SOURCES
     net/tls/anchor.c
     net/tls/certificate.c
+    net/tls/digest.c
     net/tls/join_token.c
     net/tls/key_screen.c
     net/tls/self_test.c
+    net/tls/server_tls.c
     net/tls/session.c
     LIBS fsm-base PkgConfig::OPENSSL
 )
@@ -133,7 +135,9 @@ tenure_library(node-api SOURCES
     api/api.c
     api/api_peer.c
     api/api_socket.c
+    api/authorize.c
     api/fields.c
+    api/listener.c
     api/service.c
     api/service_call.c
     api/service_task.c
@@ -145,13 +149,23 @@ tenure_library(node-api SOURCES
 tenure_library(node-http SOURCES
     api/http/guard.c
     api/http/http.c
-    api/http/listener.c
     api/http/probes.c
     api/http/request.c
     api/http/stream.c
     LIBS node-api node-config PkgConfig::MICROHTTPD
 )
 add_subdirectory(api/dashboard)
+tenure_library(node-resp SOURCES
+    api/resp/client.c
+    api/resp/commands.c
+    api/resp/resp.c
+    api/resp/scan.c
+    api/resp/scripts.c
+    api/resp/session.c
+    api/resp/task.c
+    api/resp/wire.c
+    LIBS node-api node-config
+)
 tenure_library(node-server SOURCES
     server/backup.c
     server/node.c
@@ -159,11 +173,12 @@ tenure_library(node-server SOURCES
     server/offline_report.c
     server/port_probe.c
     server/preflight.c
+    server/redis_port.c
     server/status.c
     server/status_members.c
     server/status_warnings.c
     server/web.c
-    LIBS node-api node-http node-dashboard node-cluster
+    LIBS node-api node-http node-dashboard node-resp node-cluster
 )
 
 # A node inside another process: `node-embedded` is what tests link, `libtenure-node` the same code
@@ -222,7 +237,8 @@ install(FILES tenure-node-config.cmake
 # reproducible; whole days, so that configuring anew compiles nothing anew.
 string(TIMESTAMP build_unix_s "%s" UTC)
 math(EXPR build_unix_s "${build_unix_s} / 86400 * 86400")
-set_property(SOURCE main.c server/node.c cluster/base/discovery.c server/status.c APPEND
+set_property(SOURCE main.c server/node.c cluster/base/discovery.c server/status.c
+    server/redis_port.c APPEND
     PROPERTY COMPILE_DEFINITIONS TENURE_VERSION="${PROJECT_VERSION}")
 set_property(SOURCE os/wall_clock.c APPEND PROPERTY COMPILE_DEFINITIONS
     TENURE_BUILD_UNIX_S=${build_unix_s}u)

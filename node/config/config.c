@@ -119,6 +119,27 @@ static const struct spec specs[] = {
     {"http_hosts", KIND_HOSTS, AT(http_hosts), 0, CONFIG_HOSTS_LEN_MAX,
      "must be host names without ports, separated by commas, at most 1023 bytes", "NAME,...",
      "Host names under which browsers open the dashboard. IP addresses and localhost always work."},
+    {"redis", KIND_PATH, AT(redis), 0, CONFIG_SOCKET_LEN_MAX,
+     ADDRESS_RULE ", or the path of a unix socket of at most 107 bytes", "IP:PORT|PATH",
+     "Where to serve Redis lock clients, by convention on port 6379; port 0 picks a free one. A "
+     "unix socket gets the mode and group of the local API's. If unset, there is no such port."},
+    {"redis_password_file", KIND_PATH, AT(redis_password_file), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "File with the password that Redis clients must send. Required beyond loopback."},
+    {"redis_tls_cert", KIND_PATH, AT(redis_tls_cert), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "Certificate chain of the Redis port, in PEM. It and its key are read again when they change. "
+     "Required beyond loopback, unless plaintext is allowed."},
+    {"redis_tls_key", KIND_PATH, AT(redis_tls_key), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "Key of that certificate, in PEM without a passphrase."},
+    {"redis_plaintext", KIND_SWITCH, AT(redis_plaintext), 0, 1, "must be true or false", NULL,
+     "Allow the Redis port beyond loopback without TLS. The password and the values of locks then "
+     "cross the network unencrypted."},
+    {"redis_scripts", KIND_PATH, AT(redis_scripts), 0, CONFIG_SCRIPTS_LEN_MAX,
+     "must be SHA1=ROW, separated by commas, at most 4095 bytes", "SHA1=ROW,...",
+     "Further Lua scripts of lock clients: the SHA-1 of each, and the built-in row that does the "
+     "same, such as release or expire. The text of a script is never run."},
 };
 
 #define SPEC_COUNT (sizeof specs / sizeof specs[0])

@@ -25,6 +25,7 @@
 #define CONFIG_NAME_LEN_MAX     64u
 #define CONFIG_ZONE_LEN_MAX     32u /* that of gossip */
 #define CONFIG_HOSTS_LEN_MAX    1023u
+#define CONFIG_SCRIPTS_LEN_MAX  4095u
 #define CONFIG_JOIN_MAX         16u
 #define CONFIG_TOKEN_LEN_MAX    1024u
 #define CONFIG_TOKEN_START      "tenure-join-"
@@ -62,6 +63,12 @@ struct config {
     char http[CONFIG_ADDRESS_LEN_MAX + 1]; /* empty: off */
     char http_password_file[CONFIG_PATH_LEN_MAX + 1]; /* empty: none */
     char http_hosts[CONFIG_HOSTS_LEN_MAX + 1];        /* separated by commas */
+    char redis[CONFIG_SOCKET_LEN_MAX + 1];            /* an address or a path; empty: off */
+    char redis_password_file[CONFIG_PATH_LEN_MAX + 1];
+    char redis_tls_cert[CONFIG_PATH_LEN_MAX + 1];
+    char redis_tls_key[CONFIG_PATH_LEN_MAX + 1];
+    bool redis_plaintext;
+    char redis_scripts[CONFIG_SCRIPTS_LEN_MAX + 1]; /* SHA1=ROW, separated by commas */
 };
 
 /* Why not: one line without a newline, printable ASCII. */

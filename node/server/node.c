@@ -25,6 +25,7 @@
 #include "node/os/wall_clock.h"
 #include "node/server/backup.h"
 #include "node/server/preflight.h"
+#include "node/server/redis_port.h"
 #include "node/server/status.h"
 #include "node/server/web.h"
 
@@ -48,6 +49,7 @@ struct node {
     struct api *api;
     struct service *service;
     struct web *web;          /* NULL: there is no HTTP port */
+    struct resp *resp;        /* NULL: there is no Redis port */
     struct loop_timer *timer; /* whatever dispatcher and replica want next */
     bool leaving;             /* an ephemeral node gives up its seat before it drains */
     unsigned parts_open;      /* that close_all waits for */
@@ -66,6 +68,7 @@ static enum status open_port(struct node *node, const char *listen, char *out_wh
 static enum node_exit open_trust(struct node *node);
 static enum node_exit open_api(struct node *node);
 static enum node_exit open_web(struct node *node);
+static enum node_exit open_redis(struct node *node);
 static enum status configure_api(const struct node *node, struct api_config *out_config,
                                  char *out_why);
 static enum node_exit refuse(struct node *node, const char *event, enum status status,
@@ -246,6 +249,9 @@ static enum node_exit open_all(struct node *node)
     cluster_attach(node->cluster);
     code = open_web(node);
     if (code == NODE_EXIT_STOPPED) {
+        code = open_redis(node);
+    }
+    if (code == NODE_EXIT_STOPPED) {
         code = open_api(node);
     }
     if (code != NODE_EXIT_STOPPED) {
@@ -304,6 +310,12 @@ static enum node_exit check_addresses(struct node *node)
     if (st != STATUS_OK &&
         !(st == STATUS_IN_USE && preflight_is_locked(node->context.config.data))) {
         (void)refuse(node, "http_refused", st, why);
+        return NODE_EXIT_CONFIG;
+    }
+    st = resp_check(&node->context.config, why);
+    if (st != STATUS_OK &&
+        !(st == STATUS_IN_USE && preflight_is_locked(node->context.config.data))) {
+        (void)refuse(node, "redis_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
     return NODE_EXIT_STOPPED;
@@ -452,6 +464,18 @@ static enum node_exit open_web(struct node *node)
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "http_refused", st, why);
 }
 
+/* Likewise. */
+static enum node_exit open_redis(struct node *node)
+{
+    if (node->context.config.redis[0] == '\0') {
+        return NODE_EXIT_STOPPED;
+    }
+    char why[WHY_LEN] = "";
+    uint32_t connections_max = descriptors_take(&node->descriptors, RESP_CONNECTIONS_MAX);
+    enum status st = redis_port_open(&node->context, connections_max, why, &node->resp);
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "redis_refused", st, why);
+}
+
 static enum node_exit open_api(struct node *node)
 {
     node->service = service_create(&(struct service_config){
@@ -532,6 +556,9 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     links_flush(node->context.links);
     if (node->api != NULL) {
         api_flush(node->api);
+    }
+    if (node->resp != NULL) {
+        resp_flush(node->resp);
     }
     if (node->context.superseded && !generation_delays_stop(node->cluster->generation) &&
         node->context.phase != NODE_PHASE_CLOSING) {
@@ -646,6 +673,11 @@ static void close_all(struct node *node)
     cluster_abort(node->cluster);
     if (node->context.dispatch != NULL) {
         dispatch_end_orders(node->context.dispatch);
+    }
+    if (node->resp != NULL) {
+        node->parts_open++;
+        resp_close(node->resp, on_part_closed, node);
+        node->resp = NULL;
     }
     if (node->web != NULL) {
         node->parts_open++;
@@ -776,6 +808,7 @@ static struct status_sources sources_of(struct node *node)
                                    .cluster = node->cluster,
                                    .api = node->api,
                                    .web = node->web,
+                                   .resp = node->resp,
                                    .service = node->service};
 }
 

@@ -9,6 +9,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/dispatch/digest_vote.h"
+#include "node/server/redis_port.h"
 #include "node/server/web.h"
 
 struct status_log {
@@ -83,6 +84,7 @@ void status_report(const struct status_sources *sources, struct fields *out_fiel
     fields_add_text(out_fields, "name", context->config.name);
     fields_add_text(out_fields, "address", links_address(context->links));
     web_add_status(sources->web, out_fields);
+    redis_port_add_status(sources->resp, out_fields);
     fields_add_u64(out_fields, "pid", (uint64_t)getpid());
     fields_add_u64(out_fields, "uptime_ms",
                    ns_to_ms_floor(loop_now_ns(context->loop) - context->start_ns));
@@ -122,6 +124,7 @@ void status_report_metrics(const struct status_sources *sources, struct fields *
     add_request_metrics(sources, out_fields);
     add_raft_metrics(sources, out_fields);
     web_add_metrics(sources->web, out_fields);
+    redis_port_add_metrics(sources->resp, out_fields);
     status_add_member_metrics(sources, out_fields);
     status_add_warning_metrics(sources, out_fields);
 }

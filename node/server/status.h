@@ -6,6 +6,7 @@
 #include "node/api/service.h"
 #include "node/cluster/cluster.h"
 
+struct resp;
 struct web;
 
 /* What a report is made from; borrowed for the call. */
@@ -15,6 +16,7 @@ struct status_sources {
     struct api *api;
     struct service *service;
     const struct web *web; /* NULL: there is no HTTP port */
+    const struct resp *resp; /* NULL: there is no Redis port */
 };
 
 /* As hello, status, metrics and members of struct service_node. */

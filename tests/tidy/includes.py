@@ -46,7 +46,8 @@ BELOW = {
     "node/api": ["node/dispatch", "client/rpc"],
     "node/api/http": ["node/api", "node/config"],
     "node/api/dashboard": ["node/api/http", "client/findings"],
-    "node/server": ["node/api/dashboard", "node/cluster", "raft/recovery"],
+    "node/api/resp": ["node/api", "node/config"],
+    "node/server": ["node/api/resp", "node/api/dashboard", "node/cluster", "raft/recovery"],
     "node": ["node/server"],
 }
 
@@ -81,6 +82,7 @@ LIBRARIES = [
 PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/net/(transport|peer_frame)|node/net/link/(link_frame|targets|twin)"
         r"|node/net/gossip/(swim\w*|packet|seal)|node/api/(validate|shared_owners)"
+        r"|node/api/(authorize|resp/wire|resp/scan)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
         r"|node/dispatch/(digest_vote|forward_gate|read_reply)"
         r"|client/(protocol|lease)/\w+|client/rpc/retry|raft/wire/message_codec"

@@ -13,6 +13,7 @@
 
 #include "fsm/base/units.h"
 #include "node/api/http/http_internal.h"
+#include "node/api/listener.h"
 #include "node/os/close_on_fork.h"
 
 #define CONNECTION_MEMORY_LEN (16u * KIB) /* for the headers of a request and of its reply */
@@ -133,7 +134,7 @@ static enum status prepare_server(struct http *http, const struct http_config *c
         st = password_read(config->password_file, &http->guard.password, out_why);
     }
     if (st == STATUS_OK) {
-        st = listener_open(&address, out_why, &http->listen_fd);
+        st = listener_open(&address, HTTP_CONNECTIONS_MAX, "HTTP", out_why, &http->listen_fd);
     }
     address_format(&address, http->address);
     return st;

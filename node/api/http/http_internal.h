@@ -81,12 +81,6 @@ struct http {
 /* libmicrohttpd runs soon, in this turn or the next. */
 void http_wake(struct http *http);
 
-/* --- listener.c */
-
-/* A listening socket that does not block. `address` gets the port that was picked. */
-NODISCARD enum status listener_open(struct address *address, char out_why[HTTP_WHY_LEN],
-                                    int *out_fd);
-
 /* --- request.c */
 
 /* Callbacks of libmicrohttpd; `ctx` is the server. */

@@ -1,12 +1,13 @@
-/* The socket is ours and not libmicrohttpd's, which would not say why it can't listen. */
+/* Plain system calls: a check needs no loop, and libmicrohttpd would not say why it can't listen.
+ */
+#include "node/api/listener.h"
+
 #include <errno.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-
-#include "node/api/http/http_internal.h"
 
 /* Bounds what the kernel keeps for a client that does not read. Connections inherit it. */
 #define SEND_BUFFER_LEN (128 * 1024)
@@ -17,14 +18,15 @@ union socket_name {
     struct sockaddr_in6 v6;
 };
 
-static bool listen_at(int fd, struct address *address);
+static bool listen_at(int fd, struct address *address, int backlog);
 static bool set_option(int fd, int level, int name, int value);
 
-enum status listener_open(struct address *address, char out_why[HTTP_WHY_LEN], int *out_fd)
+enum status listener_open(struct address *address, int backlog, const char *purpose,
+                          char out_why[LISTENER_WHY_LEN], int *out_fd)
 {
     int fd =
         socket(address->v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && listen_at(fd, address)) {
+    if (fd >= 0 && listen_at(fd, address, backlog)) {
         *out_fd = fd;
         return STATUS_OK;
     }
@@ -34,13 +36,13 @@ enum status listener_open(struct address *address, char out_why[HTTP_WHY_LEN], i
     }
     char text[ADDRESS_TEXT_LEN];
     address_format(address, text);
-    (void)snprintf(out_why, HTTP_WHY_LEN, "cannot listen for HTTP on %s: %s", text,
+    (void)snprintf(out_why, LISTENER_WHY_LEN, "cannot listen for %s on %s: %s", purpose, text,
                    strerror(error));
     return error == EADDRINUSE ? STATUS_IN_USE : STATUS_IO;
 }
 
 /* False with errno set. [::] hears IPv4 as well, whatever the system's default is. */
-static bool listen_at(int fd, struct address *address)
+static bool listen_at(int fd, struct address *address, int backlog)
 {
     union socket_name name;
     socklen_t len = address->v6 ? sizeof name.v6 : sizeof name.v4;
@@ -54,7 +56,7 @@ static bool listen_at(int fd, struct address *address)
     if (!set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1) ||
         !set_option(fd, SOL_SOCKET, SO_SNDBUF, SEND_BUFFER_LEN) ||
         (address->v6 && !set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0)) ||
-        bind(fd, &name.any, len) != 0 || listen(fd, HTTP_CONNECTIONS_MAX) != 0 ||
+        bind(fd, &name.any, len) != 0 || listen(fd, backlog) != 0 ||
         getsockname(fd, &name.any, &len) != 0) {
         return false;
     }

@@ -1,0 +1,458 @@
+/* Commands of the connection fail in Redis's own words, which clients look for. Lock commands fail
+ * with INVALID and say what is offered. No error repeats a value or a password. */
+#include "node/api/resp/commands.h"
+
+#include <stdio.h>
+
+#include "node/net/tls/digest.h"
+
+/* The oldest Redis that has all which is offered; clients choose commands by it. */
+#define REDIS_VERSION "7.2.0"
+
+#define NAME_SHOWN_MAX 32u
+
+#define USAGE_SET "SET key value NX PX milliseconds (or EX seconds)"
+#define OFFERED                                                                                    \
+    "this is Tenure, which offers locks only: " USAGE_SET ", GET, EXISTS, PTTL, TTL, DEL, SCAN, "  \
+    "TENURE.TOKEN, and the scripts of known lock clients"
+
+_Static_assert(RESP_DIGEST_LEN == DIGEST_SHA1_HEX_LEN, "a script is known by its SHA-1");
+
+/* A command as it is being run. */
+struct run {
+    struct resp_caller *caller;
+    struct resp_writer *writer;
+    const struct spec *spec;
+    const struct slice *args; /* behind the name */
+    uint32_t count;
+    struct resp_order *order;
+};
+
+struct spec {
+    const char *name;
+    bool (*run)(const struct run *run); /* returns as resp_command_run */
+    uint32_t count_min;
+    uint32_t count_max;
+    const char *usage; /* NULL: a command of the connection */
+    enum resp_verb verb;
+    bool before_auth;
+};
+
+static bool run_set(const struct run *run);
+static bool run_keyed(const struct run *run);
+static bool run_scan(const struct run *run);
+static bool run_evalsha(const struct run *run);
+static bool run_eval(const struct run *run);
+static bool run_script(const struct run *run);
+static bool run_hello(const struct run *run);
+static bool run_auth(const struct run *run);
+static bool run_select(const struct run *run);
+static bool run_ping(const struct run *run);
+static bool run_quit(const struct run *run);
+static bool run_client(const struct run *run);
+static bool run_info(const struct run *run);
+static const struct spec *find_spec(struct slice name);
+static bool order_script(const struct run *run, const struct resp_row *row);
+static bool read_script_arg(const struct run *run, char letter, struct slice arg);
+static const struct resp_row *find_script(const struct run *run, struct slice text,
+                                          char out_digest[RESP_DIGEST_LEN]);
+static bool read_ttl(const struct run *run, struct slice arg, uint64_t unit_ms);
+static bool authenticate(const struct run *run, struct slice user, struct slice password);
+static bool is_plain_word(struct slice name);
+static bool refuse_command(struct resp_caller *caller, struct slice name);
+static bool refuse_usage(const struct run *run);
+static bool refuse_with(const struct run *run, const char *error);
+
+#define ANY (RESP_ARGS_MAX - 1)
+
+/* The most frequent first. */
+static const struct spec specs[] = {
+    {"set", run_set, 2, ANY, .usage = USAGE_SET, .verb = RESP_VERB_SET_NX},
+    {"evalsha", run_evalsha, 2, ANY, .usage = "EVALSHA sha1 1 key value ..."},
+    {"get", run_keyed, 1, 1, .usage = "GET key", .verb = RESP_VERB_GET},
+    {"eval", run_eval, 2, ANY, .usage = "EVAL script 1 key value ..."},
+    {"del", run_keyed, 1, 1, .usage = "DEL key, with one key", .verb = RESP_VERB_DEL},
+    {"exists", run_keyed, 1, 1, .usage = "EXISTS key, with one key", .verb = RESP_VERB_EXISTS},
+    {"pttl", run_keyed, 1, 1, .usage = "PTTL key", .verb = RESP_VERB_PTTL},
+    {"ttl", run_keyed, 1, 1, .usage = "TTL key", .verb = RESP_VERB_TTL},
+    {"tenure.token", run_keyed, 2, 2, .usage = "TENURE.TOKEN key value", .verb = RESP_VERB_TOKEN},
+    {"scan", run_scan, 1, ANY, .usage = "SCAN cursor [MATCH pattern] [COUNT count]",
+     .verb = RESP_VERB_SCAN},
+    {"script", run_script, 2, ANY, .usage = "SCRIPT LOAD script, or SCRIPT EXISTS sha1 ..."},
+    {"ping", run_ping, 0, 1, .usage = NULL},
+    {"hello", run_hello, 0, ANY, .before_auth = true},
+    {"auth", run_auth, 1, 2, .before_auth = true},
+    {"quit", run_quit, 0, ANY, .before_auth = true},
+    {"select", run_select, 1, 1, .usage = NULL},
+    {"client", run_client, 1, ANY, .usage = NULL},
+    {"info", run_info, 0, ANY, .usage = NULL},
+};
+
+bool resp_command_run(struct resp_caller *caller, const struct resp_command *command,
+                      struct resp_order *out_order)
+{
+    CHECK(command->count > 0);
+    const struct spec *spec = find_spec(command->args[0]);
+    const struct run run = {
+        .caller = caller,
+        .writer = &caller->writer,
+        .spec = spec,
+        .args = command->args + 1,
+        .count = command->count - 1,
+        .order = out_order,
+    };
+    if (!caller->authenticated && (spec == NULL || !spec->before_auth)) {
+        return refuse_with(&run, "NOAUTH Authentication required.");
+    }
+    if (spec == NULL || (caller->in_multi && !spec->before_auth)) {
+        return refuse_command(caller, command->args[0]);
+    }
+    if (run.count < spec->count_min || run.count > spec->count_max) {
+        return refuse_usage(&run);
+    }
+    *out_order = (struct resp_order){.verb = spec->verb, .database = caller->database};
+    return spec->run(&run);
+}
+
+static bool run_set(const struct run *run)
+{
+    bool if_absent = false;
+    const struct slice *ttl = NULL;
+    uint64_t unit_ms = 0;
+    for (uint32_t i = 2; i < run->count; i++) {
+        bool in_ms = resp_is(run->args[i], "px");
+        if (resp_is(run->args[i], "nx")) {
+            if_absent = true;
+        } else if ((in_ms || resp_is(run->args[i], "ex")) && ttl == NULL && i + 1 < run->count) {
+            ttl = &run->args[++i];
+            unit_ms = in_ms ? 1 : MS_PER_S;
+        } else {
+            return refuse_usage(run);
+        }
+    }
+    if (!if_absent) {
+        return refuse_usage(run);
+    }
+    if (ttl == NULL) {
+        return refuse_with(run, "INVALID a lock needs a TTL of at most 24 h: give SET NX a PX or "
+                                "EX (redis-py: timeout=SECONDS; Laravel: Cache::lock(NAME, "
+                                "SECONDS))");
+    }
+    run->order->style = RESP_STYLE_STATUS;
+    return read_ttl(run, *ttl, unit_ms) && run_keyed(run);
+}
+
+/* A key, and maybe a value. */
+static bool run_keyed(const struct run *run)
+{
+    run->order->key = run->args[0];
+    run->order->value = run->count > 1 ? run->args[1] : (struct slice){0};
+    return true;
+}
+
+static bool run_scan(const struct run *run)
+{
+    struct resp_order *order = run->order;
+    order->value = slice_text("*");
+    order->count = LIST_PAGE_MAX;
+    bool fine = resp_number(run->args[0], &order->cursor) && run->count % 2 == 1;
+    for (uint32_t i = 1; fine && i < run->count; i += 2) {
+        if (resp_is(run->args[i], "match")) {
+            order->value = run->args[i + 1];
+        } else {
+            fine = resp_is(run->args[i], "count") && resp_number(run->args[i + 1], &order->count) &&
+                   order->count > 0;
+        }
+    }
+    return fine || refuse_usage(run);
+}
+
+static bool run_evalsha(const struct run *run)
+{
+    const struct resp_row *row = resp_scripts_find(&run->caller->shared->scripts, run->args[0]);
+    return row != NULL ? order_script(run, row)
+                       : refuse_with(run, "NOSCRIPT No matching script. Please use EVAL.");
+}
+
+static bool run_eval(const struct run *run)
+{
+    char digest[RESP_DIGEST_LEN];
+    const struct resp_row *row = find_script(run, run->args[0], digest);
+    return row != NULL && order_script(run, row);
+}
+
+static bool run_script(const struct run *run)
+{
+    char digest[RESP_DIGEST_LEN];
+    if (resp_is(run->args[0], "exists")) {
+        resp_put_array(run->writer, run->count - 1);
+        for (uint32_t i = 1; i < run->count; i++) {
+            bool known = resp_scripts_find(&run->caller->shared->scripts, run->args[i]) != NULL;
+            resp_put_integer(run->writer, known ? 1 : 0);
+        }
+    } else if (!resp_is(run->args[0], "load") || run->count != 2) {
+        return refuse_usage(run);
+    } else if (find_script(run, run->args[1], digest) != NULL) {
+        resp_put_bulk(run->writer, slice_from(digest, sizeof digest));
+    }
+    return false;
+}
+
+static void put_hello(const struct resp_caller *caller, struct resp_writer *writer)
+{
+    resp_put_map(writer, 7);
+    resp_put_bulk(writer, slice_text("server"));
+    resp_put_bulk(writer, slice_text("redis"));
+    resp_put_bulk(writer, slice_text("version"));
+    resp_put_bulk(writer, slice_text(REDIS_VERSION));
+    resp_put_bulk(writer, slice_text("proto"));
+    resp_put_integer(writer, writer->resp3 ? 3 : 2);
+    resp_put_bulk(writer, slice_text("id"));
+    resp_put_integer(writer, (int64_t)caller->id);
+    resp_put_bulk(writer, slice_text("mode"));
+    resp_put_bulk(writer, slice_text("standalone"));
+    resp_put_bulk(writer, slice_text("role"));
+    resp_put_bulk(writer, slice_text("master"));
+    resp_put_bulk(writer, slice_text("modules"));
+    resp_put_array(writer, 0);
+}
+
+static bool run_hello(const struct run *run)
+{
+    uint64_t version = run->writer->resp3 ? 3 : 2;
+    if (run->count > 0 && !resp_number(run->args[0], &version)) {
+        return refuse_with(run, "ERR Protocol version is not an integer or out of range");
+    }
+    if (version != 2 && version != 3) {
+        return refuse_with(run, "NOPROTO unsupported protocol version");
+    }
+    const struct slice *login = NULL;
+    for (uint32_t i = 1; i < run->count; i++) {
+        if (resp_is(run->args[i], "auth") && i + 2 < run->count) {
+            login = &run->args[i + 1];
+            i += 2;
+        } else if (!resp_is(run->args[i], "setname") || ++i == run->count ||
+                   !is_plain_word(run->args[i])) {
+            return refuse_with(run, "ERR Syntax error in HELLO option");
+        }
+    }
+    if (login != NULL && !authenticate(run, login[0], login[1])) {
+        return false;
+    }
+    if (!run->caller->authenticated) {
+        return refuse_with(run, "NOAUTH HELLO must be called with the client already "
+                                "authenticated, or with AUTH default PASSWORD");
+    }
+    run->writer->resp3 = version == 3;
+    put_hello(run->caller, run->writer);
+    return false;
+}
+
+static bool run_auth(const struct run *run)
+{
+    if (run->count == 1 && run->caller->shared->password == NULL) {
+        return refuse_with(run, "ERR AUTH <password> called without any password configured for "
+                                "the default user. Are you sure your configuration is correct?");
+    }
+    if (authenticate(run, run->count == 2 ? run->args[0] : slice_text("default"),
+                     run->args[run->count - 1])) {
+        resp_put_status(run->writer, "OK");
+    }
+    return false;
+}
+
+static bool run_select(const struct run *run)
+{
+    uint64_t database = 0;
+    if (!resp_number(run->args[0], &database) || database >= RESP_DATABASES) {
+        return refuse_with(run, "ERR DB index is out of range");
+    }
+    run->caller->database = (uint32_t)database;
+    resp_put_status(run->writer, "OK");
+    return false;
+}
+
+static bool run_ping(const struct run *run)
+{
+    if (run->count == 0) {
+        resp_put_status(run->writer, "PONG");
+    } else {
+        resp_put_bulk(run->writer, run->args[0]);
+    }
+    return false;
+}
+
+static bool run_quit(const struct run *run)
+{
+    run->caller->quit = true;
+    resp_put_status(run->writer, "OK");
+    return false;
+}
+
+/* Nothing shows the names, so they are not kept. Clients try other subcommands and go on at ERR. */
+static bool run_client(const struct run *run)
+{
+    bool names = run->count == 2 && resp_is(run->args[0], "setname");
+    bool informs = run->count == 3 && resp_is(run->args[0], "setinfo") &&
+                   (resp_is(run->args[1], "lib-name") || resp_is(run->args[1], "lib-ver"));
+    if (!names && !informs) {
+        return refuse_with(run, "ERR unknown subcommand: Tenure offers CLIENT SETNAME name and "
+                                "CLIENT SETINFO LIB-NAME|LIB-VER value");
+    }
+    if (!is_plain_word(run->args[run->count - 1])) {
+        return refuse_with(run, "ERR Client names cannot contain spaces, newlines or special "
+                                "characters.");
+    }
+    resp_put_status(run->writer, "OK");
+    return false;
+}
+
+static bool run_info(const struct run *run)
+{
+    char text[256];
+    (void)snprintf(text, sizeof text,
+                   "# Server\r\nredis_version:" REDIS_VERSION "\r\nredis_mode:standalone\r\n"
+                   "tenure_version:%s\r\n\r\n# Persistence\r\nloading:0\r\n\r\n"
+                   "# Replication\r\nrole:master\r\n",
+                   run->caller->shared->version);
+    resp_put_text(run->writer, text);
+    return false;
+}
+
+static const struct spec *find_spec(struct slice name)
+{
+    for (size_t i = 0; i < sizeof specs / sizeof specs[0]; i++) {
+        if (resp_is(name, specs[i].name)) {
+            return &specs[i];
+        }
+    }
+    return NULL;
+}
+
+/* The arguments are the script, the number of keys, the key, the value, and those of the row. */
+static bool order_script(const struct run *run, const struct resp_row *row)
+{
+    size_t more_count = strlen(row->args);
+    if (!resp_is(run->args[1], "1") || run->count != 4 + more_count) {
+        resp_put_error(run->writer, "INVALID this script (%s) takes one key and %zu argument%s",
+                       row->name, 1 + more_count, more_count > 0 ? "s" : "");
+        return false;
+    }
+    run->order->verb = row->verb;
+    run->order->style = row->style;
+    run->order->key = run->args[2];
+    run->order->value = run->args[3];
+    /* Backwards: what a TTL may be depends on the switch behind it. */
+    for (size_t i = more_count; i-- > 0;) {
+        if (!read_script_arg(run, row->args[i], run->args[4 + i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool read_script_arg(const struct run *run, char letter, struct slice arg)
+{
+    struct resp_order *order = run->order;
+    if (letter == 't') {
+        return read_ttl(run, arg, 1);
+    }
+    if (letter == 'n') {
+        return (resp_number(arg, &order->token_len) && order->token_len > 0 &&
+                order->token_len <= order->value.len) ||
+               refuse_with(run, "INVALID the token's length must be 1..the value's length");
+    }
+    CHECK(letter == 'r' || letter == 'd');
+    if (resp_is(arg, "1")) {
+        order->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
+        return true;
+    }
+    return resp_is(arg, "0") ||
+           refuse_with(run, "INVALID the script's third argument must be 0 or 1");
+}
+
+/* NULL: the refusal is written. */
+static const struct resp_row *find_script(const struct run *run, struct slice text,
+                                          char out_digest[RESP_DIGEST_LEN])
+{
+    digest_sha1_hex(text, out_digest);
+    const struct resp_row *row =
+        resp_scripts_find(&run->caller->shared->scripts, slice_from(out_digest, RESP_DIGEST_LEN));
+    if (row == NULL) {
+        resp_put_error(run->writer,
+                       "INVALID unknown script %.*s: Tenure runs no Lua, and knows the scripts of "
+                       "redis-py, redsync, redislock, Laravel and DeerFlow by their SHA-1; "
+                       "tenured --redis-scripts adds one that does the same as one of these",
+                       (int)RESP_DIGEST_LEN, out_digest);
+    }
+    return row;
+}
+
+/* A TTL is made longer where it is too short, but never cut: a lock that ends early is broken. */
+static bool read_ttl(const struct run *run, struct slice arg, uint64_t unit_ms)
+{
+    uint64_t number = 0;
+    bool adds = run->order->verb == RESP_VERB_EXTEND;
+    if (!resp_number(arg, &number) || number > TTL_MS_MAX / unit_ms || (number == 0 && !adds)) {
+        return refuse_with(run, "INVALID a lock's TTL must be a whole number, above 0 and at most "
+                                "24 h (86400 s, 86400000 ms)");
+    }
+    run->order->ttl_ms = max_u64(number * unit_ms, adds ? 0 : TTL_MS_MIN);
+    return true;
+}
+
+/* There is one user. False: the refusal is written, and the connection stays what it was. */
+static bool authenticate(const struct run *run, struct slice user, struct slice password)
+{
+    struct resp_shared *shared = run->caller->shared;
+    bool matches = shared->password == NULL || password_matches(shared->password, password);
+    if (!matches || !slice_equal(user, slice_text("default"))) {
+        shared->stats.auth_failures++;
+        return refuse_with(run, "WRONGPASS invalid username-password pair or user is disabled.");
+    }
+    run->caller->authenticated = true;
+    return true;
+}
+
+static bool is_plain_word(struct slice name)
+{
+    for (size_t at = 0; at < name.len; at++) {
+        if (name.base[at] <= ' ' || name.base[at] > '~') {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Clients send a whole transaction before they read, and none of it must be done by itself. */
+static bool refuse_command(struct resp_caller *caller, struct slice name)
+{
+    if (caller->in_multi || resp_is(name, "multi")) {
+        caller->in_multi = !resp_is(name, "exec") && !resp_is(name, "discard");
+        resp_put_error(&caller->writer, "INVALID MULTI is not offered, and nothing runs up to its "
+                                        "EXEC or DISCARD; " OFFERED);
+    } else {
+        resp_put_error(&caller->writer, "INVALID '%.*s' is not offered; " OFFERED,
+                       (int)min_u64(name.len, NAME_SHOWN_MAX), (const char *)name.base);
+    }
+    return false;
+}
+
+static bool refuse_usage(const struct run *run)
+{
+    if (run->spec->usage != NULL) {
+        resp_put_error(run->writer, "INVALID Tenure offers this command only as %s",
+                       run->spec->usage);
+    } else {
+        resp_put_error(run->writer, "ERR wrong number of arguments for '%s' command",
+                       run->spec->name);
+    }
+    return false;
+}
+
+/* Always false, for the sake of the conditions above. */
+static bool refuse_with(const struct run *run, const char *error)
+{
+    resp_put_error(run->writer, "%s", error);
+    return false;
+}

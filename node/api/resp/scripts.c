@@ -1,0 +1,150 @@
+/* A digest is added here only with a test that runs its script on Redis and on this port. */
+#include "node/api/resp/scripts.h"
+
+#include <stdio.h>
+
+enum row_id {
+    ROW_RELEASE,
+    ROW_RELEASE_SIGNED,
+    ROW_RELEASE_OK,
+    ROW_EXPIRE,
+    ROW_EXPIRE_SIGNED,
+    ROW_EXPIRE_OK,
+    ROW_EXTEND,
+    ROW_OBTAIN,
+    ROW_OBTAIN_OK,
+    ROW_PTTL,
+    ROW_DEERFLOW_TAKE,
+    ROW_DEERFLOW_CLAIM,
+    ROW_COUNT,
+};
+
+static const struct resp_row rows[ROW_COUNT] = {
+    [ROW_RELEASE] = {"release", RESP_VERB_RELEASE, RESP_STYLE_NUMBER, ""},
+    [ROW_RELEASE_SIGNED] = {"release-signed", RESP_VERB_RELEASE, RESP_STYLE_SIGNED, ""},
+    [ROW_RELEASE_OK] = {"release-ok", RESP_VERB_RELEASE, RESP_STYLE_STATUS, ""},
+    [ROW_EXPIRE] = {"expire", RESP_VERB_EXPIRE, RESP_STYLE_NUMBER, "t"},
+    [ROW_EXPIRE_SIGNED] = {"expire-signed", RESP_VERB_EXPIRE, RESP_STYLE_SIGNED, "t"},
+    [ROW_EXPIRE_OK] = {"expire-ok", RESP_VERB_EXPIRE, RESP_STYLE_STATUS, "t"},
+    [ROW_EXTEND] = {"extend", RESP_VERB_EXTEND, RESP_STYLE_NUMBER, "tr"},
+    [ROW_OBTAIN] = {"obtain", RESP_VERB_OBTAIN, RESP_STYLE_NUMBER, "t"},
+    [ROW_OBTAIN_OK] = {"obtain-ok", RESP_VERB_OBTAIN, RESP_STYLE_STATUS, "nt"},
+    [ROW_PTTL] = {"pttl", RESP_VERB_PTTL_IF_MINE, RESP_STYLE_NUMBER, ""},
+    [ROW_DEERFLOW_TAKE] = {"deerflow-take", RESP_VERB_DEERFLOW_TAKE, RESP_STYLE_NUMBER, "t"},
+    [ROW_DEERFLOW_CLAIM] = {"deerflow-claim", RESP_VERB_DEERFLOW_CLAIM, RESP_STYLE_NUMBER, "td"},
+};
+
+static const struct {
+    const char *digest;
+    enum row_id row;
+} known[] = {
+    /* redis-py: release, extend, reacquire */
+    {"c3f8721cbb97f72bc19e972846bd7aaf91901658", ROW_RELEASE},
+    {"a4e8783852e6b949f9ef3a97212805108459a890", ROW_EXTEND},
+    {"1cac51482acf5858da00f6d685d68f886cd6b6b2", ROW_EXPIRE},
+    /* DeerFlow: take, claim, renew, release */
+    {"48111cded9ef1f6ecd1e35ab865a7984a4075199", ROW_DEERFLOW_TAKE},
+    {"aa85cd897a8c7c71826d2b22614c3ebc17cf8d38", ROW_DEERFLOW_CLAIM},
+    {"4d4e5f261bfcf2109d8d1270252ba6dd00910a1a", ROW_EXPIRE_SIGNED},
+    {"55bcc76108f995f56739d6472af8ad5d13ec928c", ROW_RELEASE},
+    /* redsync 4.18: delete, touch, touch with SET NX */
+    {"e950836ed1e694540c503ef9972b8de518044d3b", ROW_RELEASE_SIGNED},
+    {"d75bb8b5bd13532ddedd17762e772346e39b321e", ROW_EXPIRE},
+    {"b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79", ROW_OBTAIN},
+    /* redislock 0.10: obtain, refresh, release, pttl */
+    {"eb0c00d98f6f33b4262419a509002884540f30be", ROW_OBTAIN_OK},
+    {"5a22d7e8431313862816d4416b5e46dd70fc340d", ROW_EXPIRE_OK},
+    {"9470c810040e272ee6c579d8d4331aaf6332a7b1", ROW_RELEASE_OK},
+    {"66e1084c2d842a7e8c271925aae90219fac4e129", ROW_PTTL},
+    /* Laravel: releaseLock */
+    {"647c65a442733a1aa440f99908d249d13b4d6c4a", ROW_RELEASE},
+};
+
+static bool add_script(struct resp_scripts *scripts, struct slice item, char *out_why);
+static bool read_digest(struct slice text, char out_digest[RESP_DIGEST_LEN + 1]);
+static void say_rows(const char *digest, char *out_why);
+
+bool resp_scripts_read(struct slice text, struct resp_scripts *out_scripts,
+                       char out_why[RESP_SCRIPTS_WHY_LEN])
+{
+    out_scripts->count = 0;
+    for (size_t from = 0; text.len > 0 && from <= text.len;) {
+        const uint8_t *comma = memchr(text.base + from, ',', text.len - from);
+        size_t to = comma != NULL ? (size_t)(comma - text.base) : text.len;
+        while (from < to && text.base[from] == ' ') {
+            from++;
+        }
+        if (!add_script(out_scripts, slice_from(text.base + from, to - from), out_why)) {
+            return false;
+        }
+        from = to + 1;
+    }
+    return true;
+}
+
+const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, struct slice digest)
+{
+    for (size_t i = 0; i < sizeof known / sizeof known[0]; i++) {
+        if (resp_is(digest, known[i].digest)) {
+            return &rows[known[i].row];
+        }
+    }
+    for (uint32_t i = 0; i < scripts->count; i++) {
+        if (resp_is(digest, scripts->items[i].digest)) {
+            return scripts->items[i].row;
+        }
+    }
+    return NULL;
+}
+
+/* A digest may be named again with the row that it has: a later release may have built it in. */
+static bool add_script(struct resp_scripts *scripts, struct slice item, char *out_why)
+{
+    char digest[RESP_DIGEST_LEN + 1];
+    if (scripts->count == RESP_SCRIPTS_MAX || item.len <= RESP_DIGEST_LEN ||
+        item.base[RESP_DIGEST_LEN] != '=' || !read_digest(item, digest)) {
+        (void)snprintf(out_why, RESP_SCRIPTS_WHY_LEN,
+                       "must be at most %u of SHA1=ROW, separated by commas, each SHA1 of 40 "
+                       "hexadecimal digits",
+                       RESP_SCRIPTS_MAX);
+        return false;
+    }
+    struct slice name = slice_from(item.base + RESP_DIGEST_LEN + 1, item.len - RESP_DIGEST_LEN - 1);
+    const struct resp_row *row = rows;
+    while (row < rows + ROW_COUNT && !slice_equal(name, slice_text(row->name))) {
+        row++;
+    }
+    if (row == rows + ROW_COUNT) {
+        say_rows(digest, out_why);
+        return false;
+    }
+    const struct resp_row *present = resp_scripts_find(scripts, slice_text(digest));
+    if (present != NULL && present != row) {
+        (void)snprintf(out_why, RESP_SCRIPTS_WHY_LEN, "%s is %s already", digest, present->name);
+        return false;
+    }
+    memcpy(scripts->items[scripts->count].digest, digest, sizeof digest);
+    scripts->items[scripts->count++].row = row;
+    return true;
+}
+
+/* The beginning of `text`, in lower case. */
+static bool read_digest(struct slice text, char out_digest[RESP_DIGEST_LEN + 1])
+{
+    for (size_t at = 0; at < RESP_DIGEST_LEN; at++) {
+        uint8_t byte = text.base[at];
+        out_digest[at] = (char)(byte >= 'A' && byte <= 'F' ? byte - 'A' + 'a' : byte);
+    }
+    out_digest[RESP_DIGEST_LEN] = '\0';
+    return strspn(out_digest, "0123456789abcdef") == RESP_DIGEST_LEN;
+}
+
+static void say_rows(const char *digest, char *out_why)
+{
+    int len = snprintf(out_why, RESP_SCRIPTS_WHY_LEN, "the row of %s must be one of", digest);
+    for (size_t i = 0; i < ROW_COUNT; i++) {
+        CHECK(len > 0 && (size_t)len < RESP_SCRIPTS_WHY_LEN);
+        len += snprintf(out_why + len, RESP_SCRIPTS_WHY_LEN - (size_t)len, "%s %s",
+                        i > 0 ? "," : "", rows[i].name);
+    }
+}

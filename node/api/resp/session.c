@@ -1,0 +1,129 @@
+/* A task copies what it needs of its command, so the input may move while it runs. Both buffers
+ * keep their memory between commands unless they have grown large. */
+#include "node/api/resp/session.h"
+
+#define KEPT_CAP_MAX 4096u
+
+static bool run_next_command(struct resp_session *session, uint64_t now_ns);
+static void count_error(struct resp_session *session, size_t reply_at);
+static void empty_buffer(struct buf *buf);
+
+void resp_session_init(struct resp_session *session, struct resp_shared *shared, uint64_t id)
+{
+    *session = (struct resp_session){
+        .caller = {.shared = shared, .id = id, .authenticated = shared->password == NULL}};
+    buf_init(&session->input, SIZE_MAX / 2);
+    buf_init(&session->caller.writer.bytes, SIZE_MAX / 2);
+}
+
+void resp_session_deinit(struct resp_session *session)
+{
+    buf_deinit(&session->input);
+    buf_deinit(&session->caller.writer.bytes);
+}
+
+void resp_session_feed(struct resp_session *session, struct slice bytes)
+{
+    if (session->input_at > 0) {
+        buf_consume(&session->input, session->input_at);
+        session->input_at = 0;
+    }
+    buf_append(&session->input, bytes.base, bytes.len);
+}
+
+size_t resp_session_input_len(const struct resp_session *session)
+{
+    return session->input.len - session->input_at;
+}
+
+enum resp_next resp_session_run(struct resp_session *session, uint64_t now_ns)
+{
+    while (!session->asking) {
+        if (session->caller.quit || session->fault != NULL) {
+            return RESP_NEXT_END;
+        }
+        if (session->caller.writer.bytes.len >= RESP_OUTPUT_LEN_FULL) {
+            return RESP_NEXT_WRITE;
+        }
+        if (resp_session_input_len(session) == 0 || !run_next_command(session, now_ns)) {
+            return RESP_NEXT_READ;
+        }
+        if (resp_session_input_len(session) == 0) {
+            empty_buffer(&session->input);
+            session->input_at = 0;
+        }
+    }
+    return RESP_NEXT_ASK;
+}
+
+void resp_session_answer(struct resp_session *session, const struct proto_reply *reply)
+{
+    CHECK(session->asking);
+    struct resp_caller *caller = &session->caller;
+    size_t reply_at = caller->writer.bytes.len;
+    session->asking =
+        resp_task_step(&session->task, &caller->shared->table, reply, &caller->writer);
+    count_error(session, reply_at);
+}
+
+void resp_session_clear_output(struct resp_session *session)
+{
+    empty_buffer(&session->caller.writer.bytes);
+}
+
+/* False: it is not all there yet. */
+static bool run_next_command(struct resp_session *session, uint64_t now_ns)
+{
+    struct resp_caller *caller = &session->caller;
+    size_t reply_at = caller->writer.bytes.len;
+    struct resp_command command;
+    struct slice input =
+        slice_from(session->input.base + session->input_at, resp_session_input_len(session));
+    switch (resp_parse(input, &command)) {
+    case RESP_VERDICT_MORE:
+        return false;
+    case RESP_VERDICT_HTTP:
+        session->fault = "it speaks HTTP";
+        return true;
+    case RESP_VERDICT_MALFORMED:
+        session->fault = command.why;
+        resp_put_error(&caller->writer, "INVALID Protocol error: %s", command.why);
+        count_error(session, reply_at);
+        return true;
+    case RESP_VERDICT_WHOLE:
+        break;
+    }
+    session->input_at += command.len;
+    if (command.count == 0) {
+        return true;
+    }
+    session->command_count++;
+    session->deadline_ns = now_ns + RESP_COMMAND_NS;
+    caller->shared->stats.commands++;
+    struct resp_order order;
+    session->asking =
+        resp_command_run(caller, &command, &order) &&
+        resp_task_begin(&session->task, &caller->shared->table, &order, &caller->writer);
+    count_error(session, reply_at);
+    if (!caller->authenticated && session->command_count >= RESP_STRANGER_COMMANDS_MAX) {
+        session->fault = "too many commands without the password";
+    }
+    return true;
+}
+
+static void count_error(struct resp_session *session, size_t reply_at)
+{
+    const struct buf *output = &session->caller.writer.bytes;
+    if (output->len > reply_at && output->base[reply_at] == '-') {
+        session->caller.shared->stats.errors++;
+    }
+}
+
+static void empty_buffer(struct buf *buf)
+{
+    if (buf->cap > KEPT_CAP_MAX) {
+        buf_deinit(buf);
+    } else {
+        buf_clear(buf);
+    }
+}

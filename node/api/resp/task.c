@@ -1,0 +1,402 @@
+/* SET NX is a claim with a random identity. Many callers store one constant; as one owner they
+ * would all be granted, but with identities that differ the second one meets MISMATCH. */
+#include "node/api/resp/task.h"
+
+#include "fsm/base/hash.h"
+#include "fsm/command.h"
+#include "node/net/tls/digest.h"
+
+#define HASHED_MARK '#'
+#define STATE_LEN   4u /* of `own:` and `del:` */
+
+/* Of all DeerFlow's leases, so that its scripts and SET NX never grant each other's keys. */
+#define DEERFLOW_IDENTITY "deerflow"
+
+/* Steps of matching that one page may cost: a few milliseconds. */
+#define MATCH_STEPS_MAX (2u * 1024u * 1024u)
+
+static const char *const namespaces[RESP_DATABASES] = {
+    "redis:0", "redis:1", "redis:2",  "redis:3",  "redis:4",  "redis:5",  "redis:6",  "redis:7",
+    "redis:8", "redis:9", "redis:10", "redis:11", "redis:12", "redis:13", "redis:14", "redis:15"};
+
+static const enum proto_method methods[] = {
+    [RESP_VERB_GET] = PROTO_METHOD_OWNER,
+    [RESP_VERB_EXISTS] = PROTO_METHOD_OWNER,
+    [RESP_VERB_PTTL] = PROTO_METHOD_OWNER,
+    [RESP_VERB_TTL] = PROTO_METHOD_OWNER,
+    [RESP_VERB_TOKEN] = PROTO_METHOD_OWNER,
+    [RESP_VERB_PTTL_IF_MINE] = PROTO_METHOD_OWNER,
+    [RESP_VERB_SCAN] = PROTO_METHOD_LIST,
+    [RESP_VERB_DEL] = PROTO_METHOD_OWNER,
+    [RESP_VERB_SET_NX] = PROTO_METHOD_CLAIM,
+    [RESP_VERB_OBTAIN] = PROTO_METHOD_RENEW,
+    [RESP_VERB_EXPIRE] = PROTO_METHOD_RENEW,
+    [RESP_VERB_EXTEND] = PROTO_METHOD_RENEW,
+    [RESP_VERB_RELEASE] = PROTO_METHOD_RELEASE,
+    [RESP_VERB_DEERFLOW_TAKE] = PROTO_METHOD_TAKE,
+    [RESP_VERB_DEERFLOW_CLAIM] = PROTO_METHOD_CLAIM,
+    [RESP_VERB_DEERFLOW_DESTROY] = PROTO_METHOD_CLAIM,
+};
+
+static bool begin_scan(struct resp_task *task, const struct resp_table *table,
+                       struct resp_writer *writer);
+static bool seems_held(const struct resp_task *task, const struct resp_table *table);
+static void ask(struct resp_task *task, enum proto_method method);
+static void ask_write(struct resp_task *task);
+static void ask_release_of(struct resp_task *task, const struct lease_view *lease);
+static bool step_read(struct resp_task *task, const struct proto_reply *reply,
+                      struct resp_writer *writer);
+static bool step_write(struct resp_task *task, const struct outcome *outcome,
+                       struct resp_writer *writer);
+static void put_read(const struct resp_order *order, const struct lease_view *lease,
+                     uint64_t clock_ms, struct resp_writer *writer);
+static void put_page(const struct resp_order *order, struct resp_table *table,
+                     const struct proto_reply *reply, struct resp_writer *writer);
+static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer);
+static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer);
+static void put_failure(const struct proto_reply *reply, struct resp_writer *writer);
+static struct slice owner_of_value(struct resp_task *task);
+static struct slice value_of(const struct lease_view *lease);
+static struct slice keep_in(uint8_t *room, struct slice bytes);
+static uint64_t key_hash(const struct resp_task *task);
+static bool is_acquiring(enum resp_verb verb);
+static bool is_deerflow(enum resp_verb verb);
+
+bool resp_task_begin(struct resp_task *task, struct resp_table *table,
+                     const struct resp_order *order, struct resp_writer *writer)
+{
+    CHECK(order->database < RESP_DATABASES);
+    size_t state_len = is_deerflow(order->verb) ? STATE_LEN : 0;
+    struct violation violation;
+    if (order->verb != RESP_VERB_SCAN && key_validate(order->key, &violation) != STATUS_OK) {
+        resp_put_error(writer, "INVALID the key " RULE_KEY);
+        return false;
+    }
+    if (state_len + order->value.len > META_LEN_MAX) {
+        resp_put_error(writer, "INVALID the %s " RULE_META,
+                       order->verb == RESP_VERB_SCAN ? "pattern" : "value");
+        return false;
+    }
+    task->order = *order;
+    task->order.key = keep_in(task->key, order->key);
+    task->order.value = keep_in(task->meta + state_len, order->value);
+    memcpy(task->meta, order->verb == RESP_VERB_DEERFLOW_DESTROY ? "del:" : "own:", state_len);
+    if (order->verb == RESP_VERB_SCAN) {
+        return begin_scan(task, table, writer);
+    }
+    if (methods[order->verb] == PROTO_METHOD_OWNER) {
+        ask(task, PROTO_METHOD_OWNER);
+        return true;
+    }
+    task->identity = rng_next(&table->rng);
+    ask_write(task);
+    if (is_acquiring(order->verb) && seems_held(task, table)) {
+        ask(task, PROTO_METHOD_OWNER);
+    }
+    task->refused_hash = 0;
+    task->released_hash = 0;
+    return true;
+}
+
+bool resp_task_step(struct resp_task *task, struct resp_table *table,
+                    const struct proto_reply *reply, struct resp_writer *writer)
+{
+    if (reply->status != STATUS_OK) {
+        put_failure(reply, writer);
+        return false;
+    }
+    if (task->request.method == PROTO_METHOD_LIST) {
+        put_page(&task->order, table, reply, writer);
+        return false;
+    }
+    bool reads = task->request.method == PROTO_METHOD_OWNER;
+    if ((reads ? reply->lease_count : reply->outcome_count) != 1) {
+        put_failure(&(struct proto_reply){.status = STATUS_INTERNAL}, writer); /* a peer's word */
+        return false;
+    }
+    return reads ? step_read(task, reply, writer)
+                 : step_write(task, &reply->outcomes[0].outcome, writer);
+}
+
+static bool begin_scan(struct resp_task *task, const struct resp_table *table,
+                       struct resp_writer *writer)
+{
+    const struct resp_order *order = &task->order;
+    struct slice after = resp_cursor_find(&table->cursors, order->cursor);
+    if (order->cursor != 0 && after.base == NULL) {
+        resp_put_error(writer, "INVALID this node does not know the cursor: scan again from 0, "
+                               "at one node");
+        return false;
+    }
+    ask(task, PROTO_METHOD_LIST);
+    struct violation violation;
+    struct slice prefix = resp_pattern_prefix(order->value);
+    if (key_validate(prefix, &violation) == STATUS_OK) {
+        task->request.prefix = prefix;
+    }
+    if (after.base != NULL) {
+        task->request.after = keep_in(task->key, after);
+    }
+    uint64_t key_steps = (order->value.len - prefix.len + 1) * KEY_LEN_MAX;
+    task->request.limit =
+        (uint32_t)min_u64(min_u64(order->count, LIST_PAGE_MAX), MATCH_STEPS_MAX / key_steps);
+    return true;
+}
+
+/* Only a guess at what is cheaper. A follower's table still shows what was released a moment ago,
+ * and a spare has none, so the connection's last task counts first. */
+static bool seems_held(const struct resp_task *task, const struct resp_table *table)
+{
+    uint64_t hash = key_hash(task);
+    if (hash == task->refused_hash || hash == task->released_hash) {
+        return hash == task->refused_hash;
+    }
+    const struct op *op = &task->request.op;
+    struct slice holder = table->peek(table->ctx, op->ns, task->order.key);
+    return holder.base != NULL &&
+           (task->order.verb == RESP_VERB_SET_NX || !slice_equal(holder, op->owner));
+}
+
+static void ask(struct resp_task *task, enum proto_method method)
+{
+    task->item = (struct key_item){.key = task->order.key};
+    task->request = (struct proto_request){.id = 1, .method = method};
+    struct op *op = &task->request.op;
+    op->kind = proto_method_op(method);
+    op->redis = true;
+    op->ns = slice_text(namespaces[task->order.database]);
+    if (method != PROTO_METHOD_LIST) {
+        op->keys = &task->item;
+        op->key_count = 1;
+    }
+}
+
+static void ask_write(struct resp_task *task)
+{
+    enum resp_verb verb = task->order.verb;
+    ask(task, methods[verb]);
+    struct op *op = &task->request.op;
+    op->owner = owner_of_value(task);
+    op->ttl_ms = task->order.ttl_ms;
+    op->destroy = verb == RESP_VERB_DEERFLOW_DESTROY;
+    op->reestablish = verb == RESP_VERB_OBTAIN;
+    op->add = verb == RESP_VERB_EXTEND;
+    if (is_deerflow(verb)) {
+        task->item.meta = slice_from(task->meta, STATE_LEN + task->order.value.len);
+        task->item.identity = slice_text(DEERFLOW_IDENTITY);
+    } else if (is_acquiring(verb)) {
+        task->item.meta = task->order.value;
+        task->item.identity = slice_from(&task->identity, sizeof task->identity);
+    }
+}
+
+static void ask_release_of(struct resp_task *task, const struct lease_view *lease)
+{
+    ask(task, PROTO_METHOD_RELEASE);
+    task->request.op.owner = keep_in(
+        task->owner, slice_from(lease->owner.base, min_u64(lease->owner.len, OWNER_LEN_MAX)));
+    task->item.has_if_token = true;
+    task->item.if_token = lease->token;
+}
+
+static bool step_read(struct resp_task *task, const struct proto_reply *reply,
+                      struct resp_writer *writer)
+{
+    const struct resp_order *order = &task->order;
+    const struct lease_view *lease = reply->leases[0].key.base != NULL ? &reply->leases[0] : NULL;
+    if (order->verb == RESP_VERB_DEL && lease != NULL) {
+        ask_release_of(task, lease);
+        return true;
+    }
+    if (!is_acquiring(order->verb)) {
+        put_read(order, lease, reply->clock_ms, writer);
+        return false;
+    }
+    if (lease == NULL ||
+        (order->verb == RESP_VERB_OBTAIN && slice_equal(value_of(lease), order->value))) {
+        ask_write(task);
+        return true;
+    }
+    put_held(task, value_of(lease), writer);
+    return false;
+}
+
+static bool step_write(struct resp_task *task, const struct outcome *outcome,
+                       struct resp_writer *writer)
+{
+    const struct resp_order *order = &task->order;
+    switch (outcome->kind) {
+    case OUTCOME_KIND_RELEASED:
+        task->released_hash = key_hash(task);
+        task->refused_hash = 0;
+        put_styled(order->style, 1, writer);
+        return false;
+    case OUTCOME_KIND_GRANTED:
+    case OUTCOME_KIND_RENEWED:
+    case OUTCOME_KIND_REESTABLISHED:
+        put_styled(order->style, 1, writer);
+        return false;
+    case OUTCOME_KIND_UNAVAILABLE:
+    case OUTCOME_KIND_UNKNOWN:
+    case OUTCOME_KIND_GRACE:
+        put_failure(&(struct proto_reply){.status = STATUS_UNKNOWN}, writer); /* never of one key */
+        return false;
+    case OUTCOME_KIND_HELD:
+    case OUTCOME_KIND_TEARDOWN:
+    case OUTCOME_KIND_LAPSED:
+    case OUTCOME_KIND_LOST:
+    case OUTCOME_KIND_NOT_OWNER:
+    case OUTCOME_KIND_STALE:
+    case OUTCOME_KIND_MISMATCH:
+        break;
+    }
+    if (order->verb == RESP_VERB_DEL) {
+        ask(task, PROTO_METHOD_OWNER);
+        return true;
+    }
+    if (outcome->kind == OUTCOME_KIND_MISMATCH && is_deerflow(order->verb)) {
+        resp_put_error(writer, "INVALID the key is a plain lock: DeerFlow's scripts need keys of "
+                               "their own");
+    } else if (is_acquiring(order->verb)) {
+        put_held(task, outcome->holder.owner, writer);
+    } else {
+        put_styled(order->style, outcome->holder.owner.base == NULL ? -1 : 0, writer);
+    }
+    return false;
+}
+
+/* `lease` is NULL where the key is absent. */
+static void put_read(const struct resp_order *order, const struct lease_view *lease,
+                     uint64_t clock_ms, struct resp_writer *writer)
+{
+    enum resp_verb verb = order->verb;
+    int64_t left_ms = lease == NULL ? 0 : (int64_t)sub_or_zero_u64(lease->expiry_ms, clock_ms);
+    if (verb == RESP_VERB_EXISTS || verb == RESP_VERB_DEL) {
+        resp_put_integer(writer, lease != NULL ? 1 : 0);
+    } else if (verb == RESP_VERB_PTTL) {
+        resp_put_integer(writer, lease != NULL ? left_ms : -2);
+    } else if (verb == RESP_VERB_TTL) {
+        resp_put_integer(writer, lease != NULL ? (left_ms + 500) / 1000 : -2);
+    } else if (lease == NULL ||
+               (verb != RESP_VERB_GET && !slice_equal(value_of(lease), order->value))) {
+        resp_put_nil(writer);
+    } else if (verb == RESP_VERB_GET) {
+        resp_put_bulk(writer, value_of(lease));
+    } else if (verb == RESP_VERB_TOKEN) {
+        resp_put_decimal(writer, lease->token);
+    } else {
+        CHECK(verb == RESP_VERB_PTTL_IF_MINE);
+        resp_put_integer(writer, left_ms);
+    }
+}
+
+static void put_page(const struct resp_order *order, struct resp_table *table,
+                     const struct proto_reply *reply, struct resp_writer *writer)
+{
+    bool matches[LIST_PAGE_MAX];
+    uint32_t lease_count = (uint32_t)min_u64(reply->lease_count, LIST_PAGE_MAX);
+    uint32_t match_count = 0;
+    for (uint32_t i = 0; i < lease_count; i++) {
+        matches[i] = resp_pattern_matches(order->value, reply->leases[i].key);
+        match_count += matches[i] ? 1 : 0;
+    }
+    uint64_t cursor = 0;
+    if (reply->more && lease_count > 0) {
+        cursor = resp_cursor_save(&table->cursors, &table->rng, order->cursor,
+                                  reply->leases[lease_count - 1].key);
+    }
+    resp_put_array(writer, 2);
+    resp_put_decimal(writer, cursor);
+    resp_put_array(writer, match_count);
+    for (uint32_t i = 0; i < lease_count; i++) {
+        if (matches[i]) {
+            resp_put_bulk(writer, reply->leases[i].key);
+        }
+    }
+}
+
+/* The key could not be acquired; `holder` is its value, or the owner made of that. */
+static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer)
+{
+    const struct resp_order *order = &task->order;
+    task->refused_hash = key_hash(task);
+    if (order->token_len > 0 &&
+        slice_starts_with(holder, slice_from(order->value.base, order->token_len))) {
+        resp_put_error(writer, "INVALID the lock is held with this token and other metadata: "
+                               "obtain it with the same metadata, or release it first");
+    } else {
+        put_styled(order->style, 0, writer);
+    }
+}
+
+/* `number` is what RESP_STYLE_SIGNED says. */
+static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer)
+{
+    if (style != RESP_STYLE_STATUS) {
+        resp_put_integer(writer, number < 0 && style == RESP_STYLE_NUMBER ? 0 : number);
+    } else if (number > 0) {
+        resp_put_status(writer, "OK");
+    } else {
+        resp_put_nil(writer);
+    }
+}
+
+/* Clients may repeat a command after TRYAGAIN, so only what was certainly not done says it. */
+static void put_failure(const struct proto_reply *reply, struct resp_writer *writer)
+{
+    const char *text = status_text(reply->status);
+    if (reply->status == STATUS_INCOMPATIBLE) {
+        resp_put_error(writer, "TRYAGAIN Redis locks need Tenure 0.2.0 or later on every member, "
+                               "and one is older or has not reported its version yet");
+    } else if (reply->status == STATUS_INVALID) {
+        resp_put_error(writer, "INVALID an extension must leave the lock at most 24 h");
+    } else if (reply->status == STATUS_DENIED) {
+        resp_put_error(writer, "NOPERM %s", text);
+    } else if (status_class(reply->status) == STATUS_CLASS_NOT_DONE) {
+        resp_put_error(writer, "TRYAGAIN %s", text);
+    } else {
+        resp_put_error(writer, "UNKNOWN %s; the command may or may not have taken effect", text);
+    }
+}
+
+/* The value itself where it can be an owner, else the mark and its SHA-256. */
+static struct slice owner_of_value(struct resp_task *task)
+{
+    struct slice value = task->order.value;
+    struct violation violation;
+    if (owner_validate(value, &violation) == STATUS_OK && value.base[0] != HASHED_MARK) {
+        return value;
+    }
+    task->owner[0] = HASHED_MARK;
+    digest_sha256_hex(value, (char *)task->owner + 1);
+    return slice_from(task->owner, 1 + DIGEST_SHA256_HEX_LEN);
+}
+
+/* A native caller may have had the key before the namespace was reserved. */
+static struct slice value_of(const struct lease_view *lease)
+{
+    return lease->meta.base != NULL ? lease->meta : lease->owner;
+}
+
+static struct slice keep_in(uint8_t *room, struct slice bytes)
+{
+    if (bytes.len > 0) {
+        memcpy(room, bytes.base, bytes.len);
+    }
+    return slice_from(room, bytes.len);
+}
+
+static uint64_t key_hash(const struct resp_task *task)
+{
+    return hash64(task->order.database, task->order.key.base, task->order.key.len);
+}
+
+static bool is_acquiring(enum resp_verb verb)
+{
+    return verb == RESP_VERB_SET_NX || verb == RESP_VERB_OBTAIN;
+}
+
+static bool is_deerflow(enum resp_verb verb)
+{
+    return verb >= RESP_VERB_DEERFLOW_TAKE;
+}

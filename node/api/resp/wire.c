@@ -1,0 +1,257 @@
+/* The parser keeps no state: an incomplete command is read again from its start. That is cheap,
+ * since it jumps over the bytes of an argument and there are at most RESP_ARGS_READ_MAX. */
+#include "node/api/resp/wire.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define DIGITS_MAX    18u
+#define ERROR_LEN_MAX 512u
+
+struct cursor {
+    struct slice bytes;
+    size_t at;
+};
+
+static enum resp_verdict parse_array(struct slice bytes, struct resp_command *command);
+static enum resp_verdict parse_line(struct slice bytes, struct resp_command *command);
+static enum resp_verdict parse_head(struct cursor *cursor, uint8_t type, size_t *out_number);
+static enum resp_verdict parse_byte(struct cursor *cursor, uint8_t wanted);
+static enum resp_verdict parse_line_end(struct cursor *cursor);
+static void add_arg(struct resp_command *command, struct slice arg);
+static enum resp_verdict refuse_bytes(struct resp_command *command, const char *why);
+static void put_head(struct resp_writer *writer, const char *type, uint64_t number);
+
+enum resp_verdict resp_parse(struct slice bytes, struct resp_command *out_command)
+{
+    out_command->count = 0;
+    if (bytes.len == 0) {
+        return RESP_VERDICT_MORE;
+    }
+    if (bytes.base[0] != '*') {
+        return parse_line(bytes, out_command);
+    }
+    bool is_long = bytes.len >= RESP_COMMAND_LEN_MAX;
+    bytes.len = is_long ? RESP_COMMAND_LEN_MAX : bytes.len;
+    out_command->why = "expected an array of bulk strings";
+    enum resp_verdict verdict = parse_array(bytes, out_command);
+    return verdict == RESP_VERDICT_MORE && is_long
+               ? refuse_bytes(out_command, "a command must be at most 64 KiB")
+               : verdict;
+}
+
+bool resp_is(struct slice arg, const char *word)
+{
+    size_t at = 0;
+    for (; at < arg.len && word[at] != '\0'; at++) {
+        uint8_t byte = arg.base[at];
+        if ((byte >= 'A' && byte <= 'Z' ? byte - 'A' + 'a' : byte) != word[at]) {
+            return false;
+        }
+    }
+    return at == arg.len && word[at] == '\0';
+}
+
+bool resp_number(struct slice arg, uint64_t *out_number)
+{
+    if (arg.len == 0 || arg.len > DIGITS_MAX || (arg.len > 1 && arg.base[0] == '0')) {
+        return false;
+    }
+    uint64_t number = 0;
+    for (size_t at = 0; at < arg.len; at++) {
+        if (arg.base[at] < '0' || arg.base[at] > '9') {
+            return false;
+        }
+        number = number * 10 + (uint64_t)(arg.base[at] - '0');
+    }
+    *out_number = number;
+    return true;
+}
+
+void resp_put_status(struct resp_writer *writer, const char *text)
+{
+    buf_append_u8(&writer->bytes, '+');
+    buf_append(&writer->bytes, text, strlen(text));
+    buf_append(&writer->bytes, "\r\n", 2);
+}
+
+void resp_put_integer(struct resp_writer *writer, int64_t number)
+{
+    put_head(writer, number < 0 ? ":-" : ":", number < 0 ? -(uint64_t)number : (uint64_t)number);
+}
+
+void resp_put_nil(struct resp_writer *writer)
+{
+    const char *nil = writer->resp3 ? "_\r\n" : "$-1\r\n";
+    buf_append(&writer->bytes, nil, strlen(nil));
+}
+
+void resp_put_bulk(struct resp_writer *writer, struct slice bytes)
+{
+    put_head(writer, "$", bytes.len);
+    buf_append(&writer->bytes, bytes.base, bytes.len);
+    buf_append(&writer->bytes, "\r\n", 2);
+}
+
+void resp_put_decimal(struct resp_writer *writer, uint64_t number)
+{
+    uint64_t len = 1;
+    for (uint64_t rest = number; rest >= 10; rest /= 10) {
+        len++;
+    }
+    put_head(writer, "$", len);
+    put_head(writer, "", number);
+}
+
+void resp_put_text(struct resp_writer *writer, const char *text)
+{
+    const char *format = writer->resp3 ? "txt:" : "";
+    put_head(writer, writer->resp3 ? "=" : "$", strlen(format) + strlen(text));
+    buf_append(&writer->bytes, format, strlen(format));
+    buf_append(&writer->bytes, text, strlen(text));
+    buf_append(&writer->bytes, "\r\n", 2);
+}
+
+void resp_put_array(struct resp_writer *writer, uint32_t count)
+{
+    put_head(writer, "*", count);
+}
+
+void resp_put_map(struct resp_writer *writer, uint32_t pair_count)
+{
+    put_head(writer, writer->resp3 ? "%" : "*", (uint64_t)pair_count * (writer->resp3 ? 1 : 2));
+}
+
+void resp_put_error(struct resp_writer *writer, const char *format, ...)
+{
+    char text[ERROR_LEN_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    buf_append_u8(&writer->bytes, '-');
+    for (const char *at = text; *at != '\0'; at++) {
+        buf_append_u8(&writer->bytes, *at >= ' ' && *at <= '~' ? (uint8_t)*at : '?');
+    }
+    buf_append(&writer->bytes, "\r\n", 2);
+}
+
+static enum resp_verdict parse_array(struct slice bytes, struct resp_command *command)
+{
+    struct cursor cursor = {.bytes = bytes};
+    size_t count = 0;
+    enum resp_verdict verdict = parse_head(&cursor, '*', &count);
+    if (count > RESP_ARGS_READ_MAX) {
+        return refuse_bytes(command, "a command must have at most 16 arguments");
+    }
+    while (verdict == RESP_VERDICT_WHOLE && command->count < count) {
+        size_t len = 0;
+        verdict = parse_head(&cursor, '$', &len);
+        if (verdict != RESP_VERDICT_WHOLE) {
+            return verdict;
+        }
+        if (len > RESP_COMMAND_LEN_MAX - cursor.at) {
+            return refuse_bytes(command, "a command must be at most 64 KiB");
+        }
+        add_arg(command, slice_from(bytes.base + cursor.at, len));
+        cursor.at += len;
+        verdict = parse_line_end(&cursor);
+    }
+    command->len = cursor.at;
+    return verdict;
+}
+
+/* Redis also reads quotes here. They are refused, so that no line means something else. */
+static enum resp_verdict parse_line(struct slice bytes, struct resp_command *command)
+{
+    size_t word_at = 0;
+    bool quoted = false;
+    for (size_t at = 0; at < bytes.len; at++) {
+        uint8_t byte = bytes.base[at];
+        bool is_space = byte == ' ' || byte == '\t' || byte == '\r' || byte == '\n';
+        if (at == RESP_LINE_LEN_MAX) {
+            return refuse_bytes(command, "an inline command must be at most 4 KiB");
+        }
+        if (byte < ' ' && !is_space) {
+            return refuse_bytes(command, "binary bytes where a command should be");
+        }
+        quoted = quoted || byte == '"' || byte == '\'';
+        if (is_space && at > word_at) {
+            struct slice word = slice_from(bytes.base + word_at, at - word_at);
+            if (command->count == 0 ? resp_is(word, "post") || resp_is(word, "host:")
+                                    : slice_starts_with(word, slice_text("HTTP/"))) {
+                return RESP_VERDICT_HTTP;
+            }
+            add_arg(command, word);
+        }
+        word_at = is_space ? at + 1 : word_at;
+        if (byte == '\n') {
+            command->len = at + 1;
+            return quoted ? refuse_bytes(command, "an inline command must have no quotes")
+                          : RESP_VERDICT_WHOLE;
+        }
+    }
+    return RESP_VERDICT_MORE;
+}
+
+/* `*3\r\n` or `$5\r\n`. */
+static enum resp_verdict parse_head(struct cursor *cursor, uint8_t type, size_t *out_number)
+{
+    enum resp_verdict verdict = parse_byte(cursor, type);
+    if (verdict != RESP_VERDICT_WHOLE) {
+        return verdict;
+    }
+    struct slice digits = slice_from(cursor->bytes.base + cursor->at, 0);
+    while (cursor->at < cursor->bytes.len && digits.len <= DIGITS_MAX &&
+           digits.base[digits.len] >= '0' && digits.base[digits.len] <= '9') {
+        digits.len++;
+        cursor->at++;
+    }
+    verdict = parse_line_end(cursor);
+    uint64_t number = 0;
+    if (verdict == RESP_VERDICT_WHOLE && !resp_number(digits, &number)) {
+        return RESP_VERDICT_MALFORMED;
+    }
+    *out_number = number;
+    return verdict;
+}
+
+static enum resp_verdict parse_byte(struct cursor *cursor, uint8_t wanted)
+{
+    if (cursor->at >= cursor->bytes.len) {
+        return RESP_VERDICT_MORE;
+    }
+    return cursor->bytes.base[cursor->at++] == wanted ? RESP_VERDICT_WHOLE : RESP_VERDICT_MALFORMED;
+}
+
+static enum resp_verdict parse_line_end(struct cursor *cursor)
+{
+    enum resp_verdict verdict = parse_byte(cursor, '\r');
+    return verdict == RESP_VERDICT_WHOLE ? parse_byte(cursor, '\n') : verdict;
+}
+
+static void add_arg(struct resp_command *command, struct slice arg)
+{
+    if (command->count < RESP_ARGS_MAX) {
+        command->args[command->count] = arg;
+    }
+    command->count++;
+}
+
+static enum resp_verdict refuse_bytes(struct resp_command *command, const char *why)
+{
+    command->why = why;
+    return RESP_VERDICT_MALFORMED;
+}
+
+static void put_head(struct resp_writer *writer, const char *type, uint64_t number)
+{
+    char text[24] = {[22] = '\r', [23] = '\n'};
+    size_t at = sizeof text - 2;
+    do {
+        text[--at] = (char)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    buf_append(&writer->bytes, type, strlen(type));
+    buf_append(&writer->bytes, text + at, sizeof text - at);
+}

@@ -1,0 +1,38 @@
+/* OpenSSL's low-level calls: EVP allocates for each digest, and a machine's configuration may take
+ * SHA-1 away from it. */
+#define OPENSSL_SUPPRESS_DEPRECATED
+
+#include "node/net/tls/digest.h"
+
+#include <openssl/sha.h>
+
+#include "fsm/base/check.h"
+
+static void write_hex(struct slice bytes, char *out_hex);
+
+void digest_sha1_hex(struct slice bytes, char out_hex[DIGEST_SHA1_HEX_LEN])
+{
+    SHA_CTX state;
+    uint8_t sum[SHA_DIGEST_LENGTH];
+    CHECK(SHA1_Init(&state) == 1 && SHA1_Update(&state, bytes.base, bytes.len) == 1 &&
+          SHA1_Final(sum, &state) == 1);
+    write_hex(slice_from(sum, sizeof sum), out_hex);
+}
+
+void digest_sha256_hex(struct slice bytes, char out_hex[DIGEST_SHA256_HEX_LEN])
+{
+    SHA256_CTX state;
+    uint8_t sum[SHA256_DIGEST_LENGTH];
+    CHECK(SHA256_Init(&state) == 1 && SHA256_Update(&state, bytes.base, bytes.len) == 1 &&
+          SHA256_Final(sum, &state) == 1);
+    write_hex(slice_from(sum, sizeof sum), out_hex);
+}
+
+static void write_hex(struct slice bytes, char *out_hex)
+{
+    static const char digits[] = "0123456789abcdef";
+    for (size_t i = 0; i < bytes.len; i++) {
+        out_hex[2 * i] = digits[bytes.base[i] >> 4];
+        out_hex[2 * i + 1] = digits[bytes.base[i] & 15];
+    }
+}

@@ -1,0 +1,15 @@
+/* SHA-1 and SHA-256 of some bytes, in lower-case hexadecimal without a NUL. Neither allocates. */
+#ifndef NODE_NET_TLS_DIGEST_H_
+#define NODE_NET_TLS_DIGEST_H_
+
+#include "fsm/base/slice.h"
+
+#define DIGEST_SHA1_HEX_LEN   40u
+#define DIGEST_SHA256_HEX_LEN 64u
+
+/* Only where a protocol names things by it: collisions can be made. */
+void digest_sha1_hex(struct slice bytes, char out_hex[DIGEST_SHA1_HEX_LEN]);
+
+void digest_sha256_hex(struct slice bytes, char out_hex[DIGEST_SHA256_HEX_LEN]);
+
+#endif

@@ -1,0 +1,240 @@
+/* A session is an SSL between two memory BIOs, both empty between calls. Each holds a reference to
+ * the context that it began with, so a renewal just replaces the context. OpenSSL queues errors per
+ * thread, and one that is left there breaks the next session: every call here empties the queue. */
+#include "node/net/tls/server_tls.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fsm/base/hash.h"
+#include "fsm/base/units.h"
+
+/* A memory BIO keeps the size of the most that it ever held. */
+#define PIECE_LEN 4096u
+
+struct server_tls {
+    SSL_CTX *context;
+    const char *certificate_path;
+    const char *key_path;
+    uint64_t stamp; /* of both files, when they were read last */
+};
+
+struct server_tls_session {
+    SSL *ssl;
+};
+
+static SSL_CTX *load_context(const struct server_tls *tls, char *out_why);
+static bool is_readable(const char *path, char *out_why);
+static bool refuse_file(const char *path, const char *why, char *out_why);
+static int on_passphrase(char *out, int len, int writes, void *ctx);
+static uint64_t stamp_files(const struct server_tls *tls);
+static int read_plain(SSL *ssl, struct buf *out_plain);
+static void take_sealed(SSL *ssl, struct buf *out);
+
+struct server_tls *server_tls_create(const char *certificate_path, const char *key_path,
+                                     char out_why[SERVER_TLS_WHY_LEN])
+{
+    struct server_tls *tls = calloc(1, sizeof *tls);
+    CHECK(tls != NULL);
+    tls->certificate_path = certificate_path;
+    tls->key_path = key_path;
+    tls->stamp = stamp_files(tls);
+    tls->context = load_context(tls, out_why);
+    if (tls->context == NULL) {
+        free(tls);
+        return NULL;
+    }
+    return tls;
+}
+
+void server_tls_destroy(struct server_tls *tls)
+{
+    if (tls != NULL) {
+        SSL_CTX_free(tls->context);
+        free(tls);
+    }
+}
+
+enum server_tls_renewal server_tls_renew(struct server_tls *tls, char out_why[SERVER_TLS_WHY_LEN])
+{
+    uint64_t stamp = stamp_files(tls);
+    if (stamp == tls->stamp) {
+        return SERVER_TLS_RENEWAL_NONE;
+    }
+    tls->stamp = stamp;
+    SSL_CTX *context = load_context(tls, out_why);
+    if (context == NULL) {
+        return SERVER_TLS_RENEWAL_FAILED;
+    }
+    SSL_CTX_free(tls->context);
+    tls->context = context;
+    return SERVER_TLS_RENEWAL_DONE;
+}
+
+struct server_tls_session *server_tls_accept(struct server_tls *tls)
+{
+    struct server_tls_session *session = malloc(sizeof *session);
+    BIO *in = BIO_new(BIO_s_mem());
+    BIO *out = BIO_new(BIO_s_mem());
+    CHECK(session != NULL && in != NULL && out != NULL);
+    session->ssl = SSL_new(tls->context);
+    CHECK(session->ssl != NULL);
+    SSL_set_bio(session->ssl, in, out);
+    SSL_set_accept_state(session->ssl);
+    return session;
+}
+
+void server_tls_session_destroy(struct server_tls_session *session)
+{
+    if (session != NULL) {
+        SSL_free(session->ssl);
+        free(session);
+    }
+}
+
+bool server_tls_ready(const struct server_tls_session *session)
+{
+    return SSL_is_init_finished(session->ssl) == 1;
+}
+
+bool server_tls_receive(struct server_tls_session *session, struct slice bytes,
+                        struct buf *out_plain, struct buf *out, const char **out_why)
+{
+    int error = SSL_ERROR_WANT_READ;
+    ERR_clear_error();
+    for (size_t at = 0; at < bytes.len && error == SSL_ERROR_WANT_READ; at += PIECE_LEN) {
+        int len = (int)min_u64(bytes.len - at, PIECE_LEN);
+        CHECK(BIO_write(SSL_get_rbio(session->ssl), bytes.base + at, len) == len);
+        error = read_plain(session->ssl, out_plain);
+        take_sealed(session->ssl, out);
+    }
+    const char *reason = ERR_reason_error_string(ERR_peek_last_error());
+    ERR_clear_error();
+    if (error == SSL_ERROR_WANT_READ) {
+        return true;
+    }
+    *out_why = error == SSL_ERROR_ZERO_RETURN ? NULL : reason != NULL ? reason : "malformed TLS";
+    return false;
+}
+
+bool server_tls_send(struct server_tls_session *session, struct slice plain, bool last,
+                     struct buf *out)
+{
+    bool fine = true;
+    ERR_clear_error();
+    for (size_t at = 0; at < plain.len && fine; at += PIECE_LEN) {
+        fine =
+            SSL_write(session->ssl, plain.base + at, (int)min_u64(plain.len - at, PIECE_LEN)) > 0;
+        take_sealed(session->ssl, out);
+    }
+    if (fine && last) {
+        (void)SSL_shutdown(session->ssl);
+        take_sealed(session->ssl, out);
+    }
+    ERR_clear_error();
+    return fine;
+}
+
+static SSL_CTX *load_context(const struct server_tls *tls, char *out_why)
+{
+    const char *chain = tls->certificate_path;
+    const char *key = tls->key_path;
+    SSL_CTX *context = SSL_CTX_new(TLS_server_method());
+    bool fine = context != NULL || refuse_file(chain, "OpenSSL can't set up TLS", out_why);
+    if (fine) {
+        SSL_CTX_set_default_passwd_cb(context, on_passphrase);
+        (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET);
+        (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+        (void)SSL_CTX_set_num_tickets(context, 0);
+        (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
+        if (SSL_CTX_get_min_proto_version(context) < TLS1_2_VERSION) {
+            CHECK(SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1);
+        }
+    }
+    fine = fine && is_readable(chain, out_why) && is_readable(key, out_why);
+    if (fine && SSL_CTX_use_certificate_chain_file(context, chain) != 1) {
+        fine =
+            refuse_file(chain, "must hold a certificate in PEM whose key is long enough", out_why);
+    }
+    if (fine && (SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1 ||
+                 SSL_CTX_check_private_key(context) != 1)) {
+        fine = refuse_file(key, "must hold the certificate's key in PEM, without a passphrase",
+                           out_why);
+    }
+    ERR_clear_error();
+    if (!fine) {
+        SSL_CTX_free(context);
+        return NULL;
+    }
+    return context;
+}
+
+/* A pipe would block the loop. */
+static bool is_readable(const char *path, char *out_why)
+{
+    struct stat about;
+    if (stat(path, &about) != 0 || faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) != 0) {
+        return refuse_file(path, strerror(errno), out_why);
+    }
+    return S_ISREG(about.st_mode) || refuse_file(path, "is not a regular file", out_why);
+}
+
+static bool refuse_file(const char *path, const char *why, char *out_why)
+{
+    (void)snprintf(out_why, SERVER_TLS_WHY_LEN, "%.200s: %s", path, why);
+    return false;
+}
+
+/* Without it OpenSSL asks at the terminal. */
+static int on_passphrase(char *out, int len, int writes, void *ctx)
+{
+    (void)writes;
+    (void)ctx;
+    memset(out, 0, (size_t)len);
+    return -1;
+}
+
+/* Follows links: Kubernetes renews a secret by turning one to a new file. */
+static uint64_t stamp_files(const struct server_tls *tls)
+{
+    const char *paths[] = {tls->certificate_path, tls->key_path};
+    uint64_t stamp = 0;
+    for (size_t i = 0; i < 2; i++) {
+        struct stat about = {0};
+        (void)stat(paths[i], &about);
+        const int64_t facts[] = {(int64_t)about.st_ino, about.st_size, about.st_ctim.tv_sec,
+                                 about.st_ctim.tv_nsec};
+        stamp = hash64(stamp, facts, sizeof facts);
+    }
+    return stamp;
+}
+
+/* Returns the SSL_ERROR_* at which it stopped. */
+static int read_plain(SSL *ssl, struct buf *out_plain)
+{
+    for (;;) {
+        uint8_t *room = buf_reserve(out_plain, PIECE_LEN);
+        CHECK(room != NULL);
+        int len = SSL_read(ssl, room, PIECE_LEN);
+        if (len <= 0) {
+            return SSL_get_error(ssl, len);
+        }
+        buf_commit(out_plain, (size_t)len);
+    }
+}
+
+static void take_sealed(SSL *ssl, struct buf *out)
+{
+    char *bytes = NULL;
+    long len = BIO_get_mem_data(SSL_get_wbio(ssl), &bytes);
+    if (len > 0) {
+        buf_append(out, bytes, (size_t)len);
+        (void)BIO_reset(SSL_get_wbio(ssl));
+    }
+}

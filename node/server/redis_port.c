@@ -1,0 +1,52 @@
+/* The port sees the node through the dispatcher, but for one look at the local table. */
+#include "node/server/redis_port.h"
+
+static struct slice on_peek(void *ctx, struct slice ns, struct slice key);
+
+enum status redis_port_open(struct context *context, uint32_t connections_max,
+                            char out_why[RESP_WHY_LEN], struct resp **out_resp)
+{
+    const struct resp_config config = {
+        .options = &context->config,
+        .loop = context->loop,
+        .log = context->log,
+        .dispatch = context->dispatch,
+        .version = TENURE_VERSION,
+        .connections_max = connections_max,
+        .peek = on_peek,
+        .peek_ctx = context,
+    };
+    return resp_open(&config, out_why, out_resp);
+}
+
+void redis_port_add_status(const struct resp *resp, struct fields *out)
+{
+    if (resp != NULL) {
+        fields_add_text(out, "redis_address", resp_address(resp));
+    }
+}
+
+void redis_port_add_metrics(const struct resp *resp, struct fields *out)
+{
+    if (resp == NULL) {
+        return;
+    }
+    const struct resp_stats *stats = resp_stats(resp);
+    fields_add_u64(out, "tenure_redis_connections", stats->connections);
+    fields_add_u64(out, "tenure_redis_connections_accepted_total", stats->connections_accepted);
+    fields_add_u64(out, "tenure_redis_connections_refused_total", stats->connections_refused);
+    fields_add_u64(out, "tenure_redis_connections_dropped_total", stats->connections_dropped);
+    fields_add_u64(out, "tenure_redis_commands_total", stats->commands);
+    fields_add_u64(out, "tenure_redis_errors_total", stats->errors);
+    fields_add_u64(out, "tenure_redis_auth_failures_total", stats->auth_failures);
+}
+
+static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
+{
+    struct context *context = ctx;
+    const struct fsm *fsm = replica_fsm(context->replica);
+    struct lease_view lease;
+    return fsm != NULL && fsm_query_owner(fsm, ns, key, fsm_clock_ms(fsm), &lease)
+               ? lease.owner
+               : (struct slice){0};
+}
