@@ -25,6 +25,7 @@ void fields_deinit(struct fields *fields)
         free((void *)(uintptr_t)fields->items[i].text.base);
     }
     free(fields->items);
+    free(fields->histograms);
     fields_init(fields);
 }
 
@@ -43,6 +44,15 @@ void fields_add_text(struct fields *fields, const char *name, const char *text)
     char *copy = strdup(text);
     CHECK(copy != NULL);
     append(fields, name, PROTO_VALUE_KIND_TEXT)->text = slice_text(copy);
+}
+
+void fields_add_histogram(struct fields *fields, const char *name, const struct histogram *values)
+{
+    struct field_histogram *histograms =
+        realloc(fields->histograms, (fields->histogram_count + 1) * sizeof *histograms);
+    CHECK(histograms != NULL);
+    histograms[fields->histogram_count++] = (struct field_histogram){name, *values};
+    fields->histograms = histograms;
 }
 
 void fields_add_id(struct fields *fields, const char *name, uint64_t id)

@@ -144,6 +144,7 @@ static void on_trace(struct raft_tracer *tracer, int type, const void *info)
         disk->log_in_flight--;
         disk->log_last_ns = uv_hrtime() - disk->log_submitted_ns;
         disk->log_max_ns = max_u64(disk->log_max_ns, disk->log_last_ns);
+        histogram_add(&disk->log_writes, disk->log_last_ns);
         disk->log_submitted_ns = uv_hrtime();
         disk->log_ticket = disk->log_in_flight > 0 ? ++disk->ticket : 0;
     } else if (type == RAFT_TRACER_DIAGNOSTIC) {
@@ -389,6 +390,11 @@ void disk_write_times(const struct disk *disk, uint64_t *out_last_us, uint64_t *
 {
     *out_last_us = disk->log_last_ns / 1000;
     *out_max_us = disk->log_max_ns / 1000;
+}
+
+const struct histogram *disk_write_histogram(const struct disk *disk)
+{
+    return &disk->log_writes;
 }
 
 bool disk_low(const struct disk *disk)

@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "fsm/base/check.h"
+#include "fsm/base/histogram.h"
 #include "fsm/types.h"
 #include "raft/fsck/fsck.h"
 
@@ -144,6 +145,7 @@ uint64_t disk_oldest_write(const struct disk *disk);
 
 /* How long libraft's last write to the log took, and its longest one, in microseconds. */
 void disk_write_times(const struct disk *disk, uint64_t *out_last_us, uint64_t *out_max_us);
+const struct histogram *disk_write_histogram(const struct disk *disk);
 
 /* The disk is full, or nearly: the reserve was given back and is not there again yet, or libraft
  * has less than 8 MiB of prepared segments and no room for more. */

@@ -111,9 +111,10 @@ struct disk {
     uint64_t ticket;     /* drawn last */
     uint64_t log_ticket; /* libraft's write in flight, or 0 */
     unsigned log_in_flight;
-    uint64_t log_submitted_ns; /* of the one in flight; these three are for metrics alone */
+    uint64_t log_submitted_ns; /* of the one in flight; these four are for metrics alone */
     uint64_t log_last_ns;
     uint64_t log_max_ns;
+    struct histogram log_writes;
     uint64_t probe_ticket; /* our write in flight, or 0 */
     bool reserve_present;
     bool reserve_given; /* back to the file system, for want of space */
