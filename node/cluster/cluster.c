@@ -36,8 +36,8 @@ struct cluster *cluster_create(struct context *context)
         seeds_create(context, cluster->book, cluster->discovery, cluster->keyring, cluster->dns);
     cluster->join =
         join_create(context, cluster->book, cluster->roster, cluster->keyring, cluster->seeds);
-    cluster->rejoin = rejoin_create(context, cluster->book, cluster->roster, cluster->discovery,
-                                    cluster->keyring, cluster->join);
+    cluster->rejoin = rejoin_create(context, cluster->roster, cluster->discovery, cluster->keyring,
+                                    cluster->join);
     cluster->admission = admission_create(context, cluster->book, cluster->roster, cluster->keyring,
                                           cluster->rotation);
     cluster->bootstrap = bootstrap_create(context, cluster->keyring, cluster->seeds);

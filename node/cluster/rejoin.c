@@ -16,16 +16,15 @@ struct rejoin {
     struct discovery *discovery;
     struct keyring *keyring;
     struct join *join;
-    struct peer_table *peers;  /* the address book's */
     uint64_t first_refused_ns; /* since the leader was last linked; 0: never */
     uint64_t last_refused_ns;
 };
 
 static const char *why_lost(struct rejoin *rejoin);
 
-struct rejoin *rejoin_create(struct context *context, struct address_book *book,
-                             struct roster *roster, struct discovery *discovery,
-                             struct keyring *keyring, struct join *join)
+struct rejoin *rejoin_create(struct context *context, struct roster *roster,
+                             struct discovery *discovery, struct keyring *keyring,
+                             struct join *join)
 {
     struct rejoin *rejoin = malloc(sizeof *rejoin);
     CHECK(rejoin != NULL);
@@ -33,8 +32,7 @@ struct rejoin *rejoin_create(struct context *context, struct address_book *book,
                               .roster = roster,
                               .discovery = discovery,
                               .keyring = keyring,
-                              .join = join,
-                              .peers = address_book_peers(book)};
+                              .join = join};
     return rejoin;
 }
 
@@ -46,9 +44,10 @@ void rejoin_destroy(struct rejoin *rejoin)
 /* Other ephemeral nodes come and go, and their addresses pass to anybody. */
 void rejoin_on_refused(struct rejoin *rejoin, const char *address)
 {
-    for (uint32_t i = 0; i < rejoin->peers->count; i++) {
-        if (node_id_is_ephemeral(rejoin->peers->items[i].id) &&
-            strcmp(rejoin->peers->items[i].address, address) == 0) {
+    const struct gossip *gossip = discovery_gossip(rejoin->discovery);
+    for (uint32_t i = 0; gossip != NULL && i < swim_count(gossip_swim(gossip)); i++) {
+        const struct swim_member *member = swim_at(gossip_swim(gossip), i);
+        if (node_id_is_ephemeral(member->id) && strcmp(member->about.address, address) == 0) {
             return;
         }
     }

@@ -8,9 +8,9 @@
 
 struct rejoin;
 
-struct rejoin *rejoin_create(struct context *context, struct address_book *book,
-                             struct roster *roster, struct discovery *discovery,
-                             struct keyring *keyring, struct join *join);
+struct rejoin *rejoin_create(struct context *context, struct roster *roster,
+                             struct discovery *discovery, struct keyring *keyring,
+                             struct join *join);
 void rejoin_destroy(struct rejoin *rejoin);
 
 /* A connection that this node dialled was refused, by either end. */

@@ -24,9 +24,9 @@ static void on_close(struct raft_io *io, raft_io_close_cb cb)
     cb(io);
 }
 
-static int on_load(struct raft_io *io, raft_term *out_term, raft_id *out_voted_for,
-                   struct raft_snapshot **out_snapshot, raft_index *out_start_index,
-                   struct raft_entry *out_entries[], size_t *out_count)
+static int no_disk_load(struct raft_io *io, raft_term *out_term, raft_id *out_voted_for,
+                        struct raft_snapshot **out_snapshot, raft_index *out_start_index,
+                        struct raft_entry *out_entries[], size_t *out_count)
 {
     (void)io;
     *out_term = 0;
@@ -110,7 +110,7 @@ void no_disk_init(struct raft_io *io, struct replica *replica)
         .impl = replica,
         .init = on_init,
         .close = on_close,
-        .load = on_load,
+        .load = no_disk_load,
         .start = on_start,
         .bootstrap = on_configuration,
         .recover = on_configuration,

@@ -86,6 +86,29 @@ static void test_invites__end_with_their_last_second(void **state)
     invites_deinit(&invites);
 }
 
+static void test_invites__for_ephemeral_nodes_admit_only_those_and_never_end(void **state)
+{
+    (void)state;
+    struct invites invites;
+    struct invites again;
+    uint8_t hash[INVITE_HASH_LEN];
+    hash_of(1, hash);
+    invites_init(&invites);
+    assert_int_equal(invites_add(&invites, hash, 0, 0), STATUS_OK);
+    uint64_t digest = invites.digest;
+    invites_forget(&invites, UINT64_MAX);
+    for (uint64_t i = 0; i < 2 * (uint64_t)INVITE_USES_MAX; i++) {
+        assert_int_equal(invites_admit(&invites, hash, node_id_ephemeral(i)), STATUS_OK);
+    }
+    assert_int_equal(invites_admit(&invites, hash, 5), STATUS_DENIED);
+    assert_true(invites_sound(&invites) && round_trip(&invites, &again));
+    assert_true(invites_have_ephemeral(&again) && again.digest == digest);
+    assert_true(invites_revoke(&invites, hash));
+    assert_int_equal(invites_admit(&invites, hash, node_id_ephemeral(1)), STATUS_DENIED);
+    invites_deinit(&again);
+    invites_deinit(&invites);
+}
+
 static void test_invites__survive_a_snapshot(void **state)
 {
     (void)state;
@@ -129,6 +152,7 @@ int main(void)
         cmocka_unit_test(test_invites__counts_each_node_once),
         cmocka_unit_test(test_invites__end_with_their_last_second),
         cmocka_unit_test(test_invites__survive_a_snapshot),
+        cmocka_unit_test(test_invites__for_ephemeral_nodes_admit_only_those_and_never_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

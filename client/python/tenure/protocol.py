@@ -149,6 +149,7 @@ class Request:
     dry_run: bool = False
     settings: dict[str, int] | None = None
     uses: int | None = None
+    ephemeral: bool = False
     invite_id: int | None = None
     version: int | None = None
     clock_offset_ns: int = 0
@@ -172,6 +173,7 @@ class Request:
         rules.check_flag("stale", self.stale)
         rules.check_flag("force", self.force)
         rules.check_flag("dry_run", self.dry_run)
+        rules.check_flag("ephemeral", self.ephemeral)
         self._check_numbers()
         if self.prefix is not None:
             self.prefix = rules.check_prefix("prefix", self.prefix)
@@ -291,6 +293,8 @@ def _names_of(request: Request) -> dict[str, object]:
         names["force"] = True
     if request.dry_run:
         names["dry_run"] = True
+    if request.ephemeral:
+        names["ephemeral"] = True
     for name in _PLAIN:
         value = getattr(request, name)
         if value is not None:

@@ -160,6 +160,9 @@ void swim_read_table(struct swim *swim, uint64_t from_id, struct slice table, ui
     struct rumour rumour;
     while (packet_read_rumour(&reader, &rumour)) {
         swim_believe(swim, &rumour, now_ns);
+        if (rumour.member_id == from_id) {
+            swim_introduce(swim, &rumour);
+        }
     }
 }
 

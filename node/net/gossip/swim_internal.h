@@ -30,6 +30,7 @@ struct entry {
     unsigned misses;  /* packets that asked it in vain, one after the other */
     bool accused;     /* others suspect this incarnation, we know better and tell it so */
     bool knows_us;    /* it has answered a packet that said who we are */
+    bool introduced;  /* by itself, over its link */
     uint64_t heard_ns; /* its last packet */
     uint64_t voucher_id; /* who said last that it reaches it, and is asked again; 0: nobody */
 };
@@ -97,6 +98,9 @@ void swim_announce(struct swim *swim, uint64_t incarnation);
 
 /* Judge a rumour that came from a member or was found here. */
 void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_ns);
+
+/* What a member says of itself over its link, after swim_believe(). */
+void swim_introduce(struct swim *swim, const struct rumour *rumour);
 
 /* This node has asked in vain. */
 void swim_accuse(struct swim *swim, struct entry *entry, uint64_t now_ns);

@@ -137,6 +137,32 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
     }
 }
 
+/* What the leader chooses voters by. It changes only with a start, and so with a new link. */
+static void copy_terms(struct member_about *about, const struct member_about *from)
+{
+    about->wish = from->wish;
+    about->format_min = from->format_min;
+    about->format_max = from->format_max;
+    memcpy(about->zone, from->zone, sizeof about->zone);
+}
+
+void swim_introduce(struct swim *swim, const struct rumour *rumour)
+{
+    struct entry *entry = swim_entry(swim, rumour->member_id);
+    if (entry == NULL || !rumour->has_about) {
+        return;
+    }
+    struct member_about *about = &entry->member.about;
+    bool same = about->wish == rumour->about.wish && strcmp(about->zone, rumour->about.zone) == 0 &&
+                about->format_min == rumour->about.format_min &&
+                about->format_max == rumour->about.format_max;
+    copy_terms(about, &rumour->about);
+    entry->introduced = true;
+    if (!same && !list_linked(&entry->changed)) {
+        list_append(&swim->changed, &entry->changed);
+    }
+}
+
 void swim_accuse(struct swim *swim, struct entry *entry, uint64_t now_ns)
 {
     if (entry->member.state != MEMBER_STATE_DEAD) {
@@ -354,7 +380,11 @@ static void live(struct swim *swim, struct entry *entry, const struct rumour *ru
     entry->unanswered = false;
     entry->gone_ns = 0;
     if (rumour->has_about) {
+        struct member_about before = member->about;
         member->about = rumour->about;
+        if (entry->introduced) {
+            copy_terms(&member->about, &before);
+        }
     }
     enter_state(swim, entry, MEMBER_STATE_ALIVE,
                 member->state == MEMBER_STATE_ALIVE ? member->since_ns : now_ns);

@@ -214,11 +214,31 @@ static void test_forward_gate__more_peers_than_there_is_room_for_are_refused(voi
     bed_deinit(&bed);
 }
 
+static void test_forward_gate__peers_that_are_gone_make_room(void **state)
+{
+    (void)state;
+    struct bed bed;
+    bed_init(&bed);
+    assert_int_equal(judge(&bed, NOW), STATUS_OK); /* stays in flight */
+    forward_gate_peer_down(bed.forwarder, 2);
+    for (uint64_t i = 0; i < 3 * FORWARD_GATE_PEERS_MAX; i++) {
+        uint64_t id = node_id_ephemeral(i);
+        forward_gate_peer_up(bed.forwarder, id);
+        assert_int_equal(forward_gate_judge(bed.forwarder, id, &bed.frame, &bed.self, NOW),
+                         FORWARD_VERDICT_ACCEPT);
+        forward_gate_done(bed.forwarder, id);
+        forward_gate_peer_down(bed.forwarder, id);
+    }
+    forward_gate_done(bed.forwarder, 2);
+    bed_deinit(&bed);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_forward_gate__who_does_not_lead_that_term_refuses),
         cmocka_unit_test(test_forward_gate__late_is_not_done),
+        cmocka_unit_test(test_forward_gate__peers_that_are_gone_make_room),
         cmocka_unit_test(test_forward_gate__what_waited_in_a_stall_is_not_done),
         cmocka_unit_test(test_forward_gate__a_copy_is_dropped_until_the_link_is_new),
         cmocka_unit_test(test_forward_gate__only_what_routers_make_is_proposed),

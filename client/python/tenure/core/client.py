@@ -597,10 +597,14 @@ class BaseClient:
         uses: int | None = None,
         ttl_ms: int | None = None,
         *,
+        ephemeral: bool = False,
         deadline_ms: int | None = None,
     ) -> Fields:
-        """Administrator: ``join_token``, by which so many new nodes may join; 1 within 1 h."""
-        request = Request("cluster_invite", uses=uses, ttl_ms=ttl_ms)
+        """Administrator: ``join_token``, by which so many new nodes may join; 1 within 1 h.
+
+        With ``ephemeral`` it admits only ephemeral nodes, any number, until it is revoked.
+        """
+        request = Request("cluster_invite", uses=uses, ttl_ms=ttl_ms, ephemeral=ephemeral)
         return await self._fields(request, deadline_ms)
 
     async def cluster_invites(self, *, deadline_ms: int | None = None) -> Members:

@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 
+#include "fsm/types.h"
 #include "tests/gossip/gossip_world.h"
 
 #define SECOND NS_PER_S
@@ -672,6 +673,77 @@ static void test_swim__what_is_malformed_changes_no_incarnation_G11(void **state
     world_deinit(&world);
 }
 
+static void test_swim__only_its_link_changes_what_a_member_wishes(void **state)
+{
+    (void)state;
+    struct world world;
+    start_all(&world, 3, 1);
+    struct swim *swim = world.members[0].swim;
+    struct rumour rumour = {.state = MEMBER_STATE_ALIVE,
+                            .member_id = world_id(1),
+                            .incarnation = seen(&world, 0, 1)->incarnation,
+                            .by_id = world_id(1),
+                            .has_about = true,
+                            .about = seen(&world, 0, 1)->about};
+    struct buf table;
+    buf_init(&table, PACKET_TABLE_LEN_MAX);
+    assert_true(packet_write_rumour(&rumour, &table));
+    swim_read_table(swim, world_id(1), buf_slice(&table), world.now_ns);
+    rumour.incarnation++;
+    rumour.about.wish = MEMBER_WISH_NO_VOTE;
+    whisper(&world, 0, 1, rumour);
+    rumour.incarnation++;
+    buf_clear(&table);
+    assert_true(packet_write_rumour(&rumour, &table));
+    swim_read_table(swim, world_id(2), buf_slice(&table), world.now_ns);
+    assert_int_equal(seen(&world, 0, 1)->about.wish, MEMBER_WISH_ANY);
+    swim_read_table(swim, world_id(1), buf_slice(&table), world.now_ns);
+    assert_int_equal(seen(&world, 0, 1)->about.wish, MEMBER_WISH_NO_VOTE);
+    buf_deinit(&table);
+    world_deinit(&world);
+}
+
+static void hear_table(struct swim *swim, uint64_t id, enum member_state state, uint64_t now_ns)
+{
+    struct rumour rumour = {.state = state,
+                            .member_id = id,
+                            .incarnation = 1,
+                            .by_id = id,
+                            .has_about = true,
+                            .about = {.address = "127.0.0.1:1", .format_min = 1, .format_max = 1}};
+    struct buf table;
+    buf_init(&table, PACKET_TABLE_LEN_MAX);
+    assert_true(packet_write_rumour(&rumour, &table));
+    swim_read_table(swim, 9, buf_slice(&table), now_ns);
+    buf_deinit(&table);
+}
+
+static void test_swim__a_dead_ephemeral_node_is_soon_forgotten(void **state)
+{
+    (void)state;
+    struct swim_config config = {
+        .self_id = 1,
+        .incarnation = 1,
+        .about = {.address = "127.0.0.1:2", .format_min = 1, .format_max = 1},
+    };
+    uint64_t now_ns = SECOND;
+    struct swim *swim = swim_create(&config, now_ns);
+    uint64_t id = node_id_ephemeral(5);
+    hear_table(swim, 5, MEMBER_STATE_ALIVE, now_ns);
+    hear_table(swim, id, MEMBER_STATE_ALIVE, now_ns);
+    assert_non_null(swim_find(swim, id));
+    for (; now_ns < 120 * SECOND; now_ns += SECOND / 20) {
+        struct swim_effect effect;
+        swim_tick(swim, now_ns);
+        while (swim_next_effect(swim, now_ns, &effect)) {
+        }
+    }
+    hear_table(swim, id, MEMBER_STATE_DEAD, now_ns);
+    assert_null(swim_find(swim, id));
+    assert_int_equal(swim_find(swim, 5)->state, MEMBER_STATE_DEAD);
+    swim_destroy(swim);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -693,6 +765,8 @@ int main(void)
         cmocka_unit_test(test_swim__a_pause_isolates_nobody),
         cmocka_unit_test(test_swim__a_pause_accuses_nobody),
         cmocka_unit_test(test_swim__a_member_moves),
+        cmocka_unit_test(test_swim__only_its_link_changes_what_a_member_wishes),
+        cmocka_unit_test(test_swim__a_dead_ephemeral_node_is_soon_forgotten),
         cmocka_unit_test(test_swim__asks_rarely_while_links_speak),
         cmocka_unit_test(test_swim__who_was_gone_before_a_start_stays_so),
         cmocka_unit_test(test_swim__the_dead_are_remembered_for_three_days),

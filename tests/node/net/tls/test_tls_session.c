@@ -328,6 +328,34 @@ static void test_tls_session__newcomer_finds_its_cluster_by_a_fingerprint(void *
     bench_deinit(&bench);
 }
 
+/* A member of the same cluster without the anchor, or with another, cannot pass for one with it. */
+static void test_tls_session__newcomer_finds_its_cluster_by_the_anchor(void **state)
+{
+    (void)state;
+    struct bench bench;
+    bench_init(&bench);
+    struct papers earlier = people_found(people_cluster);
+    uint8_t secret[ANCHOR_LEN];
+    uint8_t anchor[ANCHOR_LEN];
+    assert_true(anchor_derive(buf_slice(&earlier.key), secret));
+    assert_true(anchor_public_key(secret, anchor));
+    struct tls_options newcomer = {.anchor = anchor};
+    memcpy(newcomer.cluster_id, people_cluster, CLUSTER_ID_LEN);
+    struct tls_options member = options_of(&bench.six, &bench.authority);
+    expect_refusal(&bench, &newcomer, &member, "does not know this join token", "unknown ca");
+    member.anchor_secret = secret;
+    struct tls_options others[] = {newcomer, options_of(&bench.five, &bench.authority)};
+    for (size_t i = 0; i < 2; i++) {
+        meet(&bench, &others[i], &member);
+        assert_int_equal(tls_session_peer_id(bench.dialler.session), 6);
+        part(&bench);
+    }
+    assert_true(anchor_derive(buf_slice(&bench.authority.key), secret));
+    expect_refusal(&bench, &newcomer, &member, "does not know this join token", "unknown ca");
+    people_free(&earlier);
+    bench_deinit(&bench);
+}
+
 /* U5: while an authority is replaced both count, and what is under way goes on. */
 static void test_tls_session__two_authorities_count_at_one_time_U5(void **state)
 {
@@ -615,6 +643,7 @@ int main(void)
             test_tls_session__another_cluster_is_refused_although_its_authority_is_ours),
         cmocka_unit_test(test_tls_session__keys_that_do_not_fit_make_none),
         cmocka_unit_test(test_tls_session__newcomer_finds_its_cluster_by_a_fingerprint),
+        cmocka_unit_test(test_tls_session__newcomer_finds_its_cluster_by_the_anchor),
         cmocka_unit_test(test_tls_session__two_authorities_count_at_one_time_U5),
         cmocka_unit_test(test_tls_session__much_may_follow_the_greeting_in_one_read),
         cmocka_unit_test(test_tls_session__authority_with_another_kind_of_key),
