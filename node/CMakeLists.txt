@@ -149,6 +149,8 @@ tenure_library(node-api SOURCES
 tenure_library(node-http SOURCES
     api/http/guard.c
     api/http/http.c
+    api/http/metric_help.c
+    api/http/metrics.c
     api/http/probes.c
     api/http/request.c
     api/http/stream.c
@@ -237,7 +239,7 @@ install(FILES tenure-node-config.cmake
 # reproducible; whole days, so that configuring anew compiles nothing anew.
 string(TIMESTAMP build_unix_s "%s" UTC)
 math(EXPR build_unix_s "${build_unix_s} / 86400 * 86400")
-set_property(SOURCE main.c server/node.c cluster/base/discovery.c server/status.c
+set_property(SOURCE main.c api/http/metrics.c server/node.c cluster/base/discovery.c server/status.c
     server/redis_port.c APPEND
     PROPERTY COMPILE_DEFINITIONS TENURE_VERSION="${PROJECT_VERSION}")
 set_property(SOURCE os/wall_clock.c APPEND PROPERTY COMPILE_DEFINITIONS

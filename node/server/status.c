@@ -42,6 +42,7 @@ struct metric_row {
 static void add_traffic_metrics(const struct status_sources *sources, struct fields *out);
 static void add_request_metrics(const struct status_sources *sources, struct fields *out);
 static void add_raft_metrics(const struct status_sources *sources, struct fields *out);
+static void add_table_metrics(const struct status_sources *sources, struct fields *out);
 static void add_identity(const struct status_sources *sources, const struct replica_view *view,
                          struct fields *out);
 static void add_health(const struct status_sources *sources, const struct replica_view *view,
@@ -123,6 +124,7 @@ void status_report_metrics(const struct status_sources *sources, struct fields *
     add_traffic_metrics(sources, out_fields);
     add_request_metrics(sources, out_fields);
     add_raft_metrics(sources, out_fields);
+    add_table_metrics(sources, out_fields);
     web_add_metrics(sources->web, out_fields);
     redis_port_add_metrics(sources->resp, out_fields);
     status_add_member_metrics(sources, out_fields);
@@ -284,6 +286,8 @@ static void add_raft_metrics(const struct status_sources *sources, struct fields
 {
     struct replica_stats raft;
     replica_stats(sources->context->replica, &raft);
+    struct replica_view view;
+    replica_view(sources->context->replica, &view);
     const struct metric_row rows[] = {
         {"tenure_raft_entries_appended_total", raft.entries_appended},
         {"tenure_raft_entries_applied_total", raft.entries_applied},
@@ -306,6 +310,32 @@ static void add_raft_metrics(const struct status_sources *sources, struct fields
         {"tenure_raft_batch_commands_max", raft.batch_len_max},
         {"tenure_disk_write_last_us", raft.disk_write_last_us},
         {"tenure_disk_write_max_us", raft.disk_write_max_us},
+        {"tenure_raft_term", view.term},
+        {"tenure_raft_commit_index", view.commit_index},
+        {"tenure_raft_applied_index", view.applied_index},
+        {"tenure_is_leader", view.leader ? 1 : 0},
+    };
+    add_metrics(rows, sizeof rows / sizeof rows[0], out);
+}
+
+/* A spare's table is missing or out of date, and a zero would say that there are no leases. */
+static void add_table_metrics(const struct status_sources *sources, struct fields *out)
+{
+    const struct fsm *fsm = replica_fsm(sources->context->replica);
+    struct dispatch_view known;
+    dispatch_view(sources->context->dispatch, &known);
+    if (fsm == NULL || !fsm_born(fsm) || known.spare) {
+        return;
+    }
+    struct fsm_stats stats;
+    fsm_stats(fsm, &stats);
+    const struct metric_row rows[] = {
+        {"tenure_leases_own", stats.leases_own},
+        {"tenure_leases_del", stats.leases_del},
+        {"tenure_leases_max", fsm_settings(fsm)->leases_max},
+        {"tenure_tombstones", stats.tombstones},
+        {"tenure_owners", stats.owners},
+        {"tenure_table_bytes", stats.memory_len},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "node/api/dashboard/dashboard.h"
+#include "node/api/http/metrics.h"
 #include "node/api/http/probes.h"
 
 struct web {
@@ -36,6 +37,7 @@ enum status web_open(struct context *context, const struct service_node *node,
     CHECK(web != NULL);
     *web = (struct web){.http = http, .node = *node};
     probes_add_routes(http, &web->node);
+    metrics_add_route(http, &web->node);
     web->dashboard = dashboard_create(http, context->loop, context->dispatch, node);
     LOG_EVENT(context->log, LOG_LEVEL_INFO, "http_listening",
               log_text("address", http_address(http)));

@@ -55,12 +55,25 @@ static void test_descriptors__what_a_host_has_open_counts_and_its_limit_stays(vo
     assert_int_equal(files.rlim_cur, 256);
 }
 
+static void test_descriptors__another_port_gets_a_quarter_of_the_callers(void **state)
+{
+    (void)state;
+    struct descriptors shares = {.links = 12, .callers = 400};
+    assert_int_equal(descriptors_take(&shares, 1100), 100);
+    assert_int_equal(descriptors_take(&shares, 10), 10);
+    assert_int_equal(shares.callers, 290);
+    shares.callers = DESCRIPTORS_CALLERS_MIN;
+    assert_int_equal(descriptors_take(&shares, 1100), 2);
+    assert_int_equal(shares.callers, DESCRIPTORS_CALLERS_MIN);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_descriptors__the_shares_leave_the_reserve_at_any_limit),
         cmocka_unit_test(test_descriptors__too_few_are_refused_with_the_numbers),
         cmocka_unit_test(test_descriptors__what_a_host_has_open_counts_and_its_limit_stays),
+        cmocka_unit_test(test_descriptors__another_port_gets_a_quarter_of_the_callers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
