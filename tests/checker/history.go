@@ -38,6 +38,9 @@ type record struct {
 	IfToken     *uint64 `json:"if_token"`
 	Identity    string  `json:"identity"`
 	Stale       bool    `json:"stale"`
+	Redis       bool    `json:"redis"`
+	Add         bool    `json:"add"`
+	Value       string  `json:"value"`
 
 	Call     int64   `json:"call_ns"`
 	Return   int64   `json:"return_ns"`
@@ -71,6 +74,7 @@ type history struct {
 	beliefs   []*record
 	told      []*record
 	faults    []*record
+	redis     []*record // commands as a Redis client saw them, answered or UNKNOWN
 }
 
 var operations = map[string]bool{
@@ -120,6 +124,8 @@ func (h *history) add(r *record) error {
 		}
 	case "op":
 		return h.addOperation(r)
+	case "redis":
+		return h.addRedis(r)
 	case "belief":
 		if r.Until < r.From || r.Token == 0 {
 			return fmt.Errorf("a belief needs a token and from_ns <= until_ns")
@@ -245,6 +251,9 @@ func (r *record) String() string {
 	}
 	if r.Reestablish {
 		text += " reestablish"
+	}
+	if r.Add {
+		text += " add"
 	}
 	if r.IfToken != nil {
 		text += fmt.Sprintf(" if %d", *r.IfToken)

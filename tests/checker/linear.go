@@ -214,7 +214,7 @@ func (u *unknown) mayChange() bool {
 	case "heartbeat", "renew_all":
 		return false
 	case "renew":
-		return u.Reestablish
+		return u.Reestablish || u.Add
 	}
 	return true
 }

@@ -15,6 +15,7 @@ const (
 	unknownMax    = unknownWords * 64 // operations without an answer on one key
 	statesMax     = 30000             // beyond it the key is undecided, never accepted
 	settledByNone = 0
+	ttlMax        = 86400000
 )
 
 // end says how the last lease of an absent key ended.
@@ -110,7 +111,7 @@ func (u *unknown) mayRenew(s *state) bool {
 	}
 	switch u.Op {
 	case "renew", "renew_all":
-		return s.mode == "own"
+		return s.mode == "own" && !u.Add
 	case "heartbeat":
 		return s.mode == "del"
 	}
@@ -211,7 +212,7 @@ func (s *state) identify(r *record) {
 }
 
 func (s *state) mismatches(r *record) bool {
-	return s.identity != "" && r.Identity != "" && s.identity != r.Identity
+	return (s.identity != "" || r.Redis) && r.Identity != "" && s.identity != r.Identity
 }
 
 // guarded is how a guard bears on the reviving of an absent lease.
@@ -277,10 +278,14 @@ func (s *state) newGrant(in *input) bool {
 
 // keeps checks and writes a renewal.
 func (s *state) keeps(in *input) bool {
-	if !s.showsToken(in.Token) || in.MsLeft != in.TTL {
+	fits := in.MsLeft == in.TTL
+	if in.Add {
+		fits = s.showsEnd(in, s.clock+in.MsLeft-in.TTL) && in.MsLeft <= ttlMax
+	}
+	if !s.showsToken(in.Token) || !fits {
 		return false
 	}
-	s.endsMin, s.endsMax, s.settles = s.clock+in.TTL, s.clock+in.TTL, settledByNone
+	s.endsMin, s.endsMax, s.settles = s.clock+in.MsLeft, s.clock+in.MsLeft, settledByNone
 	return true
 }
 
@@ -429,7 +434,11 @@ func (s state) effect(in *input, i int) []state {
 	s.use(i)
 	var after []state
 	if live := s; s.held {
-		if _, most := s.ends(in, clockMax); most >= s.clock && live.effectLive(u.record, i, clockMax) {
+		least, most := s.ends(in, clockMax)
+		if u.Add {
+			live.endsMin, live.endsMax = least, most
+		}
+		if most >= s.clock && live.effectLive(u.record, i, clockMax) {
 			after = append(after, live)
 		}
 	}
@@ -474,11 +483,12 @@ func (s *state) effectLive(r *record, i int, clockMax int64) bool {
 	case "purge":
 		s.ended(endPurged, s.clock, clockMax)
 		return true
-	default: // renewals: lateness
-		return false
+	default: // renewals: lateness, but for an addition, which counts once
+		s.endsMin, s.endsMax = s.endsMin+r.TTL, s.endsMax+r.TTL
+		return r.Add && mine && s.mode == "own"
 	}
 	s.granted(r, 0, clockMax)
-	if !mine {
+	if !mine && !r.Redis {
 		s.settles = i + 1
 	}
 	return true
@@ -512,7 +522,9 @@ func (s *state) effectAbsent(in *input, i int, clockMax int64) bool {
 		return false
 	}
 	s.granted(r, 0, clockMax)
-	s.settles = i + 1
+	if !r.Redis {
+		s.settles = i + 1
+	}
 	return true
 }
 

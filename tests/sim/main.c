@@ -173,6 +173,7 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     config.clients = (unsigned)clients;
     config.waiting = (unsigned)waiting;
     config.watchers = true;
+    config.redis = seed % 3 != 0; /* the others stay in an older format */
     config.keys = (unsigned)keys;
     config.think_ms = (unsigned)think_ms;
     config.voters = voters_by_seed(seed);

@@ -19,6 +19,7 @@
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/lease/held_lease)
+ *   sim_redis.c    users of Redis locks, who may look through another node
  *   sim_watch.c    gateways that follow who has which key
  *   sim_waits.c    claims that wait for their key, and whose turn it is
  *   sim_history.c  what they saw, for tests/checker
@@ -51,6 +52,7 @@ struct sim;
 struct sim_client;
 struct sim_check;
 struct sim_faults;
+struct sim_redis;
 struct sim_tls;
 struct sim_trust;
 struct sim_twin;
@@ -64,6 +66,7 @@ struct sim_config {
     unsigned clients;          /* of each node */
     unsigned waiting;          /* and so many more, who wait for keys */
     bool watchers;             /* each node has gateways that watch */
+    bool redis;                /* and a user of Redis locks */
     unsigned keys;             /* that all of them fight for */
     unsigned think_ms;         /* a client waits up to so long between two calls; 0: the default */
     unsigned replace_after_ms; /* a voter that is missed for so long is replaced; 0: the default */
@@ -139,6 +142,7 @@ struct sim {
     struct sim_twin *twin;      /* owned; NULL: there is none now */
     struct sim_client *clients; /* owned */
     unsigned client_count;
+    struct sim_redis *redis;      /* owned */
     struct sim_wait *waits;       /* owned; of each client */
     struct sim_watcher *watchers; /* owned */
     unsigned watcher_count;

@@ -10,6 +10,7 @@
 #include "fsm/base/units.h"
 #include "tests/sim/sim_check.h"
 #include "tests/sim/sim_history.h"
+#include "tests/sim/sim_redis.h"
 #include "tests/sim/sim_waits.h"
 
 #define OWNERS_OF_CLIENT 2u /* one client speaks for several gateways */
@@ -97,6 +98,7 @@ void sim_clients_create(struct sim *sim)
     sim->clients = calloc(sim->client_count + 1, sizeof *sim->clients);
     CHECK(sim->clients != NULL);
     sim_history_begin(sim);
+    sim_redis_create(sim);
     for (unsigned i = 0; i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         client->sim = sim;
@@ -119,10 +121,12 @@ void sim_clients_destroy(struct sim *sim)
         free(sim->clients[i].beliefs);
     }
     free(sim->clients);
+    sim_redis_destroy(sim);
 }
 
 void sim_clients_begin(struct sim *sim, unsigned node)
 {
+    sim_redis_begin(sim, node);
     for (unsigned i = 0; sim->loaded && i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         if (client->node->idx == node && !client->busy) {
@@ -134,6 +138,7 @@ void sim_clients_begin(struct sim *sim, unsigned node)
 
 void sim_clients_node_died(struct sim *sim, unsigned node)
 {
+    sim_redis_node_died(sim, node);
     for (unsigned i = 0; i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         if (client->node->idx != node) {
@@ -167,7 +172,7 @@ bool sim_clients_idle(const struct sim *sim)
             return false;
         }
     }
-    return true;
+    return sim_redis_idle(sim);
 }
 
 uint64_t sim_clients_believe(const struct sim *sim, struct slice owner, unsigned key,
@@ -188,6 +193,7 @@ uint64_t sim_clients_believe(const struct sim *sim, struct slice owner, unsigned
 
 void sim_clients_unserved(struct sim *sim)
 {
+    sim_redis_unserved(sim);
     for (unsigned i = 0; i < sim->client_count; i++) {
         sim->clients[i].served = false;
     }
@@ -200,7 +206,7 @@ bool sim_clients_served(const struct sim *sim)
             return false;
         }
     }
-    return true;
+    return sim_redis_served(sim);
 }
 
 void sim_clients_report(const struct sim *sim, struct sim_report *out_report)

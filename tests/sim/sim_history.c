@@ -6,6 +6,7 @@
 #include "tests/sim/sim_faults.h"
 
 static void put_asked(FILE *out, const struct sim_said *said);
+static void put_redis(const struct sim *sim, const struct sim_said *said);
 static void put_holder(FILE *out, struct slice owner, enum lease_state state, uint64_t token,
                        uint64_t ms_left);
 static void put_outcome(FILE *out, const struct sim_said *said);
@@ -42,6 +43,9 @@ void sim_history_said(struct sim *sim, const struct sim_said *said)
         put_position(out, said->reply->position, said->reply->clock_ms);
     }
     (void)fprintf(out, "}\n");
+    if (said->request->op.redis && sim_faults_clocks_good(sim)) {
+        put_redis(sim, said);
+    }
 }
 
 void sim_history_believed(struct sim *sim, const struct sim_believed *believed)
@@ -66,12 +70,50 @@ static void put_asked(FILE *out, const struct sim_said *said)
                   proto_method_name(said->request->method), op->ttl_ms);
     (void)fprintf(out, "%s%s", op->destroy ? ",\"destroy\":true" : "",
                   op->reestablish ? ",\"reestablish\":true" : "");
+    if (op->redis) {
+        struct slice identity = said->item->identity;
+        (void)fprintf(out, ",\"ns\":\"%.*s\",\"redis\":true,\"add\":%s,\"identity\":\"%.*s\"",
+                      (int)op->ns.len, (const char *)op->ns.base, op->add ? "true" : "false",
+                      (int)identity.len, identity.len > 0 ? (const char *)identity.base : "");
+    }
     if (op->adopt) {
         (void)fprintf(out, ",\"adopt\":true,\"grace_ms\":%" PRIu64, op->grace_ms);
     }
     if (said->item != NULL && said->item->has_if_token) {
         (void)fprintf(out, ",\"if_token\":%" PRIu64, said->item->if_token);
     }
+}
+
+/* The same call again, with no more than a Redis client learns of it. */
+static void put_redis(const struct sim *sim, const struct sim_said *said)
+{
+    FILE *out = sim->config.history;
+    const struct op *op = &said->request->op;
+    const char *name = said->request->method == PROTO_METHOD_OWNER ? "get"
+                       : op->kind == OP_KIND_CLAIM                 ? "set"
+                       : op->kind == OP_KIND_RELEASE               ? "release"
+                       : op->reestablish                           ? "set_or_expire"
+                       : op->add                                   ? "add"
+                                                                   : "expire";
+    struct slice value = slice_text(said->owner);
+    const char *field = "outcome";
+    const char *word = "NO";
+    if (said->error != API_ERROR_NONE) {
+        field = "error";
+        word = api_error_name(said->error);
+    } else if (said->outcome != NULL) {
+        const struct outcome *outcome = &said->outcome->outcome;
+        word = outcome->token != 0 || outcome->kind == OUTCOME_KIND_RELEASED ? "YES" : "NO";
+    } else if (said->reply->leases[0].key.base != NULL) {
+        word = "YES";
+        value = said->reply->leases[0].meta;
+    }
+    (void)fprintf(
+        out,
+        "{\"kind\":\"redis\",\"op\":\"%s\",\"key\":\"%.*s\",\"value\":\"%.*s\","
+        "\"ttl_ms\":%" PRIu64 ",\"call_ns\":%" PRIu64 ",\"return_ns\":%" PRIu64 ",\"%s\":\"%s\"}\n",
+        name, (int)said->item->key.len, (const char *)said->item->key.base, (int)value.len,
+        (const char *)value.base, op->ttl_ms, said->called_ns, sim->clock.now_ns, field, word);
 }
 
 static void put_holder(FILE *out, struct slice owner, enum lease_state state, uint64_t token,
