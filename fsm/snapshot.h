@@ -52,6 +52,13 @@ size_t snapshot_len_estimate(const struct fsm *fsm);
  * has; records are not read. NULL, or a static sentence that says what is wrong. */
 const char *snapshot_damage(struct slice bytes);
 
+/* Checksum and length as the header states them, to recognize a snapshot; 0: it has no header. */
+uint64_t snapshot_checksum(struct slice bytes);
+
+/* Whose table it is. As snapshot_decode, but of the records it reads only the head. */
+NODISCARD enum status snapshot_identify(struct slice bytes, struct cluster_identity *out_identity,
+                                        uint32_t *out_version, const char **out_why);
+
 /* The new fsm has this hash key (fsm_set_hash_key): loading is as exposed to chosen keys as living.
  * STATUS_OK with the fsm (destroy it) and the snapshot's format in *out_version, as
  * STATUS_INCOMPATIBLE; STATUS_CORRUPT with a static sentence in *out_why. */

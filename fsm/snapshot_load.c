@@ -32,8 +32,8 @@ struct loader {
 typedef void (*load_cb)(struct loader *loader, uint64_t number);
 
 static bool format_known(uint32_t format);
-static bool unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
-                   const char **out_why);
+static enum status unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
+                          const char **out_why);
 static bool has_header(struct slice bytes);
 static void load_body(struct loader *loader);
 static void keep_loose(struct fsm *fsm);
@@ -85,17 +85,41 @@ const char *snapshot_damage(struct slice bytes)
     return NULL;
 }
 
+uint64_t snapshot_checksum(struct slice bytes)
+{
+    if (!has_header(bytes)) {
+        return 0;
+    }
+    return bytes_load_u64(bytes.base + 8) << 32 | bytes_load_u32(bytes.base + SNAPSHOT_CRC_AT);
+}
+
+enum status snapshot_identify(struct slice bytes, struct cluster_identity *out_identity,
+                              uint32_t *out_version, const char **out_why)
+{
+    struct slice body;
+    enum status status = unwrap(bytes, &body, out_version, out_why);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct loader loader = {.fsm = fsm_create(), .reader = mp_reader_of(body)};
+    loader.fsm->format = *out_version;
+    load_head(&loader);
+    if (loader.why != NULL) {
+        *out_why = loader.why;
+    } else {
+        *out_identity = loader.fsm->identity;
+    }
+    fsm_destroy(loader.fsm);
+    return loader.why != NULL ? STATUS_CORRUPT : STATUS_OK;
+}
+
 enum status snapshot_decode(struct slice bytes, const struct hash_key *hash_key,
                             struct fsm **out_fsm, uint32_t *out_version, const char **out_why)
 {
     struct slice body;
-    uint32_t format = FORMAT_FIRST;
-    if (!unwrap(bytes, &body, &format, out_why)) {
-        if (!format_known(format)) {
-            *out_version = format;
-            return STATUS_INCOMPATIBLE;
-        }
-        return STATUS_CORRUPT;
+    enum status status = unwrap(bytes, &body, out_version, out_why);
+    if (status != STATUS_OK) {
+        return status;
     }
     struct loader loader = {
         .fsm = fsm_create(),
@@ -103,7 +127,7 @@ enum status snapshot_decode(struct slice bytes, const struct hash_key *hash_key,
         .decoder = result_decoder_create(),
     };
     fsm_set_hash_key(loader.fsm, hash_key);
-    loader.fsm->format = format;
+    loader.fsm->format = *out_version;
     load_body(&loader);
     if (loader.why == NULL) {
         loader.why = invariants_check(loader.fsm);
@@ -119,7 +143,6 @@ enum status snapshot_decode(struct slice bytes, const struct hash_key *hash_key,
         return STATUS_CORRUPT;
     }
     *out_fsm = loader.fsm;
-    *out_version = format;
     return STATUS_OK;
 }
 
@@ -130,23 +153,23 @@ static bool format_known(uint32_t format)
 
 /* Header, checksum, padding. A version that is not ours is told even where the rest is
  * unreadable. */
-static bool unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
-                   const char **out_why)
+static enum status unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
+                          const char **out_why)
 {
     if (has_header(bytes)) {
         *out_format = bytes_load_u32(bytes.base + 4);
         if (!format_known(*out_format)) {
-            return false;
+            return STATUS_INCOMPATIBLE;
         }
     }
     const char *why = snapshot_damage(bytes);
     if (why != NULL) {
         *out_why = why;
-        return false;
+        return STATUS_CORRUPT;
     }
     *out_body =
         slice_from(bytes.base + SNAPSHOT_HEADER_LEN, (size_t)bytes_load_u64(bytes.base + 8));
-    return true;
+    return STATUS_OK;
 }
 
 static bool has_header(struct slice bytes)

@@ -63,6 +63,7 @@ tenure_library(raft-replica SOURCES
     replica/replica_reads.c
     replica/replica_snapshots.c
     replica/replica_turn.c
+    replica/table_copy.c
     LIBS raft-disk raft-guard fsm
 )
 

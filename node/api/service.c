@@ -13,6 +13,9 @@
 
 #define REPLY_LEN_MAX (MESSAGE_LEN_MAX + 64u * 1024u)
 
+#define PART_POLL_NS (5 * NS_PER_MS) /* a million leases take a hundred times as long */
+
+#define DETAIL_ENCODING "the table is too large to be encoded within the deadline; allow more time"
 #define DETAIL_INVITES "there are 64 invitations already; revoke one, or wait until one expires"
 _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 
@@ -42,6 +45,8 @@ static void submit(struct service_call *call);
 static void ask_node(struct service_call *call);
 static void ask_point(struct service_call *call);
 static void answer_part(struct service_call *call, uint64_t index);
+static void await_part(struct service_call *call, uint64_t snapshot);
+static void on_part_timer(void *ctx, uint64_t now_ns);
 
 struct service *service_create(const struct service_config *config)
 {
@@ -146,9 +151,14 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
 /* The connection is gone before the reply: nobody will hear it. */
 static void on_call_lost(void *ctx, struct api_call *api_call)
 {
-    (void)ctx;
     struct service_call *call = CONTAINER_OF(api_call, struct service_call, api);
     CHECK(call->state == CALL_STATE_ASKED);
+    if (call->part_timer != NULL) {
+        loop_timer_destroy(call->part_timer);
+        call->state = CALL_STATE_REPLYING; /* the dispatcher has answered its read */
+        on_written(ctx, api_call, false);
+        return;
+    }
     if (call->dispatched) {
         struct service *service = call->service;
         dispatch_abandon(service->config.dispatch, &call->dispatch,
@@ -417,6 +427,10 @@ static void answer_part(struct service_call *call, uint64_t index)
         call_answer_error(call, st, NULL, &violation);
         return;
     }
+    if (part.pending) {
+        await_part(call, part.snapshot);
+        return;
+    }
     struct fields fields;
     fields_init(&fields);
     fields_add_u64(&fields, "snapshot", part.snapshot);
@@ -432,6 +446,30 @@ static void answer_part(struct service_call *call, uint64_t index)
     };
     call_answer(call, &reply);
     fields_deinit(&fields);
+}
+
+/* A large table is encoded over many turns of the loop. */
+static void await_part(struct service_call *call, uint64_t snapshot)
+{
+    struct loop *loop = call->service->config.loop;
+    uint64_t now_ns = loop_now_ns(loop);
+    call->request.snapshot = snapshot;
+    call->request.deadline_ns = call_deadline_of(call, now_ns);
+    if (now_ns >= call->request.deadline_ns) {
+        call_answer_error(call, STATUS_DEADLINE, DETAIL_ENCODING, NULL);
+        return;
+    }
+    call->part_timer = loop_timer_create(loop, on_part_timer, call);
+    loop_timer_set(call->part_timer, now_ns + PART_POLL_NS);
+}
+
+static void on_part_timer(void *ctx, uint64_t now_ns)
+{
+    (void)now_ns;
+    struct service_call *call = ctx;
+    loop_timer_destroy(call->part_timer);
+    call->part_timer = NULL;
+    answer_part(call, 0);
 }
 
 static bool is_order(enum proto_method method)

@@ -21,6 +21,7 @@ typedef void (*service_later_cb)(void *call, enum status status, const char *tex
 /* A part of a snapshot; the bytes are valid until the loop turns. */
 struct service_part {
     uint64_t snapshot; /* its number */
+    bool pending;      /* it is not complete, and only its number is set: ask again with that */
     uint64_t snapshot_len;
     uint64_t index;
     uint64_t clock_ms;

@@ -47,6 +47,7 @@ struct service_call {
     bool saves;      /* it asks for a snapshot, and at first for a point of the log */
     bool dispatched; /* the dispatcher wants to hear whether the reply was written */
     struct task *task; /* borrowed; NULL unless it waits for one */
+    struct loop_timer *part_timer; /* owned; NULL unless it waits for a snapshot's first part */
     struct watching *watching; /* owned; NULL unless it watches */
     struct watching *told;     /* borrowed; of a message with changes: for whom */
     size_t told_len;

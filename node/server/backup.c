@@ -1,5 +1,5 @@
-/* A snapshot for whoever wants to save one: encoded at once, since the table changes with the next
- * entry, and kept while its parts are fetched. One at a time: it may be as large as the table.
+/* A snapshot for whoever wants to save one: encoded over some turns of the loop, and then
+ * kept while its parts are fetched. One at a time: it may be as large as the table.
  *
  * A caller that went away in the middle keeps the next one waiting for PAUSE_NS only; one that is
  * merely slow finds its snapshot for KEPT_NS, unless another was begun since. */
@@ -10,14 +10,13 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "fsm/snapshot.h"
 
 #define PAUSE_NS (2000 * NS_PER_MS)
 #define KEPT_NS  (10000 * NS_PER_MS)
 
 struct backup {
     struct context *context;
-    struct buf bytes;
+    struct table_copy *copy; /* owned */
     uint64_t number; /* of the snapshot; 0: there is none */
     uint64_t index;
     uint64_t clock_ms;
@@ -37,7 +36,7 @@ struct backup *backup_create(struct context *context)
 
 void backup_destroy(struct backup *backup)
 {
-    buf_deinit(&backup->bytes);
+    table_copy_destroy(backup->copy);
     free(backup);
 }
 
@@ -49,20 +48,28 @@ enum status backup_part(struct backup *backup, const struct proto_request *reque
         if (st != STATUS_OK) {
             return st;
         }
-    } else if (request->snapshot != backup->number || request->offset >= backup->bytes.len) {
+    } else if (request->snapshot != backup->number) {
         return STATUS_INVALID;
     }
-    CHECK(backup->number != 0);
-    size_t left = backup->bytes.len - request->offset;
+    struct slice bytes = table_copy_bytes(backup->copy);
+    if (bytes.base == NULL && request->offset == 0) {
+        backup->used_ns = loop_now_ns(backup->context->loop);
+        *out_part = (struct service_part){.snapshot = backup->number, .pending = true};
+        return STATUS_OK;
+    }
+    if (request->offset >= bytes.len) {
+        return STATUS_INVALID;
+    }
+    size_t left = bytes.len - request->offset;
     size_t len = left < PROTO_PART_LEN_MAX ? left : PROTO_PART_LEN_MAX;
     backup->used_ns = loop_now_ns(backup->context->loop);
     backup->fetched = len == left;
     *out_part = (struct service_part){
         .snapshot = backup->number,
-        .snapshot_len = backup->bytes.len,
+        .snapshot_len = bytes.len,
         .index = backup->index,
         .clock_ms = backup->clock_ms,
-        .bytes = slice_from(backup->bytes.base + request->offset, len),
+        .bytes = slice_from(bytes.base + request->offset, len),
     };
     return STATUS_OK;
 }
@@ -70,7 +77,7 @@ enum status backup_part(struct backup *backup, const struct proto_request *reque
 void backup_tick(struct backup *backup, uint64_t now_ns)
 {
     if (backup->number != 0 && now_ns - backup->used_ns >= KEPT_NS) {
-        buf_deinit(&backup->bytes);
+        table_copy_destroy(backup->copy);
         *backup = (struct backup){.context = backup->context};
     }
 }
@@ -91,14 +98,13 @@ static enum status begin(struct backup *backup, uint64_t index)
             return STATUS_IO;
         }
     }
-    buf_deinit(&backup->bytes);
+    table_copy_destroy(backup->copy);
     *backup = (struct backup){
         .context = backup->context,
         .number = number,
         .index = fsm_index(fsm),
         .clock_ms = fsm_clock_ms(fsm),
+        .copy = replica_copy_table(backup->context->replica),
     };
-    buf_init(&backup->bytes, snapshot_len_estimate(fsm));
-    snapshot_encode(fsm, &backup->bytes);
     return STATUS_OK;
 }

@@ -178,8 +178,9 @@ static enum status read_snapshot_meta(struct check *check, const char *name)
     return status;
 }
 
-static enum status read_snapshot_data(struct check *check, const char *name)
+static enum status read_snapshot_data(struct check *check, const char *name, bool newest)
 {
+    const struct fsck_options *options = check->options;
     struct content content;
     enum status status = check_read_file(check, name, &content);
     if (status != STATUS_OK) {
@@ -187,10 +188,12 @@ static enum status read_snapshot_data(struct check *check, const char *name)
     }
     if (content.len == 0) {
         status = check_corrupt(check, name, 0, "empty");
-    } else if (check->options->verify_snapshot != NULL) {
+    } else if (options->verify_snapshot != NULL) {
         struct disk_detail why = {{0}};
-        status = check->options->verify_snapshot(check->options->ctx,
-                                                 slice_from(content.base, content.len), &why);
+        struct slice bytes = slice_from(content.base, content.len);
+        status = newest || options->verify_old_snapshot == NULL
+                     ? options->verify_snapshot(options->ctx, bytes, &why)
+                     : options->verify_old_snapshot(options->ctx, bytes, &why);
         status = check_verified(check, name, 0, status, &why);
     }
     free(content.base);
@@ -200,6 +203,10 @@ static enum status read_snapshot_data(struct check *check, const char *name)
 /* A half without the other was being written or removed when the process died. */
 static enum status read_snapshots(struct check *check)
 {
+    size_t newest = 0;
+    for (size_t idx = 0; idx < check->snapshot_count; idx++) {
+        newest = check->snapshots[idx].data && check->snapshots[idx].meta ? idx : newest;
+    }
     for (size_t idx = 0; idx < check->snapshot_count; idx++) {
         const struct snapshot_file *file = &check->snapshots[idx];
         char meta[NAME_LEN_MAX + 8];
@@ -212,7 +219,7 @@ static enum status read_snapshots(struct check *check)
         }
         enum status status = read_snapshot_meta(check, meta);
         if (status == STATUS_OK) {
-            status = read_snapshot_data(check, file->name);
+            status = read_snapshot_data(check, file->name, idx == newest);
         }
         if (status != STATUS_OK) {
             return status;

@@ -42,6 +42,8 @@ struct fsck_options {
      * out_why on failure. NULL: not checked. */
     enum status (*verify_entry)(void *ctx, struct slice bytes, struct disk_detail *out_why);
     enum status (*verify_snapshot)(void *ctx, struct slice bytes, struct disk_detail *out_why);
+    /* In its place for all but the newest snapshot, which alone is loaded. May be NULL. */
+    enum status (*verify_old_snapshot)(void *ctx, struct slice bytes, struct disk_detail *out_why);
     /* A line for the log about what was cut or removed. May be NULL. */
     void (*on_report)(void *ctx, const char *line);
     void *ctx;

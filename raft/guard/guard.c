@@ -230,6 +230,7 @@ void guard_end_turn(struct guard *guard)
     (void)guard_durable_index(guard); /* between steps; inside one it could count too much */
     guard_flush_sends(guard, 0);
     guard_serve_gets(guard);
+    guard_serve_puts(guard);
 }
 
 void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write)

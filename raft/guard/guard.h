@@ -55,6 +55,9 @@
  * guard must not call libraft any more, not even raft_close(): an embedded node keeps the memory,
  * a daemon ends.
  *
+ * The owner's fsm may give libraft a snapshot whose one buffer is NULL, and fill that in later. It
+ * goes to the backend at the end of the turn in which it was.
+ *
  * Rules for the owner: one thread; libraft and the guard are entered from outside libraft only
  * (never from fsm callbacks, on_send or on_fatal); raft_init() gets guard_io(); the owner of a
  * simulated backend fires libraft's completed requests after each event, raft_uv does it itself.
@@ -180,6 +183,10 @@ void guard_message_clear(struct raft_message *message);
 
 /* The InstallSnapshot to this peer was sent, or given up. */
 void guard_snapshot_done(struct guard *guard, raft_id peer);
+
+/* Inside on_send of an InstallSnapshot: its data is the owner's from now on, to be freed with
+ * raft_free. Copying it would stall the loop. */
+void guard_keep_snapshot_data(struct guard *guard);
 
 /* At the end of each loop turn, after the turn's proposals: completes sends towards libraft and
  * asks the backend for the next snapshot that is wanted. */

@@ -27,6 +27,9 @@ struct guard_put {
     struct raft_io_snapshot_put *outer;
     struct guard *guard;
     raft_index install_index; /* of a snapshot that replaces the log; 0: one of our own state */
+    const struct raft_snapshot *snapshot; /* libraft's */
+    unsigned trailing;
+    bool held; /* parked until the owner has encoded it */
     bool parked;
 };
 
@@ -77,6 +80,7 @@ struct guard {
     struct log_history *history; /* owned */
 
     struct list puts;
+    struct raft_buffer *sent_data; /* during on_send of a snapshot: libraft's, which it frees */
     struct list gets; /* not handed to the backend yet */
     size_t get_count;
     struct guard_get *get_running;
@@ -160,6 +164,9 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
                           const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb);
 int guard_io_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *req,
                           raft_io_snapshot_get_cb cb);
+
+/* Hand the backend a snapshot that was held, if it is complete by now. */
+void guard_serve_puts(struct guard *guard);
 
 /* Give libraft a snapshot of nothing, whose message is dropped. Frees `get`. */
 void guard_get_answer_empty(struct guard *guard, struct guard_get *get);

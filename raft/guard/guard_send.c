@@ -200,7 +200,9 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
     if (message->type == RAFT_INSTALL_SNAPSHOT) {
         struct raft_message corrected = *message;
         if (guard_admit_snapshot(guard, &corrected)) {
+            guard->sent_data = (struct raft_buffer *)(uintptr_t)&message->install_snapshot.data;
             guard->options.on_send(guard->options.ctx, &corrected);
+            guard->sent_data = NULL;
         }
         return 0;
     }
@@ -238,6 +240,13 @@ void guard_flush_sends(struct guard *guard, int status)
         request->cb(request, status);
     }
     guard->send_count = 0;
+}
+
+/* The message is part of libraft's request, which frees what it finds there when it completes. */
+void guard_keep_snapshot_data(struct guard *guard)
+{
+    CHECK(guard->sent_data != NULL);
+    guard->sent_data->base = NULL;
 }
 
 void guard_snapshot_done(struct guard *guard, raft_id peer_id)

@@ -41,6 +41,21 @@ static bool guard_snapshot_is_between(const struct guard *guard,
            raft->configuration_uncommitted_index <= snapshot->index;
 }
 
+static void guard_put_start(struct guard *guard, struct guard_put *put)
+{
+    int code = guard->backend->snapshot_put(guard->backend, put->trailing, &put->inner,
+                                            put->snapshot, on_put_done);
+    if (code != 0) {
+        put->parked = true;
+        guard_fail_io(guard, code, "writing a snapshot");
+    }
+}
+
+static bool guard_put_incomplete(const struct guard_put *put)
+{
+    return put->trailing > 0 && put->snapshot->n_bufs == 1 && put->snapshot->bufs[0].base == NULL;
+}
+
 int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_snapshot_put *req,
                           const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
 {
@@ -54,6 +69,8 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
     put->outer = req;
     put->inner.data = put;
     put->guard = guard;
+    put->snapshot = snapshot;
+    put->trailing = trailing;
     if (trailing == 0) {
         /* An installation: the log is replaced. What was on its way no longer counts. */
         put->install_index = snapshot->index;
@@ -62,17 +79,24 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
     }
     list_init(&put->link);
     list_append(&guard->puts, &put->link);
-    if (guard->failed) {
-        put->parked = true;
-        return 0;
-    }
-    int code =
-        guard->backend->snapshot_put(guard->backend, trailing, &put->inner, snapshot, on_put_done);
-    if (code != 0) {
-        put->parked = true;
-        guard_fail_io(guard, code, "writing a snapshot");
+    put->held = guard_put_incomplete(put);
+    put->parked = guard->failed || put->held;
+    if (!put->parked) {
+        guard_put_start(guard, put);
     }
     return 0;
+}
+
+/* Libraft stores one at a time. */
+void guard_serve_puts(struct guard *guard)
+{
+    struct list *link = list_first(&guard->puts);
+    struct guard_put *put = link == NULL ? NULL : CONTAINER_OF(link, struct guard_put, link);
+    if (put != NULL && put->held && !guard_put_incomplete(put) && !guard->failed) {
+        put->held = false;
+        put->parked = false;
+        guard_put_start(guard, put);
+    }
 }
 
 /* Hand libraft a snapshot; it makes a message of it and calls our send at once. */

@@ -1,5 +1,7 @@
 /* A snapshot is encoded into memory of ours that libraft borrows, and given back in
- * snapshot_finalize: copying it into libraft's heap would cost as much again as encoding it. */
+ * snapshot_finalize: copying it into libraft's heap would cost as much again as encoding it.
+ * Libraft wants the bytes at once. It gets a buffer that stays empty until they are complete, and
+ * the guard keeps the snapshot from the disk for so long. */
 #include "raft/replica/fsm_adapter.h"
 
 #include <inttypes.h>
@@ -16,12 +18,13 @@ static int on_snapshot(struct raft_fsm *raft_fsm, struct raft_buffer *buffers[],
 static int on_snapshot_finalize(struct raft_fsm *raft_fsm, struct raft_buffer *buffers[],
                                 unsigned *count);
 static int on_restore(struct raft_fsm *raft_fsm, struct raft_buffer *bytes);
+static void show_snapshot(struct fsm_adapter *adapter);
 static void fail(struct fsm_adapter *adapter, enum status status, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 static struct fsm_adapter *adapter_of(struct raft_fsm *raft_fsm);
 
 void fsm_adapter_init(struct fsm_adapter *adapter, struct raft *raft,
-                      const struct hash_key *hash_key, const struct fsm_adapter_hooks *hooks)
+                      const struct replica_config *config, const struct fsm_adapter_hooks *hooks)
 {
     *adapter = (struct fsm_adapter){
         .raft_fsm =
@@ -35,27 +38,36 @@ void fsm_adapter_init(struct fsm_adapter *adapter, struct raft *raft,
         .raft = raft,
         .fsm = fsm_create(),
         .decoder = command_decoder_create(),
-        .hash_key = *hash_key,
+        .hash_key = config->hash_key,
         .hooks = *hooks,
     };
-    fsm_set_hash_key(adapter->fsm, hash_key);
+    fsm_set_hash_key(adapter->fsm, &config->hash_key);
     adapter->raft_fsm.data = adapter;
-    buf_init(&adapter->snapshot, SIZE_MAX / 2);
+    table_copies_init(&adapter->copies, config->snapshot_slice_len);
+}
+
+void fsm_adapter_turn(struct fsm_adapter *adapter, uint64_t now_ns)
+{
+    table_copies_turn(&adapter->copies, now_ns);
+    if (adapter->snapshot != NULL && adapter->snapshot_buffer.base == NULL) {
+        show_snapshot(adapter);
+    }
 }
 
 const char *fsm_adapter_prepare_restore(struct fsm_adapter *adapter,
                                         const struct raft_buffer *bytes, uint64_t index)
 {
-    CHECK(adapter->prepared == NULL);
+    CHECK(adapter->prepared.fsm == NULL);
     struct slice snapshot = slice_from(bytes->base, bytes->len);
     uint32_t version = 0;
     const char *why = NULL;
     enum status status =
-        snapshot_decode(snapshot, &adapter->hash_key, &adapter->prepared, &version, &why);
+        snapshot_decode(snapshot, &adapter->hash_key, &adapter->prepared.fsm, &version, &why);
     if (status == STATUS_INCOMPATIBLE) {
         return snapshot_damage(snapshot);
     }
-    if (status == STATUS_OK && fsm_index(adapter->prepared) > index) {
+    adapter->prepared.checksum = snapshot_checksum(snapshot);
+    if (status == STATUS_OK && fsm_index(adapter->prepared.fsm) > index) {
         fsm_adapter_cancel_restore(adapter);
         return "the snapshot's index is later than its file name says";
     }
@@ -64,14 +76,16 @@ const char *fsm_adapter_prepare_restore(struct fsm_adapter *adapter,
 
 void fsm_adapter_cancel_restore(struct fsm_adapter *adapter)
 {
-    fsm_destroy(adapter->prepared);
-    adapter->prepared = NULL;
+    fsm_destroy(adapter->prepared.fsm);
+    adapter->prepared.fsm = NULL;
 }
 
 void fsm_adapter_deinit(struct fsm_adapter *adapter)
 {
     fsm_adapter_cancel_restore(adapter);
-    buf_deinit(&adapter->snapshot);
+    table_copy_destroy(adapter->snapshot);
+    adapter->snapshot = NULL;
+    table_copies_complete(&adapter->copies);
     command_decoder_destroy(adapter->decoder);
     fsm_destroy(adapter->fsm);
     adapter->decoder = NULL;
@@ -113,6 +127,7 @@ static int on_apply(struct raft_fsm *raft_fsm, const struct raft_buffer *bytes, 
     adapter->entries_since_snapshot++;
     adapter->bytes_since_snapshot += bytes->len;
     adapter->bytes_applied += bytes->len;
+    table_copies_note_entry(&adapter->copies, bytes->len);
     adapter->hooks.on_applied(adapter->hooks.ctx, index, &entry);
     return 0;
 }
@@ -123,17 +138,11 @@ static int on_snapshot(struct raft_fsm *raft_fsm, struct raft_buffer *buffers[],
 {
     struct fsm_adapter *adapter = adapter_of(raft_fsm);
     if (adapter->failed || adapter->raft->commit_index != adapter->raft->last_applied ||
-        adapter->snapshot.base != NULL) {
+        adapter->snapshot != NULL) {
         return RAFT_BUSY;
     }
-    /* One allocation of the right size, instead of doubling through it. */
-    (void)buf_reserve(&adapter->snapshot, snapshot_len_estimate(adapter->fsm));
-    snapshot_encode(adapter->fsm, &adapter->snapshot);
-    CHECK(adapter->snapshot.len > 0);
-    adapter->snapshot_buffer = (struct raft_buffer){
-        .base = adapter->snapshot.base,
-        .len = adapter->snapshot.len,
-    };
+    adapter->snapshot = table_copy_create(&adapter->copies, adapter->fsm);
+    show_snapshot(adapter);
     *buffers = &adapter->snapshot_buffer;
     *count = 1;
     adapter->entries_since_snapshot = 0;
@@ -146,7 +155,8 @@ static int on_snapshot_finalize(struct raft_fsm *raft_fsm, struct raft_buffer *b
                                 unsigned *count)
 {
     struct fsm_adapter *adapter = adapter_of(raft_fsm);
-    buf_deinit(&adapter->snapshot);
+    table_copy_destroy(adapter->snapshot);
+    adapter->snapshot = NULL;
     *buffers = NULL;
     *count = 0;
     return 0;
@@ -159,13 +169,17 @@ static int on_restore(struct raft_fsm *raft_fsm, struct raft_buffer *bytes)
     if (adapter->failed) {
         return RAFT_SHUTDOWN;
     }
-    struct fsm *fsm = adapter->prepared;
-    adapter->prepared = NULL;
+    struct slice snapshot = slice_from(bytes->base, bytes->len);
+    if (adapter->prepared.checksum != snapshot_checksum(snapshot)) {
+        fsm_adapter_cancel_restore(adapter);
+    }
+    struct fsm *fsm = adapter->prepared.fsm;
+    adapter->prepared.fsm = NULL;
     uint32_t version = 0;
     const char *why = "";
-    enum status status = fsm != NULL ? STATUS_OK
-                                     : snapshot_decode(slice_from(bytes->base, bytes->len),
-                                                       &adapter->hash_key, &fsm, &version, &why);
+    enum status status = fsm != NULL
+                             ? STATUS_OK
+                             : snapshot_decode(snapshot, &adapter->hash_key, &fsm, &version, &why);
     if (status == STATUS_INCOMPATIBLE) {
         fail(adapter, status,
              "the snapshot has format version %" PRIu32 ", this node knows version %u", version,
@@ -176,13 +190,24 @@ static int on_restore(struct raft_fsm *raft_fsm, struct raft_buffer *bytes)
         fail(adapter, STATUS_CORRUPT, "the snapshot can't be loaded: %s", why);
         return RAFT_CORRUPT;
     }
+    adapter->snapshot_len = bytes->len;
     raft_free(bytes->base);
+    table_copies_complete(&adapter->copies);
     fsm_destroy(adapter->fsm);
     adapter->fsm = fsm;
     adapter->entries_since_snapshot = 0;
     adapter->bytes_since_snapshot = 0;
     adapter->hooks.on_restored(adapter->hooks.ctx);
     return 0;
+}
+
+/* To libraft, if it is complete. Libraft only reads it, though its buffers are not const. */
+static void show_snapshot(struct fsm_adapter *adapter)
+{
+    struct slice bytes = table_copy_bytes(adapter->snapshot);
+    adapter->snapshot_buffer =
+        (struct raft_buffer){.base = (void *)(uintptr_t)bytes.base, .len = bytes.len};
+    adapter->snapshot_len = bytes.base != NULL ? bytes.len : adapter->snapshot_len;
 }
 
 static void fail(struct fsm_adapter *adapter, enum status status, const char *format, ...)

@@ -15,6 +15,8 @@
 #include "fsm/base/buf.h"
 #include "fsm/command_codec.h"
 #include "fsm/fsm.h"
+#include "fsm/snapshot.h"
+#include "raft/replica/table_copy.h"
 
 struct fsm_adapter_hooks {
     void *ctx;
@@ -30,6 +32,12 @@ struct fsm_adapter_hooks {
     void (*on_fatal)(void *ctx, enum status status, const char *detail);
 };
 
+/* A snapshot that was loaded to verify it, so that restoring it need not do that again. */
+struct loaded_snapshot {
+    struct fsm *fsm;   /* owned; NULL: there is none */
+    uint64_t checksum; /* snapshot_checksum() */
+};
+
 struct fsm_adapter {
     struct raft_fsm raft_fsm; /* what raft_init gets */
     struct raft *raft;        /* borrowed; its fields are read, none of its functions called */
@@ -37,21 +45,26 @@ struct fsm_adapter {
     struct command_decoder *decoder;
     struct hash_key hash_key;
     struct fsm_adapter_hooks hooks;
-    struct buf snapshot; /* bytes that libraft borrows until they are on disk */
-    struct raft_buffer snapshot_buffer;
-    struct fsm *prepared; /* owned: the table of the snapshot that is being installed */
+    struct table_copies copies;
+    struct table_copy *snapshot; /* owned; libraft borrows its bytes until they are on disk */
+    struct raft_buffer snapshot_buffer; /* empty until it is complete */
+    size_t snapshot_len;                /* of the last one that was taken or restored */
+    struct loaded_snapshot prepared;    /* the one that is about to be restored */
     bool failed;
     uint64_t bytes_applied;
     /* Since the last snapshot, for the threshold. */
     uint64_t entries_since_snapshot;
     uint64_t bytes_since_snapshot;
-    uint64_t snapshots_taken; /* encoded, whether or not they were stored */
+    uint64_t snapshots_taken; /* begun, whether or not they were stored */
 };
 
-/* `raft` is the instance that will get raft_fsm; `hash_key` that of the fsm, also of one that is
- * restored. */
+/* `raft` is the instance that will get raft_fsm. */
 void fsm_adapter_init(struct fsm_adapter *adapter, struct raft *raft,
-                      const struct hash_key *hash_key, const struct fsm_adapter_hooks *hooks);
+                      const struct replica_config *config, const struct fsm_adapter_hooks *hooks);
+
+/* At the end of each turn, before the guard's: goes on with the snapshots that are being encoded.
+ */
+void fsm_adapter_turn(struct fsm_adapter *adapter, uint64_t now_ns);
 
 /* Before libraft gets a peer's snapshot of the log up to `index`: loads it, so that the restore
  * can't fail after the log is gone. NULL if it may be installed, else a static sentence. An intact

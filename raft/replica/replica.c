@@ -59,6 +59,7 @@ static void start_failed(struct replica *replica, enum status status, const char
 static void raft_settings(struct replica *replica);
 static enum status verify_entry(void *ctx, struct slice bytes, struct disk_detail *out_why);
 static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why);
+static enum status verify_old_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why);
 static bool founder(const struct disk_identity *identity);
 static enum status birth_prepare(struct replica *replica, const struct disk_state *state,
                                  struct disk_detail *out_detail);
@@ -401,6 +402,7 @@ static enum status start(struct replica *replica, bool bootstrap, char *out_why)
     if (replica->disk != NULL) {
         enum status status = start_disk(replica, &bootstrap, &io, out_why);
         if (status != STATUS_OK) {
+            fsm_adapter_cancel_restore(&replica->adapter);
             start_failed(replica, status, out_why);
             return status;
         }
@@ -422,8 +424,11 @@ static enum status start(struct replica *replica, bool bootstrap, char *out_why)
 
     struct fsm_adapter_hooks hooks;
     replica_entries_hooks(replica, &hooks);
-    fsm_adapter_init(&replica->adapter, &replica->raft, &replica->config.hash_key, &hooks);
+    struct loaded_snapshot verified = replica->adapter.prepared;
+    fsm_adapter_init(&replica->adapter, &replica->raft, &replica->config, &hooks);
+    replica->adapter.prepared = verified;
     enum status status = start_raft(replica, bootstrap, out_why);
+    fsm_adapter_cancel_restore(&replica->adapter);
     if (status != STATUS_OK) {
         start_failed(replica, status, out_why);
         return status;
@@ -452,6 +457,7 @@ static enum status start_disk(struct replica *replica, bool *bootstrap, struct r
     struct fsck_options check = {
         .verify_entry = verify_entry,
         .verify_snapshot = verify_snapshot,
+        .verify_old_snapshot = verify_old_snapshot,
         .on_report = on_disk_report,
         .ctx = replica,
     };
@@ -598,17 +604,10 @@ static enum status verify_entry(void *ctx, struct slice bytes, struct disk_detai
     return status;
 }
 
-static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why)
+static enum status snapshot_refused(enum status status, uint32_t version, const char *why,
+                                    struct disk_detail *out_why)
 {
-    const struct replica *replica = ctx;
-    struct fsm *fsm = NULL;
-    uint32_t version = 0;
-    const char *why = "";
-    enum status status = snapshot_decode(bytes, &replica->config.hash_key, &fsm, &version, &why);
-    if (status == STATUS_OK) {
-        status = verify_table(replica, fsm_identity(fsm), out_why);
-        fsm_destroy(fsm);
-    } else if (status == STATUS_INCOMPATIBLE) {
+    if (status == STATUS_INCOMPATIBLE) {
         (void)snprintf(out_why->text, sizeof out_why->text,
                        "the snapshot has format version %" PRIu32 ", this node knows version %u",
                        version, FORMAT_VERSION);
@@ -616,6 +615,31 @@ static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_de
         (void)snprintf(out_why->text, sizeof out_why->text, "%s", why);
     }
     return status;
+}
+
+/* The table is kept for libraft's restore, which follows. */
+static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why)
+{
+    struct replica *replica = ctx;
+    struct loaded_snapshot *loaded = &replica->adapter.prepared;
+    uint32_t version = 0;
+    const char *why = "";
+    fsm_adapter_cancel_restore(&replica->adapter);
+    loaded->checksum = snapshot_checksum(bytes);
+    enum status status =
+        snapshot_decode(bytes, &replica->config.hash_key, &loaded->fsm, &version, &why);
+    return status == STATUS_OK ? verify_table(replica, fsm_identity(loaded->fsm), out_why)
+                               : snapshot_refused(status, version, why, out_why);
+}
+
+static enum status verify_old_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why)
+{
+    struct cluster_identity identity;
+    uint32_t version = 0;
+    const char *why = "";
+    enum status status = snapshot_identify(bytes, &identity, &version, &why);
+    return status == STATUS_OK ? verify_table(ctx, &identity, out_why)
+                               : snapshot_refused(status, version, why, out_why);
 }
 
 /* --- failing and closing */

@@ -178,10 +178,13 @@ struct replica_config {
     /* The least token floor, by the wall clock of now, of a birth that an earlier start left
      * undone; 0: the clock is of no use, and the floor that was kept must do. */
     uint64_t token_floor;
-    uint64_t snapshot_entries; /* a snapshot every so many entries; 0: the default */
+    /* A snapshot every so many entries, up to four times as many with a large table; 0: the
+     * default. */
+    uint64_t snapshot_entries;
     /* Or bytes, whichever is first, but up to three times as many within 10 s of the last one; 0:
      * the default. */
     uint64_t snapshot_bytes;
+    size_t snapshot_slice_len; /* bytes that are encoded in a millisecond; 0: the default */
     uint64_t reserve_len; /* bytes kept free by a reserve file; 0: the default, 64 MiB */
 };
 
@@ -283,6 +286,15 @@ void replica_set_standing(struct replica *replica, enum replica_standing standin
 
 /* The table, for reads after a read point; NULL unless RUNNING. */
 const struct fsm *replica_fsm(const struct replica *replica);
+
+/* Begins a snapshot of the table as it is now, which the following turns complete. The replica must
+ * be RUNNING; the copy may outlive it. */
+struct table_copy;
+struct table_copy *replica_copy_table(struct replica *replica);
+/* The snapshot, valid as long as the copy; absent until it is complete. */
+struct slice table_copy_bytes(const struct table_copy *copy);
+/* Complete or not; NULL is ignored. */
+void table_copy_destroy(struct table_copy *copy);
 
 /* --- Time and transport */
 

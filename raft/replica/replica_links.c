@@ -402,7 +402,7 @@ static bool send_bytes(struct replica *replica, uint64_t peer_id, bool bulk, str
 
 /* --- snapshots */
 
-/* Inside libraft: copied, sent from the turn. */
+/* Inside libraft: taken over, sent from the turn. */
 static void start_snapshot(struct replica *replica, const struct raft_message *message)
 {
     struct replica_peer *peer = peer_get(replica, message->server_id);
@@ -417,6 +417,7 @@ static void start_snapshot(struct replica *replica, const struct raft_message *m
         return;
     }
     replica->transfer_number++;
+    guard_keep_snapshot_data(replica->guard);
     snapshot_sender_start(&peer->sender, replica->transfer_number, &message->install_snapshot,
                           replica->now_ns);
     replica_snapshots_retain(replica->snapshots, peer->id, message->install_snapshot.last_index);

@@ -24,6 +24,11 @@
 #define SNAPSHOT_PAUSE_NS     (10000ull * NS_PER_MS)
 #define SNAPSHOT_PAUSE_FACTOR 3u
 
+/* For each so many bytes of the last snapshot, `snapshot_entries` more lie before the next one, up
+ * to so many times as many. Small entries would else have a large table written each second. */
+#define SNAPSHOT_STRETCH_LEN (16u * MIB)
+#define SNAPSHOT_STRETCH_MAX 4u
+
 /* What libraft's log in memory needs for an entry beside its bytes, roughly. */
 #define ENTRY_OVERHEAD_LEN 128u
 
@@ -226,9 +231,11 @@ static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     struct replica *replica = snapshots->replica;
     const struct fsm_adapter *adapter = &replica->adapter;
+    uint64_t stretch =
+        min_u64(1 + adapter->snapshot_len / SNAPSHOT_STRETCH_LEN, SNAPSHOT_STRETCH_MAX);
     uint64_t threshold = snapshot_full(snapshots, now_ns)
                              ? 1
-                             : snapshot_share(replica, replica->config.snapshot_entries);
+                             : snapshot_share(replica, replica->config.snapshot_entries * stretch);
     raft_set_snapshot_threshold(&replica->raft, (unsigned)min_u64(threshold, UINT32_MAX));
     if (adapter->entries_since_snapshot >= ENTRIES_FOR_MEAN) {
         snapshots->entry_len = adapter->bytes_since_snapshot / adapter->entries_since_snapshot;
@@ -238,8 +245,8 @@ static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns)
     raft_set_snapshot_trailing(&replica->raft, (unsigned)min_u64(trailing, UINT_MAX - 1));
 }
 
-/* A snapshot holds up the log of its node for a moment. Nodes that count alike would all take one
- * at the same entry, and nobody could commit: each has a share of the limit, from half to all of
+/* A snapshot slows the log of its node for a moment. Nodes that count alike would all take one at
+ * the same entry, and every commit would wait: each has a share of the limit, from half to all of
  * it, by its id. */
 static uint64_t snapshot_share(const struct replica *replica, uint64_t limit)
 {
@@ -247,10 +254,10 @@ static uint64_t snapshot_share(const struct replica *replica, uint64_t limit)
     return limit - limit / (2 * SNAPSHOT_SHARES) * part;
 }
 
-/* True when there are bytes enough for a snapshot. The table is encoded on the loop, which takes
- * 5 ms for 10,000 leases and more for more. Under large batches that would be each second; then the
- * log may become longer instead, where the disk has room. Not much longer: a node that starts
- * applies all of it in one turn, and must not be silent for 300 ms meanwhile. */
+/* True when there are bytes enough for a snapshot. Its cost grows with the table, and under large
+ * batches one would be due each second; then the log may become longer instead, where the disk has
+ * room. Not much longer: a node that starts applies all of it in one turn, and must not be silent
+ * for 300 ms meanwhile. */
 static bool snapshot_full(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     const struct replica *replica = snapshots->replica;

@@ -51,6 +51,7 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
     }
     if (replica_running(replica)) {
         (void)guard_notify_commit(replica->guard);
+        fsm_adapter_turn(&replica->adapter, now_ns);
         guard_end_turn(replica->guard);
         replica_snapshots_turn(replica->snapshots, now_ns);
         disk_turn(replica, now_ns);
@@ -71,6 +72,7 @@ uint64_t replica_next_timer_ns(const struct replica *replica)
     next = min_u64(next, replica_entries_timer_ns(replica));
     next = min_u64(next, replica_reads_timer_ns(replica));
     next = min_u64(next, replica_members_timer_ns(replica));
+    next = min_u64(next, table_copies_timer_ns(&replica->adapter.copies));
     return min_u64(next, replica_links_timer_ns(replica));
 }
 
@@ -306,7 +308,7 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
         return;
     }
     const struct guard_stats *guard = guard_stats(replica->guard);
-    uint64_t storing = replica->adapter.snapshot.base != NULL ? 1 : 0;
+    uint64_t storing = replica->adapter.snapshot != NULL ? 1 : 0;
     out_stats->snapshots_taken =
         replica->adapter.snapshots_taken - guard->snapshots_delayed - storing;
     if (replica->disk != NULL) {
@@ -327,6 +329,12 @@ const char *replica_problem(const struct replica *replica, enum replica_problem 
 const struct fsm *replica_fsm(const struct replica *replica)
 {
     return replica_running(replica) ? replica->adapter.fsm : NULL;
+}
+
+struct table_copy *replica_copy_table(struct replica *replica)
+{
+    CHECK(replica_running(replica));
+    return table_copy_create(&replica->adapter.copies, replica->adapter.fsm);
 }
 
 /* Call on_view when something changed that others act upon; indexes move all the time. */

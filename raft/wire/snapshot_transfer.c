@@ -38,9 +38,7 @@ void snapshot_sender_start(struct snapshot_sender *sender, uint64_t transfer,
     message_encode(&message, &sender->begin);
     CHECK(!buf_overflown(&sender->begin));
 
-    sender->data = malloc(args->data.len);
-    CHECK(sender->data != NULL);
-    memcpy(sender->data, args->data.base, args->data.len);
+    sender->data = args->data.base;
     sender->len = args->data.len;
     sender->active = true;
     sender->transfer = transfer;
@@ -54,7 +52,7 @@ void snapshot_sender_start(struct snapshot_sender *sender, uint64_t transfer,
 
 void snapshot_sender_stop(struct snapshot_sender *sender)
 {
-    free(sender->data);
+    raft_free(sender->data);
     buf_deinit(&sender->begin);
     snapshot_sender_init(sender);
 }

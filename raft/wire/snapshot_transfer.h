@@ -50,7 +50,8 @@ struct snapshot_sender {
 
 void snapshot_sender_init(struct snapshot_sender *sender);
 
-/* Start to send this InstallSnapshot, copied. The sender must not be active (CHECK). */
+/* Start to send this InstallSnapshot. Takes its data, which is from raft_malloc; the rest is
+ * copied. The sender must not be active (CHECK). */
 void snapshot_sender_start(struct snapshot_sender *sender, uint64_t transfer,
                            const struct raft_install_snapshot *args, uint64_t now_ns);
 void snapshot_sender_stop(struct snapshot_sender *sender);

@@ -460,6 +460,7 @@ enum status world_try_boot(struct world *world, unsigned idx)
         .voters_wanted = world->voters_wanted,
         .snapshot_entries = world->snapshot_entries,
         .snapshot_bytes = world->snapshot_bytes,
+        .snapshot_slice_len = world->snapshot_slice_len,
     };
     struct replica_callbacks callbacks = {
         .ctx = node,

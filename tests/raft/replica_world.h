@@ -68,6 +68,7 @@ struct world {
     unsigned voters_born; /* what world_init_cluster asks for; 0: the setting of the replica */
     uint64_t snapshot_entries;
     uint64_t snapshot_bytes;
+    size_t snapshot_slice_len;
     unsigned tick_ms;     /* 0: the setting of the replica, as election_ms */
     unsigned election_ms;
     uint64_t message_len_max; /* of what was sent */

@@ -429,6 +429,8 @@ static void boot(struct sim_node *node)
         .election_ms = 500,
         .voters_wanted = 3,
         .snapshot_entries = sim_faults_snapshot_entries(sim),
+        /* At once, or so slowly that faults meet one that is being encoded. */
+        .snapshot_slice_len = sim_faults_snapshot_entries(sim) % 3,
     };
     struct replica_callbacks callbacks = {
         .ctx = node,

@@ -101,6 +101,7 @@ static void test_replica__survives_crashes_cuts_and_losses(void **state)
         world_init(&world, 5, seed);
         world.voters_wanted = seed % 2 == 0 ? 3 : 5;
         world.snapshot_entries = 60;
+        world.snapshot_slice_len = seed % 3; /* at once, or over many turns */
         world_form(&world, seed % 2 == 0 ? 3 : 5);
         uint64_t origin = world_open_origin(&world, 7);
         world.loss_per_mille = 5;

@@ -191,6 +191,91 @@ static void test_replica__keeps_no_more_log_than_its_bound(void **state)
     world_deinit(&scene.world);
 }
 
+/* Ends with the leader in the midst of a snapshot that takes it about a second. */
+static void scene_init_sliced(struct scene *scene, uint64_t seed)
+{
+    scene_init(scene, seed);
+    struct fsm_adapter *adapter = &scene->world.nodes[scene->leader].replica->adapter;
+    world_run(&scene->world, 100);
+    adapter->copies.slice_len = 1;
+    while (adapter->snapshot == NULL) {
+        write_entry(scene);
+    }
+    assert_null(table_copy_bytes(adapter->snapshot).base);
+}
+
+static void test_replica__commits_while_it_encodes_a_snapshot(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init_sliced(&scene, 37);
+    const struct world_node *leader = &scene.world.nodes[scene.leader];
+    raft_index before = fake_disk_snapshot_index(leader->disk);
+    raft_index index = leader->replica->raft.commit_index;
+    for (unsigned i = 0; i < 20; i++) {
+        write_entry(&scene);
+    }
+    assert_int_equal(fake_disk_snapshot_index(leader->disk), before);
+    world_run(&scene.world, 1500);
+    assert_in_range(fake_disk_snapshot_index(leader->disk), before + 1, index);
+    world_crash(&scene.world, scene.leader);
+    world_boot(&scene.world, scene.leader);
+    world_boot(&scene.world, scene.behind);
+    assert_true(world_run_until(&scene.world, world_has_leader, 5000));
+    assert_true(world_agrees(&scene.world));
+    world_deinit(&scene.world);
+}
+
+static void test_replica__a_close_drops_its_own_snapshot_and_completes_a_backup(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init_sliced(&scene, 38);
+    const struct world_node *leader = &scene.world.nodes[scene.leader];
+    raft_index before = fake_disk_snapshot_index(leader->disk);
+    struct buf expected;
+    buf_init(&expected, SIZE_MAX);
+    snapshot_encode(replica_fsm(leader->replica), &expected);
+    struct table_copy *copy = replica_copy_table(leader->replica);
+    write_entry(&scene);
+    assert_null(table_copy_bytes(copy).base);
+    world_close(&scene.world, scene.leader);
+    assert_true(slice_equal(table_copy_bytes(copy), buf_slice(&expected)));
+    assert_int_equal(fake_disk_snapshot_index(leader->disk), before);
+    table_copy_destroy(copy);
+    buf_deinit(&expected);
+    world_deinit(&scene.world);
+}
+
+static void test_replica__a_backup_keeps_the_table_that_an_installation_replaces(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 39);
+    world_boot(&scene.world, scene.behind);
+    assert_true(world_agrees(&scene.world));
+    world_run(&scene.world, 100); /* the leader stops keeping its log for it */
+    world_cut(&scene.world, scene.behind, scene.leader, true);
+    for (unsigned i = 0; i < 4 * SNAPSHOT_ENTRIES; i++) {
+        write_entry(&scene);
+    }
+    struct replica *behind = scene.world.nodes[scene.behind].replica;
+    struct buf expected;
+    buf_init(&expected, SIZE_MAX);
+    snapshot_encode(replica_fsm(behind), &expected);
+    uint64_t installed = stats_of(&scene, scene.behind).snapshots_installed;
+    behind->adapter.copies.slice_len = 1;
+    struct table_copy *copy = replica_copy_table(behind);
+    behind->adapter.copies.sliced_ns = UINT64_MAX / 2; /* no turn gets to it */
+    world_cut(&scene.world, scene.behind, scene.leader, false);
+    assert_true(world_agrees(&scene.world));
+    assert_int_equal(stats_of(&scene, scene.behind).snapshots_installed, installed + 1);
+    assert_true(slice_equal(table_copy_bytes(copy), buf_slice(&expected)));
+    table_copy_destroy(copy);
+    buf_deinit(&expected);
+    world_deinit(&scene.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -200,6 +285,9 @@ int main(void)
         cmocka_unit_test(test_replica__a_follower_behind_a_slow_link_catches_up_by_one_snapshot),
         cmocka_unit_test(test_replica__keeps_no_log_for_a_follower_that_is_gone),
         cmocka_unit_test(test_replica__keeps_no_more_log_than_its_bound),
+        cmocka_unit_test(test_replica__commits_while_it_encodes_a_snapshot),
+        cmocka_unit_test(test_replica__a_close_drops_its_own_snapshot_and_completes_a_backup),
+        cmocka_unit_test(test_replica__a_backup_keeps_the_table_that_an_installation_replaces),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

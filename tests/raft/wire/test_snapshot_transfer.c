@@ -23,6 +23,13 @@ struct pair {
     uint64_t now_ns;
 };
 
+static void pair_start(struct pair *pair, uint64_t transfer)
+{
+    struct raft_install_snapshot args = pair->args;
+    args.data.base = memcpy(raft_malloc(args.data.len), args.data.base, args.data.len);
+    snapshot_sender_start(&pair->sender, transfer, &args, T0);
+}
+
 static void pair_init(struct pair *pair, size_t len, uint64_t transfer)
 {
     *pair = (struct pair){.now_ns = T0};
@@ -39,7 +46,7 @@ static void pair_init(struct pair *pair, size_t len, uint64_t transfer)
     }
     snapshot_sender_init(&pair->sender);
     snapshot_receiver_init(&pair->receiver);
-    snapshot_sender_start(&pair->sender, transfer, &pair->args, T0);
+    pair_start(pair, transfer);
 }
 
 static void pair_deinit(struct pair *pair)
@@ -208,7 +215,7 @@ static void test_snapshot_transfer__a_new_number_replaces_the_old(void **state)
     give_begin(&pair, &ack); /* doubled: nothing is lost */
     assert_int_equal(ack.received, MESSAGE_CHUNK_LEN_MAX);
     snapshot_sender_stop(&pair.sender);
-    snapshot_sender_start(&pair.sender, 10, &pair.args, T0);
+    pair_start(&pair, 10);
     give_begin(&pair, &ack);
     assert_int_equal(ack.transfer, 10);
     assert_int_equal(ack.received, 0);

@@ -1,0 +1,111 @@
+/* Each copy has memory of its own, reserved once at the largest length that it may reach. Pages
+ * that are never written cost nothing. */
+#include "raft/replica/table_copy.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/units.h"
+#include "fsm/snapshot.h"
+
+#define SLICE_LEN_DEFAULT ((size_t)128 * 1024) /* 1,600 leases */
+#define SLICE_PERIOD_NS   NS_PER_MS
+#define SLICES_MAX        4u /* in one turn, to make up for its length */
+
+/* A key takes twice as many bytes in a snapshot as in an entry. */
+#define SNAPSHOT_PER_ENTRY_LEN 2u
+
+struct table_copy {
+    struct list link;               /* in table_copies.writing */
+    struct snapshot_writer *writer; /* owned; NULL: the copy is complete */
+    struct buf bytes;
+};
+
+static void copies_step(struct table_copies *copies, size_t len);
+static void copy_step(struct table_copy *copy, size_t len);
+static void copy_stop(struct table_copy *copy);
+
+void table_copies_init(struct table_copies *copies, size_t slice_len)
+{
+    *copies = (struct table_copies){.slice_len = slice_len > 0 ? slice_len : SLICE_LEN_DEFAULT};
+    list_init(&copies->writing);
+}
+
+struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm)
+{
+    struct table_copy *copy = malloc(sizeof *copy);
+    CHECK(copy != NULL);
+    buf_init(&copy->bytes, snapshot_len_estimate(fsm));
+    copy->writer = snapshot_writer_create(fsm, &copy->bytes);
+    list_init(&copy->link);
+    list_append(&copies->writing, &copy->link);
+    copy_step(copy, copies->slice_len);
+    return copy;
+}
+
+struct slice table_copy_bytes(const struct table_copy *copy)
+{
+    return copy->writer == NULL ? buf_slice(&copy->bytes) : slice_from(NULL, 0);
+}
+
+void table_copy_destroy(struct table_copy *copy)
+{
+    if (copy != NULL) {
+        copy_stop(copy);
+        buf_deinit(&copy->bytes);
+        free(copy);
+    }
+}
+
+void table_copies_note_entry(struct table_copies *copies, size_t len)
+{
+    copies->applied_len = list_empty(&copies->writing) ? 0 : copies->applied_len + len;
+}
+
+void table_copies_turn(struct table_copies *copies, uint64_t now_ns)
+{
+    if (now_ns < table_copies_timer_ns(copies)) {
+        return;
+    }
+    size_t slices = (size_t)min_u64((now_ns - copies->sliced_ns) / SLICE_PERIOD_NS, SLICES_MAX);
+    copies_step(copies, (size_t)max_u64(slices * copies->slice_len,
+                                        copies->applied_len * SNAPSHOT_PER_ENTRY_LEN));
+    copies->sliced_ns = now_ns;
+    copies->applied_len = 0;
+}
+
+uint64_t table_copies_timer_ns(const struct table_copies *copies)
+{
+    return list_empty(&copies->writing) ? UINT64_MAX : copies->sliced_ns + SLICE_PERIOD_NS;
+}
+
+void table_copies_complete(struct table_copies *copies)
+{
+    copies_step(copies, SIZE_MAX);
+    CHECK(list_empty(&copies->writing));
+}
+
+static void copies_step(struct table_copies *copies, size_t len)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &copies->writing)
+    {
+        copy_step(CONTAINER_OF(link, struct table_copy, link), len);
+    }
+}
+
+static void copy_step(struct table_copy *copy, size_t len)
+{
+    if (snapshot_writer_step(copy->writer, len)) {
+        copy_stop(copy);
+    }
+}
+
+static void copy_stop(struct table_copy *copy)
+{
+    if (copy->writer != NULL) {
+        list_remove(&copy->link);
+        snapshot_writer_destroy(copy->writer);
+        copy->writer = NULL;
+    }
+}
