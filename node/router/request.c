@@ -385,8 +385,7 @@ static void take_result(struct request *request, uint32_t idx, const struct resu
             .clock_ms = result->clock_ms,
         };
         const struct outcome *outcome = &result->outcomes[i];
-        if (outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before &&
-            !request->asked->op.redis) {
+        if (outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before) {
             part->granted = true;
         }
     }

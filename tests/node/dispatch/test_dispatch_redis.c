@@ -108,7 +108,7 @@ static void test_dispatch__a_lock_outlives_an_undelivered_reply(void **state)
     finish(&call, node);
     dispatch_delivered(node->dispatch, &call.dispatch, false, sim_local_ns(node));
     expect_kept(*state);
-    assert_int_equal(settles_of(node), 0); /* there is nothing to void */
+    assert_int_equal(settles_of(node), 1);
 }
 
 static void test_dispatch__the_port_waits_for_the_last_old_member(void **state)
