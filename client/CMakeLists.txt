@@ -75,6 +75,7 @@ tenure_program(tenure SOURCES
     cli/output_file.c
     cli/commands/read.c
     cli/run_child.c
+    cli/commands/secret.c
     cli/commands/settings.c
     cli/commands/snapshot.c
     cli/commands/status.c

@@ -37,10 +37,11 @@ _tenure_words()
         'doctor') echo ;;
         'members') echo ;;
         'metrics') echo ;;
-        'cluster' | 'help cluster') echo init members invite invites revoke \
-            transfer remove replace leave settings set \
-            rotate-keys rotate-authority recover dev ;;
+        'cluster' | 'help cluster') echo init secret members invite invites \
+            revoke transfer remove replace leave settings \
+            set rotate-keys rotate-authority recover dev ;;
         'cluster init') echo --voters=1,3,5 --ca-cert=FILE --ca-key=FILE --token-floor= ;;
+        'cluster secret') echo FILE ;;
         'cluster members') echo ;;
         'cluster invite') echo --ttl= --uses= --ephemeral ;;
         'cluster invites') echo ;;

@@ -58,6 +58,7 @@ tenure_library(node-link SOURCES
     net/link/channel.c
     net/link/dial.c
     net/link/handshake.c
+    net/link/inquiry.c
     net/link/link.c
     net/link/link_frame.c
     net/link/link_io.c
@@ -118,6 +119,15 @@ tenure_library(node-trust SOURCES
     cluster/trust/trust_sync.c
     LIBS node-cluster-base
 )
+tenure_library(node-formation SOURCES
+    cluster/formation/charter.c
+    cluster/formation/formation.c
+    cluster/formation/founding.c
+    cluster/formation/muster.c
+    cluster/formation/roll_call.c
+    cluster/formation/succession.c
+    LIBS node-trust
+)
 tenure_library(node-cluster SOURCES
     cluster/admission.c
     cluster/bootstrap.c
@@ -129,7 +139,7 @@ tenure_library(node-cluster SOURCES
     cluster/seeds.c
     cluster/superseded.c
     cluster/twin_guard.c
-    LIBS node-trust
+    LIBS node-formation
 )
 tenure_library(node-api SOURCES
     api/api.c

@@ -257,6 +257,7 @@ enum exit_code command_status(struct cli *cli);
 enum exit_code command_metrics(struct cli *cli);
 enum exit_code command_doctor(struct cli *cli);
 enum exit_code command_cluster_init(struct cli *cli);
+enum exit_code command_cluster_secret(struct cli *cli);
 enum exit_code command_cluster_members(struct cli *cli);
 enum exit_code command_cluster_transfer(struct cli *cli);
 enum exit_code command_cluster_remove(struct cli *cli);

@@ -220,6 +220,15 @@ const struct command command_table[] = {
         .example = "tenure cluster init --voters 5",
     },
     {
+        .name = "cluster secret",
+        .arguments = "FILE",
+        .run = command_cluster_secret,
+        .summary = "Make the secret for tenured --bootstrap-expect",
+        .description = "Writes a random secret to FILE, with mode 0600, unless FILE has content "
+                       "already; - is standard output. It needs no running node.",
+        .example = "tenure cluster secret bootstrap-secret",
+    },
+    {
         .name = "cluster members",
         .run = command_cluster_members,
         .summary = "List the nodes with their roles and states",

@@ -164,6 +164,9 @@ unsigned findings_examine(const struct tenure_reply *status, finding_cb cb, void
             report_finding(&warning, NULL, cb, ctx);
         }
     }
+    if (find_field(status, WARNING_PREFIX "bootstrap_waiting") != NULL) {
+        return problems; /* the rules' advice is for nodes that are joined by hand */
+    }
     struct rule outage = rule_of_outage(status);
     if (applies(&outage, status)) {
         problems++;

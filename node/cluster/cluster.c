@@ -12,6 +12,7 @@
 static void on_part_closed(void *ctx);
 static void on_moved(void *ctx);
 static bool wants_seeds(void *ctx);
+static void on_entered(void *ctx);
 
 /* --- life */
 
@@ -41,6 +42,11 @@ struct cluster *cluster_create(struct context *context)
     cluster->admission = admission_create(context, cluster->book, cluster->roster, cluster->keyring,
                                           cluster->rotation);
     cluster->bootstrap = bootstrap_create(context, cluster->keyring, cluster->seeds);
+    if (context->config.bootstrap_expect > 0) {
+        cluster->formation =
+            formation_create(context, cluster->book, cluster->keyring, on_entered, cluster);
+        cluster->succession = succession_create(context, cluster->roster, cluster->discovery);
+    }
     cluster->generation = generation_create(context, cluster->roster, cluster->seeds);
     cluster->twin_guard = twin_guard_create(context, cluster->book, cluster->keyring);
     return cluster;
@@ -51,6 +57,10 @@ void cluster_destroy(struct cluster *cluster)
     CHECK(cluster->parts_open == 0);
     twin_guard_destroy(cluster->twin_guard);
     generation_destroy(cluster->generation);
+    if (cluster->formation != NULL) {
+        succession_destroy(cluster->succession);
+        formation_destroy(cluster->formation);
+    }
     bootstrap_destroy(cluster->bootstrap);
     admission_destroy(cluster->admission);
     rejoin_destroy(cluster->rejoin);
@@ -64,6 +74,12 @@ void cluster_destroy(struct cluster *cluster)
     roster_destroy(cluster->roster);
     address_book_destroy(cluster->book);
     free(cluster);
+}
+
+enum status cluster_check(struct cluster *cluster, bool is_new, char *out_why, size_t why_len)
+{
+    return cluster->formation != NULL ? formation_check(cluster->formation, out_why, why_len)
+                                      : join_check(cluster->join, is_new, out_why, why_len);
 }
 
 void cluster_load(struct cluster *cluster)
@@ -81,7 +97,8 @@ enum status cluster_open(struct cluster *cluster, const char **out_event, char *
         return st;
     }
     *out_event = "join_refused";
-    return join_open(cluster->join, out_why, why_len);
+    return cluster->formation != NULL ? formation_open(cluster->formation, out_why, why_len)
+                                      : join_open(cluster->join, out_why, why_len);
 }
 
 void cluster_attach(struct cluster *cluster)
@@ -107,6 +124,9 @@ void cluster_start(struct cluster *cluster)
 void cluster_abort(struct cluster *cluster)
 {
     CHECK(cluster->context->phase == NODE_PHASE_CLOSING);
+    if (cluster->formation != NULL) {
+        formation_abort(cluster->formation);
+    }
     bootstrap_abort(cluster->bootstrap);
     admission_abort(cluster->admission);
     rotation_abort(cluster->rotation);
@@ -198,11 +218,16 @@ void cluster_tick(struct cluster *cluster, uint64_t now_ns)
         dns_refresh(cluster->dns);
     }
     seeds_tick(cluster->seeds);
-    join_tick(cluster->join, now_ns);
+    bool succeeds = false;
+    if (cluster->formation != NULL) {
+        succeeds = succession_tick(cluster->succession, now_ns);
+    } else {
+        join_tick(cluster->join, now_ns);
+    }
     if (context->phase != NODE_PHASE_RUNNING) {
         return; /* its name was taken, or its token is of no use */
     }
-    bool slow = member && keyring_knows_time(cluster->keyring);
+    bool slow = member && !succeeds && keyring_knows_time(cluster->keyring);
     loop_timer_set(context->tick, now_ns + (slow ? TICK_SLOW_NS : TICK_NS));
 }
 
@@ -219,6 +244,15 @@ static bool wants_seeds(void *ctx)
 {
     const struct cluster *cluster = ctx;
     return !seeds_awaits_token(cluster->seeds);
+}
+
+/* --- callback of the formation */
+
+static void on_entered(void *ctx)
+{
+    struct cluster *cluster = ctx;
+    seeds_announce_self(cluster->seeds);
+    bootstrap_resume(cluster->bootstrap);
 }
 
 /* --- callbacks of the links */
@@ -329,7 +363,11 @@ static void on_generation(void *ctx, const struct cluster_identity *theirs)
 static void on_join(void *ctx, uint64_t number, struct slice payload)
 {
     struct cluster *cluster = ctx;
-    admission_on_join(cluster->admission, number, payload);
+    if (cluster->formation != NULL && links_guest_has_secret(cluster->context->links, number)) {
+        formation_on_inquiry(cluster->formation, number, payload);
+    } else {
+        admission_on_join(cluster->admission, number, payload);
+    }
 }
 
 static void on_joined(void *ctx, const char *address, struct slice payload)

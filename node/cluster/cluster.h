@@ -1,14 +1,16 @@
 /* A node among others: creates the modules of this folder, and passes each event to them in order.
  * This is the only wiring between them; the server and the simulator both run it.
  *
- * The owner calls, in this order: cluster_create(), cluster_load(), discovery_open(),
- * cluster_open(), address_book_count_start(), cluster_attach(), cluster_start(). From any of these
- * points on: cluster_abort(), cluster_close(), cluster_destroy(). */
+ * The owner calls, in this order: cluster_create(), cluster_check(), cluster_load(),
+ * discovery_open(), cluster_open(), address_book_count_start(), cluster_attach(), cluster_start().
+ * From any of these points on: cluster_abort(), cluster_close(), cluster_destroy(). */
 #ifndef NODE_CLUSTER_CLUSTER_H_
 #define NODE_CLUSTER_CLUSTER_H_
 
 #include "node/cluster/admission.h"
 #include "node/cluster/bootstrap.h"
+#include "node/cluster/formation/formation.h"
+#include "node/cluster/formation/succession.h"
 #include "node/cluster/generation.h"
 #include "node/cluster/rejoin.h"
 #include "node/cluster/trust/trust_sync.h"
@@ -30,6 +32,8 @@ struct cluster {
     struct rejoin *rejoin;
     struct admission *admission;
     struct bootstrap *bootstrap;
+    struct formation *formation; /* NULL without --bootstrap-expect, as is the next */
+    struct succession *succession;
     struct generation *generation;
     struct twin_guard *twin_guard;
     unsigned parts_open; /* that cluster_close() waits for */
@@ -43,6 +47,10 @@ void cluster_destroy(struct cluster *cluster);
 
 /* What to open the links with. */
 struct link_callbacks cluster_link_callbacks(struct cluster *cluster);
+
+/* Reads the join token or the bootstrap secret, as join_check(). Writes nothing. */
+NODISCARD enum status cluster_check(struct cluster *cluster, bool is_new, char *out_why,
+                                    size_t why_len);
 
 /* The replica is open, and so the data directory is locked: reads peers and membership. */
 void cluster_load(struct cluster *cluster);

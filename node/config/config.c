@@ -29,6 +29,7 @@
 #define DATA_DEFAULT   "/var/lib/tenure"
 #define SOCKET_DEFAULT "/run/tenure/api.sock"
 #define LISTEN_DEFAULT "127.0.0.1:7420"
+#define VOTERS_DEFAULT 3u
 
 _Static_assert(CONFIG_ENDPOINT_LEN_MAX == ENDPOINT_TEXT_LEN_MAX, "a name can be configured");
 
@@ -69,6 +70,15 @@ static const struct spec specs[] = {
     {"join_file", KIND_PATH, AT(join_file), 0, CONFIG_PATH_LEN_MAX,
      "must be a path of at most 1023 bytes without control characters", "FILE",
      "Read the join token from this file, which keeps it out of the process list."},
+    {"bootstrap_expect", KIND_COUNT, AT(bootstrap_expect), 0, 5, "must be 1, 3 or 5, or 0 for none",
+     "N",
+     "Form a cluster of the N voters that --join lists, this node among them, once all are running "
+     "and empty; if they have a cluster, join it. 1, 3 or 5; 0 leaves it to `tenure cluster "
+     "init`."},
+    {"bootstrap_secret_file", KIND_PATH, AT(bootstrap_secret_file), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "File with the secret that those voters share, from `tenure cluster secret`. Whoever has it "
+     "can join the cluster."},
     {"name", KIND_NAME, AT(name), 0, CONFIG_NAME_LEN_MAX, "must be at most 64 of [A-Za-z0-9._-]",
      "NAME", "Name of this node, unique in the cluster. If unset, the host name and port."},
     {"zone", KIND_NAME, AT(zone), 0, CONFIG_ZONE_LEN_MAX, "must be at most 32 of [A-Za-z0-9._-]",
@@ -158,6 +168,7 @@ static enum status read_settings(struct config *config, const char *name, const 
 static struct value value_of(const config_setting_t *setting, struct buf *scratch);
 static enum status refuse_address(const char *field, const char *address, const char *rule,
                                   struct config_error *out_error);
+static enum status validate_bootstrap(const struct config *config, struct config_error *out_error);
 static void choose_listen(struct config *config);
 static enum status validate_listen(const struct config *config, struct config_error *out_error);
 static enum status validate_reachable(const struct config *config, const char *field,
@@ -208,7 +219,7 @@ void node_config_init(struct config *config)
     memcpy(config->data, DATA_DEFAULT, sizeof DATA_DEFAULT);
     memcpy(config->socket, SOCKET_DEFAULT, sizeof SOCKET_DEFAULT);
     config->socket_mode = 0600;
-    config->voters = 3;
+    config->voters = VOTERS_DEFAULT;
     config->tls = true;
     config->log_level = 2;
     config->tick_ms = 50;
@@ -331,6 +342,9 @@ enum status node_config_validate(struct config *config, struct config_error *out
     if (config->ephemeral && config->join_count == 0 && config->join_token[0] == '\0' &&
         config->join_file[0] == '\0') {
         say(out_error, "ephemeral", 0, "needs join_file or join: such a node starts no cluster");
+        return STATUS_INVALID;
+    }
+    if (validate_bootstrap(config, out_error) != STATUS_OK) {
         return STATUS_INVALID;
     }
     choose_listen(config);
@@ -478,6 +492,46 @@ static enum status refuse_address(const char *field, const char *address, const 
     (void)snprintf(text, sizeof text, "%s: %s", address, rule);
     say(out_error, field, 0, text);
     return STATUS_INVALID;
+}
+
+static enum status validate_bootstrap(const struct config *config, struct config_error *out_error)
+{
+    uint64_t count = config->bootstrap_expect;
+    bool has_secret = config->bootstrap_secret_file[0] != '\0';
+    if (count == 0 && has_secret) {
+        say(out_error, "bootstrap_secret_file", 0, "needs bootstrap_expect");
+        return STATUS_INVALID;
+    }
+    char listed[80];
+    (void)snprintf(listed, sizeof listed, "needs the %u addresses of all voters in join, not %u",
+                   (unsigned)count, config->join_count);
+    const struct {
+        bool broken;
+        const char *rule;
+    } rules[] = {
+        {!has_secret, "needs bootstrap_secret_file; `tenure cluster secret FILE` makes one"},
+        {config->join_token[0] != '\0' || config->join_file[0] != '\0',
+         "takes the place of a join token: remove that, or join_file"},
+        {config->join_count != count, listed},
+        {!node_config_sealed(config), "needs TLS, which is off on this node"},
+        {config->no_vote || config->ephemeral, "is for voters: remove no_vote or ephemeral"},
+        {config->voters != count && config->voters != VOTERS_DEFAULT,
+         "is the number of voters: remove voters, which says another"},
+    };
+    for (size_t i = 0; i < sizeof rules / sizeof rules[0] && count > 0; i++) {
+        if (rules[i].broken) {
+            say(out_error, "bootstrap_expect", 0, rules[i].rule);
+            return STATUS_INVALID;
+        }
+    }
+    for (unsigned i = 0; i < count; i++) {
+        for (unsigned k = 0; k < i; k++) {
+            if (strcmp(config->join[i], config->join[k]) == 0) {
+                return refuse_address("join", config->join[i], "is listed twice", out_error);
+            }
+        }
+    }
+    return STATUS_OK;
 }
 
 #define NEEDS_INSECURE "is not a loopback address: needs TLS, or insecure_network"

@@ -45,6 +45,8 @@ struct config {
     unsigned join_count;
     char join_token[CONFIG_TOKEN_LEN_MAX + 1]; /* `join` was one, and not addresses; a secret */
     char join_file[CONFIG_PATH_LEN_MAX + 1];   /* that has a token; empty: none */
+    uint64_t bootstrap_expect;                 /* 0: off; else join_count */
+    char bootstrap_secret_file[CONFIG_PATH_LEN_MAX + 1];
     char name[CONFIG_NAME_LEN_MAX + 1];        /* for people; empty: the host's name */
     char zone[CONFIG_ZONE_LEN_MAX + 1]; /* members of one zone may fail together; empty: alone */
     bool no_vote;                       /* never a voter, nor a standby */

@@ -199,7 +199,9 @@ static bool set_number(void *field, const struct spec *spec, const struct value 
     if (!known || number < spec->min || number > spec->max) {
         return false;
     }
-    if (spec->offset == offsetof(struct config, voters) && number % 2 == 0) {
+    bool votes = spec->offset == offsetof(struct config, voters) ||
+                 spec->offset == offsetof(struct config, bootstrap_expect);
+    if (votes && number > 0 && number % 2 == 0) {
         return false;
     }
     *(uint64_t *)field = number;

@@ -39,7 +39,8 @@ static const char description[] =
     "Runs one node of a Tenure cluster. The node replicates the lease table with the other nodes "
     "and serves local programs over a unix socket. It stays in the foreground and logs to standard "
     "error. A new node belongs to no cluster: run `tenure cluster init` on the first one, and "
-    "start the others with the join token that `tenure cluster invite` prints.";
+    "start the others with the join token that `tenure cluster invite` prints. Or start all "
+    "voters alike, with --bootstrap-expect.";
 
 static const char syntax[] =
     "Each node option can be set on the command line (--socket-mode 0660) or in the configuration "

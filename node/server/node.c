@@ -270,9 +270,8 @@ static enum node_exit check_start(struct node *node)
 {
     char why[WHY_LEN] = "";
     bool ephemeral = node->context.config.ephemeral;
-    enum status st =
-        join_check(node->cluster->join, ephemeral || preflight_is_new(node->context.config.data),
-                   why, sizeof why);
+    enum status st = cluster_check(
+        node->cluster, ephemeral || preflight_is_new(node->context.config.data), why, sizeof why);
     if (st != STATUS_OK) {
         enum node_exit code = refuse(node, "join_refused", st, why);
         return st == STATUS_INCOMPATIBLE ? code : NODE_EXIT_CONFIG;

@@ -574,6 +574,10 @@ static const char *why_not_sound(enum digest_vote_verdict verdict)
 /* What this node waits for to be let into its cluster, or NULL. */
 static const char *why_outside(const struct status_sources *sources)
 {
+    const char *waiting = formation_why_waiting(sources->cluster->formation);
+    if (waiting != NULL) {
+        return waiting;
+    }
     const char *refusal = join_why_refused(sources->cluster->join);
     return roster_is_kept_out(sources->cluster->roster)  ? ROSTER_WHY_FULL
            : !join_is_unanswered(sources->cluster->join) ? NULL

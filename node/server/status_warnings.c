@@ -31,6 +31,7 @@ struct warning {
         name, "warning_" name, "advice_" name, "tenure_warning_" name, detect, advice              \
     }
 
+static bool detect_bootstrap_waiting(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -45,6 +46,9 @@ static bool detect_replica_problem(const struct status_sources *sources,
                                    enum replica_problem problem, char out_what[WHAT_LEN]);
 
 static const struct warning warnings[] = {
+    WARNING("bootstrap_waiting", detect_bootstrap_waiting,
+            "Start every node of --join, each with the same list and the same secret. If they had "
+            "a cluster and most of its disks are lost, recover it on a node that has its data."),
     WARNING("twin", detect_twin,
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
@@ -103,6 +107,15 @@ void status_add_warning_metrics(const struct status_sources *sources, struct fie
         char what[WHAT_LEN];
         fields_add_u64(out, warnings[i].metric, warnings[i].detect(sources, what) ? 1 : 0);
     }
+}
+
+static bool detect_bootstrap_waiting(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const char *why = formation_why_waiting(sources->cluster->formation);
+    if (why != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "No cluster yet: %.480s.", why);
+    }
+    return why != NULL;
 }
 
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN])

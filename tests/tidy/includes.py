@@ -42,7 +42,8 @@ BELOW = {
     "node/dispatch": ["node/membership"],
     "node/cluster/base": ["node/dispatch", "node/net/link", "node/config"],
     "node/cluster/trust": ["node/cluster/base"],
-    "node/cluster": ["node/cluster/trust"],
+    "node/cluster/formation": ["node/cluster/trust"],
+    "node/cluster": ["node/cluster/formation"],
     "node/api": ["node/dispatch", "client/rpc"],
     "node/api/http": ["node/api", "node/config"],
     "node/api/dashboard": ["node/api/http", "client/findings"],
@@ -83,6 +84,7 @@ PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/net/(transport|peer_frame)|node/net/link/(link_frame|targets|twin)"
         r"|node/net/gossip/(swim\w*|packet|seal)|node/api/(validate|shared_owners)"
         r"|node/api/(authorize|resp/wire|resp/scan)"
+        r"|node/cluster/formation/(muster|charter)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
         r"|node/dispatch/(digest_vote|forward_gate|read_reply)"
         r"|client/(protocol|lease)/\w+|client/rpc/retry|raft/wire/message_codec"

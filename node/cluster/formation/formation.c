@@ -1,0 +1,437 @@
+/* See the header. */
+#include "node/cluster/formation/formation.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "fsm/base/hash.h"
+#include "fsm/base/units.h"
+#include "node/cluster/formation/founding.h"
+#include "node/cluster/formation/roll_call.h"
+#include "node/config/config_text.h"
+#include "node/net/link/link_frame.h"
+
+/* Whoever is asked can test guesses at the secret offline: 32 hexadecimal digits are 128 bits. */
+#define SECRET_LEN_MIN 32u
+#define SECRET_LEN_MAX 1024u
+
+#define SOON_NS   (100 * NS_PER_MS) /* between two rounds */
+#define STUCK_NS  (1 * NS_PER_S)    /* without a change: the log says for whom the node waits */
+#define PAUSE_NS  (500 * NS_PER_MS) /* between two rounds from then on */
+#define REPEAT_NS (60 * NS_PER_S)   /* between two lines that say the same */
+#define WHY_LEN   480u
+
+struct formation {
+    struct context *context;
+    struct keyring *keyring;
+    struct founding *founding;
+    struct roll_call *roll_call; /* NULL unless this node is empty and running */
+    void (*on_entered)(void *ctx);
+    void *ctx;
+    struct tls_secret secret;
+    uint64_t list;       /* hash of --join, in any order */
+    uint64_t node_id;    /* while empty */
+    struct buf question; /* likewise */
+    char why[WHY_LEN];
+    uint64_t since_ns;  /* when `why` last changed */
+    uint64_t log_at_ns; /* when the log is to say it next */
+};
+
+/* What one round has found, in the order of the list. */
+struct round {
+    struct muster muster;
+    struct charter_report reports[MUSTER_SEATS_MAX];
+};
+
+static void describe_self(const struct formation *formation, uint64_t node_id,
+                          struct charter_seat *out_seat);
+static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
+                             struct charter_report *report, struct buf out_texts[2]);
+static void on_round(void *ctx);
+static void gather(const struct formation *formation, struct round *out_round);
+static const char *take_step(struct formation *formation, const struct round *round,
+                             struct muster_step step);
+static void explain(const struct config *config, const struct muster *muster,
+                    struct muster_step step, char out_why[WHY_LEN]);
+static void list_absent(const struct config *config, const struct muster *muster,
+                        char out_why[WHY_LEN]);
+static const char *answer_text(enum muster_answer answer);
+static bool set_why(struct formation *formation, const char *why);
+
+struct formation *formation_create(struct context *context, struct address_book *book,
+                                   struct keyring *keyring, void (*on_entered)(void *ctx),
+                                   void *ctx)
+{
+    struct formation *formation = malloc(sizeof *formation);
+    CHECK(formation != NULL && context->config.bootstrap_expect == context->config.join_count);
+    *formation = (struct formation){.context = context,
+                                    .keyring = keyring,
+                                    .founding = founding_create(context, book, keyring),
+                                    .on_entered = on_entered,
+                                    .ctx = ctx,
+                                    .why = "waiting for the nodes of --join to answer"};
+    buf_init(&formation->question, LINK_FRAME_HELLO_LEN_MAX);
+    for (unsigned i = 0; i < context->config.join_count; i++) {
+        formation->list += hash64(0, context->config.join[i], strlen(context->config.join[i]));
+    }
+    return formation;
+}
+
+void formation_destroy(struct formation *formation)
+{
+    CHECK(formation->roll_call == NULL);
+    founding_destroy(formation->founding);
+    buf_deinit(&formation->question);
+    explicit_bzero(&formation->secret, sizeof formation->secret);
+    free(formation);
+}
+
+enum status formation_check(struct formation *formation, char *out_why, size_t why_len)
+{
+    const char *path = formation->context->config.bootstrap_secret_file;
+    struct buf file;
+    buf_init(&file, SECRET_LEN_MAX);
+    CHECK(buf_reserve(&file, SECRET_LEN_MAX) != NULL); /* one copy, to be wiped */
+    bool absent = false;
+    enum status st = atomic_file_read(path, &file, &absent);
+    const char *why = st == STATUS_OK ? NULL : strerror(errno);
+    struct slice secret = config_text_trim(buf_slice(&file));
+    if (buf_overflown(&file)) {
+        why = "is too long for a secret (1024 bytes)";
+    } else if (why == NULL && secret.len < SECRET_LEN_MIN) {
+        why = "the secret must have at least 32 characters";
+    }
+    if (why == NULL) {
+        tls_secret_derive(secret, &formation->secret);
+    } else {
+        (void)snprintf(out_why, why_len,
+                       "%.200s: %s; `tenure cluster secret FILE` makes one, for all the nodes",
+                       path, why);
+    }
+    credentials_wipe(&file);
+    return why == NULL ? STATUS_OK : STATUS_INVALID;
+}
+
+enum status formation_open(struct formation *formation, char *out_why, size_t why_len)
+{
+    struct context *context = formation->context;
+    enum status st = founding_open(formation->founding, out_why, why_len);
+    if (st != STATUS_OK) {
+        return st;
+    }
+    links_set_secret(context->links, &formation->secret);
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    if (view.state != REPLICA_STATE_EMPTY) {
+        return STATUS_OK;
+    }
+    struct credentials *credentials = keyring_credentials(formation->keyring);
+    struct buf request;
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_request(credentials, &request);
+    charter_question_encode(&(struct charter_question){formation->list, buf_slice(&request)},
+                            &formation->question);
+    buf_deinit(&request);
+    formation->node_id = credentials_node_id(credentials);
+    formation->roll_call = roll_call_create(context, &formation->secret, on_round, formation);
+    roll_call_begin(formation->roll_call, buf_slice(&formation->question),
+                    loop_now_ns(context->loop));
+    return STATUS_OK;
+}
+
+const char *formation_why_waiting(const struct formation *formation)
+{
+    return formation != NULL && formation->roll_call != NULL ? formation->why : NULL;
+}
+
+void formation_abort(struct formation *formation)
+{
+    if (formation->roll_call != NULL) {
+        roll_call_close(formation->roll_call);
+        formation->roll_call = NULL;
+    }
+}
+
+/* --- answering */
+
+/* A node whose replica has failed says nothing: it may or may not have an identity on its disk. */
+void formation_on_inquiry(struct formation *formation, uint64_t guest, struct slice payload)
+{
+    struct context *context = formation->context;
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    bool empty = view.state == REPLICA_STATE_EMPTY;
+    struct charter_question question;
+    uint64_t asker_id = 0;
+    if (context->phase != NODE_PHASE_RUNNING || context->failed ||
+        (!empty && view.state != REPLICA_STATE_RUNNING) ||
+        charter_question_decode(payload, &question) != STATUS_OK ||
+        certificate_node_id(question.request, &asker_id) != STATUS_OK) {
+        links_answer(context->links, guest, (struct slice){0});
+        return;
+    }
+    struct charter_report report = {.answer = MUSTER_ANSWER_WAITING};
+    describe_self(formation, empty ? formation->node_id : view.node_id, &report.self);
+    struct muster_pledge pledge = charter_pledge(founding_charter(formation->founding));
+    struct buf texts[2];
+    buf_init(&texts[0], CREDENTIALS_TEXT_LEN_MAX);
+    buf_init(&texts[1], CERTIFICATE_TEXT_LEN_MAX);
+    if (question.list != formation->list) {
+        report.answer = MUSTER_ANSWER_OTHER_LIST;
+    } else if (!empty) {
+        report.charter.identity = view.identity;
+        report_as_member(formation, question.request, asker_id, &report, texts);
+    } else if (muster_pledge_names(&pledge, asker_id)) {
+        report.charter = *founding_charter(formation->founding);
+    }
+    struct buf reply;
+    buf_init(&reply, CHARTER_LEN_MAX);
+    CHECK(buf_reserve(&reply, CHARTER_LEN_MAX) != NULL); /* one copy, to be wiped */
+    charter_report_encode(&report, &reply);
+    CHECK(!buf_overflown(&reply));
+    links_answer(context->links, guest, buf_slice(&reply));
+    credentials_wipe(&reply);
+    credentials_wipe(&texts[0]);
+    buf_deinit(&texts[1]);
+}
+
+static void describe_self(const struct formation *formation, uint64_t node_id,
+                          struct charter_seat *out_seat)
+{
+    *out_seat = (struct charter_seat){.id = node_id};
+    memcpy(out_seat->name, formation->context->config.name, sizeof out_seat->name);
+    (void)snprintf(out_seat->address, sizeof out_seat->address, "%s",
+                   links_address(formation->context->links));
+}
+
+/* A fellow founder gets the charter, with the credentials of today. Anybody else gets a certificate
+ * if there is a leader to admit it; no entry is needed, as the secret is never used up. The report
+ * borrows `out_texts`. */
+static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
+                             struct charter_report *report, struct buf out_texts[2])
+{
+    const struct credentials *credentials = keyring_credentials(formation->keyring);
+    report->answer = MUSTER_ANSWER_MEMBER;
+    if (credentials->authority_key.len == 0) {
+        return;
+    }
+    struct replica_founders founders = replica_founders(formation->context->replica);
+    bool is_founder = false;
+    for (unsigned i = 0; i < founders.count; i++) {
+        bool self = founders.ids[i] == report->self.id;
+        report->charter.seats[i] =
+            self ? report->self : (struct charter_seat){.id = founders.ids[i]};
+        is_founder = is_founder || founders.ids[i] == asker_id;
+    }
+    struct dispatch_view known;
+    dispatch_view(formation->context->dispatch, &known);
+    if (is_founder) {
+        report->charter.count = founders.count;
+        credentials_write(credentials, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING,
+                          &out_texts[0]);
+    } else if (known.leader_id != 0) {
+        keyring_sign_renewal(formation->keyring, asker_id, request, &out_texts[1]);
+    }
+    if (out_texts[1].len > 0) {
+        report->answer = MUSTER_ANSWER_ADMITS;
+        report->certificate = buf_slice(&out_texts[1]);
+        credentials_write(credentials, CREDENTIALS_PART_TRUST, &out_texts[0]);
+        LOG_EVENT(formation->context->log, LOG_LEVEL_INFO, "bootstrap_certified",
+                  log_id("peer", asker_id));
+    }
+    report->charter.credentials = buf_slice(&out_texts[0]);
+}
+
+/* --- asking */
+
+static void on_round(void *ctx)
+{
+    struct formation *formation = ctx;
+    struct context *context = formation->context;
+    if (context->phase != NODE_PHASE_RUNNING || context->failed) {
+        return;
+    }
+    struct round round;
+    gather(formation, &round);
+    struct muster_step step = muster_next(&round.muster);
+    char why[WHY_LEN] = "waiting for the other nodes to store the cluster's id";
+    const char *failure = NULL;
+    if (step.action == MUSTER_ACTION_WAIT) {
+        explain(&context->config, &round.muster, step, why);
+    } else {
+        failure = take_step(formation, &round, step);
+    }
+    if (context->phase != NODE_PHASE_RUNNING || context->failed) {
+        return; /* the disk has failed */
+    }
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    if (view.state != REPLICA_STATE_EMPTY) {
+        formation_abort(formation);
+        formation->on_entered(formation->ctx);
+        return;
+    }
+    bool stuck = set_why(formation, failure != NULL ? failure : why);
+    roll_call_begin(formation->roll_call, buf_slice(&formation->question),
+                    loop_now_ns(context->loop) + (stuck ? PAUSE_NS : SOON_NS));
+}
+
+static void gather(const struct formation *formation, struct round *out_round)
+{
+    const struct charter *own = founding_charter(formation->founding);
+    *out_round = (struct round){.muster = {.self_id = formation->node_id,
+                                           .pledge = charter_pledge(own),
+                                           .count = formation->context->config.join_count}};
+    for (unsigned i = 0; i < out_round->muster.count; i++) {
+        struct charter_report *report = &out_round->reports[i];
+        struct muster_report *seen = &out_round->muster.reports[i];
+        if (roll_call_is_self(formation->roll_call, i)) {
+            describe_self(formation, formation->node_id, &report->self);
+            report->charter = *own;
+            seen->answer =
+                report->self.address[0] != '\0' ? MUSTER_ANSWER_WAITING : MUSTER_ANSWER_UNRESOLVED;
+        } else {
+            seen->answer = roll_call_answer(formation->roll_call, i, report);
+        }
+        seen->node_id = report->self.id;
+        seen->pledge = charter_pledge(&report->charter);
+        memcpy(seen->cluster_id, report->charter.identity.id, CLUSTER_ID_LEN);
+    }
+}
+
+/* NULL, or why it was not taken. */
+static const char *take_step(struct formation *formation, const struct round *round,
+                             struct muster_step step)
+{
+    struct founding *founding = formation->founding;
+    const struct charter_report *report = &round->reports[step.idx];
+    struct charter_seat seats[MUSTER_SEATS_MAX];
+    for (unsigned i = 0; i < round->muster.count; i++) {
+        seats[i] = round->reports[i].self;
+    }
+    const char *event = "bootstrap_pledged";
+    const char *failure = NULL;
+    switch (step.action) {
+    case MUSTER_ACTION_WAIT:
+        break;
+    case MUSTER_ACTION_DRAFT:
+        failure = founding_draft(founding, seats, round->muster.count);
+        break;
+    case MUSTER_ACTION_PLEDGE:
+        failure = founding_pledge(founding, &report->charter);
+        break;
+    case MUSTER_ACTION_START:
+        event = "bootstrap_started";
+        failure = founding_start(founding, founding_charter(founding));
+        break;
+    case MUSTER_ACTION_RESUME:
+        event = "bootstrap_started";
+        failure = founding_start(founding, &report->charter);
+        break;
+    case MUSTER_ACTION_JOIN:
+        event = "joining";
+        failure = founding_join(founding, report);
+        break;
+    }
+    if (failure == NULL) {
+        struct replica_view view;
+        replica_view(formation->context->replica, &view);
+        bool empty = view.state == REPLICA_STATE_EMPTY;
+        char cluster[LINK_IDENTITY_TEXT_LEN];
+        link_identity_text(empty ? &founding_charter(founding)->identity : &view.identity, cluster);
+        LOG_EVENT(formation->context->log, LOG_LEVEL_INFO, event,
+                  log_id("node_id", formation->node_id), log_text("cluster", cluster));
+    }
+    return failure;
+}
+
+/* --- saying for whom it waits */
+
+static void explain(const struct config *config, const struct muster *muster,
+                    struct muster_step step, char out_why[WHY_LEN])
+{
+    const char *address = config->join[step.idx];
+    switch (step.hindrance) {
+    case MUSTER_HINDRANCE_ABSENT:
+        list_absent(config, muster, out_why);
+        break;
+    case MUSTER_HINDRANCE_NO_ADMISSION:
+        (void)snprintf(out_why, WHY_LEN,
+                       "waiting for the cluster of %s to admit this node: that member knows no "
+                       "leader, or lacks the CA's key",
+                       address);
+        break;
+    case MUSTER_HINDRANCE_TWO_CLUSTERS:
+        (void)snprintf(out_why, WHY_LEN,
+                       "waiting for one cluster: %s belongs to another than the nodes before it "
+                       "in --join",
+                       address);
+        break;
+    case MUSTER_HINDRANCE_SAME_NODE:
+        (void)snprintf(out_why, WHY_LEN,
+                       "waiting for %u different nodes: %s leads to the same one as an earlier "
+                       "address of --join",
+                       muster->count, address);
+        break;
+    case MUSTER_HINDRANCE_NOT_LISTED:
+        (void)snprintf(out_why, WHY_LEN,
+                       "waiting for the nodes of --join to form a cluster: this is none of them");
+        break;
+    case MUSTER_HINDRANCE_UNPLEDGED:
+        (void)snprintf(out_why, WHY_LEN, "waiting for %s to store the cluster's id", address);
+        break;
+    }
+}
+
+/* As many as fit. */
+static void list_absent(const struct config *config, const struct muster *muster,
+                        char out_why[WHY_LEN])
+{
+    const char *before = "waiting for ";
+    size_t len = 0;
+    for (unsigned i = 0; i < muster->count && len < WHY_LEN; i++) {
+        if (muster->reports[i].answer != MUSTER_ANSWER_WAITING) {
+            len += (size_t)snprintf(out_why + len, WHY_LEN - len, "%s%s (%s)", before,
+                                    config->join[i], answer_text(muster->reports[i].answer));
+            before = ", ";
+        }
+    }
+}
+
+static const char *answer_text(enum muster_answer answer)
+{
+    switch (answer) {
+    case MUSTER_ANSWER_UNRESOLVED:
+        return "the name does not resolve";
+    case MUSTER_ANSWER_OTHER_SECRET:
+        return "it has another bootstrap secret, or none";
+    case MUSTER_ANSWER_OTHER_LIST:
+        return "it has another --join list";
+    case MUSTER_ANSWER_UNREADABLE:
+        return "it uses plaintext or another protocol";
+    case MUSTER_ANSWER_SILENT:
+    case MUSTER_ANSWER_WAITING:
+    case MUSTER_ANSWER_MEMBER:
+    case MUSTER_ANSWER_ADMITS:
+        break;
+    }
+    return "no answer";
+}
+
+/* True if the reason has lasted; nodes that start together pass through several in a moment. */
+static bool set_why(struct formation *formation, const char *why)
+{
+    uint64_t now_ns = loop_now_ns(formation->context->loop);
+    if (strcmp(why, formation->why) != 0) {
+        (void)snprintf(formation->why, sizeof formation->why, "%s", why);
+        formation->since_ns = now_ns;
+        formation->log_at_ns = now_ns + STUCK_NS;
+    }
+    if (now_ns >= formation->log_at_ns) {
+        formation->log_at_ns = now_ns + REPEAT_NS;
+        LOG_EVENT(formation->context->log, LOG_LEVEL_WARN, "bootstrap_waiting",
+                  log_text("why", why));
+    }
+    return now_ns - formation->since_ns >= STUCK_NS;
+}

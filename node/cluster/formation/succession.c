@@ -1,0 +1,91 @@
+/* See the header. */
+#include "node/cluster/formation/succession.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/units.h"
+
+#define ORDER_NS (10 * NS_PER_S) /* then it is given anew */
+
+struct succession {
+    struct context *context;
+    struct roster *roster;
+    struct discovery *discovery;
+    uint64_t ordered_id; /* whose removal is under way; 0: nobody's */
+};
+
+static uint64_t find_predecessor(const struct succession *succession);
+static bool is_predecessor(const struct context *context, const struct member_about *about);
+static void on_done(void *call, enum status status, const char *text);
+
+struct succession *succession_create(struct context *context, struct roster *roster,
+                                     struct discovery *discovery)
+{
+    struct succession *succession = malloc(sizeof *succession);
+    CHECK(succession != NULL);
+    *succession = (struct succession){.context = context, .roster = roster, .discovery = discovery};
+    return succession;
+}
+
+void succession_destroy(struct succession *succession)
+{
+    free(succession);
+}
+
+bool succession_tick(struct succession *succession, uint64_t now_ns)
+{
+    if (succession->ordered_id != 0) {
+        return true;
+    }
+    struct order order = {.kind = ORDER_KIND_REMOVE, .id = find_predecessor(succession)};
+    if (order.id != 0 && roster_reconfigure(succession->roster, &order, now_ns + ORDER_NS, on_done,
+                                            succession) == STATUS_OK) {
+        succession->ordered_id = order.id;
+    }
+    return order.id != 0;
+}
+
+/* 0: there is none, or this node has no seat itself yet. */
+static uint64_t find_predecessor(const struct succession *succession)
+{
+    if (discovery_gossip(succession->discovery) == NULL) {
+        return 0;
+    }
+    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct members_view view;
+    discovery_members(succession->discovery, seats, &view);
+    bool seated = false;
+    uint64_t found_id = 0;
+    for (unsigned i = 0; i < view.seat_count; i++) {
+        const struct swim_member *member = swim_find(view.swim, seats[i].id);
+        if (seats[i].id == view.self_id) {
+            seated = true;
+        } else if (!seats[i].link_up && member != NULL &&
+                   is_predecessor(succession->context, &member->about)) {
+            found_id = seats[i].id;
+        }
+    }
+    return seated ? found_id : 0;
+}
+
+/* Addresses pass from one container to another, so they count only where no names were given; a
+ * name that nobody gave has a colon. */
+static bool is_predecessor(const struct context *context, const struct member_about *about)
+{
+    if (context->config.name[0] != '\0') {
+        return strcmp(about->name, context->config.name) == 0;
+    }
+    bool unnamed = about->name[0] == '\0' || strchr(about->name, ':') != NULL;
+    bool fixed = strcmp(context->config.advertise, links_address(context->links)) == 0 ||
+                 context->config.advertise[0] == '\0';
+    return unnamed && fixed && strcmp(about->address, links_address(context->links)) == 0;
+}
+
+static void on_done(void *call, enum status status, const char *text)
+{
+    struct succession *succession = call;
+    LOG_EVENT(succession->context->log, status == STATUS_OK ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG,
+              status == STATUS_OK ? "predecessor_removed" : "predecessor_stays",
+              log_id("member", succession->ordered_id), log_text("why", text != NULL ? text : ""));
+    succession->ordered_id = 0;
+}
