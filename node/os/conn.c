@@ -17,6 +17,7 @@
 #define STALLED_NS    (50 * NS_PER_MS) /* a sender that is silent for so long loses the overdraft */
 #define BLOCK_LEN     8160u            /* with its header 8 KiB */
 #define WRITE_BLOCKS  64u              /* in one system call: more than a socket takes */
+#define SPARE_BLOCKS  64u              /* kept, so that the replies of a turn allocate nothing */
 
 /* Output that waits. All blocks have one size, so a freed one always serves the next reply; buffers
  * that grow by doubling left as much again in the heap. */
@@ -69,6 +70,8 @@ static void end(struct conn *conn, enum status status);
 static void write_output(struct conn *conn, uint64_t reported);
 static int try_write(struct conn *conn);
 static void consume_output(struct conn *conn, size_t len);
+static struct block *block_take(struct conn_pool *pool);
+static void block_put(struct conn_pool *pool, struct block *block);
 static void shrink(struct buf *buf);
 
 void conn_pool_init(struct conn_pool *pool, struct loop *loop, size_t input_len_max)
@@ -83,6 +86,9 @@ void conn_pool_deinit(struct conn_pool *pool)
 {
     CHECK(list_empty(&pool->quiet));
     CHECK(pool->input_len == 0 && pool->output_len == 0);
+    while (pool->spare != NULL) {
+        free(block_take(pool));
+    }
     free(pool->scratch);
 }
 
@@ -184,14 +190,9 @@ void conn_send(struct conn *conn, struct slice bytes)
     conn->sent += bytes.len;
     for (size_t at = 0; at < bytes.len;) {
         if (conn->first == NULL || conn->last->len == BLOCK_LEN) {
-            struct block *block = malloc(sizeof *block);
-            CHECK(block != NULL);
-            block->next = NULL;
-            block->from = 0;
-            block->len = 0;
+            struct block *block = block_take(conn->pool);
             *(conn->first == NULL ? &conn->first : &conn->last->next) = block;
             conn->last = block;
-            conn->pool->output_len += sizeof *block;
         }
         size_t len = min_u64(bytes.len - at, BLOCK_LEN - conn->last->len);
         memcpy(conn->last->bytes + conn->last->len, bytes.base + at, len);
@@ -454,10 +455,38 @@ static void consume_output(struct conn *conn, size_t len)
         len -= part;
         if (block->from == block->len) {
             conn->first = block->next;
-            conn->pool->output_len -= sizeof *block;
-            free(block);
+            block_put(conn->pool, block);
         }
     }
+}
+
+static struct block *block_take(struct conn_pool *pool)
+{
+    struct block *block = pool->spare;
+    if (block != NULL) {
+        pool->spare = block->next;
+        pool->spare_count--;
+    } else {
+        block = malloc(sizeof *block);
+        CHECK(block != NULL);
+    }
+    block->next = NULL;
+    block->from = 0;
+    block->len = 0;
+    pool->output_len += sizeof *block;
+    return block;
+}
+
+static void block_put(struct conn_pool *pool, struct block *block)
+{
+    pool->output_len -= sizeof *block;
+    if (pool->spare_count == SPARE_BLOCKS) {
+        free(block);
+        return;
+    }
+    block->next = pool->spare;
+    pool->spare = block;
+    pool->spare_count++;
 }
 
 static void end(struct conn *conn, enum status status)
