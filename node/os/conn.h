@@ -41,7 +41,7 @@ struct conn_pool {
     size_t output_len; /* memory of the output of all connections that are not closing */
     struct conn *overdrawn; /* may read although the pool is full; NULL: none */
     uint64_t overdrawn_ns;  /* when it was chosen, or last read anything */
-    struct block *spare; /* owned: blocks of output that are not in use */
+    struct block *spare;    /* owned: blocks of output that are not in use */
     unsigned spare_count;
     struct list quiet;  /* connections that are not read from */
     uint64_t looked_ns; /* when quiet ones were looked at for hang-up */

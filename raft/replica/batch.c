@@ -55,6 +55,7 @@ enum status batch_add(struct batch *batch, struct slice command,
     buf_append(&entry->commands, command.base, command.len);
     CHECK(!buf_overflown(&entry->commands));
     entry->command_count++;
+    batch->added_count++;
     entry->format = (uint32_t)max_u64(entry->format, proposal->format);
     batch->outstanding_len += command.len;
     proposal->entry = entry;
@@ -82,12 +83,12 @@ bool batch_cancel(struct batch *batch, struct replica_proposal *proposal)
     return true;
 }
 
-bool batch_ready(const struct batch *batch)
+bool batch_ready(const struct batch *batch, uint64_t now_ns)
 {
     if (list_empty(&batch->waiting) || batch->in_flight >= BATCH_IN_FLIGHT_MAX) {
         return false;
     }
-    if (batch->in_flight == 0) {
+    if (batch->in_flight == 0 && !batch_lingers(batch, now_ns)) {
         return true;
     }
     /* Full: the next command went into another entry, or would have to. */
@@ -99,6 +100,27 @@ bool batch_ready(const struct batch *batch)
 bool batch_waiting(const struct batch *batch)
 {
     return !list_empty(&batch->waiting);
+}
+
+void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns)
+{
+    if (command_count < BATCH_LINGER_COUNT_MIN || batch->in_flight > 0) {
+        return;
+    }
+    if (batch->linger_skips > 0) {
+        batch->linger_skips--;
+        return;
+    }
+    batch->answered_count = command_count;
+    batch->added_count = 0;
+    batch->linger_until_ns = now_ns + BATCH_LINGER_NS;
+}
+
+/* Not for the last eighth: one slow caller would hold up all the others. */
+bool batch_lingers(const struct batch *batch, uint64_t now_ns)
+{
+    return batch->added_count < batch->answered_count - batch->answered_count / 8 &&
+           now_ns < batch->linger_until_ns;
 }
 
 bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposals)
@@ -128,6 +150,10 @@ bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposa
 
 struct batch_entry *batch_close(struct batch *batch)
 {
+    if (batch->added_count < batch->answered_count / 2) {
+        batch->linger_skips = BATCH_LINGER_SKIPS;
+    }
+    batch->answered_count = 0;
     struct list *link = list_pop(&batch->waiting);
     batch->in_flight++;
     return link == NULL ? entry_take(batch) : entry_at(link);

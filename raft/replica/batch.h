@@ -2,11 +2,15 @@
  *
  * A commit costs a sync on a majority of disks whether it carries one command or a thousand. So
  * commands are collected while an entry is under way and leave together when it comes back; with
- * nothing under way the commands of this loop turn leave at once. There is no timer: at light load
- * nobody waits, at heavy load entries fill up by themselves.
+ * nothing under way the commands of this loop turn leave at once: at light load nobody waits.
  *
- *   - an entry is closed when nothing is in flight, or when it is full and fewer than
- *     BATCH_IN_FLIGHT_MAX entries are in flight
+ * Callers that ask again as soon as they are answered would take turns in two groups, and pay for
+ * two commits where one would do. So after an entry of BATCH_LINGER_COUNT_MIN commands or more, the
+ * next one lingers until most of those callers are back, for at most BATCH_LINGER_NS. If fewer than
+ * half come back, the next BATCH_LINGER_SKIPS such entries do not linger.
+ *
+ *   - an entry is closed when nothing is in flight and it does not linger, or when it is full and
+ *     fewer than BATCH_IN_FLIGHT_MAX entries are in flight
  *   - an entry takes commands up to ENTRY_LEN_TARGET bytes; a longer one travels alone
  *   - at most BATCH_OUTSTANDING_LEN_MAX bytes wait or are in flight; beyond that: OVERLOADED
  *   - a command whose deadline has passed when its entry is closed is left out: it would be done
@@ -20,6 +24,10 @@
 #include "fsm/base/list.h"
 #include "fsm/types.h"
 #include "raft/replica/replica.h"
+
+#define BATCH_LINGER_COUNT_MIN 16u
+#define BATCH_LINGER_NS        1000000u
+#define BATCH_LINGER_SKIPS     8u
 
 #define BATCH_IN_FLIGHT_MAX 4u
 #define BATCH_OUTSTANDING_LEN_MAX (2u * 1024u * 1024u)
@@ -41,6 +49,11 @@ struct batch {
     unsigned spare_count;
     unsigned in_flight;
     size_t outstanding_len; /* bytes of commands that wait or are in flight */
+
+    uint64_t linger_until_ns;
+    uint32_t answered_count; /* callers that the next entry lingers for; 0: it does not */
+    uint32_t added_count;    /* commands since they were answered */
+    unsigned linger_skips;
 };
 
 void batch_init(struct batch *batch);
@@ -58,8 +71,14 @@ NODISCARD enum status batch_add(struct batch *batch, struct slice command,
 bool batch_cancel(struct batch *batch, struct replica_proposal *proposal);
 
 /* True when an entry should be closed now. */
-bool batch_ready(const struct batch *batch);
+bool batch_ready(const struct batch *batch, uint64_t now_ns);
 bool batch_waiting(const struct batch *batch);
+
+/* So many commands were committed together, and their callers are being answered. */
+void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns);
+
+/* True while the next entry waits for those callers, until `linger_until_ns` at the latest. */
+bool batch_lingers(const struct batch *batch, uint64_t now_ns);
 
 /* Leave out of the first waiting entry what is past its deadline at `now_ns`: the links of its
  * proposals go to the end of `out_proposals`. To be called before batch_close(), with the time that

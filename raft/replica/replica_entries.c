@@ -228,7 +228,7 @@ static void append_ready(struct replica *replica)
 {
     struct list expired;
     list_init(&expired);
-    while (replica_running(replica) && batch_ready(&replica->batch)) {
+    while (replica_running(replica) && batch_ready(&replica->batch, replica->now_ns)) {
         uint64_t now_ns = replica_now(replica);
         if (batch_expire(&replica->batch, now_ns, &expired)) {
             (void)append_entry(replica, now_ns, false);
@@ -246,8 +246,11 @@ uint64_t replica_entries_timer_ns(const struct replica *replica)
     if (!lead->serving) {
         return lead->barrier_sent ? UINT64_MAX : lead->retry_ns;
     }
-    if (batch_ready(&replica->batch)) {
+    if (batch_ready(&replica->batch, replica->now_ns)) {
         return 0;
+    }
+    if (batch_lingers(&replica->batch, replica->now_ns)) {
+        return replica->batch.linger_until_ns;
     }
     if (replica->batch.in_flight > 0 || transferring(replica)) {
         return UINT64_MAX;
@@ -273,7 +276,8 @@ uint64_t replica_entries_timer_ns(const struct replica *replica)
 static bool stamp_due(struct replica *replica, uint64_t now_ns)
 {
     const struct fsm *fsm = replica->adapter.fsm;
-    if (replica->batch.in_flight > 0 || now_ns < replica->lead.retry_ns) {
+    if (replica->batch.in_flight > 0 || batch_lingers(&replica->batch, now_ns) ||
+        now_ns < replica->lead.retry_ns) {
         return false;
     }
     if (replica->disk_full || !fsm_timed(fsm)) {
@@ -415,6 +419,7 @@ static void flight_deliver(struct replica_flight *flight, enum status status)
     batch_take(flight->entry, &proposals);
     CHECK(status != STATUS_OK || flight->result_count == flight->entry->command_count);
     batch_done(&replica->batch, flight->entry);
+    batch_answered(&replica->batch, flight->result_count, replica->now_ns);
     flight->entry = NULL;
     list_remove(&flight->link);
 

@@ -50,7 +50,11 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
         log_audit_turn(replica->audit, now_ns);
     }
     if (replica_running(replica)) {
-        (void)guard_notify_commit(replica->guard);
+        /* The entry that lingers brings the commit: followers apply while they wait for the disk.
+         */
+        if (!batch_lingers(&replica->batch, replica->now_ns)) {
+            (void)guard_notify_commit(replica->guard);
+        }
         fsm_adapter_turn(&replica->adapter, now_ns);
         guard_end_turn(replica->guard);
         replica_snapshots_turn(replica->snapshots, now_ns);

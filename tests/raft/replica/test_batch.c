@@ -37,14 +37,14 @@ static void test_batch__nothing_in_flight_leaves_at_once(void **state)
     (void)state;
     struct batch batch;
     batch_init(&batch);
-    assert_false(batch_ready(&batch));
+    assert_false(batch_ready(&batch, 0));
     assert_int_equal(add(&batch, 100), STATUS_OK);
     assert_int_equal(add(&batch, 50), STATUS_OK);
-    assert_true(batch_ready(&batch));
+    assert_true(batch_ready(&batch, 0));
     struct batch_entry *entry = batch_close(&batch);
     assert_int_equal(entry->command_count, 2);
     assert_int_equal(entry->commands.len, 150);
-    assert_false(batch_ready(&batch));
+    assert_false(batch_ready(&batch, 0));
     done(&batch, entry);
     assert_int_equal(batch.outstanding_len, 0);
     batch_deinit(&batch);
@@ -58,11 +58,64 @@ static void test_batch__collects_while_an_entry_is_under_way(void **state)
     assert_int_equal(add(&batch, 100), STATUS_OK);
     struct batch_entry *first = batch_close(&batch);
     assert_int_equal(add(&batch, 100), STATUS_OK);
-    assert_false(batch_ready(&batch));
+    assert_false(batch_ready(&batch, 0));
     assert_true(batch_waiting(&batch));
     done(&batch, first);
-    assert_true(batch_ready(&batch));
+    assert_true(batch_ready(&batch, 0));
     done(&batch, batch_close(&batch));
+    batch_deinit(&batch);
+}
+
+static void add_many(struct batch *batch, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        assert_int_equal(add(batch, 100), STATUS_OK);
+    }
+}
+
+/* Whether one command leaves at once after so many callers were answered. */
+static bool one_leaves_after(struct batch *batch, uint32_t answered_count)
+{
+    batch_answered(batch, answered_count, 0);
+    add_many(batch, 1);
+    bool ready = batch_ready(batch, 0);
+    assert_true(batch_ready(batch, BATCH_LINGER_NS));
+    done(batch, batch_close(batch));
+    return ready;
+}
+
+static void test_batch__lingers_until_most_callers_are_back(void **state)
+{
+    (void)state;
+    struct batch batch;
+    batch_init(&batch);
+    for (unsigned round = 0; round < 3; round++) {
+        add_many(&batch, 30);
+        batch_answered(&batch, 32, 0);
+        add_many(&batch, 27);
+        assert_false(batch_ready(&batch, BATCH_LINGER_NS - 1));
+        add_many(&batch, 1);
+        assert_true(batch_ready(&batch, 0));
+        done(&batch, batch_close(&batch));
+    }
+    batch_answered(&batch, 32, 0);
+    assert_int_equal(add(&batch, ENTRY_LEN_TARGET), STATUS_OK);
+    assert_true(batch_ready(&batch, 0));
+    done(&batch, batch_close(&batch));
+    batch_deinit(&batch);
+}
+
+static void test_batch__seldom_lingers_for_callers_that_do_not_come_back(void **state)
+{
+    (void)state;
+    struct batch batch;
+    batch_init(&batch);
+    assert_true(one_leaves_after(&batch, BATCH_LINGER_COUNT_MIN - 1));
+    assert_false(one_leaves_after(&batch, BATCH_LINGER_COUNT_MIN));
+    for (unsigned i = 0; i < BATCH_LINGER_SKIPS; i++) {
+        assert_true(one_leaves_after(&batch, 100));
+    }
+    assert_false(one_leaves_after(&batch, 100));
     batch_deinit(&batch);
 }
 
@@ -74,16 +127,16 @@ static void test_batch__a_full_entry_leaves_beside_others_up_to_four(void **stat
     struct batch_entry *flying[BATCH_IN_FLIGHT_MAX];
     for (unsigned i = 0; i < BATCH_IN_FLIGHT_MAX; i++) {
         assert_int_equal(add(&batch, ENTRY_LEN_TARGET - 1), STATUS_OK);
-        assert_true(batch_ready(&batch) == (i == 0)); /* one byte short of full */
+        assert_true(batch_ready(&batch, 0) == (i == 0)); /* one byte short of full */
         assert_int_equal(add(&batch, 1), STATUS_OK);
-        assert_true(batch_ready(&batch));
+        assert_true(batch_ready(&batch, 0));
         flying[i] = batch_close(&batch);
         assert_int_equal(flying[i]->commands.len, ENTRY_LEN_TARGET);
     }
     assert_int_equal(add(&batch, ENTRY_LEN_TARGET), STATUS_OK);
-    assert_false(batch_ready(&batch));
+    assert_false(batch_ready(&batch, 0));
     done(&batch, flying[0]);
-    assert_true(batch_ready(&batch));
+    assert_true(batch_ready(&batch, 0));
     flying[0] = batch_close(&batch);
     for (unsigned i = 0; i < BATCH_IN_FLIGHT_MAX; i++) {
         done(&batch, flying[i]);
@@ -259,7 +312,7 @@ static void test_batch__an_entry_without_a_living_command_is_gone(void **state)
     assert_true(batch_expire(&batch, 998, &expired));
     assert_false(batch_expire(&batch, 999, &expired));
     assert_ptr_equal(list_pop(&expired), &items[0].link);
-    assert_false(batch_ready(&batch));
+    assert_false(batch_ready(&batch, 0));
     assert_false(batch_waiting(&batch));
     assert_int_equal(batch.outstanding_len, 0);
     add_byte(&batch, 'b', 3, UINT64_MAX, &items[1]);
@@ -303,6 +356,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_batch__nothing_in_flight_leaves_at_once),
         cmocka_unit_test(test_batch__collects_while_an_entry_is_under_way),
+        cmocka_unit_test(test_batch__lingers_until_most_callers_are_back),
+        cmocka_unit_test(test_batch__seldom_lingers_for_callers_that_do_not_come_back),
         cmocka_unit_test(test_batch__a_full_entry_leaves_beside_others_up_to_four),
         cmocka_unit_test(test_batch__what_does_not_fit_opens_the_next_entry),
         cmocka_unit_test(test_batch__a_long_command_travels_alone),
