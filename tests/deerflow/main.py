@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import pathlib
 import re
@@ -22,11 +23,13 @@ LEAVE_OUT = HERE / "leases_under_a_second.txt"
 sys.path.append(str(ROOT / "tests" / "cluster"))
 
 import harness  # noqa: E402
+import redis_port  # noqa: E402
 
 NEEDED_FOLDERS = ("backend", "docker", "scripts")
 NEEDED_MODULES = ("pytest", "pydantic", "httpx", "anyio", "requests", "yaml", "dotenv",
                   "packaging", "msgpack")
 SUITES = ("store", "provider", "extra", "sequences")
+SUITES_OVER_REDIS = ("store", "sequences")
 SUITES_UNDER_KILLS = ("store", "provider", "sequences")
 
 
@@ -66,6 +69,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--at-any-node", action="store_true",
                         help="with --kill-leader: gateways beside the leader as well, of whom some "
                         "get the error of a call in flight when their own node dies")
+    parser.add_argument("--redis", choices=("port", "server"),
+                        help="DeerFlow's own Redis store and no plugin, with only its URL set: to "
+                        "the Redis port of a follower, or to a real Redis for comparison")
     parser.add_argument("--repeat", type=int, default=1, help="run the suites that often (1)")
     parser.add_argument("--sequences", type=int, default=40, help="how many random sequences (40)")
     parser.add_argument("--seed", type=int, default=1, help="of the random sequences (1)")
@@ -85,6 +91,8 @@ def parse_arguments() -> argparse.Namespace:
     if options.checkout is None:
         raise Unusable("needs a DeerFlow checkout as argument: a work tree, or its bare git "
                        "directory; nothing of DeerFlow is kept here")
+    if options.redis and (options.kill_leader or set(options.suite or ()) - {*SUITES_OVER_REDIS}):
+        raise Unusable("--redis goes with the suites store and sequences, without --kill-leader")
     return options
 
 
@@ -248,6 +256,13 @@ class Runner:
             if not options.at_any_node:
                 self.environment["TENURE_TEST_AVOID_LEADER"] = "yes"
 
+    def use_redis(self, ports: list[int]) -> None:
+        """DeerFlow's suite goes to the first port, the sequences to all of them."""
+        urls = [f"redis://127.0.0.1:{port}/15" for port in ports]
+        del self.environment["TENURE_TEST_SOCKETS"]
+        self.environment["DEER_FLOW_TEST_REDIS_URL"] = urls[0]
+        self.environment["TENURE_TEST_REDIS_URLS"] = ",".join(urls)
+
     def run(self, suite: str) -> Counts:
         print(f"== {suite}")
         if suite == "sequences":
@@ -261,8 +276,13 @@ class Runner:
             "test_sandbox_orphan_reconciliation", "test_aio_sandbox_provider",
             "test_warm_pool_lifecycle"]
         files = [str(self.tests / f"{name}.py") for name in names]
-        return self._pytest(suite, self.tree / "backend", "-p", "tenure_for_deerflow", *files,
-                            *self.options.for_pytest)
+        plugin = [] if self.options.redis else ["-p", "tenure_for_deerflow"]
+        counts = self._pytest(suite, self.tree / "backend", *plugin, *files,
+                              *self.options.for_pytest)
+        if self.options.redis and counts.skipped:
+            counts.failed, counts.skipped = counts.failed + counts.skipped, 0
+            counts.notes.append("skipped counts as failed: DeerFlow skips what finds no Redis")
+        return counts
 
     def _start(self, folder: pathlib.Path, *arguments: str) -> tuple[int, str]:
         """Runs it, shows what it prints, and returns (exit status, that)."""
@@ -315,7 +335,8 @@ class Runner:
 
 def run_suites(options: argparse.Namespace, runner: Runner,
                killer: LeaderKiller | None) -> list[Counts]:
-    suites = options.suite or (SUITES_UNDER_KILLS if killer else SUITES)
+    suites = options.suite or (SUITES_OVER_REDIS if options.redis else
+                               SUITES_UNDER_KILLS if killer else SUITES)
     results = []
     for _ in range(options.repeat):
         for suite in suites:
@@ -327,9 +348,9 @@ def run_suites(options: argparse.Namespace, runner: Runner,
     return results
 
 
-def print_summary(results: list[Counts], commit: str, killer: LeaderKiller | None) -> bool:
+def print_summary(results: list[Counts], title: str, killer: LeaderKiller | None) -> bool:
     """Prints what came of it; True if nothing failed."""
-    print(f"== DeerFlow {commit}, three nodes of {os.environ['TENURE_BUILD']}")
+    print(f"== {title}")
     for counts in results:
         print(counts)
     if killer and killer.failure:
@@ -348,8 +369,19 @@ def main() -> int:
     os.environ["TENURE_BUILD"] = subprocess.run(
         [str(ROOT / "tests" / "ensure-built")], stdout=subprocess.PIPE, text=True,
         check=True).stdout.strip()
-    with harness.Cluster(3) as cluster:
+    store = f"three nodes of {os.environ['TENURE_BUILD']}"
+    with contextlib.ExitStack() as stack:
+        cluster = stack.enter_context(
+            redis_port.redis_cluster(3) if options.redis == "port" else harness.Cluster(3))
         runner = Runner(options, tree, python, cluster)
+        if options.redis == "port":
+            ports = [node.redis_port for node in (*cluster.followers(), cluster.leader())]
+            for port in ports:
+                redis_port.await_port(port)
+            runner.use_redis(ports)
+        elif options.redis:
+            store = "a real Redis"
+            runner.use_redis([stack.enter_context(redis_port.redis_server())])
         killer = LeaderKiller(cluster, options.kill_leader) if options.kill_leader else None
         if killer:
             killer.start()
@@ -358,12 +390,12 @@ def main() -> int:
         finally:
             if killer:
                 killer.end()
-    return 0 if print_summary(results, commit, killer) else 1
+    return 0 if print_summary(results, f"DeerFlow {commit}, {store}", killer) else 1
 
 
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except Unusable as reason:
+    except (Unusable, harness.Skip) as reason:
         print(f"tests/deerflow/run: {reason}", file=sys.stderr)
         sys.exit(2)

@@ -3,12 +3,14 @@
 Three gateways, each with a store of a short and one of a long TTL, at the nodes whose sockets stand
 in TENURE_TEST_SOCKETS. Prints the seed, and all steps of the first sequence that differs. A
 sequence counts as undecided where a call ran too near to the end of a lease, or ended in an error.
+With TENURE_TEST_REDIS_URLS the stores are DeerFlow's own `RedisOwnershipStore`, at those URLs.
 Exit status 0: none differed and at least one was decided.
 """
 
 from __future__ import annotations
 
 import argparse
+import importlib
 import os
 import random
 import sys
@@ -35,6 +37,19 @@ CALLS = {
 PAUSE_WEIGHT = 6
 
 
+def make_store(at: int, caller: Caller, namespace: str):
+    """Of the gateway with that number."""
+    options = {"owner_id": caller.owner, "ttl_seconds": caller.ttl_s}
+    if "TENURE_TEST_REDIS_URLS" in os.environ:
+        urls = os.environ["TENURE_TEST_REDIS_URLS"].split(",")
+        module = importlib.import_module("deerflow.community.aio_sandbox.ownership.redis")
+        return module.RedisOwnershipStore(redis_url=urls[at % len(urls)], key_prefix=namespace,
+                                          **options)
+    sockets = os.environ["TENURE_TEST_SOCKETS"].split(",")
+    return RaftOwnershipStore(socket_path=sockets[at % len(sockets)], namespace=namespace,
+                              **options)
+
+
 class Run:
     """One sequence in a namespace of its own."""
 
@@ -42,12 +57,9 @@ class Run:
         self.random = random.Random(seed)
         self.ttls_s = ttls_s
         self.steps: list[str] = []
-        sockets = os.environ["TENURE_TEST_SOCKETS"].split(",")
         namespace = f"sequence-{uuid.uuid4().hex}"
         self.stores = {
-            Caller(owner, ttl_s): RaftOwnershipStore(
-                owner_id=owner, socket_path=sockets[at % len(sockets)], ttl_seconds=ttl_s,
-                namespace=namespace)
+            Caller(owner, ttl_s): make_store(at, Caller(owner, ttl_s), namespace)
             for at, owner in enumerate(OWNERS) for ttl_s in ttls_s
         }
 
