@@ -8,7 +8,13 @@ static bool is_lock_request(const struct proto_request *request);
 
 const char *authorize(enum caller caller, const struct proto_request *request)
 {
-    if (caller != CALLER_ADMIN && proto_method_admin(request->method)) {
+    bool administers = proto_method_admin(request->method);
+    if (administers && caller == CALLER_EPHEMERAL_ADMIN) {
+        return request->method == PROTO_METHOD_CLUSTER_LEAVE
+                   ? NULL
+                   : "an ephemeral node takes no administrative requests: ask a voter";
+    }
+    if (administers && caller != CALLER_ADMIN) {
         return "only for root and the node's own user";
     }
     if (caller == CALLER_REDIS && !is_lock_request(request)) {

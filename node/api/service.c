@@ -8,6 +8,7 @@
 #include "client/rpc/time_namespace.h"
 #include "fsm/base/check.h"
 #include "fsm/command.h"
+#include "node/api/authorize.h"
 #include "node/api/service_internal.h"
 #include "node/api/validate.h"
 
@@ -18,8 +19,6 @@
 #define DETAIL_ENCODING "the table is too large to be encoded within the deadline; allow more time"
 #define DETAIL_INVITES "there are 64 invitations already; revoke one, or wait until one expires"
 _Static_assert(INVITES_MAX == 64, "the detail above says how many");
-
-#define DETAIL_EPHEMERAL "an ephemeral node takes no administrative requests: ask a voter"
 
 #define INVITE_TTL_MS_DEFAULT 3600000u
 #define INVITE_USES_DEFAULT   1u
@@ -206,15 +205,11 @@ static void handle(struct service_call *call, const struct api_peer *peer)
 {
     struct service *service = call->service;
     bool admin = peer->uid == 0 || peer->uid == service->config.admin_uid;
-    if (proto_method_admin(call->request.method) && !admin) {
+    enum caller admin_kind = service->config.ephemeral ? CALLER_EPHEMERAL_ADMIN : CALLER_ADMIN;
+    const char *refusal = authorize(admin ? admin_kind : CALLER_LOCAL, &call->request);
+    if (refusal != NULL) {
         service->stats.denied++;
-        call_answer_error(call, STATUS_DENIED, "only for root and the node's own user", NULL);
-        return;
-    }
-    if (service->config.ephemeral && proto_method_admin(call->request.method) &&
-        call->request.method != PROTO_METHOD_CLUSTER_LEAVE) { /* as the leader would */
-        service->stats.denied++;
-        call_answer_error(call, STATUS_DENIED, DETAIL_EPHEMERAL, NULL);
+        call_answer_error(call, STATUS_DENIED, refusal, NULL);
         return;
     }
     struct violation violation = {0};

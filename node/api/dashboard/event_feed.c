@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "node/api/authorize.h"
 #include "node/api/dashboard/dashboard_json.h"
 
 #define RETRY_MS   250u
@@ -109,6 +110,7 @@ static void start_watch(struct event_feed *feed, uint64_t now_ns)
 {
     const struct proto_request everything = {.id = 1, .method = PROTO_METHOD_WATCH};
     feed->watch = (struct dispatch_watch){.on_changes = on_changes, .on_end = on_watch_end};
+    CHECK(authorize(CALLER_HTTP, &everything) == NULL);
     enum status st = dispatch_watch(feed->dispatch, &feed->watch, &everything, now_ns);
     feed->why_not_watching = st == STATUS_OK ? NULL : status_text(st);
     if (st != STATUS_OK) {

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fsm/command.h"
+#include "node/api/authorize.h"
 #include "node/api/dashboard/dashboard_json.h"
 
 #define STEP_LEASES   500u /* well below a millisecond with the usual names */
@@ -192,6 +193,7 @@ static void on_step(void *ctx, uint64_t now_ns)
         .on_done = on_reply,
         .ctx = search,
     };
+    CHECK(authorize(CALLER_HTTP, &search->asked) == NULL);
     enum status st = dispatch_submit(search->searches->dispatch, &search->call, now_ns);
     search->calling = st == STATUS_OK;
     if (st != STATUS_OK) {
