@@ -489,6 +489,9 @@ static const char *check_format(const struct fsm *fsm)
          settings->replace_after_ms != born.replace_after_ms)) {
         return "the state holds more than its format";
     }
+    if (fsm->format < 3 && invites_have_ephemeral(&fsm->invites)) {
+        return "an invitation is newer than the state's format";
+    }
     if (fsm->redis_token > (fsm->format < 3 ? 0 : fsm->token)) {
         return "the Redis port's first token is impossible";
     }

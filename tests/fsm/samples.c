@@ -152,6 +152,11 @@ static const struct sample_command commands[] = {
     {"redis_release", {NUMBERED, .op = {.kind = OP_KIND_RELEASE, REDIS, .keys = one_key_guarded}}},
     {"redis_take",
      {NUMBERED, .op = {.kind = OP_KIND_TAKE, REDIS, .ttl_ms = 90000, .keys = one_key}}},
+    {"invite_ephemeral",
+     {NUMBERED, .op = {.kind = OP_KIND_INVITE,
+                       .ephemeral = true,
+                       .invite = TEXT(SECRET_HASH),
+                       .now_s = 1800000000}}},
 };
 
 #define HOLDER \

@@ -66,6 +66,17 @@ static struct driver *invited(void)
     return driver;
 }
 
+static struct driver *invited_ephemeral(void)
+{
+    static const uint8_t hash[INVITE_HASH_LEN] = {10, 11};
+    struct driver *driver = invited();
+    struct op op = {
+        .kind = OP_KIND_INVITE, .ephemeral = true, .invite = slice_from(hash, sizeof hash)};
+    assert_int_equal(driver_run(driver, &op).status, STATUS_OK);
+    assert_int_equal(fsm_format(driver->fsm), 3);
+    return driver;
+}
+
 static void encode(const struct driver *driver, struct buf *out)
 {
     buf_init(out, 64 * MIB);
@@ -149,6 +160,7 @@ static void test_snapshot__damage_to_any_byte_is_detected(void **state)
     (void)state;
     damage_every_byte(full());
     damage_every_byte(invited());
+    damage_every_byte(invited_ephemeral());
 }
 
 static void test_snapshot__any_other_length_is_detected(void **state)
@@ -328,11 +340,13 @@ static void test_snapshot__has_its_bytes_and_its_digest(void **state)
 {
     (void)state;
     struct golden *golden = golden_open("snapshots.hex");
-    struct driver *drivers[] = {driver_create(NULL), full(), invited()};
-    static const char *const names[][2] = {
-        {"born", "born_digest"}, {"full", "full_digest"}, {"invited", "invited_digest"}};
+    struct driver *drivers[] = {driver_create(NULL), full(), invited(), invited_ephemeral()};
+    static const char *const names[][2] = {{"born", "born_digest"},
+                                           {"full", "full_digest"},
+                                           {"invited", "invited_digest"},
+                                           {"ephemeral", "ephemeral_digest"}};
     bool fine = true;
-    for (size_t i = 0; i < 3; i++) {
+    for (size_t i = 0; i < sizeof drivers / sizeof drivers[0]; i++) {
         struct buf bytes;
         encode(drivers[i], &bytes);
         fine = golden_matches(golden, names[i][0], buf_slice(&bytes)) && fine;

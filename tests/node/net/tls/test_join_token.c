@@ -32,6 +32,7 @@ static void test_join_token__comes_back_as_it_was(void **state)
     const char *addresses[] = {"10.0.0.1:7420", "[::1]:1,10.0.0.2:65535", "1", longest};
     for (unsigned i = 0; i < 4; i++) {
         struct join_token token = token_of(addresses[i]);
+        token.ephemeral = i % 2 == 1;
         struct buf text = text_of(&token);
         struct join_token read = {0};
         struct certificate_why why;
