@@ -25,7 +25,7 @@ static struct forwarder_peer *find(struct forward_gate *forwarder, uint64_t peer
 static struct forwarder_peer *find_or_add(struct forward_gate *forwarder, uint64_t peer_id);
 static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id);
 static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_id,
-                                 struct slice bytes, uint32_t format);
+                                 struct slice bytes, const struct forward_gate_self *self);
 
 struct forward_gate *forward_gate_create(void)
 {
@@ -96,7 +96,7 @@ enum forward_verdict forward_gate_judge(struct forward_gate *forwarder, uint64_t
     } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {
         forwarder->why = STATUS_OVERLOADED;
     } else {
-        forwarder->why = judge_command(forwarder, peer_id, frame->command, self->format);
+        forwarder->why = judge_command(forwarder, peer_id, frame->command, self);
     }
     if (forwarder->why != STATUS_OK) {
         return FORWARD_VERDICT_REFUSE;
@@ -175,15 +175,15 @@ static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id)
 /* Only what a router makes: numbered operations, the opening of an origin, settles. The cluster's
  * own commands (birth and the like) are never forwarded. */
 static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_id,
-                                 struct slice bytes, uint32_t format)
+                                 struct slice bytes, const struct forward_gate_self *self)
 {
     struct command command;
     enum status st = command_decode(forwarder->decoder, bytes, &command);
     if (st != STATUS_OK) {
         return st;
     }
-    if (op_format(&command.op) > format) {
-        return STATUS_INCOMPATIBLE;
+    if (op_format(&command.op) > self->format) {
+        return command.op.redis && self->unreported ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
     }
     switch (command.op.kind) {
     case OP_KIND_TAKE:

@@ -29,6 +29,7 @@ struct forward_gate_self {
     bool serving;
     uint64_t term;
     uint32_t format; /* the newest that commands may need */
+    bool unreported; /* a member has not reported its format, so that may rise soon */
 };
 
 enum forward_verdict {

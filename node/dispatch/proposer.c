@@ -138,6 +138,7 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         .serving = view_replica(proposer->deps.view)->serving,
         .term = view_replica(proposer->deps.view)->term,
         .format = view_command_format(proposer->deps.view),
+        .unreported = view_format(proposer->deps.view) == 0,
     };
     enum status st = STATUS_OK;
     switch (forward_gate_judge(proposer->deps.gate, peer_id, &frame, &self,

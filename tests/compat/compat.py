@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import release
+import test_upgrade
 from cases import SKIPPED, play
 from harness import Cluster, check, leave_on_sigterm, wait_until
 from test_failover import Load, check_present
@@ -187,6 +188,11 @@ def case_mixed(rounds):
             for load in loads:
                 check_present(load, rounds)
     return f"{exchanged} nodes exchanged under load, no grant lost, digests equal"
+
+
+def case_redis(rounds):
+    return test_upgrade.case_upgrade_redis(
+        rounds, os.path.join(release.build("15b29ce"), "tenured"), before_format=2)
 
 
 def main():

@@ -307,8 +307,7 @@ static void learn(struct connection *connection, const struct proto_reply *reply
 static void learn_nothing(struct connection *connection, enum api_error error, bool by_node)
 {
     struct sim *sim = connection->node->sim;
-    if (error != API_ERROR_UNKNOWN && error != API_ERROR_UNAVAILABLE &&
-        error != API_ERROR_INCOMPATIBLE) { /* of a leader that has not heard of a member yet */
+    if (error != API_ERROR_UNKNOWN && error != API_ERROR_UNAVAILABLE) {
         sim_fail(sim, "a Redis command ended in %s", api_error_name(error));
     }
     struct sim_said said = said_of(connection);

@@ -346,8 +346,10 @@ static void put_failure(const struct proto_reply *reply, struct resp_writer *wri
 {
     const char *text = status_text(reply->status);
     if (reply->status == STATUS_INCOMPATIBLE) {
-        resp_put_error(writer, "TRYAGAIN Redis locks need Tenure 0.2.0 or later on every member, "
-                               "and one is older or has not reported its version yet");
+        resp_put_error(writer, "INCOMPATIBLE Redis locks need Tenure 0.2.0 or later on every voter "
+                               "and standby, and one is older");
+    } else if (reply->status == STATUS_HINDERED) {
+        resp_put_error(writer, "TRYAGAIN a member has not reported its version yet");
     } else if (reply->status == STATUS_INVALID) {
         resp_put_error(writer, "INVALID an extension must leave the lock at most 24 h");
     } else if (reply->status == STATUS_DENIED) {

@@ -132,6 +132,10 @@ static void test_dispatch__a_member_never_heard_of_hinders_only_the_first_write(
     dispatch_set_format(leader->dispatch, 0);
     struct bed_call call = port_call(PROTO_METHOD_CLAIM, "first");
     assert_int_equal(bed_try(&call, leader, 1000), STATUS_HINDERED);
+    call = port_call(PROTO_METHOD_CLAIM, "first");
+    bed_submit(&call, bed_follower(*state), 100);
+    bed_finish(&call);
+    assert_int_equal(status_api_error(call.status), API_ERROR_UNAVAILABLE);
     dispatch_set_format(leader->dispatch, 3);
     assert_int_equal(set_nx(leader, "first"), OUTCOME_KIND_GRANTED);
     dispatch_set_format(leader->dispatch, 0);
