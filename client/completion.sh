@@ -55,7 +55,7 @@ _tenure_words()
         'cluster rotate-keys') echo ;;
         'cluster rotate-authority') echo ;;
         'cluster recover') echo --data=DIR --token-floor= --dry-run --force --yes-i-know ;;
-        'cluster dev') echo --dir=DIR --no-tls --stop ;;
+        'cluster dev') echo --dir=DIR --no-tls --redis --stop ;;
         'snapshot' | 'help snapshot') echo save inspect restore ;;
         'snapshot save') echo FILE ;;
         'snapshot inspect') echo FILE ;;

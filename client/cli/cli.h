@@ -78,6 +78,7 @@ struct options {
     bool ready;
     bool voter;
     bool no_tls;
+    bool redis;
     bool stop;
     bool force;
     bool dry_run;

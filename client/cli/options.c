@@ -92,6 +92,8 @@ const struct option option_table[] = {
      .help = "Where the nodes keep their files (default: tenure-dev)"},
     {"--no-tls", FLAG(no_tls), .groups = OPTION_GROUP_DEV,
      .help = "Use plaintext between the nodes instead of mTLS"},
+    {"--redis", FLAG(redis), .groups = OPTION_GROUP_DEV,
+     .help = "Serve Redis lock clients on loopback, and print the URL to standard error"},
     {"--stop", FLAG(stop), .groups = OPTION_GROUP_DEV, .help = "Stop the nodes; their data stays"},
     {"--dry-run", FLAG(dry_run), .groups = OPTION_GROUP_RECOVER | OPTION_GROUP_ORDER,
      .help = "Only show what would happen"},

@@ -49,6 +49,9 @@ before="$(pid_of 1) $(pid_of 2) $(pid_of 3)"
 "$tenure" cluster dev 3 --dir "$dir" >/dev/null || fail "again: exit $?"
 expect "pids" "$before" "$(pid_of 1) $(pid_of 2) $(pid_of 3)"
 
+"$tenure" cluster dev 3 --redis --dir "$dir" 2>"$folder/err" && fail "--redis for running nodes"
+grep -q 'without a Redis port' "$folder/err" || fail "--redis: $(cat "$folder/err")"
+
 # One that died is started, the others are left alone, and it has its address again.
 address=$(cat "$dir/2/address")
 http=$(http_of 2)
@@ -70,7 +73,14 @@ expect "foreign pid" "stopped 0 nodes" "$(cat "$folder/out")"
 
 # Node 3 finds its HTTP port taken, here by node 1, and gets another.
 cp "$dir/1/http-address" "$dir/3/http-address"
-"$tenure" cluster dev 3 --dir "$dir" >/dev/null || fail "after a full stop: exit $?"
+"$tenure" cluster dev 3 --redis --dir "$dir" >/dev/null 2>"$folder/err" ||
+    fail "after a full stop: exit $?"
+redis=$("$tenure" status --json --socket "$dir/1/api.sock" |
+    sed -n 's/.*"redis_address": "\(127.0.0.1:[0-9]*\)".*/\1/p')
+expect "Redis URL" "Redis locks: redis://$redis/0" "$(tail -n 1 "$folder/err")"
+kill -9 "$(pid_of 1)"
+"$tenure" cluster dev 3 --redis --dir "$dir" --json >"$folder/out" || fail "--json: exit $?"
+grep -q "\"redis_url\": \"redis://$redis/0\"" "$folder/out" || fail "$(cat "$folder/out")"
 "$tenure" owner box --socket "$dir/1/api.sock" | grep -q 'owner=gateway-a' ||
     fail "the lease did not survive"
 

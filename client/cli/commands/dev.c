@@ -1,9 +1,10 @@
 /* cluster dev: a cluster of N nodes on this machine, in the background, to try things on.
  *
- * DIR/1 .. DIR/N have each node's data, api.sock, log, pid, address and http-address. The first
- * start lets the kernel choose the ports; a node that is started again gets the addresses that it
- * had, so that the others and an open dashboard find it. Running it again starts what does not run.
- * A pid counts as ours only while its command line names our data directory.
+ * DIR/1 .. DIR/N have each node's data, api.sock, log, pid, address, http-address and, with
+ * --redis, redis-address. The first start lets the kernel choose the ports; a node that is started
+ * again gets the addresses that it had, so that the others, an open dashboard and Redis clients
+ * find it. Running it again starts what does not run. A pid counts as ours only while its command
+ * line names our data directory.
  *
  * The first node founds the cluster. Whoever is no member yet, which shows in its data, is invited
  * by a file `join-token`, once the members run. */
@@ -45,6 +46,7 @@ struct node {
     char pid_file[PATH_MAX];
     char address_file[PATH_MAX];
     char http_file[PATH_MAX];
+    char redis_file[PATH_MAX];
     char identity[PATH_MAX]; /* there once it belongs to a cluster */
     char token_file[PATH_MAX];
     pid_t pid;    /* 0: does not run */
@@ -53,12 +55,14 @@ struct node {
     bool joins;   /* it belongs to no cluster yet, and is not the first */
     char address[TEXT_LEN_MAX];
     char http[TEXT_LEN_MAX]; /* "": it was started without */
+    char redis[TEXT_LEN_MAX]; /* "": none is asked for */
     struct tenure_client *client;
 };
 
 struct dev {
     char dir[PATH_MAX];
     bool no_tls;
+    bool redis;
     char program[PATH_MAX]; /* tenured */
     struct node nodes[NODES_MAX];
     unsigned count;
@@ -112,6 +116,7 @@ enum exit_code command_cluster_dev(struct cli *cli)
     }
     dev->count = (unsigned)count;
     dev->no_tls = options->no_tls;
+    dev->redis = options->redis;
     enum exit_code code = EXIT_CODE_USAGE;
     if (dev_open(dev, dir, !options->stop)) {
         code = options->stop ? stop(cli, dev) : start(cli, dev);
@@ -283,6 +288,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         !path_of(node->log, node->folder, "log") || !path_of(node->pid_file, node->folder, "pid") ||
         !path_of(node->address_file, node->folder, "address") ||
         !path_of(node->http_file, node->folder, "http-address") ||
+        !path_of(node->redis_file, node->folder, "redis-address") ||
         !path_of(node->identity, node->data, "identity") ||
         !path_of(node->token_file, node->folder, "join-token")) {
         return false;
@@ -354,6 +360,10 @@ static bool node_start(struct dev *dev, struct node *node)
     if (!read_line(node->http_file, node->http, sizeof node->http) || !is_port_free(node->http)) {
         memcpy(node->http, ANY_PORT, sizeof ANY_PORT); /* a dashboard is not worth a failed start */
     }
+    if (dev->redis && (!read_line(node->redis_file, node->redis, sizeof node->redis) ||
+                       !is_port_free(node->redis))) {
+        memcpy(node->redis, ANY_PORT, sizeof ANY_PORT);
+    }
     (void)fflush(stdout);
     pid_t pid = fork();
     if (pid < 0) {
@@ -406,7 +416,8 @@ __attribute__((noreturn)) static void node_run(const struct dev *dev, const stru
     }
     const char *how = !node->joins ? NULL : dev->no_tls ? "--join" : "--join-file";
     execlp(dev->program, "tenured", "--data", node->data, "--socket", node->socket, "--listen",
-           node->address, "--http", node->http, dev->no_tls ? "--no-tls" : "--tls", how,
+           node->address, "--http", node->http, "--redis", node->redis,
+           dev->no_tls ? "--no-tls" : "--tls", how,
            dev->no_tls ? dev->nodes[0].address : node->token_file, NULL);
     fprintf(stderr, "cannot run %s: %s\n", dev->program, strerror(errno));
     _exit(127);
@@ -436,7 +447,12 @@ static bool node_await(struct dev *dev, struct node *node)
     if (!status_field(node, "http_address", node->http)) {
         node->http[0] = '\0';
     }
-    return write_line(node->address_file, address) && write_line(node->http_file, node->http);
+    if (dev->redis && !status_field(node, "redis_address", node->redis)) {
+        complain("the node runs without a Redis port; use --stop first", node->folder);
+        return false;
+    }
+    return write_line(node->address_file, address) && write_line(node->http_file, node->http) &&
+           (!dev->redis || write_line(node->redis_file, node->redis));
 }
 
 static bool node_lives(struct node *node)
@@ -628,7 +644,7 @@ static void step_wait(void)
     (void)poll(NULL, 0, STEP_MS);
 }
 
-/* The dashboard goes to standard error, since programs read a line for each node. */
+/* The URLs go to standard error, since programs read a line for each node. */
 static void show(const struct cli *cli, const struct dev *dev)
 {
     json_t *nodes = cli->options.json ? json_array() : NULL;
@@ -648,6 +664,11 @@ static void show(const struct cli *cli, const struct dev *dev)
         json_set(object, "address", json_text(node->address));
         json_set(object, "pid", json_number((uint64_t)node->pid));
         json_set(object, "http_address", json_text(node->http));
+        if (dev->redis) {
+            char url[TEXT_LEN_MAX + 16];
+            (void)snprintf(url, sizeof url, "redis://%s/0", node->redis);
+            json_set(object, "redis_url", json_text(url));
+        }
         json_array_append_new(nodes, object);
     }
     if (nodes != NULL) {
@@ -659,5 +680,11 @@ static void show(const struct cli *cli, const struct dev *dev)
         fputs("dashboard: http://", stderr);
         print_text(stderr, dev->nodes[0].http);
         fputs("/\n", stderr);
+    }
+    if (nodes == NULL && dev->redis) {
+        (void)fflush(stdout);
+        fputs("Redis locks: redis://", stderr);
+        print_text(stderr, dev->nodes[0].redis);
+        fputs("/0\n", stderr);
     }
 }
