@@ -288,6 +288,7 @@ static void submit(struct service_call *call)
     uint64_t now_ns = call->request.wait_ms > 0 ? loop_refresh_ns(service->config.loop)
                                                 : loop_now_ns(service->config.loop);
     uint64_t deadline_ns = call_deadline_of(call, now_ns);
+    call->submitted_ns = now_ns;
     call->dispatch = (struct dispatch_call){
         .request = &call->request,
         .deadline_ns = deadline_ns,
@@ -311,6 +312,10 @@ static void submit(struct service_call *call)
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply)
 {
     struct service_call *call = dispatch_call->ctx;
+    if (call->request.wait_ms == 0) {
+        uint64_t now_ns = loop_now_ns(call->service->config.loop);
+        histogram_add(&call->service->stats.durations, now_ns - call->submitted_ns);
+    }
     if (call->saves) {
         call->request.method = PROTO_METHOD_SNAPSHOT;
         if (reply->status == STATUS_OK) {

@@ -98,6 +98,7 @@ struct service_stats {
     uint64_t calls;
     uint64_t invalid;
     uint64_t denied;
+    struct histogram durations; /* of lease calls that were taken and did not ask to wait */
     uint64_t in_flight;       /* gauge */
     uint64_t owners_shared;   /* gauge; see shared_owners.h */
     const char *owner_shared; /* one of them, or ""; borrowed until the next message */

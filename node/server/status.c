@@ -280,6 +280,7 @@ static void add_request_metrics(const struct status_sources *sources, struct fie
         {"tenure_reads_waited_for_due_total", dispatch.reads_waited_due},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
+    fields_add_histogram(out, "tenure_request_duration_seconds", &service.durations);
 }
 
 static void add_raft_metrics(const struct status_sources *sources, struct fields *out)
@@ -316,6 +317,8 @@ static void add_raft_metrics(const struct status_sources *sources, struct fields
         {"tenure_is_leader", view.leader ? 1 : 0},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
+    fields_add_histogram(out, "tenure_commit_duration_seconds", &raft.commits);
+    fields_add_histogram(out, "tenure_disk_sync_duration_seconds", &raft.disk_writes);
 }
 
 /* A spare's table is missing or out of date, and a zero would say that there are no leases. */

@@ -16,6 +16,7 @@
 #ifndef RAFT_REPLICA_REPLICA_H_
 #define RAFT_REPLICA_REPLICA_H_
 
+#include "fsm/base/histogram.h"
 #include "fsm/base/list.h"
 #include "fsm/fsm.h"
 
@@ -117,6 +118,8 @@ struct replica_stats {
     uint64_t batch_len_max;      /* commands in the largest entry */
     uint64_t disk_write_last_us; /* duration of the last log write */
     uint64_t disk_write_max_us;
+    struct histogram disk_writes;
+    struct histogram commits; /* of this leader's entries: from appending one to its result */
 };
 
 struct replica_callbacks {

@@ -298,6 +298,7 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
     flight->term = replica->raft.current_term;
     flight->index = 0;
     flight->barrier = barrier;
+    flight->appended_ns = now_ns;
     flight->applied = false;
     flight->result_count = 0;
     buf_clear(&flight->results);
@@ -406,6 +407,11 @@ static void on_entry_done(struct raft_apply *request, int code, void *result)
     /* Applied by a node that failed in the very moment, or with results that are not to be
      * believed: nobody knows. */
     bool done = code == 0 && flight->applied && flight->replica->standing == REPLICA_STANDING_SOUND;
+    if (done) {
+        struct replica *replica = flight->replica;
+        uint64_t now_ns = replica->callbacks.now_ns(replica->callbacks.ctx);
+        histogram_add(&replica->stats.commits, sub_or_zero_u64(now_ns, flight->appended_ns));
+    }
     flight_deliver(flight, done ? STATUS_OK : STATUS_LEADERSHIP_LOST);
 }
 

@@ -50,6 +50,7 @@ struct replica_flight {
     uint64_t term;
     uint64_t index;
     uint64_t stamp_ms;
+    uint64_t appended_ns;
     bool barrier; /* the first of its term */
     bool applied;
     struct buf results; /* per command: length (u32), encoded result */

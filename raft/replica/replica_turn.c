@@ -318,6 +318,7 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
     if (replica->disk != NULL) {
         disk_write_times(replica->disk, &out_stats->disk_write_last_us,
                          &out_stats->disk_write_max_us);
+        out_stats->disk_writes = *disk_write_histogram(replica->disk);
     }
     out_stats->guard_cures =
         guard->commits_held + guard->messages_split + guard->snapshots_refused +
