@@ -8,12 +8,19 @@
  *   renew_one every request renews one own key
  *   renew     10,000 leases of one owner renewed by their keys in one request (W4a)
  *   renew_all the same by one request without keys (W4b)
+ *   lock      claims an own key and releases it, in turns; each is one operation
+ *   lock_new  the same with a new key each time
+ *
+ * For the last two a socket may be redis://IPv4:PORT or redis:///PATH: then they send SET NX with a
+ * random value, and redis-py's release script by its digest, which a real Redis must have loaded.
  *
  * Connections are spread over the sockets in turn; each is an owner with its own share of the keys,
  * taken before the clock starts. With a period, for one connection only, requests are at least so
  * far apart. */
+#include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -33,6 +40,9 @@
 #define TTL_MS 120000u
 #define CONNECTIONS_MAX 1024u
 #define BATCH_KEYS 1000u
+#define REDIS_SCHEME "redis://"
+#define REDIS_RELEASE "c3f8721cbb97f72bc19e972846bd7aaf91901658"
+#define REDIS_VALUE_LEN 32u
 
 enum workload {
     WORKLOAD_TAKE,
@@ -41,10 +51,12 @@ enum workload {
     WORKLOAD_RENEW_ONE,
     WORKLOAD_RENEW,
     WORKLOAD_RENEW_ALL,
+    WORKLOAD_LOCK,
+    WORKLOAD_LOCK_NEW,
 };
 
-static const char *const workload_names[] = {"take",      "mixed", "owner",
-                                             "renew_one", "renew", "renew_all"};
+static const char *const workload_names[] = {"take",  "mixed",     "owner", "renew_one",
+                                             "renew", "renew_all", "lock",  "lock_new"};
 #define WORKLOAD_COUNT (sizeof workload_names / sizeof workload_names[0])
 
 struct connection {
@@ -56,6 +68,10 @@ struct connection {
     struct buf in;
     struct proto_scanner scanner; /* of the reply that is not whole yet */
     char owner[64];
+    bool speaks_redis;
+    bool locked; /* lock: the last request took `key` */
+    char key[KEY_TEXT_LEN + 1];
+    char value[REDIS_VALUE_LEN];
 };
 
 struct load {
@@ -76,6 +92,7 @@ struct load {
 
 static uint64_t clock_ns(void);
 static int connect_to(const char *path);
+static int connect_tcp(const char *address);
 static void keys_make(struct load *load);
 static void connections_open(struct load *load, char *sockets);
 static void take_all(struct load *load);
@@ -83,6 +100,10 @@ static void pace(const struct load *load, const struct connection *connection);
 static void next_request(struct load *load, struct connection *connection);
 static void mixed_fill(struct load *load, struct connection *connection,
                        struct proto_request *request, unsigned key);
+static void next_lock(struct load *load, struct connection *connection, unsigned key);
+static void fill_random(struct load *load, char *text, size_t len);
+static void send_redis(struct load *load, struct connection *connection);
+static bool receive_redis(struct load *load, struct connection *connection);
 static unsigned own_key(struct load *load, const struct connection *connection);
 static void send_request(struct load *load, struct connection *connection,
                          struct proto_request *request);
@@ -125,7 +146,9 @@ int main(int argc, char **argv)
     }
     keys_make(load);
     connections_open(load, argv[4]);
-    take_all(load);
+    if (load->workload < WORKLOAD_LOCK) {
+        take_all(load);
+    }
     uint64_t start_ns = clock_ns();
     run(load, seconds);
     double elapsed = (double)(clock_ns() - start_ns) / 1e9;
@@ -168,6 +191,26 @@ static int connect_to(const char *path)
     return fd;
 }
 
+static int connect_tcp(const char *address)
+{
+    char host[INET_ADDRSTRLEN] = "";
+    size_t host_len = strcspn(address, ":");
+    struct sockaddr_in name = {.sin_family = AF_INET};
+    if (host_len < sizeof host && address[host_len] == ':') {
+        memcpy(host, address, host_len);
+        name.sin_port = htons((uint16_t)strtoul(address + host_len + 1, NULL, 10));
+    }
+    const int yes = 1;
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    errno = EINVAL;
+    if (fd < 0 || inet_pton(AF_INET, host, &name.sin_addr) != 1 ||
+        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &yes, sizeof yes) != 0 ||
+        connect(fd, (const struct sockaddr *)&name, sizeof name) != 0) {
+        fail(address);
+    }
+    return fd;
+}
+
 /* Names are drawn anew for each run, so that runs on one cluster do not meet. */
 static void keys_make(struct load *load)
 {
@@ -200,7 +243,15 @@ static void connections_open(struct load *load, char *sockets)
     for (unsigned i = 0; i < load->connection_count; i++) {
         struct connection *connection = &load->connections[i];
         connection->idx = i;
-        connection->fd = connect_to(paths[i % path_count]);
+        const char *path = paths[i % path_count];
+        connection->speaks_redis = strncmp(path, REDIS_SCHEME, strlen(REDIS_SCHEME)) == 0;
+        if (connection->speaks_redis && load->workload < WORKLOAD_LOCK) {
+            errno = EINVAL;
+            fail("Redis takes the workloads lock and lock_new");
+        }
+        path += connection->speaks_redis ? strlen(REDIS_SCHEME) : 0;
+        bool is_tcp = connection->speaks_redis && path[0] != '/';
+        connection->fd = is_tcp ? connect_tcp(path) : connect_to(path);
         buf_init(&connection->in, MESSAGE_LEN_MAX + 65536u);
         proto_scanner_init(&connection->scanner);
         (void)snprintf(connection->owner, sizeof connection->owner,
@@ -284,6 +335,10 @@ static void next_request(struct load *load, struct connection *connection)
         request.op.kind = OP_KIND_RENEW_ALL;
         request.op.key_count = 0;
         break;
+    case WORKLOAD_LOCK:
+    case WORKLOAD_LOCK_NEW:
+        next_lock(load, connection, key);
+        return;
     }
     send_request(load, connection, &request);
 }
@@ -311,6 +366,72 @@ static void mixed_fill(struct load *load, struct connection *connection,
         load->held[key] = false;
     }
     (void)connection;
+}
+
+static void next_lock(struct load *load, struct connection *connection, unsigned key)
+{
+    connection->locked = !connection->locked;
+    if (connection->locked) {
+        memcpy(connection->key, load->key_text[key], sizeof connection->key);
+        fill_random(load, connection->value, sizeof connection->value);
+    }
+    if (connection->locked && load->workload == WORKLOAD_LOCK_NEW) {
+        fill_random(load, connection->key + 4, 16);
+    }
+    if (connection->speaks_redis) {
+        send_redis(load, connection);
+        return;
+    }
+    struct key_item item = {.key = slice_text(connection->key)};
+    struct proto_request request = {
+        .method = connection->locked ? PROTO_METHOD_CLAIM : PROTO_METHOD_RELEASE,
+        .op = {.keys = &item, .key_count = 1},
+    };
+    request.op.kind = proto_method_op(request.method);
+    send_request(load, connection, &request);
+}
+
+static void fill_random(struct load *load, char *text, size_t len)
+{
+    uint64_t bits = 0;
+    for (size_t at = 0; at < len; at++, bits >>= 4) {
+        bits = at % 16 == 0 ? rng_next(&load->rng) : bits;
+        text[at] = "0123456789abcdef"[bits & 15];
+    }
+}
+
+static void send_redis(struct load *load, struct connection *connection)
+{
+    _Static_assert(KEY_TEXT_LEN == 40 && REDIS_VALUE_LEN == 32 && TTL_MS == 120000, "as below");
+    const char *head = connection->locked ? "*6\r\n$3\r\nSET\r\n$40\r\n"
+                                          : "*5\r\n$7\r\nEVALSHA\r\n$40\r\n" REDIS_RELEASE
+                                            "\r\n$1\r\n1\r\n$40\r\n";
+    const char *tail = connection->locked ? "\r\n$2\r\nNX\r\n$2\r\nPX\r\n$6\r\n120000\r\n" : "\r\n";
+    buf_clear(&load->out);
+    buf_append(&load->out, head, strlen(head));
+    buf_append(&load->out, connection->key, KEY_TEXT_LEN);
+    buf_append(&load->out, "\r\n$32\r\n", 7);
+    buf_append(&load->out, connection->value, REDIS_VALUE_LEN);
+    buf_append(&load->out, tail, strlen(tail));
+    connection->sent_ns = clock_ns();
+    send_all(load, connection);
+}
+
+/* Every reply to these commands is one line. */
+static bool receive_redis(struct load *load, struct connection *connection)
+{
+    struct slice reply = buf_slice(&connection->in);
+    if (reply.base[reply.len - 1] != '\n') {
+        return false;
+    }
+    histogram_add(&load->histogram, clock_ns() - connection->sent_ns);
+    if (reply.base[0] == '-') {
+        load->errors++;
+    } else if (!slice_equal(reply, slice_text(connection->locked ? "+OK\r\n" : ":1\r\n"))) {
+        load->outcomes_bad++;
+    }
+    buf_clear(&connection->in);
+    return true;
 }
 
 static unsigned own_key(struct load *load, const struct connection *connection)
@@ -362,6 +483,9 @@ static bool receive_reply(struct load *load, struct connection *connection)
         fail("connection lost");
     }
     buf_commit(&connection->in, (size_t)len);
+    if (connection->speaks_redis) {
+        return receive_redis(load, connection);
+    }
     size_t whole = 0;
     enum proto_verdict verdict =
         proto_scanner_look(&connection->scanner, buf_slice(&connection->in), &whole);
@@ -429,7 +553,7 @@ static void run(struct load *load, uint64_t seconds)
                 continue;
             }
             pace(load, connection);
-            if (clock_ns() < end_ns) {
+            if (clock_ns() < end_ns || connection->locked) {
                 next_request(load, connection);
             } else {
                 pending--;

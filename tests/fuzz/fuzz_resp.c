@@ -1,0 +1,91 @@
+/* Fuzz target: what a client sends to the Redis port (node/api/resp). It gets the same replies
+ * whether its bytes come at once or one by one, every request that it causes is valid and allowed,
+ * and without the password it causes none. The first byte says whether there is one. */
+#include <stdlib.h>
+
+#include "fsm/command.h"
+#include "node/api/authorize.h"
+#include "node/api/resp/session.h"
+#include "node/api/validate.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
+{
+    (void)ctx;
+    return key.len % 2 == 0 ? ns : (struct slice){0};
+}
+
+/* Any outcome, lease or failure, by dice that fall alike in both runs. */
+static void answer(struct resp_session *session, struct rng *dice)
+{
+    const struct proto_request *request = &session->task.request;
+    struct violation violation;
+    CHECK(session->caller.authenticated && authorize(CALLER_REDIS, request) == NULL);
+    CHECK(request_validate(request, &violation) == STATUS_OK);
+    struct keyed_outcome outcome = {
+        .outcome = {.kind = (enum outcome_kind)(1 + rng_below(dice, OUTCOME_KIND_UNKNOWN))}};
+    struct lease_view lease = {0};
+    if (request->method == PROTO_METHOD_LIST || rng_chance(dice, 500)) {
+        lease.key = slice_text("lock:[a]");
+        lease.owner = slice_text("value");
+        outcome.outcome.holder.owner = lease.owner;
+    }
+    const struct proto_reply reply = {
+        .status = rng_chance(dice, 800) ? STATUS_OK : (enum status)rng_below(dice, STATUS_COUNT),
+        .outcomes = &outcome,
+        .outcome_count = 1,
+        .leases = &lease,
+        .lease_count = 1,
+        .more = rng_chance(dice, 500),
+    };
+    resp_session_answer(session, &reply);
+}
+
+static void play(struct slice input, size_t piece_len, struct buf *out)
+{
+    static const struct password password = {.len = 2, .bytes = "pw"};
+    struct resp_shared *shared = calloc(1, sizeof *shared);
+    CHECK(shared != NULL);
+    shared->password = input.base[0] == 'p' ? &password : NULL;
+    shared->version = "0";
+    shared->table.peek = on_peek;
+    rng_init(&shared->table.rng, 1);
+    struct rng dice;
+    rng_init(&dice, input.len);
+    struct resp_session session;
+    resp_session_init(&session, shared, 1);
+    enum resp_next next = RESP_NEXT_READ;
+    for (size_t at = 1; next != RESP_NEXT_END && (at < input.len || next != RESP_NEXT_READ);) {
+        if (at < input.len) { /* also while a request is under way */
+            size_t len = min_u64(piece_len, input.len - at);
+            resp_session_feed(&session, slice_from(input.base + at, len));
+            at += len;
+        }
+        if (next == RESP_NEXT_ASK) {
+            answer(&session, &dice);
+        }
+        next = resp_session_run(&session, 0);
+        CHECK(next != RESP_NEXT_READ || resp_session_input_len(&session) < RESP_COMMAND_LEN_MAX);
+        buf_append(out, session.caller.writer.bytes.base, session.caller.writer.bytes.len);
+        resp_session_clear_output(&session);
+    }
+    resp_session_deinit(&session);
+    free(shared);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
+{
+    if (len == 0) {
+        return 0;
+    }
+    struct buf replies[2];
+    for (size_t i = 0; i < 2; i++) {
+        buf_init(&replies[i], SIZE_MAX / 2);
+        play(slice_from(data, len), i == 0 ? len : 1, &replies[i]);
+    }
+    CHECK(slice_equal(buf_slice(&replies[0]), buf_slice(&replies[1])));
+    buf_deinit(&replies[0]);
+    buf_deinit(&replies[1]);
+    return 0;
+}

@@ -1,0 +1,356 @@
+/* A session of the Redis port, with the test in the dispatcher's place: what it asks, and what it
+ * makes of each answer. tests/cluster/test_redis_locks.py compares the replies with Redis's. */
+#include "node/api/resp/session.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#define RELEASE "EVALSHA c3f8721cbb97f72bc19e972846bd7aaf91901658 1 k v"
+#define EXTEND  "EVALSHA a4e8783852e6b949f9ef3a97212805108459a890 1 k v"
+#define OBTAIN  "EVALSHA eb0c00d98f6f33b4262419a509002884540f30be 1 k token+meta"
+#define TAKE    "EVALSHA 48111cded9ef1f6ecd1e35ab865a7984a4075199 1 k gw 1000"
+#define CLAIM   "EVALSHA aa85cd897a8c7c71826d2b22614c3ebc17cf8d38 1 k gw 1000"
+#define SET     "SET k v NX PX 1000"
+#define DIGEST  "0123456789abcdef0123456789abcdef01234567"
+
+struct bed {
+    struct resp_shared shared;
+    struct resp_session session;
+    const char *local_owner; /* that this node's table shows; NULL: none */
+    uint64_t now_ns;
+};
+
+static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
+{
+    (void)ns;
+    (void)key;
+    const struct bed *bed = ctx;
+    return bed->local_owner != NULL ? slice_text(bed->local_owner) : (struct slice){0};
+}
+
+static int set_up(void **state)
+{
+    struct bed *bed = calloc(1, sizeof *bed);
+    CHECK(bed != NULL);
+    bed->shared.table.peek = on_peek;
+    bed->shared.table.ctx = bed;
+    rng_init(&bed->shared.table.rng, 1);
+    resp_session_init(&bed->session, &bed->shared, 1);
+    *state = bed;
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    struct bed *bed = *state;
+    resp_session_deinit(&bed->session);
+    free(bed);
+    return 0;
+}
+
+static void say(struct bed *bed, const char *line)
+{
+    resp_session_feed(&bed->session, slice_text(line));
+    resp_session_feed(&bed->session, slice_text("\r\n"));
+}
+
+static const struct op *expect_ask(struct bed *bed, enum proto_method method)
+{
+    assert_int_equal(resp_session_run(&bed->session, bed->now_ns), RESP_NEXT_ASK);
+    assert_int_equal(bed->session.task.request.method, method);
+    assert_true(bed->session.task.request.op.redis);
+    return &bed->session.task.request.op;
+}
+
+static void expect_reply(struct bed *bed, const char *beginning)
+{
+    assert_int_equal(resp_session_run(&bed->session, bed->now_ns), RESP_NEXT_READ);
+    struct slice said = buf_slice(&bed->session.caller.writer.bytes);
+    if (!slice_starts_with(said, slice_text(beginning))) {
+        fail_msg("said %.*s, expected %s", (int)said.len, (const char *)said.base, beginning);
+    }
+    resp_session_clear_output(&bed->session);
+}
+
+static void answer_outcome(struct bed *bed, enum outcome_kind kind, const char *holder)
+{
+    struct keyed_outcome outcome = {.outcome.kind = kind};
+    outcome.outcome.holder.owner = holder != NULL ? slice_text(holder) : (struct slice){0};
+    resp_session_answer(&bed->session,
+                        &(struct proto_reply){.outcomes = &outcome, .outcome_count = 1});
+}
+
+/* `value` NULL: the key is absent. */
+static void answer_read(struct bed *bed, const char *value, uint64_t token)
+{
+    expect_ask(bed, PROTO_METHOD_OWNER);
+    struct lease_view lease = {0};
+    if (value != NULL) {
+        lease = (struct lease_view){.key = slice_text("k"),
+                                    .owner = slice_text(value),
+                                    .meta = slice_text(value),
+                                    .token = token};
+    }
+    resp_session_answer(&bed->session, &(struct proto_reply){.leases = &lease, .lease_count = 1});
+}
+
+static void test_resp_session__no_failure_reads_as_an_outcome(void **state)
+{
+    struct bed *bed = *state;
+    const char *const commands[] = {SET,     RELEASE, EXTEND " 5 0", OBTAIN " 5 1000", TAKE,
+                                    "GET k", "DEL k", "EXISTS k",    "PTTL k",         "SCAN 0"};
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        for (enum status st = STATUS_OK + 1; st < STATUS_COUNT; st++) {
+            say(bed, commands[i]);
+            assert_int_equal(resp_session_run(&bed->session, 0), RESP_NEXT_ASK);
+            resp_session_answer(&bed->session, &(struct proto_reply){.status = st});
+            struct slice said = buf_slice(&bed->session.caller.writer.bytes);
+            assert_false(slice_starts_with(said, slice_text("-ERR")));
+            expect_reply(bed, status_class(st) == STATUS_CLASS_MAYBE      ? "-UNKNOWN "
+                              : status_class(st) == STATUS_CLASS_NOT_DONE ? "-TRYAGAIN "
+                                                                          : "-");
+        }
+    }
+    assert_int_equal(bed->shared.stats.errors, bed->shared.stats.commands);
+}
+
+static void test_resp_session__what_is_not_offered_is_invalid(void **state)
+{
+    struct bed *bed = *state;
+    const char *const commands[] = {"SETNX k v",
+                                    "SET k v",
+                                    "SET k v PX 10",
+                                    "SET k v NX",
+                                    "SET k v NX PX",
+                                    "SET k v XX PX 10",
+                                    "SET k v NX PX 10 GET",
+                                    "SET k v NX PX 10 EX 1",
+                                    "SET k v NX PX 0",
+                                    "SET k v NX PX -1",
+                                    "SET k v NX EX 1.5",
+                                    "SET k v NX PX 86400001",
+                                    "SET k v NX EX 86401",
+                                    "SET k v NX EX 18446744073709552",
+                                    "SET \xff v NX EX 1",
+                                    "PEXPIRE k 10",
+                                    "GET",
+                                    "DEL a b",
+                                    "DEL a b c d e f g h i j k l m n o p q",
+                                    "EXISTS a b",
+                                    "TENURE.TOKEN k",
+                                    "SCAN x",
+                                    "SCAN 0 MATCH",
+                                    "SCAN 0 COUNT 0",
+                                    "SCAN 0 TYPE string",
+                                    "SCAN 7",
+                                    "SCRIPT FLUSH SYNC",
+                                    "SCRIPT LOAD return",
+                                    "EVAL return 0",
+                                    RELEASE " more",
+                                    EXTEND " 10",
+                                    EXTEND " 10 2",
+                                    EXTEND " 0 1",
+                                    CLAIM " yes",
+                                    OBTAIN " 0 1000",
+                                    OBTAIN " 11 1000",
+                                    "EVALSHA 9470c810040e272ee6c579d8d4331aaf6332a7b1 2 a b v"};
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        say(bed, commands[i]);
+        expect_reply(bed, "-INVALID ");
+    }
+    say(bed, "EVAL abc 0");
+    expect_reply(bed, "-INVALID unknown script a9993e364706816aba3e25717850c26c9cd0d89d");
+    say(bed, "CLIENT MAINT_NOTIFICATIONS ON");
+    expect_reply(bed, "-ERR ");
+}
+
+static void test_resp_session__key_and_value_have_limits(void **state)
+{
+    struct bed *bed = *state;
+    const char *take = "EVALSHA 48111cded9ef1f6ecd1e35ab865a7984a4075199 1";
+    const struct {
+        const char *head;
+        int key_len;
+        int value_len;
+        const char *tail;
+        bool fits;
+    } rows[] = {{"SET", 512, 1024, "NX EX 1", true},
+                {"SET", 513, 1, "NX EX 1", false},
+                {"SET", 1, 1025, "NX EX 1", false},
+                {take, 1, 1020, "1000", true},
+                {take, 1, 1021, "1000", false}};
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        char line[2048];
+        (void)snprintf(line, sizeof line, "%s %0*d %0*d %s", rows[i].head, rows[i].key_len, 0,
+                       rows[i].value_len, 0, rows[i].tail);
+        say(bed, line);
+        if (rows[i].fits) {
+            assert_int_equal(resp_session_run(&bed->session, 0), RESP_NEXT_ASK);
+            assert_int_equal(bed->session.task.item.meta.len, META_LEN_MAX);
+            answer_outcome(bed, OUTCOME_KIND_GRANTED, NULL);
+        }
+        expect_reply(bed, !rows[i].fits ? "-INVALID " : rows[i].head == take ? ":1" : "+OK");
+    }
+}
+
+static void test_resp_session__each_grant_has_an_identity_of_its_own(void **state)
+{
+    struct bed *bed = *state;
+    uint8_t first[IDENTITY_LEN_MAX];
+    say(bed, "SET k #v NX PX 9");
+    const struct op *op = expect_ask(bed, PROTO_METHOD_CLAIM);
+    assert_int_equal(op->ttl_ms, TTL_MS_MIN);
+    assert_int_equal(op->owner.len, 65);
+    assert_true(slice_equal(op->keys[0].meta, slice_text("#v")));
+    size_t len = op->keys[0].identity.len;
+    assert_true(len >= 8);
+    memcpy(first, op->keys[0].identity.base, len);
+    answer_outcome(bed, OUTCOME_KIND_GRANTED, NULL);
+    expect_reply(bed, "+OK");
+    say(bed, "SET k #v NX PX 9");
+    assert_memory_not_equal(expect_ask(bed, PROTO_METHOD_CLAIM)->keys[0].identity.base, first, len);
+    answer_outcome(bed, OUTCOME_KIND_MISMATCH, "#");
+    expect_reply(bed, "$-1");
+}
+
+static void test_resp_session__a_key_that_seems_held_is_read_first(void **state)
+{
+    struct bed *bed = *state;
+    bed->local_owner = "v";
+    say(bed, SET);
+    answer_read(bed, "v", 1);
+    expect_reply(bed, "$-1");
+
+    bed->local_owner = NULL; /* a spare, which knows only that it was refused */
+    say(bed, SET);
+    answer_read(bed, NULL, 0);
+    expect_ask(bed, PROTO_METHOD_CLAIM);
+    answer_outcome(bed, OUTCOME_KIND_GRANTED, NULL);
+    expect_reply(bed, "+OK");
+
+    bed->local_owner = "v"; /* a follower that has not applied the release */
+    say(bed, RELEASE "\n" SET);
+    expect_ask(bed, PROTO_METHOD_RELEASE);
+    answer_outcome(bed, OUTCOME_KIND_RELEASED, NULL);
+    expect_ask(bed, PROTO_METHOD_CLAIM);
+}
+
+static void test_resp_session__del_goes_again_within_one_deadline(void **state)
+{
+    struct bed *bed = *state;
+    say(bed, "DEL k\nPING");
+    for (uint64_t token = 1; token <= 2; token++) {
+        answer_read(bed, token == 1 ? "a" : "b", token);
+        bed->now_ns += NS_PER_S;
+        const struct op *op = expect_ask(bed, PROTO_METHOD_RELEASE);
+        assert_true(slice_equal(op->owner, slice_text(token == 1 ? "a" : "b")));
+        assert_true(op->keys[0].has_if_token && op->keys[0].if_token == token);
+        assert_int_equal(bed->session.deadline_ns, 2500 * NS_PER_MS);
+        answer_outcome(bed, token == 1 ? OUTCOME_KIND_NOT_OWNER : OUTCOME_KIND_RELEASED, "b");
+    }
+    expect_reply(bed, ":1\r\n+PONG\r\n");
+}
+
+static void test_resp_session__what_would_differ_from_redis_is_an_error(void **state)
+{
+    struct bed *bed = *state;
+    say(bed, OBTAIN " 5 1000");
+    assert_true(expect_ask(bed, PROTO_METHOD_RENEW)->reestablish);
+    answer_outcome(bed, OUTCOME_KIND_LOST, "token+other");
+    expect_reply(bed, "-INVALID the lock is held with this token");
+    say(bed, OBTAIN " 5 1000");
+    answer_read(bed, "tokeN+meta", 1);
+    expect_reply(bed, "$-1");
+    say(bed, TAKE);
+    assert_true(
+        slice_equal(expect_ask(bed, PROTO_METHOD_TAKE)->keys[0].meta, slice_text("own:gw")));
+    answer_outcome(bed, OUTCOME_KIND_MISMATCH, "v");
+    expect_reply(bed, "-INVALID the key is a plain lock");
+}
+
+static void test_resp_session__nothing_of_a_transaction_runs(void **state)
+{
+    struct bed *bed = *state;
+    const char *const commands[] = {"MULTI", SET, "PING", "EXEC", "MULTI", RELEASE, "discard"};
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        say(bed, commands[i]);
+        expect_reply(bed, "-INVALID MULTI");
+    }
+    say(bed, SET);
+    expect_ask(bed, PROTO_METHOD_CLAIM);
+}
+
+static void test_resp_session__no_command_begins_while_replies_wait(void **state)
+{
+    struct bed *bed = *state;
+    for (unsigned i = 0; i < 10000; i++) {
+        say(bed, "PING");
+    }
+    say(bed, "QUIT\n" SET);
+    assert_int_equal(resp_session_run(&bed->session, 0), RESP_NEXT_WRITE);
+    assert_int_equal(bed->shared.stats.commands, RESP_OUTPUT_LEN_FULL / 7 + 1);
+    resp_session_clear_output(&bed->session);
+    assert_int_equal(resp_session_run(&bed->session, 0), RESP_NEXT_END);
+    assert_int_equal(bed->shared.stats.commands, 10001);
+}
+
+static void test_resp_session__an_operator_adds_scripts(void **state)
+{
+    struct bed *bed = *state;
+    char why[RESP_SCRIPTS_WHY_LEN];
+    const char *const refused[] = {DIGEST,
+                                   DIGEST "=",
+                                   DIGEST "=release,",
+                                   "g123456789abcdef0123456789abcdef01234567=release",
+                                   DIGEST "=release," DIGEST "=expire",
+                                   "c3f8721cbb97f72bc19e972846bd7aaf91901658=expire"};
+    for (size_t i = 0; i < sizeof refused / sizeof refused[0]; i++) {
+        assert_false(resp_scripts_read(slice_text(refused[i]), &bed->shared.scripts, why));
+    }
+    const char *added = "c3f8721cbb97f72bc19e972846bd7aaf91901658=release, "
+                        "0123456789ABCDEF0123456789abcdef01234567=expire";
+    assert_true(resp_scripts_read(slice_text(added), &bed->shared.scripts, why));
+    say(bed, "EVALSHA " DIGEST " 1 k v 70");
+    assert_int_equal(expect_ask(bed, PROTO_METHOD_RENEW)->ttl_ms, 70);
+}
+
+static void test_resp_session__a_long_scan_ends_no_other(void **state)
+{
+    struct resp_table *table = &((struct bed *)*state)->shared.table;
+    uint64_t slow = resp_cursor_save(&table->cursors, &table->rng, 0, slice_text("slow"));
+    uint64_t fast = 0;
+    for (unsigned i = 0; i < 4 * RESP_SCANS_MAX; i++) {
+        fast = resp_cursor_save(&table->cursors, &table->rng, fast, slice_text("fast"));
+        assert_in_range(fast, 1, (1ull << 53) - 1);
+    }
+    for (unsigned i = 2; i <= RESP_SCANS_MAX; i++) {
+        assert_true(slice_equal(resp_cursor_find(&table->cursors, slow), slice_text("slow")));
+        (void)resp_cursor_save(&table->cursors, &table->rng, 0, slice_text("new"));
+    }
+    assert_null(resp_cursor_find(&table->cursors, slow).base);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(test_resp_session__##name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(no_failure_reads_as_an_outcome),
+        TEST(what_is_not_offered_is_invalid),
+        TEST(key_and_value_have_limits),
+        TEST(each_grant_has_an_identity_of_its_own),
+        TEST(a_key_that_seems_held_is_read_first),
+        TEST(del_goes_again_within_one_deadline),
+        TEST(what_would_differ_from_redis_is_an_error),
+        TEST(nothing_of_a_transaction_runs),
+        TEST(no_command_begins_while_replies_wait),
+        TEST(an_operator_adds_scripts),
+        TEST(a_long_scan_ends_no_other),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
