@@ -4,8 +4,8 @@
 #   docker build -t tenure --build-arg BASE=debian:trixie-slim .
 #
 # Runs as user and group 1000 with a read-only root and without any capability; /var/lib/tenure is
-# the data, /run/tenure the socket, and /run/tenure-join a place for a join token, for whoever wants
-# one. docker-compose.yml shows three of them.
+# the data, /run/tenure the socket, and /run/tenure-join a place for a join token or a bootstrap
+# secret. docker-compose.yml shows three of them.
 ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS build
@@ -38,7 +38,7 @@ RUN apt-get update \
 COPY --from=build /out/usr /usr
 USER 1000:1000
 VOLUME ["/var/lib/tenure", "/run/tenure"]
-EXPOSE 7420/tcp 7420/udp
+EXPOSE 7420/tcp 7420/udp 7421/tcp
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=2s --timeout=3s --start-period=10s --retries=5 \
     CMD ["tenure", "--deadline", "2s", "status", "--ready"]

@@ -14,7 +14,7 @@ import time
 import traceback
 
 from containers import COMPOSE_ALONE, WITH_GATEWAYS, Deployment, run, sweep
-from faults import ALONE, NOT_ON_FIRST, ON_ALL, ON_ONE, OUT
+from faults import ALONE, ON_ALL, ON_ONE, OUT
 from gateways import Gateways
 from load import Load
 from api import ApiError, boot_ns
@@ -53,10 +53,9 @@ class Nemesis:
         fault, one = self.deck.pop()
         if not one:
             return fault, None
-        nodes = self.deployment.nodes[1 if fault in NOT_ON_FIRST else 0:]
         leader = self.deployment.leader()
-        hits_leader = self.rng.random() < 0.5 and leader in nodes
-        return fault, leader if hits_leader else self.rng.choice(nodes)
+        hits_leader = self.rng.random() < 0.5
+        return fault, leader if hits_leader else self.rng.choice(self.deployment.nodes)
 
     def one_round(self):
         """One fault, sometimes two on different nodes, and how long service took to come back."""

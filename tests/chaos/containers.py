@@ -19,7 +19,6 @@ from typing import NamedTuple
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
-from api import ApiError  # noqa: E402
 from harness import Endpoint, check, leader_of, wait_until  # noqa: E402
 
 COMPOSE = os.path.join(HERE, "..", "container", "compose")
@@ -221,22 +220,6 @@ class Deployment:
             node.earlier_log = node.log()
             node.address = f"{self.layout.network}.{next(self.hosts)}"
         self._compose("up", "-d", "--no-build", "--no-deps", *[node.service for node in nodes])
-
-    def invite(self):
-        """Another join token where new nodes look for one, from whoever can give it."""
-        def token():
-            for node in self.nodes:
-                with contextlib.suppress(ApiError), node.api() as api:
-                    return api.result("cluster_invite")["fields"]["join_token"]
-            return None
-        text = wait_until(token, "an invitation")
-        volume = f"{os.path.basename(self.folder)}_join"
-        folder = run("docker", "volume", "inspect", "-f", "{{.Mountpoint}}", volume)
-        path = os.path.join(folder, "new")
-        with open(path, "w", encoding="ascii") as file:
-            os.chown(path, USER, USER)
-            file.write(text + "\n")
-        os.rename(path, os.path.join(folder, "token"))
 
     def save_logs(self, stem):
         """What the nodes have said, in files STEM-NAME.log."""

@@ -285,18 +285,15 @@ def replaced(deployment, node, _rng):
         yield ""
     finally:
         node.disk.empty()
-        deployment.invite()
         run("docker", "start", node.name)
-        wait_until(lambda: take_out(deployment, lost_id), f"{lost_id} is no member any more")
+        wait_until(lambda: is_out(deployment, lost_id), f"{lost_id} is no member any more")
         wait_until(lambda: votes(node), f"{node.name} is a voter")
 
 
-def take_out(deployment, node_id):
-    """True once the cluster has three voters without that one."""
+def is_out(deployment, node_id):
+    """True once its successor has had it removed."""
     with contextlib.suppress(ApiError), deployment.leader().api() as api:
-        if all(member["id"] != node_id or member["role"] == "none" for member in api.members()):
-            return True
-        api.result("cluster_remove", node_id=int(node_id, 16))
+        return all(member["id"] != node_id or member["role"] == "none" for member in api.members())
     return False
 
 
@@ -326,5 +323,3 @@ OUT = (killed, stopped, paused, cut, cut_one_way, hanging_disk, failing_disk, wi
        replaced)
 # Healed by the others, which have to be a majority.
 ALONE = (replaced,)
-# The first node made the cluster, and is not told how to join it.
-NOT_ON_FIRST = (replaced,)

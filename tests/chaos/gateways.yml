@@ -4,7 +4,12 @@ services:
   tenure-1: &gateway
     container_name: tenure-gateway-1
     image: tenure-gateway
-    entrypoint: [chaos_gateway, --snapshot-entries, "300", --reserve, 4MiB]
+    entrypoint:
+      - chaos_gateway
+      - --listen=0.0.0.0:7420
+      - --bootstrap-expect=3
+      - --join=tenure-1:7420,tenure-2:7420,tenure-3:7420
+      - --bootstrap-secret-file=/run/tenure-join/secret
     environment: {GATEWAY_HISTORY: /run/tenure/history}
   tenure-2:
     <<: *gateway

@@ -1,25 +1,22 @@
 # What the chaos test changes of docker-compose.yml: a disk of its own for each node, so that it can
 # be full, broken or without power; sockets that the load beside it reaches; a wall clock that jumps;
 # snapshots so often that faults meet them; and a network with addresses that the test chooses and
-# changes (the first node is where a member looks that finds nobody).
+# changes.
 x-node: &node
-  entrypoint: [tenured, --snapshot-entries, "300", --reserve, 4MiB]
   environment: {LD_PRELOAD: /run/tenure/wall_clock.so, WALL_SHIFT: /run/tenure/wall_shift}
 
 services:
   tenure-1:
     <<: *node
-    command: [--name, tenure-1, --listen, "${CHAOS_ADDRESS_1}:7420"]
+    command: [--name=tenure-1, "--advertise=tenure-1:7420", --snapshot-entries=300, --reserve=4MiB]
     networks: {links: {ipv4_address: "${CHAOS_ADDRESS_1}"}}
   tenure-2:
     <<: *node
-    command: [--name, tenure-2, --listen, "${CHAOS_ADDRESS_2}:7420", --join,
-              "${CHAOS_ADDRESS_1}:7420", --join-file, /run/tenure-join/token]
+    command: [--name=tenure-2, "--advertise=tenure-2:7420", --snapshot-entries=300, --reserve=4MiB]
     networks: {links: {ipv4_address: "${CHAOS_ADDRESS_2}"}}
   tenure-3:
     <<: *node
-    command: [--name, tenure-3, --listen, "${CHAOS_ADDRESS_3}:7420", --join,
-              "${CHAOS_ADDRESS_1}:7420", --join-file, /run/tenure-join/token]
+    command: [--name=tenure-3, "--advertise=tenure-3:7420", --snapshot-entries=300, --reserve=4MiB]
     networks: {links: {ipv4_address: "${CHAOS_ADDRESS_3}"}}
 
 networks:

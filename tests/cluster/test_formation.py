@@ -24,7 +24,7 @@ def make_secret(cluster, name="secret"):
 
 
 def configure(node, listed, secret):
-    addresses = ",".join(f"{one.name}:{one.port}" if one.name else one.address for one in listed)
+    addresses = ",".join(one.advertised or one.address for one in listed)
     node.options = ["--name", f"n{node.number}", "--bootstrap-expect", str(len(listed)),
                     "--join", addresses, "--bootstrap-secret-file", secret]
 
@@ -150,14 +150,14 @@ def name_late(cluster, hosts):
     with open(lookup, "w", encoding="ascii") as file:
         file.write("hosts: files\n")
     for node in cluster.nodes:
-        node.name = f"voter-{node.number}"
+        node.advertised = f"voter-{node.number}:{node.port}"
         node.prefix = with_file("/etc/hosts", hosts) + with_file("/etc/nsswitch.conf", lookup)
     for node in cluster.nodes:
         configure(node, cluster.nodes, os.path.join(cluster.folder, "secret"))
         node.start()
     expect_waiting(cluster, cluster.nodes[0], "voter-5", "does not resolve")
     with open(hosts, "a", encoding="ascii") as file:
-        file.write(f"127.0.0.1 {' '.join(node.name for node in cluster.nodes)}\n")
+        file.writelines(f"127.0.0.1 voter-{node.number}\n" for node in cluster.nodes)
 
 
 def case_formation_mistakes(_rounds):
@@ -216,7 +216,7 @@ def refuse_bad_lines(cluster, node):
     for options, words in (
             (line[:-1] + [short], "at least 32"), (line[:-1] + [short + "-not"], "No such file"),
             (line[:-2], "needs bootstrap_secret_file"), (line[4:], "needs bootstrap_expect"),
-            ([word.replace("3", "2") if word == "3" else word for word in line], "1, 3 or 5"),
+            (["2" if word == "3" else word for word in line], "1, 3 or 5"),
             (line[:5] + [listed.rsplit(",", 1)[0]] + line[6:], "3 addresses"),
             (line[:5] + [",".join([node.address] * 3)] + line[6:], "twice"),
             (line + ["--no-tls"], "TLS"), (line + ["--no-vote"], "no_vote"),

@@ -392,8 +392,11 @@ static void list_absent(const struct config *config, const struct muster *muster
     size_t len = 0;
     for (unsigned i = 0; i < muster->count && len < WHY_LEN; i++) {
         if (muster->reports[i].answer != MUSTER_ANSWER_WAITING) {
+            const char *text = muster->reports[i].node_id == muster->self_id
+                                   ? "this node: the name leads to no address of its own"
+                                   : answer_text(muster->reports[i].answer);
             len += (size_t)snprintf(out_why + len, WHY_LEN - len, "%s%s (%s)", before,
-                                    config->join[i], answer_text(muster->reports[i].answer));
+                                    config->join[i], text);
             before = ", ";
         }
     }
