@@ -1,0 +1,81 @@
+/* The file and the messages of --bootstrap-expect, whole and damaged. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "node/cluster/formation/charter.h"
+
+static struct charter some_charter(void)
+{
+    return (struct charter){
+        .identity = {.id = {1, 2, 3}, .generation = 1, .generation_random = UINT64_MAX},
+        .seats = {{10, "a", "10.0.0.1:7420"}, {20, "", "[::1]:7420"}, {UINT64_MAX, "c", ""}},
+        .count = 3,
+        .credentials = slice_text("credentials"),
+    };
+}
+
+static void test_charter__a_file_with_any_bit_flipped_or_cut_is_refused(void **state)
+{
+    (void)state;
+    struct charter charter = some_charter();
+    struct charter again;
+    struct buf file;
+    buf_init(&file, CHARTER_LEN_MAX);
+    charter_file_encode(&charter, &file);
+    for (size_t bit = 0; bit < 8 * file.len; bit++) {
+        file.base[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        assert_int_equal(charter_file_decode(buf_slice(&file), &again), STATUS_MALFORMED);
+        file.base[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        assert_int_equal(charter_file_decode(slice_from(file.base, bit / 8), &again),
+                         STATUS_MALFORMED);
+    }
+    assert_int_equal(charter_file_decode(buf_slice(&file), &again), STATUS_OK);
+    assert_memory_equal(&again.identity, &charter.identity, sizeof again.identity);
+    assert_int_equal(again.count, 3);
+    for (unsigned i = 0; i < again.count; i++) {
+        assert_int_equal(again.seats[i].id, charter.seats[i].id);
+        assert_string_equal(again.seats[i].name, charter.seats[i].name);
+        assert_string_equal(again.seats[i].address, charter.seats[i].address);
+    }
+    assert_true(slice_equal(again.credentials, charter.credentials));
+    buf_deinit(&file);
+}
+
+static enum status send_report(const struct charter *charter)
+{
+    struct charter_report report = {
+        .answer = MUSTER_ANSWER_WAITING, .self = {.id = 20}, .charter = *charter};
+    struct buf bytes;
+    buf_init(&bytes, CHARTER_LEN_MAX);
+    charter_report_encode(&report, &bytes);
+    enum status st = charter_report_decode(buf_slice(&bytes), &report);
+    buf_deinit(&bytes);
+    return st;
+}
+
+static void test_charter__founders_must_rise_and_have_plain_names(void **state)
+{
+    (void)state;
+    struct charter charter = some_charter();
+    assert_int_equal(send_report(&charter), STATUS_OK);
+    charter.seats[1].id = 10;
+    assert_int_equal(send_report(&charter), STATUS_MALFORMED);
+    charter = some_charter();
+    charter.seats[0].id = 0;
+    assert_int_equal(send_report(&charter), STATUS_MALFORMED);
+    charter = some_charter();
+    charter.seats[0].name[0] = '\n';
+    assert_int_equal(send_report(&charter), STATUS_MALFORMED);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_charter__a_file_with_any_bit_flipped_or_cut_is_refused),
+        cmocka_unit_test(test_charter__founders_must_rise_and_have_plain_names),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
