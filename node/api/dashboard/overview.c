@@ -10,6 +10,7 @@
 #define FIELD_WITHHELD "owner_shared"
 
 static json_t *object_of_fields(const struct proto_field *items, uint32_t count);
+static json_t *list_buckets(const struct histogram *histogram);
 static json_t *list_members(const struct service_node *node, const struct dispatch *dispatch);
 static json_t *list_findings(const struct fields *status);
 static void on_finding(void *ctx, const struct finding *finding);
@@ -24,7 +25,12 @@ json_t *overview_build(const struct service_node *node, const struct dispatch *d
     dashboard_json_set(overview, "findings", list_findings(&fields));
     fields_deinit(&fields);
     node->metrics(node->ctx, &fields);
-    dashboard_json_set(overview, "metrics", object_of_fields(fields.items, fields.count));
+    json_t *metrics = object_of_fields(fields.items, fields.count);
+    for (uint32_t i = 0; i < fields.histogram_count; i++) {
+        const struct field_histogram *histogram = &fields.histograms[i];
+        dashboard_json_set(metrics, histogram->name, list_buckets(&histogram->values));
+    }
+    dashboard_json_set(overview, "metrics", metrics);
     fields_deinit(&fields);
     dashboard_json_set(overview, "members", list_members(node, dispatch));
     return overview;
@@ -40,6 +46,20 @@ static json_t *object_of_fields(const struct proto_field *items, uint32_t count)
         }
     }
     return object;
+}
+
+static json_t *list_buckets(const struct histogram *histogram)
+{
+    json_t *buckets = json_array();
+    for (unsigned i = 0; i < HISTOGRAM_BUCKETS; i++) {
+        uint64_t bound_ns = histogram_bound_ns(i);
+        json_t *bucket = json_object();
+        dashboard_json_set(bucket, "upto_ns",
+                           bound_ns == UINT64_MAX ? json_null() : dashboard_json_u64(bound_ns));
+        dashboard_json_set(bucket, "count", dashboard_json_u64(histogram->counts[i]));
+        dashboard_json_append(buckets, bucket);
+    }
+    return buckets;
 }
 
 static json_t *list_members(const struct service_node *node, const struct dispatch *dispatch)

@@ -28,6 +28,7 @@ const WORDS = {
   restored: ["restored", "was held by"],
 };
 
+let lastOverview = null;
 let source = null;
 let wasLive = false;
 let liveState = ["idle", "Connecting"];
@@ -124,7 +125,9 @@ export function setStreamWanted(wanted) {
 }
 
 // Sidecars come and go all the time; the picture shows those.
-export function noteClusterChanges(before, now) {
+export function noteClusterChanges(now) {
+  const before = lastOverview;
+  lastOverview = now;
   if (!before) {
     return;
   }

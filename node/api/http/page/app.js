@@ -53,8 +53,10 @@ function showIdentity({ status }) {
   ].filter(Boolean).join("  ·  "));
 }
 
+const PARTS = [showHealth, showIdentity, showCluster, addSample, noteClusterChanges, refreshLeases];
+
 async function poll() {
-  let last = null;
+  let version = null;
   let heardAt = null;
   let seenAt = Date.now();
   for (;; await sleep(POLL_MS)) {
@@ -75,13 +77,17 @@ async function poll() {
     heardAt = Date.now();
     document.body.classList.remove("stale");
     setStreamWanted(true);
-    showIdentity(overview);
-    showHealth(overview);
-    showCluster(overview);
-    addSample(overview);
-    noteClusterChanges(last, overview);
-    refreshLeases();
-    last = overview;
+    if (version && version !== overview.status.version) {
+      location.reload();
+    }
+    version = overview.status.version;
+    for (const part of PARTS) {
+      try {
+        part(overview);
+      } catch (error) {
+        reportError(error); // a page that stopped polling would say "Healthy" for ever
+      }
+    }
   }
 }
 

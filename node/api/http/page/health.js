@@ -17,6 +17,10 @@ function describe({ status, members }) {
   } else if (leader) {
     sentences.push(`${nameOf(leader)} leads.`);
   }
+  if (status.role === "spare") {
+    sentences.push(`This ${status.ephemeral ? "sidecar" : "spare"} keeps no table; it passes ` +
+      "calls on to the leader.");
+  }
   if (status.voters !== "0") {
     const verb = status.voters_up === "1" ? "is" : "are";
     sentences.push(status.voters === "1" && status.voters_up === "1" ? "There is one voter."

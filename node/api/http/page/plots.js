@@ -31,7 +31,8 @@ function rate(before, now, metric) {
   return added * 1000 / (now.status.uptime_ms - before.status.uptime_ms);
 }
 
-const hasTable = ({ status }) => ["voter", "standby"].includes(status.role);
+const hasTable = ({ status }) =>
+  ["voter", "standby"].includes(status.role) && "owners" in status;
 const perSecond = ([value]) => [rounded(value ?? 0), "/s"];
 const ms = (value) => `${rounded(value)} ms`;
 
@@ -42,10 +43,10 @@ const PLOTS = [
   {
     id: "leases",
     title: "Leases",
-    measure: (now) => [hasTable(now) ? +now.status.leases_own + +now.status.leases_del : null],
-    headline: ([count]) => [count === null ? "–" : exact(count)],
-    remark: (_, now) => (hasTable(now) ? plural(now.status.owners, "owner")
-      : "no table on a spare"),
+    isOn: hasTable,
+    measure: (now) => [+now.status.leases_own + +now.status.leases_del],
+    headline: ([count]) => [exact(count)],
+    remark: (_, now) => plural(now.status.owners, "owner"),
   },
   {
     id: "commits",
@@ -65,7 +66,6 @@ const PLOTS = [
   {
     id: "latency",
     title: "Local latency",
-    isOn: ({ metrics }) => Boolean(metrics.tenure_request_duration_seconds),
     measure: (now, recent) => [0.99, 0.5]
       .map((share) => quantile(recent[0], now, "tenure_request_duration_seconds", share)),
     headline: ([p99]) => (p99 === null ? ["–"] : [rounded(p99), "ms p99"]),
