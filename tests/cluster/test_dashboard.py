@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 import json
+import pathlib
 import socket
 import time
 import urllib.parse
@@ -296,6 +297,33 @@ def check_failover(browser, cluster):
     return took_s
 
 
+def check_new_node(browser):
+    """Behind a password: before it has a cluster, and then with a client of its Redis port."""
+    with Cluster(1, ready=False) as cluster:
+        node, http_port, redis_port = cluster.nodes[0], free_port(), free_port()
+        password_file = pathlib.Path(cluster.folder, "password")
+        password_file.touch(0o600)
+        password_file.write_text("open-sesame-0123456789\n", encoding="ascii")
+        node.options = ["--http", f"127.0.0.1:{http_port}", "--redis", f"127.0.0.1:{redis_port}",
+                        "--http-password-file", str(password_file)]
+        node.start()
+        wait_until(node.status, "the node answers")
+        browser.driver.get(f"http://me:open-sesame-0123456789@127.0.0.1:{http_port}/")
+        browser.wait_for("#verdict", "No cluster yet")
+        browser.wait_for("#leases-empty", "belongs to no cluster")
+        cluster.cli(node, "cluster", "init", "--voters", "1")
+        browser.wait_for("#verdict", "Healthy")
+        browser.wait_for("#live", "Live")
+        with socket.create_connection(("127.0.0.1", redis_port), 20) as redis:
+            words = ["SET", "report", SECRET, "NX", "PX", "3000"]
+            redis.sendall(("*6\r\n" + "".join(f"${len(w)}\r\n{w}\r\n" for w in words)).encode())
+            check((answer := redis.recv(256)) == b"+OK\r\n", f"SET NX: {answer}")
+            check("value hidden" in browser.wait_for("#lease-rows tr", "report"), "the lock's row")
+            browser.wait_for("#plot-redis .remark", "1 connection")
+        check("value hidden" in browser.wait_for("#events .expired", "report"), "its expiry")
+        check(SECRET not in browser.driver.page_source, "the page has a lock's value")
+
+
 def case_dashboard(rounds):
     """What a person sees, on a follower's page; ten takeovers a round."""
     with open_browser() as browser, \
@@ -324,6 +352,7 @@ def case_dashboard(rounds):
         browser.wait_for("#live", "Live")
         with other.api() as api:
             times_s.append(time_takeover(browser, api, "after-restart"))
+        check_new_node(browser)
         said = [entry for entry in browser.complaints() if entry["source"] != "network"]
         check(not said, f"the console says {said}")
     return (f"{len(times_s)} takeovers shown within {max(times_s) * 1000:.0f} ms, "

@@ -1,8 +1,9 @@
 // The members, as a picture and as a list.
 //
 // Voters and standbys stand on a ring, in the order of their names, so that nothing moves when
-// leadership does. Sidecars, and whoever does not fit there, are dots in an orbit around it. A
-// line is drawn only where this node knows of it: its own links, and who reports a leader.
+// leadership does. Sidecars, and whoever does not fit there, are dots in an orbit around it.
+// This node knows only its own links. A member that it reaches counts as following the leader
+// unless it reports otherwise.
 import { $, duration, exact, html, setChildren, setPressed, setText, svg, visible }
   from "./common.js";
 

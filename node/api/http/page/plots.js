@@ -75,7 +75,7 @@ const PLOTS = [
   {
     id: "redis",
     title: "Redis commands",
-    isOn: ({ status }) => Boolean(status.redis),
+    isOn: ({ status }) => Boolean(status.redis_address),
     measure: (now, recent) => [rate(recent.at(-1), now, "tenure_redis_commands_total")],
     headline: perSecond,
     remark: (_, now) => plural(now.metrics.tenure_redis_connections, "connection"),
