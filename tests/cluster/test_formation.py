@@ -118,11 +118,26 @@ def case_formation(_rounds):
         for node in cluster.nodes:
             node.start()
         expect_waiting(cluster, first, third.address, "no leader")
+        check(third.stop() == 0, "the survivor stops")
+        code, out, err = cluster.cli(third, "cluster", "recover", "--data", third.data,
+                                     "--yes-i-know")
+        check(code == 0, f"cluster recover: exit {code}: {out}{err}")
+        third.start()
+        check(wait_formed(cluster.nodes) == cluster_id, "another cluster")
+        expect_held(first, "box", token)
 
 
 def case_formation_sizes(_rounds):
-    """One voter; five, under names that resolve late, of which two are emptied at once."""
+    """One voter; three without names; five under late DNS, of which two are emptied at once."""
     with voters(1) as cluster:
+        cluster.nodes[0].start()
+        wait_formed(cluster.nodes)
+    with voters() as cluster:
+        for node in cluster.nodes:
+            del node.options[:2]
+            node.start()
+        wait_formed(cluster.nodes)
+        empty(cluster.nodes[0])
         cluster.nodes[0].start()
         wait_formed(cluster.nodes)
     with voters(5) as cluster:
@@ -178,6 +193,11 @@ def case_formation_mistakes(_rounds):
         configure(third, [first, third, fourth], right[-1])
         third.start()
         expect_waiting(cluster, first, f"{third.address} (it has another --join list)")
+        third.kill()
+
+        third.options = ["--name", "n1", *right[2:]]
+        third.start()
+        expect_waiting(cluster, second, "the same --name")
         third.kill()
 
         configure(third, [third], right[-1])  # a cluster of its own, under the same secret

@@ -50,6 +50,7 @@ static void report_as_member(struct formation *formation, struct slice request, 
                              struct charter_report *report, struct buf out_texts[2]);
 static void on_round(void *ctx);
 static void gather(const struct formation *formation, struct round *out_round);
+static bool has_namesakes(const struct round *round);
 static const char *take_step(struct formation *formation, const struct round *round,
                              struct muster_step step);
 static void explain(const struct config *config, const struct muster *muster,
@@ -257,7 +258,9 @@ static void on_round(void *ctx)
     struct muster_step step = muster_next(&round.muster);
     char why[WHY_LEN] = "waiting for the other nodes to store the cluster's id";
     const char *failure = NULL;
-    if (step.action == MUSTER_ACTION_WAIT) {
+    if (has_namesakes(&round)) {
+        failure = "waiting for different names: two nodes of --join have the same --name";
+    } else if (step.action == MUSTER_ACTION_WAIT) {
         explain(&context->config, &round.muster, step, why);
     } else {
         failure = take_step(formation, &round, step);
@@ -298,6 +301,24 @@ static void gather(const struct formation *formation, struct round *out_round)
         seen->pledge = charter_pledge(&report->charter);
         memcpy(seen->cluster_id, report->charter.identity.id, CLUSTER_ID_LEN);
     }
+}
+
+/* Among nodes that would found a cluster: one of the two would stop, and the other take it for its
+ * predecessor. */
+static bool has_namesakes(const struct round *round)
+{
+    bool found = false;
+    for (unsigned i = 0; i < round->muster.count; i++) {
+        const struct charter_seat *one = &round->reports[i].self;
+        if (round->muster.reports[i].answer != MUSTER_ANSWER_WAITING) {
+            return false;
+        }
+        for (unsigned k = 0; k < i && one->name[0] != '\0'; k++) {
+            const struct charter_seat *other = &round->reports[k].self;
+            found = found || (one->id != other->id && strcmp(one->name, other->name) == 0);
+        }
+    }
+    return found;
 }
 
 /* NULL, or why it was not taken. */
