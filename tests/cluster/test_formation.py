@@ -120,7 +120,7 @@ def case_formation(_rounds):
         expect_waiting(cluster, first, third.address, "no leader")
         check(third.stop() == 0, "the survivor stops")
         code, out, err = cluster.cli(third, "cluster", "recover", "--data", third.data,
-                                     "--yes-i-know")
+                                     "--yes-i-know", "--force")
         check(code == 0, f"cluster recover: exit {code}: {out}{err}")
         third.start()
         check(wait_formed(cluster.nodes) == cluster_id, "another cluster")

@@ -18,7 +18,7 @@
 
 #define SILENT_NS      (300 * NS_PER_MS)
 #define REST_SILENT_NS (600 * NS_PER_MS) /* of a peer that rests */
-#define STALL_NS       (200 * NS_PER_MS) /* a turn that comes later than this was kept from running */
+#define STALL_NS       (200 * NS_PER_MS) /* a turn that comes later was kept from running */
 #define REST_STALL_NS  (450 * NS_PER_MS) /* while this node rests */
 
 /* One message per link may be incomplete; this is far beyond what a cluster's links keep. */
