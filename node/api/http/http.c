@@ -115,10 +115,11 @@ void http_stats(const struct http *http, struct http_stats *out_stats)
     *out_stats = http->stats;
 }
 
+/* Now, and not 0: a timer that is always the earliest would keep all others from running. */
 void http_wake(struct http *http)
 {
     http->has_work = true;
-    loop_timer_set(http->timer, 0);
+    loop_timer_set(http->timer, loop_now_ns(http->loop));
 }
 
 /* All that the configuration can get wrong. */
@@ -188,7 +189,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     bool goes_on = http->has_work || !list_empty(&http->queue) ||
                    MHD_get_timeout(http->daemon, &wait_ms) == MHD_YES;
     uint64_t at_ns = min_u64(first_deadline_ns(&http->timed), first_deadline_ns(&http->streams));
-    loop_timer_set(http->timer, goes_on ? 0 : at_ns);
+    loop_timer_set(http->timer, goes_on ? loop_now_ns(http->loop) : at_ns);
 }
 
 static void run_daemon(struct http *http)

@@ -343,6 +343,8 @@ static void test_http__routes_give_way_to_the_rest_of_the_loop(void **state)
     for (unsigned i = 0; i < 8; i++) {
         (void)ask(bed, GET("/slow"));
     }
+    UNTIL(bed, bed->slow_count > 0)
+    assert_true(bed->slow_count < 4); /* the bed's timer was due after the first */
     UNTIL(bed, bed->slow_count == 8)
 }
 
