@@ -102,8 +102,9 @@ static void answer_read(struct bed *bed, const char *value, uint64_t token)
 static void test_resp_session__no_failure_reads_as_an_outcome(void **state)
 {
     struct bed *bed = *state;
-    const char *const commands[] = {SET,     RELEASE, EXTEND " 5 0", OBTAIN " 5 1000", TAKE,
-                                    "GET k", "DEL k", "EXISTS k",    "PTTL k",         "SCAN 0"};
+    const char *const commands[] = {SET,      RELEASE, (EXTEND " 5 0"), (OBTAIN " 5 1000"),
+                                    TAKE,     "GET k", "DEL k",         "EXISTS k",
+                                    "PTTL k", "SCAN 0"};
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         for (enum status st = STATUS_OK + 1; st < STATUS_COUNT; st++) {
             say(bed, commands[i]);
@@ -151,13 +152,13 @@ static void test_resp_session__what_is_not_offered_is_invalid(void **state)
                                     "SCRIPT FLUSH SYNC",
                                     "SCRIPT LOAD return",
                                     "EVAL return 0",
-                                    RELEASE " more",
-                                    EXTEND " 10",
-                                    EXTEND " 10 2",
-                                    EXTEND " 0 1",
-                                    CLAIM " yes",
-                                    OBTAIN " 0 1000",
-                                    OBTAIN " 11 1000",
+                                    (RELEASE " more"),
+                                    (EXTEND " 10"),
+                                    (EXTEND " 10 2"),
+                                    (EXTEND " 0 1"),
+                                    (CLAIM " yes"),
+                                    (OBTAIN " 0 1000"),
+                                    (OBTAIN " 11 1000"),
                                     "EVALSHA 9470c810040e272ee6c579d8d4331aaf6332a7b1 2 a b v"};
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         say(bed, commands[i]);
