@@ -324,6 +324,9 @@ static const char *advice_for(const struct tenure_failure *failure)
         {"LIMIT", "`tenure cluster settings` shows the limits.\n"},
         {"DEADLINE", "Nothing was changed. Try a longer --deadline, or run `tenure doctor`.\n"},
     };
+    if (strstr(failure->message, "an ephemeral node takes no") != NULL) {
+        return ""; /* DENIED, whoever the user is */
+    }
     for (size_t i = 0; i < sizeof advice / sizeof advice[0]; i++) {
         if (strcmp(failure->status, advice[i][0]) == 0) {
             return advice[i][1];
