@@ -615,6 +615,9 @@ static bool leave(struct node *node)
     struct dispatch_view known;
     dispatch_view(node->context.dispatch, &known);
     uint64_t deadline_ns = loop_now_ns(node->context.loop) + TRANSFER_NS;
+    if (node->context.config.ephemeral && known.spare) {
+        roster_set_admitted(node->cluster->roster, true); /* the reply to ADMIT may be lost */
+    }
     if (!node->context.config.ephemeral || known.left ||
         !roster_is_admitted(node->cluster->roster) ||
         roster_reconfigure(node->cluster->roster, &(struct order){.kind = ORDER_KIND_LEAVE},
