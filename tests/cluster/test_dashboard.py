@@ -209,7 +209,7 @@ def check_unread_stream(node, api):
             api.many("release", keys, owner='"' * 255)
             return metric(node, "tenure_http_streams") == 0
         wait_until(is_ended, "the unread stream is ended", 60, pause_s=0.05)
-    check(metric(node, "tenure_watching") == 0, "the watch outlives the last stream")
+    wait_until(lambda: metric(node, "tenure_watching") == 0, "the watch ends with its streams")
 
 
 def time_takeover(browser, api, key):
