@@ -141,7 +141,7 @@ class Reader:
         if is_report and recording:
             time.sleep(SETTLE_S)
         end_s = time.monotonic() + READY_DEADLINE_S
-        command = re.sub(r"\bTOKEN\b", self.token, step.command)
+        command = re.sub(r"(?<![\w.])TOKEN\b", self.token, step.command)
         while True:
             code, output = self.shells[step.prompt].run(command)
             if code == step.exit_code() and (recording or essence(output) == essence(step.output)):

@@ -17,19 +17,24 @@ def temporary_folder():
     return tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp"))
 
 
-def case_readme(_rounds):
-    """The tour, in a folder that has nothing but what scripts/demo builds."""
+def follow_tour(page, cluster_folder):
+    """In a folder that has nothing but what scripts/demo builds; returns the number of commands."""
     build = os.environ["TENURE_BUILD"]
     with temporary_folder() as folder:
         os.mkdir(f"{folder}/build")
         os.symlink(build, f"{folder}/build/dev")
         shell = Shell([], folder, os.defpath)
         try:
-            return f"{Reader({'$': shell}).follow('README.md')} commands"
+            return Reader({"$": shell}).follow(page)
         finally:
             shell.close()
             subprocess.run([f"{build}/tenure", "cluster", "dev", "--stop", "--dir",
-                            f"{folder}/build/tour"], capture_output=True, timeout=60, check=False)
+                            f"{folder}/{cluster_folder}"], capture_output=True, timeout=60,
+                           check=False)
+
+
+def case_readme(_rounds):
+    return f"{follow_tour('README.md', 'build/tour')} commands"
 
 
 @contextlib.contextmanager

@@ -30,6 +30,7 @@ ROWS = {
     "obtain-ok": (f"{MINE}return (mine or not held) and "
                   "redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[3])", "nt"),
     "pttl": (f"{MINE}return mine and redis.call('PTTL', KEYS[1])", ""),
+    "pttl-signed": (f"{MINE}return mine and redis.call('PTTL', KEYS[1]) or -3", ""),
 }
 KEYS = ["a", "b:1", "b:2", "b:[3]", "é", "k" * 512]
 VALUES = [b"1", b"two", b"", b"#", b"\0\xff\r\n", b"v" * 255, b"w" * 1024, b"w" * 1023 + b"x"]

@@ -1,4 +1,5 @@
-/* A digest is added here only with a test that runs its script on Redis and on this port. */
+/* A digest is added here only with a test that runs its script on Redis and on this port; the case
+ * cluster/redis_clients enforces that. */
 #include "node/api/resp/scripts.h"
 
 #include <stdio.h>
@@ -14,6 +15,7 @@ enum row_id {
     ROW_OBTAIN,
     ROW_OBTAIN_OK,
     ROW_PTTL,
+    ROW_PTTL_SIGNED,
     ROW_DEERFLOW_TAKE,
     ROW_DEERFLOW_CLAIM,
     ROW_COUNT,
@@ -30,6 +32,7 @@ static const struct resp_row rows[ROW_COUNT] = {
     [ROW_OBTAIN] = {"obtain", RESP_VERB_OBTAIN, RESP_STYLE_NUMBER, "t"},
     [ROW_OBTAIN_OK] = {"obtain-ok", RESP_VERB_OBTAIN, RESP_STYLE_STATUS, "nt"},
     [ROW_PTTL] = {"pttl", RESP_VERB_PTTL_IF_MINE, RESP_STYLE_NUMBER, ""},
+    [ROW_PTTL_SIGNED] = {"pttl-signed", RESP_VERB_PTTL_IF_MINE, RESP_STYLE_SIGNED, ""},
     [ROW_DEERFLOW_TAKE] = {"deerflow-take", RESP_VERB_DEERFLOW_TAKE, RESP_STYLE_NUMBER, "t"},
     [ROW_DEERFLOW_CLAIM] = {"deerflow-claim", RESP_VERB_DEERFLOW_CLAIM, RESP_STYLE_NUMBER, "td"},
 };
@@ -51,6 +54,13 @@ static const struct {
     {"e950836ed1e694540c503ef9972b8de518044d3b", ROW_RELEASE_SIGNED},
     {"d75bb8b5bd13532ddedd17762e772346e39b321e", ROW_EXPIRE},
     {"b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79", ROW_OBTAIN},
+    /* redsync 4.11: delete */
+    {"00583931c4e4d483f6233879c133c71ed5393f9d", ROW_RELEASE},
+    /* redislock 0.9.4: obtain, refresh, release, pttl */
+    {"80a1b5f2cfccec3b7119ba7721d2127682b691a7", ROW_OBTAIN_OK},
+    {"a7aba3bc5d6e99b3003da8b9d80a63b9f4092ecf", ROW_EXPIRE},
+    {"cf0e94b2e9ffc7e04395cf88f7583fc309985910", ROW_RELEASE},
+    {"6484da7d58920897fdc22b7f9afd1a3d47524ea8", ROW_PTTL_SIGNED},
     /* redislock 0.10: obtain, refresh, release, pttl */
     {"eb0c00d98f6f33b4262419a509002884540f30be", ROW_OBTAIN_OK},
     {"5a22d7e8431313862816d4416b5e46dd70fc340d", ROW_EXPIRE_OK},

@@ -279,7 +279,11 @@ static void put_read(const struct resp_order *order, const struct lease_view *le
         resp_put_integer(writer, lease != NULL ? (left_ms + 500) / 1000 : -2);
     } else if (lease == NULL ||
                (verb != RESP_VERB_GET && !slice_equal(value_of(lease), order->value))) {
-        resp_put_nil(writer);
+        if (order->style == RESP_STYLE_SIGNED) {
+            resp_put_integer(writer, -3);
+        } else {
+            resp_put_nil(writer);
+        }
     } else if (verb == RESP_VERB_GET) {
         resp_put_bulk(writer, value_of(lease));
     } else if (verb == RESP_VERB_TOKEN) {

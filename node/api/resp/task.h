@@ -40,7 +40,7 @@ enum resp_verb {
 /* How a write says done, held by another, and absent. */
 enum resp_style {
     RESP_STYLE_NUMBER, /* 1, 0, 0 */
-    RESP_STYLE_SIGNED, /* 1, 0, -1 */
+    RESP_STYLE_SIGNED, /* 1, 0, -1; a read says -3 in place of nil */
     RESP_STYLE_STATUS, /* OK, nil, nil */
 };
 
