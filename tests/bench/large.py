@@ -1,0 +1,263 @@
+"""Large tables: `tests/bench/large.py CASE [LEASES [SECONDS]]`, or import it for the figures.
+
+  memory      resident memory of three voters after the table is filled, and after snapshots
+  restart     from the start of a sole voter's process to its being ready
+  waits       the longest wait of one caller while every voter takes snapshots
+  backup      the same while the table is saved, and while it is sent to a follower
+  expiry      LEASES leases that are due at once, under the mixed load of 64 connections
+  endurance   elections under the mixed load of 256 connections
+
+Each function takes the folder of a release build and a folder for data, makes a cluster of its own
+below the latter, removes it again, and returns {figure: number}. Keys have 40 bytes and belong to
+64 owners. A MB is 2^20 bytes.
+"""
+import contextlib
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "cluster")]
+
+from api import Api, ApiError  # noqa: E402 the path comes first
+from bed import Cluster, build  # noqa: E402
+
+NAMESPACE = "bench"  # that of bench_load
+OWNERS = 64
+BATCH_KEYS = 2000
+LONG_TTL_MS = 3_600_000
+DEADLINE_S = 120.0
+SNAPSHOTS_TAKEN = "tenure_raft_snapshots_taken_total"
+SNAPSHOTS_SENT = "tenure_raft_snapshots_sent_total"
+
+
+def wait_for(what, holds, period_s=0.01):
+    end_s = time.monotonic() + DEADLINE_S
+    while True:
+        with contextlib.suppress(ApiError):
+            if holds():
+                return
+        if time.monotonic() > end_s:
+            raise SystemExit(f"bench: waited in vain for {what}")
+        time.sleep(period_s)
+
+
+def status(path):
+    with Api(path) as api:
+        return api.status()
+
+
+def counters(sockets, name):
+    """That counter of each node."""
+    values = []
+    for path in sockets:
+        with Api(path) as api:
+            values.append(api.result("metrics")["fields"][name])
+    return values
+
+
+def resident_mb(path, row="VmRSS"):
+    with open(f"/proc/{status(path)['pid']}/status", encoding="ascii") as rows:
+        return next(int(line.split()[1]) for line in rows if line.startswith(row)) / 1024
+
+
+def fill(path, leases, owners=OWNERS):
+    """Takes so many new keys for an hour; returns the owners."""
+    names = [f"host:{random.getrandbits(128):032x}" for _ in range(owners)]
+    with Api(path, DEADLINE_S) as api:
+        for number, first in enumerate(range(0, leases, BATCH_KEYS)):
+            keys = [f"sbx-{random.getrandbits(144):036x}"
+                    for _ in range(min(BATCH_KEYS, leases - first))]
+            api.retry(lambda keys=keys, owner=names[number % owners]: api.many(
+                "claim", keys, namespace=NAMESPACE, owner=owner, ttl_ms=LONG_TTL_MS))
+    return names
+
+
+@contextlib.contextmanager
+def filled(programs, folder, leases, nodes=3):
+    """A cluster whose nodes all hold so many leases, with room for more."""
+    folder = tempfile.mkdtemp(prefix="large-", dir=folder)
+    cluster = Cluster(folder, programs, nodes)
+    try:
+        leader = cluster.leader_socket()
+        subprocess.run([cluster.tenure, "--socket", leader, "cluster", "set", "leases_max",
+                        str(2 * leases + 1_000_000)], check=True, stdout=subprocess.DEVNULL)
+        fill(leader, leases)
+        wait_for("the table", lambda: all(status(path)["leases_own"] == leases
+                                          for path in cluster.sockets()))
+        yield cluster
+    finally:
+        cluster.stop()
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+@contextlib.contextmanager
+def loaded(programs, workload, connections, seconds, sockets):
+    """Runs bench_load meanwhile. The dictionary has its figures afterwards."""
+    figures = {}
+    with subprocess.Popen([os.path.join(programs, "bench_load"), workload, str(connections),
+                           str(seconds), ",".join(sockets)], stdout=subprocess.PIPE) as load:
+        try:
+            yield figures
+            figures.update(json.loads(load.communicate(timeout=seconds + DEADLINE_S)[0]))
+        finally:
+            load.kill()
+
+
+def waits_ms(path, goes_on):
+    """How long each write of one caller takes, one after the other, for as long as it goes on."""
+    waits = []
+    with Api(path, DEADLINE_S) as api:
+        while goes_on():
+            reply = api.call("take", key="small", namespace="small", owner="small", ttl_ms=120_000)
+            if reply.error:
+                raise SystemExit(f"bench: the small caller got {reply.error}")
+            waits.append((reply.received_s - reply.sent_s) * 1000)
+    return sorted(waits)
+
+
+def for_seconds(seconds):
+    end_s = time.monotonic() + seconds
+    return lambda: time.monotonic() < end_s
+
+
+def waits_over_snapshots(leader, sockets, snapshots):
+    """The small caller's waits until every node has stored so many more snapshots. Between its
+    writes, another caller renews 200 keys again and again, so that the log grows."""
+    wanted = [taken + snapshots for taken in counters(sockets, SNAPSHOTS_TAKEN)]
+    keys = [f"sbx-{random.getrandbits(144):036x}" for _ in range(200)]
+    waits = []
+    end_s = time.monotonic() + DEADLINE_S
+    with Api(leader, DEADLINE_S) as bulk:
+        def renews():
+            bulk.send("renew", keys=keys, namespace=NAMESPACE, owner="bulk", ttl_ms=LONG_TTL_MS,
+                      reestablish=True)
+            return within()
+
+        while any(taken < goal for taken, goal in zip(counters(sockets, SNAPSHOTS_TAKEN), wanted)):
+            if time.monotonic() > end_s:
+                raise SystemExit("bench: waited in vain for snapshots")
+            within = for_seconds(0.2)
+            waits += waits_ms(leader, renews)
+            while bulk.sent_s:
+                bulk.receive()
+    return sorted(waits)
+
+
+def memory(programs, folder, leases=1_000_000):
+    """The largest of the three voters, each time."""
+    with filled(programs, folder, leases) as cluster:
+        def largest(row="VmRSS"):
+            time.sleep(2)  # a snapshot that is being written ends
+            return max(resident_mb(path, row) for path in cluster.sockets())
+
+        figures = {"filled_mb": largest()}
+        waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), 2)
+        return {**figures, "after_snapshots_mb": largest(), "peak_mb": largest("VmHWM")}
+
+
+def restart(programs, folder, leases=1_000_000, rounds=3):
+    """The median and the longest of so many starts, with the files in the page cache."""
+    with filled(programs, folder, leases, nodes=1) as cluster:
+        path = cluster.sockets()[0]
+        with open(f"/proc/{status(path)['pid']}/cmdline", "rb") as line:
+            command = line.read().rstrip(b"\0").split(b"\0")
+        cluster.stop()
+        times_s = []
+        for _ in range(rounds):
+            start_s = time.monotonic()
+            with subprocess.Popen(command, executable=os.path.join(programs, "tenured"),
+                                  stderr=subprocess.DEVNULL) as node:
+                try:
+                    wait_for("the restart", lambda: status(path)["ready"])
+                    times_s.append(time.monotonic() - start_s)
+                    if status(path)["leases_own"] != leases:
+                        raise SystemExit("bench: the table is not whole after the restart")
+                    restarted_mb = resident_mb(path)
+                finally:
+                    node.terminate()
+        return {"ready_s": sorted(times_s)[rounds // 2], "ready_max_s": max(times_s),
+                "restarted_mb": restarted_mb}
+
+
+def waits(programs, folder, leases=1_000_000, snapshots=2):
+    with filled(programs, folder, leases) as cluster:
+        all_ms = waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), snapshots)
+        return {"calls": len(all_ms), "p50_ms": all_ms[len(all_ms) // 2],
+                "p99_ms": all_ms[len(all_ms) * 99 // 100], "max_ms": all_ms[-1]}
+
+
+def backup(programs, folder, leases=1_000_000):
+    """The caller asks the leader, which also serves the backup and sends the snapshot."""
+    with filled(programs, folder, leases) as cluster:
+        leader = cluster.leader_socket()
+        start_s = time.monotonic()
+        with subprocess.Popen([cluster.tenure, "--socket", leader, "snapshot", "save",
+                               os.path.join(cluster.folder, "saved")],
+                              stdout=subprocess.DEVNULL) as save:
+            figures = {"save_max_ms": waits_ms(leader, lambda: save.poll() is None)[-1],
+                       "save_s": time.monotonic() - start_s}
+        if save.returncode != 0:
+            raise SystemExit("bench: the snapshot was not saved")
+        follower = next(path for path in cluster.sockets() if path != leader)
+        os.kill(status(follower)["pid"], signal.SIGKILL)
+        waits_over_snapshots(leader, [leader], 2)
+        with subprocess.Popen([cluster.tenure, "cluster", "dev", "3", "--dir", cluster.folder],
+                              stdout=subprocess.DEVNULL):
+            within = for_seconds(DEADLINE_S)
+            figures["send_max_ms"] = waits_ms(
+                leader, lambda: within() and counters([leader], SNAPSHOTS_SENT) == [0])[-1]
+        wait_for("the follower", lambda: status(follower)["leases_own"] > leases)
+        return figures
+
+
+def expiry(programs, folder, leases=100_000):
+    """One renew_all gives every lease the same expiry. The load lasts two seconds around it, of
+    which `p99_ms` is; `caller_p99_ms` is of one more caller, from then until the last is gone."""
+    ttl_s, ahead_s = 2.0, 0.7
+    with filled(programs, folder, 0) as cluster:
+        leader = cluster.leader_socket()
+        owner, = fill(leader, leases, owners=1)
+        with Api(leader) as api:
+            due_s = api.call("renew_all", namespace=NAMESPACE, owner=owner,
+                             ttl_ms=int(ttl_s * 1000)).sent_s + ttl_s
+            time.sleep(due_s - ahead_s - time.monotonic())
+            with loaded(programs, "mixed", 64, 2, cluster.sockets()) as load:
+                time.sleep(max(0.0, due_s - time.monotonic()))
+                stay = 10_001  # the load's and the caller's
+                all_ms = waits_ms(leader, lambda: api.status()["leases_own"] > stay)
+                wait_for("the removal", lambda: all(status(path)["leases_own"] <= stay
+                                                    for path in cluster.sockets()))
+                gone_s = time.monotonic() - due_s
+        return {"gone_s": gone_s, "p99_ms": load["p99_ms"], "max_ms": load["max_ms"],
+                "caller_p99_ms": all_ms[len(all_ms) * 99 // 100], "errors": load["errors"]}
+
+
+def endurance(programs, folder, leases=1_000_000, seconds=300):
+    with filled(programs, folder, leases) as cluster:
+        term = status(cluster.leader_socket())["term"]
+        taken = sum(counters(cluster.sockets(), SNAPSHOTS_TAKEN))
+        with loaded(programs, "mixed", 256, seconds, cluster.sockets()) as load:
+            pass
+        return {"elections": max(status(path)["term"] for path in cluster.sockets()) - term,
+                "snapshots": sum(counters(cluster.sockets(), SNAPSHOTS_TAKEN)) - taken,
+                **{name: load[name] for name in ("per_s", "p50_ms", "p99_ms", "max_ms", "errors")}}
+
+
+def main():
+    cases = {case.__name__: case for case in (memory, restart, waits, backup, expiry, endurance)}
+    if len(sys.argv) < 2 or sys.argv[1] not in cases:
+        raise SystemExit(__doc__)
+    programs = build()
+    figures = cases[sys.argv[1]](programs, programs, *map(int, sys.argv[2:]))
+    print(json.dumps({name: round(value, 3) for name, value in figures.items()}))
+
+
+if __name__ == "__main__":
+    main()
