@@ -62,6 +62,7 @@ struct attempt {
     struct space *space; /* NULL: nothing is known of the namespace */
     const struct owner *owner; /* the caller; NULL: nothing is known of it */
     const struct key_item *item;
+    const uint64_t *hash; /* of its key; NULL: not computed yet */
     struct lease *lease; /* live, or NULL */
     enum holding holding;
     struct outcome *outcome;
@@ -99,10 +100,14 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
         fsm->outcome_cap = op->key_count;
     }
     struct attempt attempt = {.fsm = fsm, .op = op, .row = row_of(op)};
+    uint64_t hashes[LEASE_PREFETCH_MAX];
     for (uint32_t i = 0; i < op->key_count; i++) {
         if (i % LEASE_PREFETCH_MAX == 0 && attempt.space != NULL) {
             lease_prefetch(attempt.space, &op->keys[i],
-                           (uint32_t)min_u64(op->key_count - i, LEASE_PREFETCH_MAX));
+                           (uint32_t)min_u64(op->key_count - i, LEASE_PREFETCH_MAX), hashes);
+            attempt.hash = hashes;
+        } else if (attempt.hash != NULL) {
+            attempt.hash++;
         }
         attempt_key(&attempt, &op->keys[i], &fsm->outcomes[i]);
     }
@@ -133,7 +138,12 @@ static void attempt_key(struct attempt *attempt, const struct key_item *item,
     *out_outcome = (struct outcome){0};
     attempt->item = item;
     attempt->outcome = out_outcome;
-    attempt->lease = fsm_meet(attempt->fsm, attempt->space, item->key);
+    if (attempt->hash != NULL) {
+        struct lease *found = lease_find_hashed(attempt->space, item->key, *attempt->hash);
+        attempt->lease = fsm_meet_found(attempt->fsm, attempt->space, item->key, found);
+    } else {
+        attempt->lease = fsm_meet(attempt->fsm, attempt->space, item->key);
+    }
     attempt->holding = holding_of(attempt->lease, attempt->owner);
     enum action action = decisions[attempt->row][attempt->holding];
     if (!is_refused(attempt, action)) {

@@ -55,15 +55,17 @@ void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease)
 
 struct lease *fsm_meet(struct fsm *fsm, struct space *space, struct slice key)
 {
-    if (space == NULL) {
-        return NULL;
-    }
-    struct lease *lease = lease_find(space, key);
-    if (lease != NULL) {
-        if (!fsm_lease_dead(lease, fsm->clock_ms)) {
-            return lease;
+    return space == NULL ? NULL : fsm_meet_found(fsm, space, key, lease_find(space, key));
+}
+
+struct lease *fsm_meet_found(struct fsm *fsm, struct space *space, struct slice key,
+                             struct lease *found)
+{
+    if (found != NULL) {
+        if (!fsm_lease_dead(found, fsm->clock_ms)) {
+            return found;
         }
-        fsm_lease_end_dead(fsm, lease);
+        fsm_lease_end_dead(fsm, found);
     }
     struct tombstone *tombstone = tombstone_find(space, key);
     if (tombstone != NULL && fsm_forgotten_end(fsm, tombstone->ended_ms)) {

@@ -123,6 +123,9 @@ void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease);
 /* The live lease of the key, or NULL. A dead one is ended, and a tombstone that is due forgotten,
  * so that whether removal came that far makes no difference. */
 struct lease *fsm_meet(struct fsm *fsm, struct space *space, struct slice key);
+/* The same where the caller has looked already: `found` is what lease_find gives. */
+struct lease *fsm_meet_found(struct fsm *fsm, struct space *space, struct slice key,
+                             struct lease *found);
 
 /* Removes every lease that is dead now. */
 void fsm_end_all_dead(struct fsm *fsm);

@@ -18,7 +18,6 @@ struct sums {
     uint64_t marked;
     uint64_t spaces_with_leases;
     uint64_t space_digest;
-    uint64_t lease_digest;
     uint64_t tombstone_digest;
     uint64_t owner_digest;
     uint64_t departure_digest;
@@ -29,6 +28,8 @@ static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retentio
 static const char *check_space(const struct fsm *fsm, struct space *space, struct sums *sums);
 static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
                                struct sums *sums);
+static const char *check_lease_structures(const struct space *space, uint64_t *digest);
+static const char *check_owner_lists(const struct owner *owner);
 static const char *check_token_order(const struct space *space);
 static const char *check_tombstone(const struct fsm *fsm, const struct tombstone *tombstone);
 static const char *check_owner(const struct fsm *fsm, const struct owner *owner,
@@ -45,6 +46,20 @@ static const char *check_format(const struct fsm *fsm);
 static const char *check_sums(const struct fsm *fsm, const struct sums *sums);
 
 const char *invariants_check(const struct fsm *fsm)
+{
+    const char *broken = NULL;
+    uint64_t digest = 0;
+    for (struct tree_node *node = tree_first(&fsm->table.spaces); broken == NULL && node != NULL;
+         node = tree_next(node)) {
+        broken = check_lease_structures(CONTAINER_OF(node, struct space, node), &digest);
+    }
+    if (broken == NULL) {
+        broken = invariants_check_loaded(fsm);
+    }
+    return broken == NULL && digest != fsm->table.lease_digest ? "a digest is wrong" : broken;
+}
+
+const char *invariants_check_loaded(const struct fsm *fsm)
 {
     const char *broken = check_scalars(fsm);
     struct sums sums = {0};
@@ -147,15 +162,8 @@ static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retentio
 
 static const char *check_space(const struct fsm *fsm, struct space *space, struct sums *sums)
 {
-    if (!key_order_sound(&space->leases) || !tree_sound(&space->tombstones) ||
-        !tree_sound(&space->owners)) {
+    if (!tree_sound(&space->tombstones) || !tree_sound(&space->owners)) {
         return "a tree of a namespace is out of order";
-    }
-    if (!key_index_sound(&space->keys) || space->keys.count != space->leases.count) {
-        return "the index of keys of a namespace is wrong";
-    }
-    if (!expiry_sound(&space->due) || space->due.count != space->leases.count) {
-        return "the queue of a namespace is out of order";
     }
     if (space->leases.count + space->tombstones.count + space->owners.count == 0 &&
         space->purged_ms == 0) {
@@ -177,11 +185,10 @@ static const char *check_space(const struct fsm *fsm, struct space *space, struc
     sums->marked += space->marked;
     uint64_t own = sums->own;
     uint64_t del = sums->del;
-    const char *broken = check_token_order(space);
+    const char *broken = NULL;
     struct key_order_walk walk = key_order_all(&space->leases);
     for (const struct lease *lease; broken == NULL && (lease = key_order_next(&walk)) != NULL;) {
-        broken = lease_space(lease) != space ? "a lease is in the wrong namespace"
-                                             : check_lease(fsm, lease, sums);
+        broken = check_lease(fsm, lease, sums);
     }
     if (broken == NULL &&
         (sums->own - own != space->own_count || sums->del - del != space->del_count)) {
@@ -209,31 +216,77 @@ static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
     if (lease->state != LEASE_STATE_OWN && lease->state != LEASE_STATE_DEL) {
         return "a lease has no state";
     }
-    const struct expiry *due = &lease_space(lease)->due;
-    if (lease->due_node.idx >= due->count ||
-        due->entries[lease->due_node.idx].node != &lease->due_node) {
-        return "a lease is not in the queue";
-    }
     if (lease->ttl_ms < TTL_MS_MIN || lease->ttl_ms > TTL_MS_MAX ||
         lease_expiry_ms(lease) > fsm_after_ms(fsm->clock_ms, lease->ttl_ms) ||
         lease->since_ms > fsm->clock_ms || lease->written_index > fsm->index) {
         return "a lease has impossible times";
     }
-    if (lease_find(lease_space(lease), lease_key(lease)) != lease) {
-        return "a lease is not found by its key";
-    }
     if (tombstone_find(lease_space(lease), lease_key(lease)) != NULL) {
         return "a key has a lease and a tombstone";
     }
-    if (owner_find(lease_space(lease), owner_name(lease->owner)) != lease->owner) {
-        return "a lease names an owner that is not there";
-    }
-    if (!lease_digest_sound(lease)) {
-        return "the digest of a lease is wrong";
-    }
     sums->own += lease->state == LEASE_STATE_OWN;
     sums->del += lease->state == LEASE_STATE_DEL;
-    sums->lease_digest += lease_digest(lease);
+    return NULL;
+}
+
+/* Adds the digests of the namespace's leases. */
+static const char *check_lease_structures(const struct space *space, uint64_t *digest)
+{
+    if (!key_order_sound(&space->leases)) {
+        return "the leases of a namespace are out of order";
+    }
+    if (!key_index_sound(&space->keys) || space->keys.count != space->leases.count) {
+        return "the index of keys of a namespace is wrong";
+    }
+    if (!expiry_sound(&space->due) || space->due.count != space->leases.count) {
+        return "the queue of a namespace is out of order";
+    }
+    struct key_order_walk walk = key_order_all(&space->leases);
+    for (const struct lease *lease; (lease = key_order_next(&walk)) != NULL;) {
+        if (owner_find(space, owner_name(lease->owner)) != lease->owner ||
+            lease_space(lease) != space) {
+            return "a lease names an owner that is not in its namespace";
+        }
+        if (lease_find(space, lease_key(lease)) != lease) {
+            return "a lease is not found by its key";
+        }
+        if (lease->due_node.idx >= space->due.count ||
+            space->due.entries[lease->due_node.idx].node != &lease->due_node) {
+            return "a lease is not in the queue";
+        }
+        if (!lease_digest_sound(lease)) {
+            return "the digest of a lease is wrong";
+        }
+        *digest += lease_digest(lease);
+    }
+    const char *broken = check_token_order(space);
+    for (struct tree_node *node = tree_first(&space->owners); broken == NULL && node != NULL;
+         node = tree_next(node)) {
+        broken = check_owner_lists(CONTAINER_OF(node, struct owner, node));
+    }
+    return broken;
+}
+
+static const char *check_owner_lists(const struct owner *owner)
+{
+    const struct list *heads[] = {&owner->own, &owner->del};
+    const uint64_t counts[] = {owner->own_count, owner->del_count};
+    const enum lease_state states[] = {LEASE_STATE_OWN, LEASE_STATE_DEL};
+    for (size_t i = 0; i < 2; i++) {
+        uint64_t before = 0;
+        uint64_t count = 0;
+        for (const struct list *link = heads[i]->next; link != heads[i]; link = link->next) {
+            const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, owner_link);
+            if (lease->owner != owner || lease->state != states[i] || lease->token <= before ||
+                ++count > counts[i]) {
+                return "an owner's list of leases is wrong";
+            }
+            before = lease->token;
+        }
+        if (count != counts[i]) {
+            return "an owner's count of leases is wrong";
+        }
+    }
     return NULL;
 }
 
@@ -276,24 +329,6 @@ static const char *check_tombstone(const struct fsm *fsm, const struct tombstone
 
 static const char *check_owner(const struct fsm *fsm, const struct owner *owner, struct sums *sums)
 {
-    const struct list *heads[] = {&owner->own, &owner->del};
-    const uint64_t counts[] = {owner->own_count, owner->del_count};
-    const enum lease_state states[] = {LEASE_STATE_OWN, LEASE_STATE_DEL};
-    for (size_t i = 0; i < 2; i++) {
-        uint64_t before = 0;
-        uint64_t count = 0;
-        for (const struct list *link = heads[i]->next; link != heads[i]; link = link->next) {
-            const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, owner_link);
-            if (lease->owner != owner || lease->state != states[i] || lease->token <= before ||
-                ++count > counts[i]) {
-                return "an owner's list of leases is wrong";
-            }
-            before = lease->token;
-        }
-        if (count != counts[i]) {
-            return "an owner's count of leases is wrong";
-        }
-    }
     bool idle = owner->own_count + owner->del_count == 0;
     if (expiry_contains(&owner->idle_node) != idle || (idle && owner->idle_ms > fsm->clock_ms)) {
         return "an idle owner is not where it belongs";
@@ -510,7 +545,7 @@ static const char *check_sums(const struct fsm *fsm, const struct sums *sums)
         sums->idle != fsm->owners.idle.count || sums->spaces_with_leases != table->due.count) {
         return "a queue has too many elements";
     }
-    if (sums->space_digest != table->space_digest || sums->lease_digest != table->lease_digest ||
+    if (sums->space_digest != table->space_digest ||
         sums->tombstone_digest != table->tombstone_digest ||
         sums->owner_digest != fsm->owners.owner_digest ||
         sums->departure_digest != fsm->owners.departure_digest) {

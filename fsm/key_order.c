@@ -178,6 +178,8 @@ static size_t run_search(const struct key_order *order, const struct run *run, s
     size_t high = run->count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
+        prefetch_element(run->elements[(low + middle) / 2]); /* one of these comes next */
+        prefetch_element(run->elements[(middle + high) / 2]);
         if (slice_compare(order->key_of(run->elements[middle]), key) < 0) {
             low = middle + 1;
         } else {

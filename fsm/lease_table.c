@@ -148,7 +148,12 @@ void space_observe(struct space *space, struct space_observer *observer, space_o
 
 struct lease *lease_find(const struct space *space, struct slice key)
 {
-    struct key_index_node *node = key_index_chain(&space->keys, key_index_hash(&space->keys, key));
+    return lease_find_hashed(space, key, key_index_hash(&space->keys, key));
+}
+
+struct lease *lease_find_hashed(const struct space *space, struct slice key, uint64_t hash)
+{
+    struct key_index_node *node = key_index_chain(&space->keys, hash);
     for (; node != NULL; node = node->next) {
         struct lease *lease = CONTAINER_OF(node, struct lease, key_node);
         if (slice_equal(lease_key(lease), key)) {
@@ -158,16 +163,16 @@ struct lease *lease_find(const struct space *space, struct slice key)
     return NULL;
 }
 
-void lease_prefetch(const struct space *space, const struct key_item *items, uint32_t count)
+void lease_prefetch(const struct space *space, const struct key_item *items, uint32_t count,
+                    uint64_t *out_hashes)
 {
-    uint64_t hashes[LEASE_PREFETCH_MAX];
     CHECK(count <= LEASE_PREFETCH_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        hashes[i] = key_index_hash(&space->keys, items[i].key);
-        key_index_prefetch(&space->keys, hashes[i]);
+        out_hashes[i] = key_index_hash(&space->keys, items[i].key);
+        key_index_prefetch(&space->keys, out_hashes[i]);
     }
     for (uint32_t i = 0; i < count; i++) {
-        const struct key_index_node *node = key_index_chain(&space->keys, hashes[i]);
+        const struct key_index_node *node = key_index_chain(&space->keys, out_hashes[i]);
         if (node != NULL) {
             const struct lease *lease = CONTAINER_OF_CONST(node, struct lease, key_node);
             __builtin_prefetch(&lease->owner);

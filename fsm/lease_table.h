@@ -186,9 +186,12 @@ struct lease_grant {
 struct lease *lease_find(const struct space *space, struct slice key);
 
 /* Before up to LEASE_PREFETCH_MAX leases are looked for one after the other: asks for their memory,
- * so that the processor waits for all of them at once. Changes nothing. */
+ * so that the processor waits for all of them at once. Gives the hashes of their keys, with which
+ * lease_find_hashed spares computing them again. */
 #define LEASE_PREFETCH_MAX 16u /* about as many misses as a core has under way */
-void lease_prefetch(const struct space *space, const struct key_item *items, uint32_t count);
+void lease_prefetch(const struct space *space, const struct key_item *items, uint32_t count,
+                    uint64_t *out_hashes);
+struct lease *lease_find_hashed(const struct space *space, struct slice key, uint64_t hash);
 
 /* A new lease of a key that has none; the caller links it to its owner (owner_index.h). The token
  * is the largest in the namespace. */

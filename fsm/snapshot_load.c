@@ -1,7 +1,7 @@
 /* Loading a snapshot: record by record, nothing trusted.
  *
  * Each record is checked field by field as it is read; what records say about each other (orders,
- * sums, P1, P5) is checked where a structure would take harm from it, and by invariants_check at
+ * sums, P1, P5) is checked where a structure would take harm from it, and by the invariants at
  * the end. Lists in the order of tokens are linked when all leases are known. */
 #include <stdlib.h>
 
@@ -15,6 +15,14 @@
 /* No log gets that far; a counter that stands there would end in a CHECK. */
 #define COUNTER_MAX (1ull << 63)
 
+/* Leases are linked in the order of tokens, which is another than that of their addresses. */
+#define LINK_AHEAD 16u /* about as many misses as a core has under way */
+
+/* With the token beside it, so that sorting reads no lease. */
+struct loaded_lease {
+    uint64_t token;
+    struct lease *lease;
+};
 
 struct loader {
     struct fsm *fsm; /* owned until the end */
@@ -23,7 +31,7 @@ struct loader {
     uint64_t counts[SNAPSHOT_SECTION_COUNT];
     struct space **spaces;   /* owned array, by number */
     struct owner **owners;   /* likewise */
-    struct lease **leases;   /* likewise, then by token */
+    struct loaded_lease *leases; /* likewise, then by token */
     struct origin **origins; /* likewise, then by silence */
     const char *why;         /* the first thing found wrong */
 };
@@ -130,7 +138,7 @@ enum status snapshot_decode(struct slice bytes, const struct hash_key *hash_key,
     loader.fsm->format = *out_version;
     load_body(&loader);
     if (loader.why == NULL) {
-        loader.why = invariants_check(loader.fsm);
+        loader.why = invariants_check_loaded(loader.fsm);
     }
     result_decoder_destroy(loader.decoder);
     free(loader.spaces);
@@ -304,7 +312,7 @@ static void allocate(struct loader *loader)
     const uint64_t *counts = loader->counts;
     loader->spaces = calloc(counts[SNAPSHOT_SECTION_SPACES] + 1, sizeof(struct space *));
     loader->owners = calloc(counts[SNAPSHOT_SECTION_OWNERS] + 1, sizeof(struct owner *));
-    loader->leases = calloc(counts[SNAPSHOT_SECTION_LEASES] + 1, sizeof(struct lease *));
+    loader->leases = calloc(counts[SNAPSHOT_SECTION_LEASES] + 1, sizeof *loader->leases);
     loader->origins = calloc(counts[SNAPSHOT_SECTION_ORIGINS] + 1, sizeof(struct origin *));
     CHECK(loader->spaces != NULL && loader->owners != NULL && loader->leases != NULL &&
           loader->origins != NULL);
@@ -397,14 +405,17 @@ static void load_lease(struct loader *loader, uint64_t number)
         return;
     }
     if (number > 0) {
-        const struct lease *before = loader->leases[number - 1];
+        const struct lease *before = loader->leases[number - 1].lease;
         int order = slice_compare(space_name(lease_space(before)), space_name(owner->space));
         if (order > 0 || (order == 0 && slice_compare(lease_key(before), key) >= 0)) {
             fail(loader, "the leases are not in order");
             return;
         }
     }
-    loader->leases[number] = lease_add_unindexed(&loader->fsm->table, key, owner, &grant);
+    loader->leases[number] = (struct loaded_lease){
+        .token = grant.token,
+        .lease = lease_add_unindexed(&loader->fsm->table, key, owner, &grant),
+    };
 }
 
 static void load_tombstone(struct loader *loader, uint64_t number)
@@ -545,17 +556,22 @@ static void link_leases(struct loader *loader)
     size_t count = loader->counts[SNAPSHOT_SECTION_LEASES];
     for (size_t i = 0; i < loader->counts[SNAPSHOT_SECTION_SPACES]; i++) {
         space_index_leases(&loader->fsm->table, loader->spaces[i]);
+        list_init(&loader->spaces[i]->by_token);
     }
-    qsort(loader->leases, count, sizeof(struct lease *), compare_tokens);
+    qsort(loader->leases, count, sizeof *loader->leases, compare_tokens);
     for (size_t i = 0; i < count; i++) {
-        struct lease *lease = loader->leases[i];
-        if (i > 0 && loader->leases[i - 1]->token == lease->token) {
+        if (i + LINK_AHEAD < count) {
+            __builtin_prefetch(&loader->leases[i + LINK_AHEAD].lease->token_link);
+            __builtin_prefetch(&loader->leases[i + LINK_AHEAD].lease->state);
+        }
+        struct lease *lease = loader->leases[i].lease;
+        if (i > 0 && loader->leases[i - 1].token == lease->token) {
             fail(loader, "two leases have the same token");
         }
         if (expiry_contains(&lease->owner->idle_node)) {
             fail(loader, "an idle owner has a lease");
         }
-        list_remove(&lease->token_link);
+        list_init(&lease->token_link);
         list_append(&lease_space(lease)->by_token, &lease->token_link);
         owner_link(&loader->fsm->owners, lease);
     }
@@ -590,9 +606,9 @@ static void link_silence(struct loader *loader)
 
 static int compare_tokens(const void *a, const void *b)
 {
-    const struct lease *const *x = a;
-    const struct lease *const *y = b;
-    return (*x)->token < (*y)->token ? -1 : (*x)->token > (*y)->token ? 1 : 0;
+    const struct loaded_lease *x = a;
+    const struct loaded_lease *y = b;
+    return x->token < y->token ? -1 : x->token > y->token ? 1 : 0;
 }
 
 static int compare_silence(const void *a, const void *b)

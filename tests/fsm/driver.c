@@ -220,6 +220,7 @@ struct fsm *driver_round_trip(const struct driver *driver)
     if (st != STATUS_OK) {
         fail_msg("the snapshot was refused: %s", why);
     }
+    assert_null(invariants_check(fsm));
     snapshot_encode(fsm, &again);
     assert_true(slice_equal(buf_slice(&bytes), buf_slice(&again)));
     assert_true(fsm_digest(fsm) == fsm_digest(driver->fsm));
