@@ -27,6 +27,9 @@
 /* Of a .meta file: format, CRC, configuration index, configuration length (fsck.c). */
 #define META_HEADER_LEN 32u
 
+/* A write to the log waits behind whatever the disk has queued: no more than this of a snapshot. */
+#define PIECE_LEN ((size_t)512 * 1024)
+
 struct snapshot_read {
     uv_work_t work;
     struct disk *disk;
@@ -43,6 +46,7 @@ int on_finalize_temp(int fd, const char *dir, const char *name,
                      char *errmsg) __asm__("__wrap_UvFsFinalizeTempFile");
 
 static int write_parts(int fd, const struct raft_buffer *parts, unsigned count);
+static int write_in_pieces(int fd, const struct raft_buffer *part, off_t offset);
 static int store_failed(const char *what, const char *name, int error, char *errmsg);
 static int get_snapshot(struct raft_io *io, struct raft_io_snapshot_get *request,
                         raft_io_snapshot_get_cb cb);
@@ -118,10 +122,31 @@ static int write_parts(int fd, const struct raft_buffer *parts, unsigned count)
     int error = posix_fallocate(fd, 0, (off_t)len);
     off_t offset = 0;
     for (unsigned idx = 0; idx < count && error == 0; idx++) {
-        error = disk_write_all(fd, parts[idx].base, parts[idx].len, offset) == 0 ? 0 : errno;
+        error = write_in_pieces(fd, &parts[idx], offset);
         offset += (off_t)parts[idx].len;
     }
     return error == 0 && fsync(fd) != 0 ? errno : error;
+}
+
+/* Each piece but the last reaches the device before the next is written; 0 or an errno. An error
+ * of that write-back is reported only once, so the fsync would not repeat it. */
+static int write_in_pieces(int fd, const struct raft_buffer *part, off_t offset)
+{
+    const unsigned flush =
+        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
+    const uint8_t *at = part->base;
+    size_t left = part->len;
+    for (; left > PIECE_LEN; at += PIECE_LEN, left -= PIECE_LEN, offset += (off_t)PIECE_LEN) {
+        if (disk_write_all(fd, at, PIECE_LEN, offset) != 0) {
+            return errno;
+        }
+        /* A sandbox may not offer the call. */
+        if (sync_file_range(fd, offset, (off_t)PIECE_LEN, flush) != 0 && errno != ENOSYS &&
+            errno != EPERM && errno != EINVAL) {
+            return errno;
+        }
+    }
+    return disk_write_all(fd, at, left, offset) == 0 ? 0 : errno;
 }
 
 static int store_failed(const char *what, const char *name, int error, char *errmsg)

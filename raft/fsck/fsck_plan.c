@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -68,6 +69,17 @@ struct step *check_plan_unlink(struct check *check, const char *name, const char
     return step;
 }
 
+/* Reading a snapshot of 80 MB would else cost 20,000 page faults. Only a hint; it may be refused.
+ */
+static void ask_for_huge_pages(uint8_t *base, size_t len)
+{
+    const size_t page_len = (size_t)2 * 1024 * 1024;
+    size_t skipped = (page_len - (uintptr_t)base % page_len) % page_len;
+    if (len >= 16 * page_len) { /* from here on malloc always maps, and unmaps again */
+        (void)madvise(base + skipped, (len - skipped) / page_len * page_len, MADV_HUGEPAGE);
+    }
+}
+
 enum status check_read_file(struct check *check, const char *name, struct content *out_content)
 {
     int fd = openat(check->dir, name, O_RDONLY | O_CLOEXEC);
@@ -88,6 +100,7 @@ enum status check_read_file(struct check *check, const char *name, struct conten
         status = STATUS_NO_MEMORY;
         goto out;
     }
+    ask_for_huge_pages(base, (size_t)info.st_size);
     while (len < (size_t)info.st_size) {
         ssize_t got = read(fd, base + len, (size_t)info.st_size - len);
         if (got < 0 && errno == EINTR) {

@@ -141,7 +141,7 @@ static int on_snapshot(struct raft_fsm *raft_fsm, struct raft_buffer *buffers[],
         adapter->snapshot != NULL) {
         return RAFT_BUSY;
     }
-    adapter->snapshot = table_copy_create(&adapter->copies, adapter->fsm);
+    adapter->snapshot = table_copy_create(&adapter->copies, adapter->fsm, false);
     show_snapshot(adapter);
     *buffers = &adapter->snapshot_buffer;
     *count = 1;

@@ -339,7 +339,7 @@ const struct fsm *replica_fsm(const struct replica *replica)
 struct table_copy *replica_copy_table(struct replica *replica)
 {
     CHECK(replica_running(replica));
-    return table_copy_create(&replica->adapter.copies, replica->adapter.fsm);
+    return table_copy_create(&replica->adapter.copies, replica->adapter.fsm, true);
 }
 
 /* Call on_view when something changed that others act upon; indexes move all the time. */

@@ -7,9 +7,10 @@
 #include "fsm/base/units.h"
 #include "fsm/snapshot.h"
 
-#define SLICE_LEN_DEFAULT ((size_t)128 * 1024) /* 1,600 leases */
+#define SLICE_LEN_DEFAULT ((size_t)32 * 1024) /* 400 leases */
 #define SLICE_PERIOD_NS   NS_PER_MS
 #define SLICES_MAX        4u /* in one turn, to make up for its length */
+#define URGENT_FACTOR     4u
 
 /* A key takes twice as many bytes in a snapshot as in an entry. */
 #define SNAPSHOT_PER_ENTRY_LEN 2u
@@ -18,6 +19,7 @@ struct table_copy {
     struct list link;               /* in table_copies.writing */
     struct snapshot_writer *writer; /* owned; NULL: the copy is complete */
     struct buf bytes;
+    bool urgent;
 };
 
 static void copies_step(struct table_copies *copies, size_t len);
@@ -30,15 +32,17 @@ void table_copies_init(struct table_copies *copies, size_t slice_len)
     list_init(&copies->writing);
 }
 
-struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm)
+struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm,
+                                     bool urgent)
 {
     struct table_copy *copy = malloc(sizeof *copy);
     CHECK(copy != NULL);
     buf_init(&copy->bytes, snapshot_len_estimate(fsm));
     copy->writer = snapshot_writer_create(fsm, &copy->bytes);
+    copy->urgent = urgent;
     list_init(&copy->link);
     list_append(&copies->writing, &copy->link);
-    copy_step(copy, copies->slice_len);
+    copy_step(copy, SLICES_MAX * copies->slice_len);
     return copy;
 }
 
@@ -90,7 +94,9 @@ static void copies_step(struct table_copies *copies, size_t len)
     struct list *after;
     LIST_FOR_EACH(link, after, &copies->writing)
     {
-        copy_step(CONTAINER_OF(link, struct table_copy, link), len);
+        struct table_copy *copy = CONTAINER_OF(link, struct table_copy, link);
+        copy_step(copy,
+                  copy->urgent ? (size_t)max_u64(len, URGENT_FACTOR * copies->slice_len) : len);
     }
 }
 

@@ -1,7 +1,7 @@
 /* Snapshots of the table that are encoded a slice per turn of the loop, for libraft and for
  * backups.
  *
- * A slice takes less than half a millisecond and the next follows a millisecond later, so callers
+ * A slice takes half a millisecond at most and the next follows a millisecond later, so callers
  * keep most of the loop. Where turns are longer or apply much, slices grow with them: a copy always
  * gets ahead of the changes that it must remember.
  *
@@ -23,8 +23,10 @@ struct table_copies {
 /* `slice_len`: bytes of a slice; 0: the default. */
 void table_copies_init(struct table_copies *copies, size_t slice_len);
 
-/* Of the table as it is now. The first slice is written at once, which completes a small one. */
-struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm);
+/* Of the table as it is now. A few slices are written at once, which completes a small one. One
+ * that a caller awaits within a deadline is `urgent`, and gets larger slices. */
+struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm,
+                                     bool urgent);
 
 /* An entry of so many bytes was applied. */
 void table_copies_note_entry(struct table_copies *copies, size_t len);

@@ -56,12 +56,19 @@ static enum status on_cluster_init(void *ctx, const struct proto_request *reques
 
 #define KEPT 7u /* the number of the snapshot that the node keeps, of eight bytes */
 
+static unsigned pending_count; /* so many more times it is not complete yet */
+
 static enum status on_snapshot(void *ctx, const struct proto_request *request, uint64_t index,
                                struct service_part *out_part)
 {
     (void)ctx;
     if (request->snapshot != KEPT || request->offset >= 8 || index != 0) {
         return STATUS_INVALID;
+    }
+    if (pending_count > 0) {
+        pending_count--;
+        *out_part = (struct service_part){.snapshot = KEPT, .pending = true};
+        return STATUS_OK;
     }
     static const char bytes[] = "TNRS\0\1\2\3";
     *out_part = (struct service_part){
@@ -426,6 +433,36 @@ static void test_service__a_snapshot_goes_on_where_it_was_left(void **state)
     }
 }
 
+static bool part_is_awaited(void *ctx)
+{
+    (void)ctx;
+    return pending_count < UINT32_MAX;
+}
+
+static void test_service__a_snapshot_is_awaited_while_it_is_encoded(void **state)
+{
+    (void)state;
+    pending_count = 3;
+    struct proto_reply reply = part_of(KEPT, 0);
+    assert_int_equal(reply.status, STATUS_OK);
+    assert_int_equal(reply.data.len, 8);
+
+    struct proto_request request = {.id = 1, .method = PROTO_METHOD_SNAPSHOT, .snapshot = KEPT};
+    pending_count = UINT32_MAX;
+    int fd = send_request(&request);
+    assert_true(drive(bed.loop, part_is_awaited, NULL));
+    (void)close(fd);
+    assert_true(drive(bed.loop, no_calls, NULL));
+
+    request.deadline_ns = loop_clock_ns() + ms_to_ns(50);
+    fd = send_request(&request);
+    reply = reply_to(fd, PROTO_METHOD_SNAPSHOT);
+    assert_int_equal(status_api_error(reply.status), API_ERROR_UNAVAILABLE);
+    assert_true(loop_clock_ns() >= request.deadline_ns);
+    (void)close(fd);
+    pending_count = 0;
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -443,6 +480,7 @@ int main(void)
         TEST(test_service__a_founding_outlives_its_caller),
         TEST(test_service__an_invitation_is_good_for_1_s_to_30_days),
         TEST(test_service__a_snapshot_goes_on_where_it_was_left),
+        TEST(test_service__a_snapshot_is_awaited_while_it_is_encoded),
     };
 #undef TEST
     return cmocka_run_group_tests(tests, NULL, NULL);
