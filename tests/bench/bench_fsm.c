@@ -6,6 +6,8 @@
  *   one    entries of 64 commands of one key each, of 16 owners, in random order of keys
  *   many   entries of one command of 700 keys of one owner
  *
+ * or, in the form `table`, are written to a snapshot in slices and loaded from it.
+ *
  * Each step is a function of its own, so that callgrind can tell them apart: making the command is
  * the work of the node that was asked, closing the entry the leader's, decoding and applying that
  * of every node, reading the result again that of the node that answers. */
@@ -19,6 +21,7 @@
 #include "fsm/command_codec.h"
 #include "fsm/fsm.h"
 #include "fsm/result.h"
+#include "fsm/snapshot.h"
 
 #define LEASES 10000u
 #define OWNERS 16u
@@ -27,6 +30,7 @@
 #define KEYS_OF_MANY 700u
 #define COMMANDS_OF_ONE 64u
 #define ENTRY_MS 5u /* cluster time between two entries */
+#define SLICE_LEN ((size_t)32 * 1024)
 
 #define STEP __attribute__((noinline))
 
@@ -167,6 +171,40 @@ static void play_one(struct bench *bench, enum op_kind kind, enum outcome_kind e
     }
 }
 
+static STEP struct snapshot_writer *step_begin(struct bench *bench, struct buf *out)
+{
+    return snapshot_writer_create(bench->fsm, out);
+}
+
+static STEP bool step_slice(struct snapshot_writer *writer)
+{
+    return snapshot_writer_step(writer, SLICE_LEN);
+}
+
+static STEP struct fsm *step_load(struct slice bytes)
+{
+    static const struct hash_key hash_key;
+    struct fsm *fsm = NULL;
+    uint32_t version = 0;
+    const char *why = NULL;
+    CHECK(snapshot_decode(bytes, &hash_key, &fsm, &version, &why) == STATUS_OK);
+    return fsm;
+}
+
+static void play_table(struct bench *bench)
+{
+    struct buf bytes;
+    buf_init(&bytes, snapshot_len_estimate(bench->fsm));
+    struct snapshot_writer *writer = step_begin(bench, &bytes);
+    while (!step_slice(writer)) {
+    }
+    snapshot_writer_destroy(writer);
+    struct fsm *loaded = step_load(buf_slice(&bytes));
+    CHECK(fsm_digest(loaded) == fsm_digest(bench->fsm));
+    fsm_destroy(loaded);
+    buf_deinit(&bytes);
+}
+
 static void name_everything(struct bench *bench)
 {
     for (uint32_t i = 0; i < OWNERS; i++) {
@@ -203,8 +241,9 @@ static void begin(struct bench *bench)
 int main(int argc, char **argv)
 {
     bool one = argc == 3 && strcmp(argv[1], "one") == 0;
-    if (argc != 3 || (!one && strcmp(argv[1], "many") != 0)) {
-        fprintf(stderr, "usage: bench_fsm one|many ROUNDS\n");
+    bool table = argc == 3 && strcmp(argv[1], "table") == 0;
+    if (argc != 3 || (!one && !table && strcmp(argv[1], "many") != 0)) {
+        fprintf(stderr, "usage: bench_fsm one|many|table ROUNDS\n");
         return 2;
     }
     unsigned long rounds = strtoul(argv[2], NULL, 10);
@@ -219,7 +258,7 @@ int main(int argc, char **argv)
     rng_init(&bench->rng, 1);
     name_everything(bench);
     begin(bench);
-    if (one) {
+    if (one || table) {
         play_one(bench, OP_KIND_TAKE, OUTCOME_KIND_GRANTED);
     } else {
         for (uint32_t first = 0; first < LEASES; first += KEYS_OF_MANY) {
@@ -228,7 +267,9 @@ int main(int argc, char **argv)
     }
     bench->keys_done = 0;
     for (unsigned long i = 0; i < rounds; i++) {
-        if (one) {
+        if (table) {
+            play_table(bench);
+        } else if (one) {
             play_one(bench, OP_KIND_RENEW, OUTCOME_KIND_RENEWED);
         } else {
             play_many(bench);

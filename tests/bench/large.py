@@ -1,4 +1,4 @@
-"""Large tables: `tests/bench/large.py CASE [LEASES [SECONDS]]`, or import it for the figures.
+"""Large tables: `python3 tests/bench/large.py CASE [LEASES [SECONDS]]`, or import it.
 
   memory      resident memory of three voters after the table is filled, and after snapshots
   restart     from the start of a sole voter's process to its being ready
@@ -33,6 +33,7 @@ OWNERS = 64
 BATCH_KEYS = 2000
 LONG_TTL_MS = 3_600_000
 DEADLINE_S = 120.0
+REST_S = 15.0  # long enough for a snapshot that is under way to be stored
 SNAPSHOTS_TAKEN = "tenure_raft_snapshots_taken_total"
 SNAPSHOTS_SENT = "tenure_raft_snapshots_sent_total"
 
@@ -151,15 +152,20 @@ def waits_over_snapshots(leader, sockets, snapshots):
 
 
 def memory(programs, folder, leases=1_000_000):
-    """The largest of the three voters, each time."""
+    """Of the voter that needs most, between snapshots; `peak_mb` includes one that is written."""
     with filled(programs, folder, leases) as cluster:
-        def largest(row="VmRSS"):
-            time.sleep(2)  # a snapshot that is being written ends
-            return max(resident_mb(path, row) for path in cluster.sockets())
+        def at_rest_mb():
+            readings = []
+            within = for_seconds(REST_S)
+            while within():
+                readings.append([resident_mb(path) for path in cluster.sockets()])
+                time.sleep(0.25)
+            return max(min(node) for node in zip(*readings))
 
-        figures = {"filled_mb": largest()}
+        figures = {"filled_mb": at_rest_mb()}
         waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), 2)
-        return {**figures, "after_snapshots_mb": largest(), "peak_mb": largest("VmHWM")}
+        return {**figures, "after_snapshots_mb": at_rest_mb(),
+                "peak_mb": max(resident_mb(path, "VmHWM") for path in cluster.sockets())}
 
 
 def restart(programs, folder, leases=1_000_000, rounds=3):
