@@ -138,7 +138,9 @@ def case_redis_port(rounds):
 
 
 def random_command(dice):
-    key, value = dice.choice(KEYS[:dice.choice((1, 2, 6))]), dice.choice(VALUES)
+    key = dice.choice(KEYS[:dice.choice((1, 2, 6))])
+    usual = VALUES[KEYS.index(key) * 4 % 7]  # so that scripts often meet their own lock
+    value = usual if dice.random() < 0.6 else dice.choice(VALUES)
     ttl_ms = dice.randrange(1, 6) * 600_000
     kind = dice.choice(["set"] * 4 + ["script"] * 8 + ["read"] * 4 + ["del", "scan", "other"])
     if kind == "set":
@@ -165,6 +167,16 @@ def random_command(dice):
         ["SCRIPT", "EXISTS", digest(script), "0" * 40], ["EVALSHA", "0" * 40, 1, key, value]])
 
 
+def random_commands(dice, count):
+    """A script's reply does not say what it did to the TTL, so that is read behind each."""
+    commands = []
+    for _ in range(count):
+        commands.append(random_command(dice))
+        if commands[-1][0].upper().startswith("EVAL"):
+            commands.append(["PTTL", commands[-1][3]])
+    return commands
+
+
 def answer_of(wire, command):
     """The reply's bytes, without what may differ: the order of keys, who the server is."""
     if command[0] == "SCAN":
@@ -189,7 +201,7 @@ def case_redis_same(rounds):
                 start = [["SCRIPT", "LOAD", script] for script, _ in ROWS.values()]
                 for database in (15, 0):
                     start += [["SELECT", database], *(["DEL", key] for key in KEYS)]
-                for command in start + [random_command(dice) for _ in range(500)]:
+                for command in start + random_commands(dice, 400):
                     wanted, got = answer_of(real, command), answer_of(ours, command)
                     count += 1
                     if isinstance(wanted, int) and isinstance(got, int):
