@@ -254,7 +254,7 @@ def check_other_changes(browser, api):
     check("value hidden" in browser.wait_for("#events li", "redis:0"), "the lock's takeover")
     check("value hidden" in browser.wait_for("#lease-rows tr", "redis:0"), "the lock's row")
     check(SECRET not in browser.driver.page_source, "the page has a lock's value")
-    wait_until(lambda: "ms p99" in "".join(browser.texts("#plot-latency .value")) or
+    wait_until(lambda: "s p99" in "".join(browser.texts("#plot-latency .value")) or
                api.owner_of("short"), "a latency", pause_s=0.1)
 
 

@@ -34,7 +34,8 @@ function rate(before, now, metric) {
 const hasTable = ({ status }) =>
   ["voter", "standby"].includes(status.role) && "owners" in status;
 const perSecond = ([value]) => [rounded(value ?? 0), "/s"];
-const ms = (value) => `${rounded(value)} ms`;
+const timeParts = (ms) => (ms < 999.5 ? [rounded(ms), "ms"] : [rounded(ms / 1000), "s"]);
+const timeText = (ms) => timeParts(ms).join(" ");
 
 // measure(now, recent) gives the value of each curve, or null; `recent` has the overviews before
 // `now`, at least one. headline(values) gives a number and its unit, and remark(values, overview)
@@ -68,9 +69,9 @@ const PLOTS = [
     title: "Local latency",
     measure: (now, recent) => [0.99, 0.5]
       .map((share) => quantile(recent[0], now, "tenure_request_duration_seconds", share)),
-    headline: ([p99]) => (p99 === null ? ["–"] : [rounded(p99), "ms p99"]),
-    remark: ([, median]) => (median ? `median ${ms(median)}` : "no recent requests"),
-    label: ms,
+    headline: ([p99]) => (p99 === null ? ["–"] : [timeParts(p99)[0], `${timeParts(p99)[1]} p99`]),
+    remark: ([, median]) => (median ? `median ${timeText(median)}` : "no recent requests"),
+    label: timeText,
   },
   {
     id: "redis",
