@@ -534,6 +534,9 @@ static void load_invites(struct loader *loader)
             fail(loader, "an invitation is malformed");
         }
     }
+    if (loader->fsm->format < 3 && invites_have_ephemeral(&loader->fsm->invites)) {
+        fail(loader, "an invitation is newer than the snapshot's format");
+    }
 }
 
 static bool grants_fine(struct slice ns, struct slice grants, uint64_t count)
