@@ -58,7 +58,8 @@ struct loop {
     bool rests;
     struct loop_clock *clock;
     struct heap timers;
-    uint64_t round; /* of due timers */
+    uint64_t round;    /* of due timers */
+    uint64_t round_ns; /* when it began */
     uint64_t timer_sequence;
     struct turn_end turn_ends[LOOP_TURN_ENDS_MAX];
     unsigned turn_end_count;
@@ -203,6 +204,9 @@ struct loop_timer *loop_timer_create(struct loop *loop, void (*cb)(void *ctx, ui
 void loop_timer_set(struct loop_timer *timer, uint64_t at_ns)
 {
     struct heap *timers = &timer->loop->timers;
+    if (timer->round == timer->loop->round && at_ns < timer->loop->round_ns) {
+        at_ns = timer->loop->round_ns; /* after those that are due, or it would starve them */
+    }
     if (heap_contains(&timer->node)) {
         if (timer->at_ns == at_ns) {
             return;
@@ -318,6 +322,7 @@ static void look_at_clock(struct loop_clock *clock)
 static void run_due_timers(struct loop *loop, uint64_t now_ns)
 {
     loop->round++;
+    loop->round_ns = now_ns;
     for (;;) {
         struct heap_node *node = heap_min(&loop->timers);
         if (node == NULL) {

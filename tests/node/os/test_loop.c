@@ -182,7 +182,8 @@ static void on_timer_again(void *ctx, uint64_t now_ns)
 {
     struct trace *trace = ctx;
     note(trace, 'A');
-    loop_timer_set(trace->timer, now_ns); /* due at once, for ever */
+    (void)now_ns;
+    loop_timer_set(trace->timer, 0); /* due at once, for ever */
 }
 
 static void test_loop__a_timer_that_is_always_due_runs_once_a_turn(void **state)
