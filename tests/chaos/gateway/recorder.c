@@ -4,7 +4,6 @@
  */
 #include "tests/chaos/gateway/recorder.h"
 
-#include <dlfcn.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdbool.h>
@@ -13,14 +12,15 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <tenure.h>
+#include "client/rpc/pipeline.h"
 
-#define KEYS_MAX  64u
-#define TEXT_LEN  256u
-#define DIGEST_NS 1000000000u /* a process may have 2 % of a core */
+#define BELIEFS_MAX 64u
+#define TEXT_LEN    256u
+#define DIGEST_NS   1000000000u /* a process may have 2 % of a core */
 
-/* The function that would have been called without ours. */
-#define NEXT(name) (__extension__(__typeof__(&(name))) dlsym(RTLD_NEXT, #name))
+/* Declares on_NAME, which is called in place of that function, and real_NAME, the function. */
+#define WRAP(name)                                                                                 \
+    __typeof__(name) on_##name __asm__("__wrap_" #name), real_##name __asm__("__real_" #name)
 
 struct belief {
     char key[TEXT_LEN];
@@ -42,8 +42,8 @@ struct asked {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of all that follows */
 static FILE *history;
 static char owner[TEXT_LEN]; /* of this process */
-static struct belief beliefs[KEYS_MAX];
-static uint64_t calls;
+static struct belief beliefs[BELIEFS_MAX];
+static uint64_t call_count;
 
 /* A line is there whole or not at all, whenever the process is killed. */
 static void open_history(void)
@@ -63,7 +63,7 @@ static struct belief *belief_of(const char *key)
     struct belief *belief = beliefs;
     while (belief->key[0] != '\0' && strcmp(belief->key, key) != 0) {
         belief++;
-        if (belief == beliefs + KEYS_MAX) {
+        if (belief == beliefs + BELIEFS_MAX) {
             abort();
         }
     }
@@ -199,7 +199,7 @@ static void begin(struct tenure_client *client, struct asked *asked)
         open_history();
         (void)snprintf(owner, sizeof owner, "%s", name);
     }
-    asked->number = ++calls;
+    asked->number = ++call_count;
     asked->sent_ns = tenure_now_ns();
     bool lets_go = asked->call->destroy || strcmp(asked->op, "release") == 0;
     for (size_t i = 0; lets_go && i < asked->call->item_count; i++) {
@@ -218,11 +218,15 @@ static void end(struct asked *asked, const struct tenure_reply *reply, enum tenu
 }
 
 #define RECORDED(name)                                                                             \
-    TENURE_CALL(name)                                                                              \
+    WRAP(tenure_##name);                                                                           \
+    enum tenure_error on_tenure_##name(struct tenure_client *client,                               \
+                                       const struct tenure_call *call,                             \
+                                       struct tenure_reply **out_reply,                            \
+                                       struct tenure_failure *out_failure)                         \
     {                                                                                              \
         struct asked asked = {.op = #name, .call = call};                                          \
         begin(client, &asked);                                                                     \
-        enum tenure_error error = NEXT(tenure_##name)(client, call, out_reply, out_failure);       \
+        enum tenure_error error = real_tenure_##name(client, call, out_reply, out_failure);        \
         end(&asked, error == TENURE_ERROR_NONE ? *out_reply : NULL, error);                        \
         return error;                                                                              \
     }
@@ -232,3 +236,32 @@ RECORDED(claim)
 RECORDED(renew)
 RECORDED(heartbeat)
 RECORDED(release)
+
+struct pipelined {
+    struct asked *asked; /* one for each call */
+    pipeline_done_cb cb;
+    void *ctx;
+};
+
+static void on_pipelined(void *ctx, size_t idx, enum tenure_error error,
+                         const struct tenure_reply *reply)
+{
+    const struct pipelined *pipelined = ctx;
+    end(&pipelined->asked[idx], reply, error);
+    pipelined->cb(pipelined->ctx, idx, error, reply);
+}
+
+WRAP(pipeline_run);
+void on_pipeline_run(struct tenure_client *client, const struct pipeline_call *calls, size_t count,
+                     pipeline_done_cb cb, void *ctx)
+{
+    struct pipelined pipelined = {calloc(count + 1, sizeof *pipelined.asked), cb, ctx};
+    CHECK(pipelined.asked != NULL);
+    for (size_t i = 0; i < count; i++) {
+        pipelined.asked[i] =
+            (struct asked){.op = proto_method_name(calls[i].method), .call = &calls[i].call};
+        begin(client, &pipelined.asked[i]);
+    }
+    real_pipeline_run(client, calls, count, on_pipelined, &pipelined);
+    free(pipelined.asked);
+}

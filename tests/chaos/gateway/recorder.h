@@ -1,10 +1,10 @@
 /* Writes down what a gateway asks, what it is answered, and until when it believes to have a key.
  *
  * Lines are as tests/checker/README.md wants them, and go to the file $GATEWAY_HISTORY. Calls are
- * seen by themselves, also those of the keeper's and the teardowns' threads: the library finds
- * these functions before its own. Each call is written when it is asked, as UNKNOWN, and again
- * under the same `call` when it has ended; so a process that is killed has said what may come of
- * it. */
+ * seen by themselves, also those of the keeper's and the teardowns' threads: the linker puts
+ * functions of the recorder before the library's. Each call is written when it is asked, as
+ * UNKNOWN, and again under the same `call` when it has ended; so a process that is killed has said
+ * what may come of it. */
 #ifndef TESTS_CHAOS_GATEWAY_RECORDER_H_
 #define TESTS_CHAOS_GATEWAY_RECORDER_H_
 
