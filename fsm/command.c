@@ -307,8 +307,9 @@ static enum status keys_validate(const struct op *op, const struct op_shape *sha
                                  struct violation *out_violation)
 {
     if (!shape->keys) {
-        return op->key_count == 0 ? STATUS_OK
-                                  : refuse_u64("keys", op->key_count, RULE_NOT_HERE, out_violation);
+        return op->key_count == 0
+                   ? STATUS_OK
+                   : refuse_u64("keys", op->key_count, RULE_NOT_HERE, out_violation);
     }
     if (shape->one_key && op->key_count != 1) {
         return refuse_u64("keys", op->key_count, RULE_ONE_KEY, out_violation);

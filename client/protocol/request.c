@@ -46,8 +46,8 @@ enum param_kind {
 #define WRITES                                                                                     \
     (METHOD_BIT(TAKE) | METHOD_BIT(CLAIM) | METHOD_BIT(RENEW) | METHOD_BIT(HEARTBEAT) |            \
      METHOD_BIT(RELEASE) | METHOD_BIT(RENEW_ALL) | METHOD_BIT(RELEASE_ALL) | METHOD_BIT(PURGE))
-#define LISTS (METHOD_BIT(LIST) | METHOD_BIT(COUNT))
-#define READS (METHOD_BIT(OWNER) | LISTS)
+#define LISTS      (METHOD_BIT(LIST) | METHOD_BIT(COUNT))
+#define READS      (METHOD_BIT(OWNER) | LISTS)
 #define NAMED_ORDERS                                                                               \
     (METHOD_BIT(CLUSTER_TRANSFER) | METHOD_BIT(CLUSTER_REMOVE) | METHOD_BIT(CLUSTER_REPLACE))
 #define WATCH      METHOD_BIT(WATCH)
@@ -568,7 +568,8 @@ static enum status deadline_check(const struct reading *reading, uint64_t now_ns
 static const struct param *param_find(const struct param *params, size_t count, struct slice name)
 {
     for (size_t i = 0; i < count; i++) {
-        if (params[i].name_len == name.len && memcmp(params[i].name, name.base, name.len) == 0) {
+        if (params[i].name_len == name.len &&
+            memcmp(params[i].name, name.base, name.len) == 0) {
             return &params[i];
         }
     }

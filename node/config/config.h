@@ -18,9 +18,9 @@
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 
-#define CONFIG_PATH_LEN_MAX     1023u
-#define CONFIG_SOCKET_LEN_MAX   107u /* sun_path less its NUL */
-#define CONFIG_ADDRESS_LEN_MAX  63u
+#define CONFIG_PATH_LEN_MAX 1023u
+#define CONFIG_SOCKET_LEN_MAX 107u /* sun_path less its NUL */
+#define CONFIG_ADDRESS_LEN_MAX 63u
 #define CONFIG_ENDPOINT_LEN_MAX 259u /* that of node/os/endpoint.h */
 #define CONFIG_NAME_LEN_MAX     64u
 #define CONFIG_ZONE_LEN_MAX     32u /* that of gossip */

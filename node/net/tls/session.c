@@ -233,7 +233,8 @@ static int verify(X509_STORE_CTX *store, void *ctx)
                : tls->has_fingerprint ? verify_by_fingerprint(tls, store)
                                       : X509_verify_cert(store);
     struct certificate_about about;
-    bool node = certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
+    bool node =
+        certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
     bool foreign = node && memcmp(about.cluster_id, tls->cluster_id, CLUSTER_ID_LEN) != 0;
     if (foreign) { /* says more than that its authority is unknown */
         say_foreign(session, &about);
@@ -523,8 +524,8 @@ bool tls_try_handshake(const struct tls_options *options, struct certificate_why
     }
     bool good = tls_session_ready(ends[0]) && tls_session_ready(ends[1]);
     if (!good) {
-        (void)snprintf(out_why->text, sizeof out_why->text, "nodes would reject each other: %.128s",
-                       last->why.text);
+        (void)snprintf(out_why->text, sizeof out_why->text,
+                       "nodes would reject each other: %.128s", last->why.text);
     }
     for (unsigned i = 0; i < 2; i++) {
         tls_session_destroy(ends[i]);
