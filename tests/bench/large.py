@@ -33,9 +33,9 @@ OWNERS = 64
 BATCH_KEYS = 2000
 LONG_TTL_MS = 3_600_000
 DEADLINE_S = 120.0
-REST_S = 15.0  # long enough for a snapshot that is under way to be stored
+REST_S = 15.0  # long enough for a snapshot that is under way to be stored or sent
 SNAPSHOTS_TAKEN = "tenure_raft_snapshots_taken_total"
-SNAPSHOTS_SENT = "tenure_raft_snapshots_sent_total"
+SNAPSHOTS_INSTALLED = "tenure_raft_snapshots_installed_total"
 
 
 def wait_for(what, holds, period_s=0.01):
@@ -216,10 +216,9 @@ def backup(programs, folder, leases=1_000_000):
         waits_over_snapshots(leader, [leader], 2)
         with subprocess.Popen([cluster.tenure, "cluster", "dev", "3", "--dir", cluster.folder],
                               stdout=subprocess.DEVNULL):
-            within = for_seconds(DEADLINE_S)
-            figures["send_max_ms"] = waits_ms(
-                leader, lambda: within() and counters([leader], SNAPSHOTS_SENT) == [0])[-1]
-        wait_for("the follower", lambda: status(follower)["leases_own"] > leases)
+            figures["send_max_ms"] = waits_ms(leader, for_seconds(REST_S))[-1]
+        if counters([follower], SNAPSHOTS_INSTALLED) == [0]:
+            raise SystemExit("bench: the follower installed no snapshot meanwhile")
         return figures
 
 
