@@ -10,7 +10,12 @@
 #define SLICE_LEN_DEFAULT ((size_t)32 * 1024) /* 400 leases */
 #define SLICE_PERIOD_NS   NS_PER_MS
 #define SLICES_MAX        4u /* in one turn, to make up for its length */
-#define URGENT_FACTOR     4u
+
+/* An urgent copy begins with slices four times as large, and they double each so often: on a busy
+ * machine other callers wait longer rather than the backup failing at its deadline of 5 s. */
+#define URGENT_SHIFT_MIN   2u
+#define URGENT_SHIFT_MAX   7u
+#define URGENT_DOUBLING_NS (700 * NS_PER_MS)
 
 /* A key takes twice as many bytes in a snapshot as in an entry. */
 #define SNAPSHOT_PER_ENTRY_LEN 2u
@@ -20,9 +25,11 @@ struct table_copy {
     struct snapshot_writer *writer; /* owned; NULL: the copy is complete */
     struct buf bytes;
     bool urgent;
+    uint64_t begun_ns; /* of its first turn; 0: it has had none */
 };
 
 static void copies_step(struct table_copies *copies, size_t len);
+static size_t urgent_len(const struct table_copies *copies, struct table_copy *copy);
 static void copy_step(struct table_copy *copy, size_t len);
 static void copy_stop(struct table_copy *copy);
 
@@ -71,9 +78,9 @@ void table_copies_turn(struct table_copies *copies, uint64_t now_ns)
         return;
     }
     size_t slices = (size_t)min_u64((now_ns - copies->sliced_ns) / SLICE_PERIOD_NS, SLICES_MAX);
+    copies->sliced_ns = now_ns;
     copies_step(copies, (size_t)max_u64(slices * copies->slice_len,
                                         copies->applied_len * SNAPSHOT_PER_ENTRY_LEN));
-    copies->sliced_ns = now_ns;
     copies->applied_len = 0;
 }
 
@@ -95,9 +102,17 @@ static void copies_step(struct table_copies *copies, size_t len)
     LIST_FOR_EACH(link, after, &copies->writing)
     {
         struct table_copy *copy = CONTAINER_OF(link, struct table_copy, link);
-        copy_step(copy,
-                  copy->urgent ? (size_t)max_u64(len, URGENT_FACTOR * copies->slice_len) : len);
+        copy_step(copy, copy->urgent ? (size_t)max_u64(len, urgent_len(copies, copy)) : len);
     }
+}
+
+static size_t urgent_len(const struct table_copies *copies, struct table_copy *copy)
+{
+    if (copy->begun_ns == 0) {
+        copy->begun_ns = copies->sliced_ns;
+    }
+    uint64_t doublings = (copies->sliced_ns - copy->begun_ns) / URGENT_DOUBLING_NS;
+    return copies->slice_len << min_u64(URGENT_SHIFT_MIN + doublings, URGENT_SHIFT_MAX);
 }
 
 static void copy_step(struct table_copy *copy, size_t len)
