@@ -142,3 +142,12 @@ def test_namespaces_of_calls_keep_keys_apart(client: Client, space: str) -> None
     client.take("a", ttl_ms=60_000)
     other = client.claim("a", ttl_ms=60_000, owner="you", namespace=space[:60] + "-2")
     assert other.kind is Kind.GRANTED
+
+
+def test_an_invitation_for_ephemeral_nodes(client: Client) -> None:
+    assert client.cluster_invite(ephemeral=True).values["join_token"]
+    (invite,) = client.cluster_invites()
+    assert client.cluster_revoke(int(str(invite["invite_id"]), 16)).count == 1
+    assert invite["ephemeral"] is True
+    with pytest.raises(InvalidError):
+        client.cluster_invite(uses=2, ephemeral=True)

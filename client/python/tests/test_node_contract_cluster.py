@@ -20,7 +20,7 @@ def test_status_says_that_the_node_is_ready(wire: Wire) -> None:
 def test_members_are_one_leading_voter(wire: Wire) -> None:
     [member] = wire.ask("members")["members"]
     names = {"id", "name", "address", "role", "state", "since_s", "leader", "self", "lag_entries"}
-    assert set(member) == names | {"version", "tls", "old_keys"}
+    assert set(member) == names | {"version", "tls", "old_keys", "ephemeral"}
     assert (member["role"], member["leader"], member["self"]) == ("voter", True, True)
 
 

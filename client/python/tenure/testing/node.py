@@ -564,6 +564,7 @@ class MemoryNode:
             "version": "memory",
             "tls": False,
             "old_keys": False,
+            "ephemeral": False,
         }
 
 
