@@ -16,7 +16,7 @@ _Answer = TypeVar("_Answer")
 
 def outcome(result: Result) -> Outcome:
     """Of one key; an error in place of its outcome is raised."""
-    (one,) = outcomes(result)
+    one = _expect(Outcome, _expect(tuple, result)[0])
     if one.kind is Kind.UNAVAILABLE:
         raise UnavailableError(
             f"cannot grant {one.key!r}: the cluster has reached its limit on {one.limit}; release "

@@ -66,7 +66,7 @@ class Call(Generic[_Answer]):
         self._connection: Connection | None = None
         self._is_asked = False  # the connection has some of the request and no answer was read
         self._sent_ns = 0
-        self._stamp = process_stamp()  # whose the connection is
+        self._stamp: tuple[int, int] | None = None  # of the process whose the connection is
         self._result: Result | None = None
         self._finish = finish
 
@@ -98,40 +98,39 @@ class Call(Generic[_Answer]):
             raise
 
     async def _converse(self) -> TenureError | None:
-        action = self._session.start()
+        session = self._session
+        action = session.start()
         while action is not Action.FINISH:
-            event, error = await self._perform(action)
-            action = self._session.step(event, error, now_ns())
-        self._leave()
-        return self._session.error
-
-    async def _perform(self, action: Action) -> tuple[Event, TenureError | None]:
-        if action is Action.CONNECT:
-            return self._connect()
-        if action is Action.SEND:
-            return await self._send()
-        if action is Action.RECEIVE:
-            return await self._receive()
-        await self._pool.runtime.sleep_until(self._session.wait_until_ns)
-        return Event.WAITED, None
+            if action is Action.CONNECT:
+                event, error = self._connect()
+            elif action is Action.SEND:
+                event, error = await self._send()
+            elif action is Action.RECEIVE:
+                event, error = await self._receive()
+            else:
+                await self._pool.runtime.sleep_until(session.wait_until_ns)
+                event, error = Event.WAITED, None
+            action = session.step(event, error, now_ns())
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            self._pool.give(connection)
+        return session.error
 
     def _connect(self) -> tuple[Event, TenureError | None]:
-        self._disconnect()
-        self._stamp = process_stamp()
-        if not self._session.fresh:
-            self._connection = self._pool.take()
-            if self._connection is not None:
-                return Event.REUSED, None
-        made = self._pool.connect()
+        """The session asks for it only when there is no connection."""
+        idle = None if self._session.fresh else self._pool.take()
+        made = idle or self._pool.connect()
         if isinstance(made, TenureError):
             return Event.CONNECT_FAILED, made
-        self._connection = made
-        return Event.CONNECTED, None
+        self._connection, self._stamp = made, made.stamp
+        return Event.REUSED if idle else Event.CONNECTED, None
 
     async def _send(self) -> tuple[Event, TenureError | None]:
+        connection = self._open()
+        connection.begin()
         self._sent_ns = now_ns()
         self._is_asked = True
-        error = await self._open().send(self._message, self._deadline_ns)
+        error = await connection.send(self._message, self._deadline_ns)
         if error is not None:
             self._disconnect()
             return Event.SEND_FAILED, error
@@ -139,13 +138,17 @@ class Call(Generic[_Answer]):
 
     async def _receive(self) -> tuple[Event, TenureError | None]:
         connection = self._open()
+        until_ns = self._deadline_ns + ANSWER_GRACE_NS
         try:
-            while (reply := self._find(connection.reader)) is None:
-                if connection.reader.is_ended:
-                    raise BrokenReply("the connection ended")
-                if not await connection.receive(self._deadline_ns + ANSWER_GRACE_NS):
+            while True:
+                # Where nothing came until then, nothing can come after the last look.
+                if not await connection.listen(until_ns) and not connection.last_look():
                     self._disconnect()
                     return Event.TIMED_OUT, None
+                if (reply := self._find(connection.reader)) is not None:
+                    break
+                if connection.reader.is_ended:
+                    raise BrokenReply("the connection ended")
             if reply.error is None:
                 self._decode(reply)
         except BrokenReply:
@@ -188,16 +191,11 @@ class Call(Generic[_Answer]):
         if connection is not None:
             connection.close()
 
-    def _leave(self) -> None:
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            self._pool.give(connection)
-
     # --- when something was raised in the middle ---
 
     async def _abandon(self) -> None:
         connection, self._connection = self._connection, None
-        is_ours = self._stamp == process_stamp()
+        is_ours = self._stamp in (None, process_stamp())
         if connection is not None:
             try:
                 if self._is_asked and is_ours:

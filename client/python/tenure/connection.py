@@ -22,13 +22,13 @@ from tenure.errors import DeniedError, TenureError, UnavailableError
 from tenure.origin import is_raised_in
 from tenure.process import now_ns, process_stamp
 from tenure.reader import MESSAGE_LEN_MAX, Reader
-from tenure.runtime import SLICE_S, Runtime
+from tenure.runtime import Runtime, is_ready
 from tenure.session import not_connected, not_submitted
 
 _RECEIVE_LEN = 64 * 1024
 _NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # without it: Python ignores SIGPIPE
 _OURS = frozenset((__name__, Reader.__module__, socket.__name__))
-_OPERATIONS = ("__init__", "setblocking", "settimeout", "connect", "send", "recv", "shutdown")
+_OPERATIONS = ("__init__", "setblocking", "connect", "send", "recv", "shutdown")
 _NO_DESCRIPTOR = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 
 
@@ -61,50 +61,48 @@ os.register_at_fork(after_in_child=_drop_copies)
 
 
 class Connection:
-    """A connected socket, which it takes, and the reader of what comes from it."""
+    """A connected, non-blocking socket, which it takes, and the reader of what comes from it.
+
+    The runtime does all waiting. A timeout on the socket would cost two more system calls for each
+    operation, and each of them hands the GIL to another thread.
+    """
 
     def __init__(self, connected: socket.socket, runtime: Runtime) -> None:
         self._runtime = runtime
         self.reader = Reader()
         self._socket = connected
         _sockets.add(weakref.ref(connected, _sockets.discard))
-        self._stamp = process_stamp()
+        self.stamp = process_stamp()
         self._is_spent = False
 
     @property
     def is_ours(self) -> bool:
         """This process opened it, not one that it was forked from."""
-        return self._stamp == process_stamp()
+        return self.stamp == process_stamp()
 
     @property
     def is_reusable(self) -> bool:
         """A next call may have it: nothing was received that nobody asked for."""
         return not self._is_spent and self.reader.is_empty
 
-    def is_quiet(self) -> bool:
-        """It is open and has nothing to say: neither an end nor bytes that nobody asked for."""
-        try:
-            self._socket.setblocking(False)
-            self._socket.recv(1, socket.MSG_PEEK)
-        except OSError as error:
-            _raise_if_foreign(error)
-            return error.errno == errno.EAGAIN
-        return False
+    def is_fit(self) -> bool:
+        """It is ours and has nothing to say: neither an end nor bytes that nobody asked for."""
+        return self.is_ours and not is_ready(self._socket, to_write=False)
+
+    def begin(self) -> None:
+        """Before a request: what was read is no part of its answer, and what is there unread
+        belongs to nobody."""
+        if not self.reader.is_new:
+            self._is_spent = not self.is_reusable
+            self.reader.clear()
 
     async def send(self, data: bytes, deadline_ns: int) -> TenureError | None:
         """None when the last byte was handed over; else it was not, and why."""
-        # What was read before is no part of the answer, and what is there unread belongs to nobody.
-        self._is_spent = self._is_spent or not self.reader.is_empty
-        self.reader.clear()
-        return await self.add(data, deadline_ns)
-
-    async def add(self, data: bytes, deadline_ns: int) -> TenureError | None:
-        """As ``send``, beside a request whose answer is being read."""
         left = memoryview(data)
         while left:
             if not self.is_ours:
                 return not_connected()
-            if not self._wait_until(deadline_ns):
+            if now_ns() >= deadline_ns:
                 return not_submitted()
             try:
                 left = left[self._socket.send(left, _NO_SIGNAL) :]
@@ -119,7 +117,6 @@ class Connection:
         broken the reader gets what is left to read, and its end."""
         try:
             if self.is_ours:
-                self._allow(until_ns)
                 return self._socket.send(data, _NO_SIGNAL)
         except OSError as error:
             if _is_only_late(error):
@@ -134,7 +131,6 @@ class Connection:
         await self._runtime.ready(self._socket, until_ns, to_write=False)
         try:
             if self.is_ours:
-                self._allow(until_ns)
                 self.reader.fill(self._socket.recv, _RECEIVE_LEN)
                 self._drain()
                 return
@@ -143,15 +139,10 @@ class Connection:
                 return
         self.reader.feed(b"")
 
-    async def receive(self, deadline_ns: int) -> bool:
-        """As ``listen``; but where nothing came until then nothing can come any more, as
-        ``last_look`` says."""
-        return await self.listen(deadline_ns) or self.last_look()
-
     async def listen(self, until_ns: int) -> bool:
         """True when the reader got something, be it that there is no more; False: nothing came
         until then."""
-        while self._wait_until(until_ns):
+        while now_ns() < until_ns:
             await self._runtime.ready(self._socket, until_ns, to_write=False)
             if not self.is_ours:
                 self.reader.feed(b"")
@@ -172,7 +163,6 @@ class Connection:
         if self.reader.last_len < _RECEIVE_LEN:
             return
         try:
-            self._socket.setblocking(False)
             for _ in range(MESSAGE_LEN_MAX // _RECEIVE_LEN):
                 self.reader.fill(self._socket.recv, _RECEIVE_LEN)
                 if self.reader.last_len < _RECEIVE_LEN:
@@ -193,7 +183,6 @@ class Connection:
         with _ignoring_kernel_errors():
             self._socket.shutdown(socket.SHUT_RD)
         with _ignoring_kernel_errors():
-            self._socket.setblocking(False)
             while not self.reader.is_ended:
                 self.reader.fill(self._socket.recv, _RECEIVE_LEN)
                 is_anything = is_anything or not self.reader.is_ended
@@ -207,20 +196,6 @@ class Connection:
             with _ignoring_kernel_errors():
                 self._socket.shutdown(socket.SHUT_RDWR)
         self._socket.close()
-
-    def _allow(self, until_ns: int) -> None:
-        """The next operation may wait until then, and is tried once in any case."""
-        if not self._wait_until(until_ns):
-            self._socket.setblocking(False)
-
-    def _wait_until(self, deadline_ns: int) -> bool:
-        """Sets how long the next operation may take; False when there is no time left."""
-        left_ns = deadline_ns - now_ns()
-        if left_ns <= 0:
-            return False
-        if self._runtime.is_blocking:  # else the socket stays non-blocking
-            self._socket.settimeout(min(left_ns / 1e9, SLICE_S))
-        return True
 
 
 def open_connection(path: bytes, runtime: Runtime) -> Connection | TenureError:
@@ -275,8 +250,7 @@ def _is_only_late(error: OSError) -> bool:
     """Nothing could be done yet; False: the connection is broken. Raises what is no error of the
     socket."""
     _raise_if_foreign(error)
-    # A socket's own timeout has no number.
-    return error.errno in (None, errno.EAGAIN)
+    return error.errno == errno.EAGAIN
 
 
 @contextlib.contextmanager

@@ -58,7 +58,7 @@ class Pool:
                     raise
                 return None
             try:
-                if connection.is_ours and connection.is_quiet():
+                if connection.is_fit():
                     return connection
             except BaseException:
                 connection.close()
@@ -71,7 +71,7 @@ class Pool:
 
     def give(self, connection: Connection) -> None:
         """Takes a connection back, whatever it has been through."""
-        if not connection.is_ours or not connection.is_reusable:
+        if not connection.is_reusable:
             connection.close()
             return
         connection.reader.clear()

@@ -69,6 +69,7 @@ Result = Union[
 ]
 
 _KEYED = frozenset(("take", "claim", "renew", "heartbeat", "release"))
+_BY_KEY = _KEYED | {"owner"}  # the methods that have items
 _READS = frozenset(
     (
         "hello",
@@ -168,13 +169,20 @@ class Request:
             self.owner = rules.check_text(
                 "owner", self.owner, rules.OWNER_LEN_MAX, rules.RULE_OWNER
             )
-        rules.check_flag("destroy", self.destroy)
-        rules.check_flag("reestablish", self.reestablish)
-        rules.check_flag("stale", self.stale)
-        rules.check_flag("force", self.force)
-        rules.check_flag("dry_run", self.dry_run)
-        rules.check_flag("ephemeral", self.ephemeral)
+        if self.destroy is not False:
+            rules.check_flag("destroy", self.destroy)
+        if self.reestablish is not False:
+            rules.check_flag("reestablish", self.reestablish)
+        if self.stale is not False:
+            rules.check_flag("stale", self.stale)
         self._check_numbers()
+        if self.method in _BY_KEY:
+            self._check_items()
+        else:
+            self._check_selection()
+            self._check_administration()
+
+    def _check_selection(self) -> None:
         if self.prefix is not None:
             self.prefix = rules.check_prefix("prefix", self.prefix)
         if self.after is not None:
@@ -183,8 +191,6 @@ class Request:
             self.state = _check_state(self.state)
         if self.resume is not None:
             self.resume = rules.check_bytes("from", self.resume, rules.U64_MAX, rules.RULE_FROM)
-        if self.items or self.method in _KEYED or self.method == "owner":
-            self._check_items()
 
     def _check_numbers(self) -> None:
         if self.method in _TIMED:
@@ -195,7 +201,14 @@ class Request:
             )
         if self.limit is not None:
             rules.check_number("limit", self.limit, 1, rules.LIST_PAGE_MAX, rules.RULE_LIMIT)
-        for field in ("set_version", "token_floor", "voters", "node_id", "uses", "invite_id"):
+        if self.set_version is not None:
+            rules.check_number("set_version", self.set_version, 0, rules.U64_MAX, rules.RULE_U64)
+
+    def _check_administration(self) -> None:
+        rules.check_flag("force", self.force)
+        rules.check_flag("dry_run", self.dry_run)
+        rules.check_flag("ephemeral", self.ephemeral)
+        for field in ("token_floor", "voters", "node_id", "uses", "invite_id"):
             value = getattr(self, field)
             if value is not None:
                 rules.check_number(field, value, 0, rules.U64_MAX, rules.RULE_U64)
@@ -235,16 +248,18 @@ def _check_item(item: Item, guarded: bool, attaching: bool) -> None:
         rules.check_number("if_token", item.if_token, 0, rules.U64_MAX, rules.RULE_U64)
         if not guarded:
             raise rules.invalid("if_token", str(item.if_token), rules.RULE_IF_TOKEN)
-    for field, len_max, rule in (
-        ("meta", rules.META_LEN_MAX, rules.RULE_META),
-        ("identity", rules.IDENTITY_LEN_MAX, rules.RULE_IDENTITY),
-    ):
-        value = getattr(item, field)
-        if value is None:
-            continue
-        data = rules.check_bytes(field, value, len_max if attaching else rules.U64_MAX, rule)
-        if not attaching:
-            raise rules.invalid(field, rules.escape(data), rules.RULE_META_WHERE)
+    if item.meta is not None:
+        _check_attached("meta", item.meta, rules.META_LEN_MAX, rules.RULE_META, attaching)
+    if item.identity is not None:
+        _check_attached(
+            "identity", item.identity, rules.IDENTITY_LEN_MAX, rules.RULE_IDENTITY, attaching
+        )
+
+
+def _check_attached(field: str, value: object, len_max: int, rule: str, attaching: bool) -> None:
+    data = rules.check_bytes(field, value, len_max if attaching else rules.U64_MAX, rule)
+    if not attaching:
+        raise rules.invalid(field, rules.escape(data), rules.RULE_META_WHERE)
 
 
 def encode_request(request: Request, number: int, deadline_ns: int | None = None) -> bytes:
@@ -289,6 +304,18 @@ def _names_of(request: Request) -> dict[str, object]:
         names["set_version"] = request.set_version
     if request.stale:
         names["stale"] = True
+    if request.wait_ms is not None:
+        names["wait_ms"] = request.wait_ms
+    if request.method not in _BY_KEY:
+        names.update(_names_of_keyless(request))
+    if request.version is not None:
+        names["version"] = request.version
+    return names
+
+
+def _names_of_keyless(request: Request) -> dict[str, object]:
+    """Of selections and of administration."""
+    names: dict[str, object] = {}
     if request.force:
         names["force"] = True
     if request.dry_run:
@@ -311,14 +338,12 @@ _PLAIN = (
     "ca_key",
     "state",
     "settings",
-    "wait_ms",
     "limit",
     "token_floor",
     "voters",
     "node_id",
     "uses",
     "invite_id",
-    "version",
 )
 
 
@@ -476,10 +501,10 @@ def _outcomes(
         raise BrokenReply(f"{len(values)} outcomes for {len(request.items)} keys")
     waited_ms = _number_or(names, b"waited_ms", 0, rules.DEADLINE_MS_MAX)
     deadline_ns = _local_deadline_ns(request, sent_ns + waited_ms * 1_000_000)
-    return tuple(
-        _outcome(item.key, value, position, deadline_ns, waited_ms)
-        for item, value in zip(request.items, values)
-    )
+    outcomes = []
+    for item, value in zip(request.items, values):
+        outcomes.append(_outcome(item.key, value, position, deadline_ns, waited_ms))
+    return tuple(outcomes)
 
 
 _KINDS = {kind.value.encode(): kind for kind in Kind}

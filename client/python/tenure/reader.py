@@ -21,8 +21,8 @@ class BrokenReply(Exception):
 
 
 def _fixed_sizes() -> list[int]:
-    """Bytes of an object by its first one; 0 where that does not say it."""
-    sizes = [1] * 0xA0 + [0] * 0x60
+    """Bytes of an object by its first one; 0 for a container, and where that does not say it."""
+    sizes = [1] * 0x80 + [0] * 0x80
     sizes[0xA0:0xC0] = range(1, 33)
     sizes[0xE0:0x100] = [1] * 0x20
     for lead, size in ((0xC0, 1), (0xC2, 1), (0xC3, 1), (0xCA, 5), (0xCB, 9)):
@@ -34,8 +34,10 @@ def _fixed_sizes() -> list[int]:
 
 _LEADS = (0x93, 0x94, 0xDC, 0xDD)  # of a message
 _SIZES = _fixed_sizes()
-# Objects in a container by its first byte; -1: no container, or one with a header of its own.
-_CHILDREN = [-1] * 0x80 + [2 * count for count in range(16)] + [*range(16)] + [-1] * 0x60
+# (bytes, objects in it) of the maps and arrays whose first byte has their count.
+_SMALL_CONTAINERS = {
+    lead + count: (1, each * count) for lead, each in ((0x80, 2), (0x90, 1)) for count in range(16)
+}
 # First byte of texts and bytes with a header of their own: how many bytes its length takes.
 _LENGTHS = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
 # Of containers: bytes of the count, objects per element.
@@ -67,8 +69,13 @@ class Reader:
 
     def _begin(self) -> None:
         self._at = 0
-        self._items = 0
+        self._items = 1  # objects that were announced
         self._left = [1]  # elements that are missing, per open container; none at the end
+
+    @property
+    def is_new(self) -> bool:
+        """Nothing came since the last ``clear``."""
+        return not self._pieces
 
     @property
     def is_empty(self) -> bool:
@@ -125,50 +132,45 @@ class Reader:
     def _scan(self) -> bool:
         """Goes on to the end of the message; False where it is not all there.
 
-        One loop on local variables: a reply about 10,000 keys has 100,000 objects and more. Where
-        neither a container begins nor one ends, objects read and objects missing have one sum.
+        One loop on local variables: a reply about 10,000 keys has 100,000 objects and more. An
+        object is passed by its header, so ``at`` may be ahead of what has come.
         """
         buffer, at, items = self._buffer, self._at, self._items
         length = len(buffer)
-        left = self._left[:]
-        missing = left.pop() if left else 0
-        is_whole = True
+        *outer, missing = self._left
         while True:
-            while not missing and left:
-                missing = left.pop()
-                if items + missing > REPLY_ITEMS_MAX:
-                    raise BrokenReply("too many objects")
-            if not missing:
+            while missing and at < length and (size := _SIZES[buffer[at]]):
+                at += size
+                missing -= 1
+            if not missing and outer:
+                missing = outer.pop()
+                continue
+            if not missing or at >= length:
                 break
-            is_whole = at < length
-            if not is_whole:
-                break
-            lead = buffer[at]
-            size, children = _SIZES[lead], _CHILDREN[lead]
+            size, children = _SMALL_CONTAINERS.get(buffer[at]) or self._measure(at)
             if not size:
-                size, children = self._measure(at, lead)
-            end = at + size
-            if end > MESSAGE_LEN_MAX:
-                raise BrokenReply("longer than a message may be")
-            is_whole = end <= length
-            if not is_whole:
                 break
-            at = end
-            items += 1
+            at += size
             missing -= 1
             if children >= 0:
-                left.append(missing)
+                outer.append(missing)
                 missing = children
-                if len(left) > DEPTH_MAX:
+                items += children
+                if len(outer) > DEPTH_MAX:
                     raise BrokenReply("too many containers inside each other")
-                if items + missing > REPLY_ITEMS_MAX:
+                if items > REPLY_ITEMS_MAX:
                     raise BrokenReply("too many objects")
+        if at > MESSAGE_LEN_MAX:
+            raise BrokenReply("longer than a message may be")
+        is_whole = not missing and at <= length
         self._at, self._items = at, items
-        self._left = [] if is_whole else [*left, missing]
+        self._left = [] if is_whole else [*outer, missing]
         return is_whole
 
-    def _measure(self, at: int, lead: int) -> tuple[int, int]:
-        """(bytes, objects in it or -1) of an object whose first byte does not say its size."""
+    def _measure(self, at: int) -> tuple[int, int]:
+        """(bytes, objects in it or -1) of an object whose first byte does not say its size; 0 bytes
+        until its header is all there."""
+        lead = self._buffer[at]
         width = _LENGTHS.get(lead, 0)
         each = 0
         if lead in _COUNTS:
@@ -177,6 +179,6 @@ class Reader:
             raise BrokenReply("a type that no message has")
         body = at + 1 + width
         if body > len(self._buffer):
-            return 1 + width, -1
+            return 0, -1
         length = int.from_bytes(self._buffer[at + 1 : body], "big")
         return (1 + width, each * length) if each else (1 + width + length, -1)

@@ -9,6 +9,7 @@ Instants are CLOCK_BOOTTIME in nanoseconds.
 
 from __future__ import annotations
 
+import select
 import socket
 from typing import Any, Callable, Coroutine, Protocol, TypeVar
 
@@ -21,6 +22,19 @@ SLICE_S = 1.0
 _T = TypeVar("_T")
 
 Work = Callable[[], Coroutine[Any, Any, None]]
+
+
+def is_ready(connected: socket.socket, to_write: bool, within_s: float = 0) -> bool:
+    """True as soon as the socket can be read or written, or is broken or closed."""
+    number = connected.fileno()
+    if number < 0:
+        return True
+    if not hasattr(select, "poll"):  # eventlet removes it, and its select takes any number
+        reading, writing = [] if to_write else [number], [number] if to_write else []
+        return any(select.select(reading, writing, [], within_s))
+    poll = select.poll()
+    poll.register(number, select.POLLOUT if to_write else select.POLLIN)
+    return bool(poll.poll(within_s * 1000))
 
 
 class Latch:
@@ -59,9 +73,6 @@ class Mailbox(Protocol[_T]):
 
 class Runtime(Protocol):
     """Has no state, so that a client can be copied and pickled."""
-
-    is_blocking: bool
-    """Socket operations do their own waiting."""
 
     async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
         """Waits until a non-blocking socket can be read or written. May return early."""

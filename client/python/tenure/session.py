@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import enum
 import random
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Callable
 
 from tenure.errors import TenureError, UnavailableError, UnknownError
@@ -123,13 +123,19 @@ class Session:
     deadline_ns: int
     read_only: bool
     chance: Callable[[], float] = random.random
-    error: TenureError | None = field(default_factory=not_submitted)
     fresh: bool = False
     """The next connection must be a new one."""
     wait_until_ns: int = 0
     _pause_ns: int = PAUSE_NS_MIN
     _connected: bool = False
     _pooled: bool = False
+    _is_tried: bool = False
+    _error: TenureError | None = None
+
+    @property
+    def error(self) -> TenureError | None:
+        """How the last attempt ended; None: with a result."""
+        return self._error if self._is_tried else not_submitted()
 
     def start(self) -> Action:
         """The first thing to do."""
@@ -138,14 +144,14 @@ class Session:
     def step(self, event: Event, error: TenureError | None, now_ns: int) -> Action:
         """What to do after that event; ``error`` counts where the event has one."""
         if event is Event.ANSWERED:
-            return self._again(error, now_ns)
-        if event in (Event.CONNECTED, Event.REUSED):
+            return self._finish(None) if error is None else self._again(error, now_ns)
+        if event is Event.SENT:
+            return Action.RECEIVE
+        if event is Event.REUSED or event is Event.CONNECTED:
             self._connected = True
             self.fresh = False
             self._pooled = event is Event.REUSED
             return Action.SEND if now_ns < self.deadline_ns else Action.FINISH
-        if event is Event.SENT:
-            return Action.RECEIVE
         if event is Event.WAITED:
             return Action.SEND if self._connected else Action.CONNECT
         self._connected = False
@@ -163,7 +169,7 @@ class Session:
         return self._again(error, now_ns)
 
     def _finish(self, error: TenureError | None) -> Action:
-        self.error = error
+        self._is_tried, self._error = True, error
         return Action.FINISH
 
     def _again(self, error: TenureError | None, now_ns: int) -> Action:
@@ -171,7 +177,7 @@ class Session:
         left_ns = self.deadline_ns - now_ns
         if not retryable(error) or left_ns <= PAUSE_NS_MIN:
             return self._finish(error)
-        self.error = error
+        self._is_tried, self._error = True, error
         half_ns = self._pause_ns // 2
         pause_ns = half_ns + int(self.chance() * (half_ns + 1))
         # The last attempt is made just before the end.

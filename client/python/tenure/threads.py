@@ -17,7 +17,7 @@ from typing import Any, Callable, Coroutine, Generic, TypeVar
 from tenure.errors import UnavailableError
 from tenure.holding import NEVER_NS
 from tenure.process import now_ns
-from tenure.runtime import SLICE_S, Latch, Work
+from tenure.runtime import SLICE_S, Latch, Work, is_ready
 
 _T = TypeVar("_T")
 
@@ -81,10 +81,8 @@ class _Mailbox(Generic[_T]):
 class Threads:
     """A ``tenure.runtime.Runtime``. Its threads hold up no process that exits."""
 
-    is_blocking = True
-
     async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
-        """The socket's own timeout does the waiting."""
+        is_ready(connected, to_write, min(max(until_ns - now_ns(), 0) / 1e9, SLICE_S))
 
     async def sleep_until(self, until_ns: int) -> None:
         while (left_ns := until_ns - now_ns()) > 0:

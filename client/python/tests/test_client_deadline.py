@@ -12,7 +12,7 @@ import pytest
 
 from client_bed import NS_PER_MS, SLACK_MS, Stopwatch
 from fake_node import FakeNode, Peer
-from tenure import Client, UnavailableError, UnknownError, connection, now_ns
+from tenure import Client, UnavailableError, UnknownError, connection, now_ns, runtime, threads
 from tenure.threads import THREADS, run
 
 
@@ -91,16 +91,16 @@ def test_a_long_wait_is_made_of_short_ones(monkeypatch: pytest.MonkeyPatch) -> N
     """A suspend is not counted by a wait of the kernel, but by the deadline."""
     asked: list[float] = []
 
-    class Watched(socket.socket):
-        def settimeout(self, value: float | None) -> None:
-            asked.append(value or 0)
-            super().settimeout(value)
+    def is_ready(connected: socket.socket, to_write: bool, within_s: float) -> bool:
+        asked.append(within_s)
+        return runtime.is_ready(connected, to_write, within_s)
 
-    monkeypatch.setattr(connection, "SLICE_S", 0.01)
+    monkeypatch.setattr(threads, "SLICE_S", 0.01)
+    monkeypatch.setattr(threads, "is_ready", is_ready)
     ours, theirs = socket.socketpair()
-    watched = Watched(fileno=ours.detach())
-    with contextlib.closing(connection.Connection(watched, THREADS)) as receiving, theirs:
+    ours.setblocking(False)
+    with contextlib.closing(connection.Connection(ours, THREADS)) as receiving, theirs:
         until_ns = now_ns() + 100 * NS_PER_MS
-        assert not run(receiving.receive(until_ns))
+        assert not run(receiving.listen(until_ns))
         assert now_ns() >= until_ns
     assert max(asked) <= 0.01 and len(asked) >= 5

@@ -24,11 +24,12 @@ def test_a_large_answer_comes_in_pieces(fake: FakeNode) -> None:
 
 def test_all_that_is_there_is_received_before_it_is_read() -> None:
     ours, theirs = socket.socketpair()
+    ours.setblocking(False)
     message = packed(1, 1, None, {"filler": bytes(150_000)})
     with contextlib.closing(connection.Connection(ours, THREADS)) as receiving, theirs:
         theirs.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
         theirs.sendall(message)
-        assert run(receiving.receive(now_ns() + 10_000 * NS_PER_MS))
+        assert run(receiving.listen(now_ns() + 10_000 * NS_PER_MS))
         assert receiving.reader.next() == message
 
 

@@ -117,7 +117,7 @@ def raising_after(
 
 
 @pytest.mark.parametrize("number", [errno.EAGAIN, errno.EPIPE])
-@pytest.mark.parametrize("operation", ["socket", "settimeout", "send", "recv"])
+@pytest.mark.parametrize("operation", ["socket", "setblocking", "fileno", "send", "recv"])
 def test_an_error_of_a_handler_is_not_taken_for_the_kernels(
     fake: FakeNode, handler: Any, monkeypatch: pytest.MonkeyPatch, operation: str, number: int
 ) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Callable, Coroutine, Generic, TypeVar
 
 from tenure.holding import NEVER_NS
 from tenure.process import now_ns
-from tenure.runtime import SLICE_S, Latch, Work
+from tenure.runtime import SLICE_S, Latch, Work, is_ready
 
 _T = TypeVar("_T")
 
@@ -101,9 +101,12 @@ class _Mailbox(Generic[_T]):
 class Tasks:
     """A ``tenure.runtime.Runtime``. It is bound to no loop: each wait uses the running one."""
 
-    is_blocking = False
-
     async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
+        # On a busy loop the answer comes within one turn, which costs far less than a callback and
+        # a timer do.
+        await asyncio.sleep(0)
+        if is_ready(connected, to_write):
+            return
         loop, waiters, number = asyncio.get_running_loop(), _Waiters(), connected.fileno()
         (loop.add_writer if to_write else loop.add_reader)(number, waiters.wake)
         try:

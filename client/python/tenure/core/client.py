@@ -5,7 +5,16 @@ from __future__ import annotations
 import itertools
 import os
 from types import TracebackType
-from typing import TYPE_CHECKING, AsyncIterator, Callable, Iterable, Sequence, TypeVar, Union
+from typing import (
+    TYPE_CHECKING,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Sequence,
+    TypeVar,
+    Union,
+)
 
 from tenure import answers, rules
 from tenure.answers import Leases, Members
@@ -374,8 +383,9 @@ class BaseClient:
         deadline_ms: int | None = None,
     ) -> Lease | None:
         """The lease of the key, None where nobody has it. ``stale``: as this node knows it."""
-        found = await self.owners((key,), stale=stale, namespace=namespace, deadline_ms=deadline_ms)
-        return found[0]
+        item = key if isinstance(key, Item) else Item(key)
+        request = Request("owner", self._space(namespace), None, (item,), stale=stale)
+        return (await self._run(request, deadline_ms, answers.leases))[0]
 
     async def owners(
         self,
@@ -654,9 +664,9 @@ class BaseClient:
             set_version=set_version,
         )
 
-    async def _one(self, request: Request, item: Item, deadline_ms: int | None) -> Outcome:
+    def _one(self, request: Request, item: Item, deadline_ms: int | None) -> Awaitable[Outcome]:
         request.items = (item,)
-        return await self._run(request, deadline_ms, answers.outcome)
+        return self._run(request, deadline_ms, answers.outcome)
 
     async def _many(self, request: Request, keys: Keys, deadline_ms: int | None) -> Outcomes:
         began_ns = now_ns()
@@ -666,13 +676,13 @@ class BaseClient:
     async def _fields(self, request: Request, deadline_ms: int | None) -> Fields:
         return await self._run(request, deadline_ms, answers.fields)
 
-    async def _run(
+    def _run(
         self,
         request: Request,
         deadline_ms: int | None,
         finish: Callable[[Result], _Answer],
         began_ns: int | None = None,
-    ) -> _Answer:
+    ) -> Awaitable[_Answer]:
         """``began_ns``: when the caller called, if something was done since; the deadline counts
         from there."""
         if began_ns is None:
@@ -681,7 +691,7 @@ class BaseClient:
         request.check()
         if request.wait_ms is not None:
             rules.check_wait_ms(request.wait_ms, length_ms)
-        return await Call(self._pool, request, began_ns + length_ms * NS_PER_MS, finish).run()
+        return Call(self._pool, request, began_ns + length_ms * NS_PER_MS, finish).run()
 
 
 def _checked_path(socket_path: object) -> bytes:

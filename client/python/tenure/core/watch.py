@@ -180,7 +180,7 @@ class _Line:
         elif at_ns - self._heard_ns >= _QUIET_NS and self.connection is not None:
             self._asked_ns = at_ns
             probe = encode_request(Request("hello"), PROBE_NUMBER)
-            await self.connection.add(probe, at_ns + _SLICE_NS)
+            await self.connection.send(probe, at_ns + _SLICE_NS)
 
     def close(self) -> None:
         """Harmless where there is none."""
