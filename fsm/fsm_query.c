@@ -31,6 +31,7 @@ static bool find_owner(const struct space *space, const struct fsm_filter *filte
                        const struct owner **out_owner);
 static uint64_t held(const struct space *space, const struct owner *owner,
                      enum lease_state state);
+static uint64_t unmarked(const struct space *space, enum lease_state state);
 static uint64_t walk_steps(const struct space *space, const struct owner *owner,
                            const struct fsm_filter *filter);
 static const struct lease *list_walked(const struct space *space, const struct owner *owner,
@@ -42,6 +43,8 @@ static size_t collect(const struct owner *owner, const struct fsm_filter *filter
                       const struct lease **out_leases);
 static size_t collect_list(const struct list *head, const struct fsm_filter *filter,
                            uint64_t now_ms, const struct lease **out_leases);
+static size_t collect_unpurged(const struct space *space, const struct fsm_filter *filter,
+                               uint64_t now_ms, const struct lease **out_leases);
 static int compare_keys(const void *a, const void *b);
 
 struct due_search {
@@ -157,8 +160,8 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
     }
 }
 
-/* Counters know it all but what is dead and not removed yet. What is due is visited; under a mark,
- * and where keys matter, every lease is looked at. */
+/* Counters know it all but what is dead and not removed yet. What is due is visited; where keys
+ * matter, and for an owner while there are marks, every lease is looked at. */
 uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter, uint64_t now_ms)
 {
     const struct space *space = space_of(fsm, filter->ns);
@@ -166,10 +169,13 @@ uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter,
     if (space == NULL || !find_owner(space, filter, &owner)) {
         return 0;
     }
-    if (filter->prefix.len == 0 && filter->after.base == NULL && space->marked == 0) {
+    if (filter->prefix.len == 0 && filter->after.base == NULL &&
+        (owner == NULL || space->marked == 0)) {
         struct due_count due = {.owner = owner, .state = filter->state};
         expiry_visit_due(&space->due, now_ms, on_due_counted, &due);
-        return held(space, owner, filter->state) - due.count;
+        return (owner == NULL ? unmarked(space, filter->state)
+                              : held(space, owner, filter->state)) -
+               due.count;
     }
     if (owner != NULL) {
         return collect(owner, filter, now_ms, NULL);
@@ -254,17 +260,31 @@ static uint64_t held(const struct space *space, const struct owner *owner, enum 
     return (state == LEASE_STATE_DEL ? 0 : own) + (state == LEASE_STATE_OWN ? 0 : del);
 }
 
+/* Leases in this state that are under no mark; due ones too. Only a purge marks `del` ones, so
+ * while one lasts those that were granted since are looked at. */
+static uint64_t unmarked(const struct space *space, enum lease_state state)
+{
+    uint64_t all = space->leases.count - space->marked;
+    if (state == 0) {
+        return all;
+    }
+    const struct fsm_filter filter = {.state = LEASE_STATE_DEL};
+    uint64_t del =
+        space->purge_upto == 0 ? space->del_count : collect_unpurged(space, &filter, 0, NULL);
+    return state == LEASE_STATE_DEL ? del : all - del;
+}
+
 /* Many matches are met soon by a walk over the keys; few are collected from the lists of their
  * owners and sorted. Which of the two depends on where they lie, so a listing walks for as long as
  * collecting would take, and then collects the rest: at most twice the cheaper one. */
 static uint64_t walk_steps(const struct space *space, const struct owner *owner,
                            const struct fsm_filter *filter)
 {
-    if (owner == NULL && (filter->state == 0 || filter->prefix.len > 0)) {
+    if (owner == NULL && space->marked == 0 && (filter->state == 0 || filter->prefix.len > 0)) {
         return UINT64_MAX; /* a prefix says where to walk */
     }
-    uint64_t owners = owner == NULL ? space->owners.count : 1;
-    return owners + held(space, owner, filter->state) * SORT_STEPS;
+    uint64_t owners = owner == NULL && space->purge_upto == 0 ? space->owners.count : 1;
+    return owners + min_u64(held(space, owner, filter->state), unmarked(space, 0)) * SORT_STEPS;
 }
 
 /* From the first key that may match, in the order of keys. Returns the last lease that it passed
@@ -297,7 +317,7 @@ static void list_sorted(const struct space *space, const struct owner *owner,
                         const struct listing *listing)
 {
     const struct fsm_filter *filter = listing->filter;
-    uint64_t room = held(space, owner, filter->state);
+    uint64_t room = min_u64(held(space, owner, filter->state), unmarked(space, 0));
     if (room == 0) {
         return;
     }
@@ -306,6 +326,8 @@ static void list_sorted(const struct space *space, const struct owner *owner,
     size_t count = 0;
     if (owner != NULL) {
         count = collect(owner, filter, listing->now_ms, leases);
+    } else if (space->purge_upto != 0) {
+        count = collect_unpurged(space, filter, listing->now_ms, leases);
     } else {
         for (struct tree_node *node = tree_first(&space->owners); node != NULL;
              node = tree_next(node)) {
@@ -341,19 +363,45 @@ static size_t collect(const struct owner *owner, const struct fsm_filter *filter
     return count;
 }
 
+/* 1 if the lease is live and passes; then it is stored at `idx`, unless they are only counted. */
+static size_t collect_one(const struct lease *lease, const struct fsm_filter *filter,
+                          uint64_t now_ms, const struct lease **out_leases, size_t idx)
+{
+    if (fsm_lease_dead(lease, now_ms) || !filter_passes(filter, lease)) {
+        return 0;
+    }
+    if (out_leases != NULL) {
+        out_leases[idx] = lease;
+    }
+    return 1;
+}
+
+/* Backwards, since what is under a mark is the beginning of the list; so with the next function. */
 static size_t collect_list(const struct list *head, const struct fsm_filter *filter,
                            uint64_t now_ms, const struct lease **out_leases)
 {
     size_t count = 0;
-    for (const struct list *link = head->next; link != head; link = link->next) {
+    for (const struct list *link = head->prev; link != head; link = link->prev) {
         const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, owner_link);
-        if (fsm_lease_dead(lease, now_ms) || !filter_passes(filter, lease)) {
-            continue;
+        if (lease_marked(lease)) {
+            break;
         }
-        if (out_leases != NULL) {
-            out_leases[count] = lease;
+        count += collect_one(lease, filter, now_ms, out_leases, count);
+    }
+    return count;
+}
+
+static size_t collect_unpurged(const struct space *space, const struct fsm_filter *filter,
+                               uint64_t now_ms, const struct lease **out_leases)
+{
+    size_t count = 0;
+    const struct list *head = &space->by_token;
+    for (const struct list *link = head->prev; link != head; link = link->prev) {
+        const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, token_link);
+        if (lease->token <= space->purge_upto) {
+            break;
         }
-        count++;
+        count += collect_one(lease, filter, now_ms, out_leases, count);
     }
     return count;
 }
@@ -379,7 +427,7 @@ static bool on_due_counted(void *ctx, struct expiry_node *node)
 {
     struct due_count *due = ctx;
     const struct lease *lease = lease_of_due_node(node);
-    due->count += (due->owner == NULL || due->owner == lease->owner) &&
+    due->count += !lease_marked(lease) && (due->owner == NULL || due->owner == lease->owner) &&
                   (due->state == 0 || due->state == lease->state);
     return true;
 }

@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 #include <cmocka.h>
 
 #include "fsm/base/hash.h"
@@ -355,6 +356,52 @@ static void test_query__every_filter_finds_what_a_plain_walk_finds(void **state)
     driver_destroy(driver);
 }
 
+/* The processor time of the fastest of some tries, which no other load on the machine changes. */
+static uint64_t cost_ns(const struct driver *driver, const struct fsm_filter *filter,
+                        const char *keys)
+{
+    uint64_t least_ns = UINT64_MAX;
+    for (unsigned i = 0; i < 5; i++) {
+        struct timespec from;
+        struct timespec to;
+        assert_int_equal(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &from), 0);
+        check_list(driver, filter, keys);
+        assert_int_equal(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &to), 0);
+        int64_t ns = (to.tv_sec - from.tv_sec) * 1000000000LL + to.tv_nsec - from.tv_nsec;
+        least_ns = min_u64(least_ns, (uint64_t)ns);
+    }
+    return least_ns;
+}
+
+/* The dashboard counts and lists every second, also while a million leases await their removal. */
+static void test_query__what_is_under_a_mark_is_not_walked(void **state)
+{
+    (void)state;
+    struct settings settings = settings_default();
+    settings.removal_slice = 1;
+    for (unsigned purges = 0; purges < 2; purges++) {
+        struct driver *driver = driver_create(&settings);
+        driver->unchecked = true;
+        driver_fill(driver, &(struct ask){.owner = "A", .key = "f", .ttl_ms = 60000}, 20000);
+        (void)CLAIM(driver, .owner = "A", .key = "g", .destroy = true);
+        struct fsm_filter walked = all();
+        walked.prefix = slice_text("f");
+        walked.state = LEASE_STATE_DEL;
+        uint64_t walk_ns = cost_ns(driver, &walked, "");
+        (void)(purges ? PURGE(driver, .ns = NAMESPACE_DEFAULT) : RELEASE_ALL(driver, .owner = "A"));
+        (void)TAKE(driver, .owner = "A", .key = "z");
+        (void)CLAIM(driver, .owner = "B", .key = "y", .destroy = true);
+        (void)TAKE(driver, .owner = "B", .key = "a");
+        struct fsm_filter filter = all();
+        assert_true(cost_ns(driver, &filter, purges ? "a y z " : "a g y z ") < walk_ns / 10);
+        filter.state = LEASE_STATE_OWN;
+        assert_true(cost_ns(driver, &filter, "a z ") < walk_ns / 10);
+        filter.state = LEASE_STATE_DEL;
+        assert_true(cost_ns(driver, &filter, purges ? "y " : "g y ") < walk_ns / 10);
+        driver_destroy(driver);
+    }
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -367,6 +414,7 @@ int main(void)
         CASE(test_query__a_listing_stops_when_told),
         cmocka_unit_test(test_query__hides_what_is_due_or_under_a_mark),
         cmocka_unit_test(test_query__every_filter_finds_what_a_plain_walk_finds),
+        cmocka_unit_test(test_query__what_is_under_a_mark_is_not_walked),
         CASE(test_query__tombstones_of_live_and_unknown_keys_are_none),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
