@@ -258,6 +258,42 @@ def check_renewal(cluster, node, files, trusting):
         check(old.ask("QUIT") == "OK" and old.rest() == b"", "QUIT")
 
 
+def check_many_handshakes(node, trusting):
+    """Handshakes that arrive at once let a command pass that came behind them. epoll reports
+    sockets in the order in which they were answered, however late it is asked."""
+    count = 200
+    with contextlib.ExitStack() as stack:
+        member = stack.enter_context(logged_in(node.redis_port, trusting))
+        accepted = metric(node, "connections_accepted_total") + count
+        strangers = [stack.enter_context(trusting.wrap_socket(
+            socket.create_connection(("127.0.0.1", node.redis_port)), server_hostname="localhost",
+            do_handshake_on_connect=False)) for _ in range(count)]
+        wait_until(lambda: metric(node, "connections_accepted_total") == accepted, "all accepted")
+        node.pause()
+        os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
+        for stranger in strangers:
+            stranger.setblocking(False)
+            with contextlib.suppress(ssl.SSLWantReadError):
+                stranger.do_handshake()
+        member.socket.sendall(encode("PING"))
+        epoll = stack.enter_context(select.epoll())
+        for each in [*strangers, member.socket]:
+            epoll.register(each, select.EPOLLIN | select.EPOLLONESHOT)
+        node.resume()
+        answered = []
+        while len(answered) <= count:
+            events = epoll.poll(10.0)
+            check(events, f"only {len(answered)} were answered")
+            answered += [fd for fd, _ in events]
+        place = answered.index(member.socket.fileno())
+        check(place < count // 2, f"PING waited for {place} of {count} handshakes")
+        for stranger in strangers:
+            stranger.settimeout(10.0)
+            stranger.do_handshake()
+            stranger.sendall(encode("AUTH", PASSWORD))
+        check(all(stranger.recv(99) == b"+OK\r\n" for stranger in strangers), "AUTH after waiting")
+
+
 def case_redis_tls(rounds):
     """TLS 1.2 and 1.3, redis-cli, and a renewed certificate."""
     if not shutil.which("redis-cli"):
@@ -278,6 +314,7 @@ def case_redis_tls(rounds):
             with Wire(node.redis_port) as wire:
                 wire.socket.sendall(b"GET / HTTP/1.1\r\n\r\n")
                 check(b"HTTP" not in wire.rest(), "HTTP")
+            check_many_handshakes(node, trusting)
             check_redis_cli(node.redis_port, files[0])
             began_s = time.monotonic()
             check_renewal(cluster, node, files, trusting)

@@ -14,6 +14,9 @@
 #define SWEEP_NS    (500 * NS_PER_MS)
 #define KEEPALIVE_S 300u /* Redis's default */
 
+/* Of TLS handshakes between two turn ends. One costs a signature, and needs no password. */
+#define HANDSHAKES_NS (2 * NS_PER_MS)
+
 struct resp_clients {
     const struct resp_config *config;
     struct resp_shared *shared;
@@ -24,6 +27,8 @@ struct resp_clients {
     struct list all;       /* that are not closing */
     struct list strangers; /* of these, oldest first */
     struct list dirty;     /* have something to do at the end of the turn */
+    struct list waiting;   /* for time to go on with their handshake, oldest first */
+    uint64_t handshakes_ns; /* spent since the last turn end */
     uint32_t stranger_count;
     uint32_t unfreed_count;
     size_t input_cap; /* of all sessions */
@@ -39,6 +44,7 @@ struct client {
     struct list link;
     struct list stranger_link;
     struct list dirty_link;
+    struct list waiting_link;
     struct dispatch_call call;
     enum resp_next next; /* ASK: the dispatcher has the call */
     size_t input_cap;    /* as it is counted */
@@ -52,6 +58,7 @@ struct client {
 
 static struct client *create_client(struct resp_clients *clients, enum conn_kind kind);
 static bool make_room_for_client(struct resp_clients *clients);
+static void resume_handshakes(struct resp_clients *clients);
 static size_t on_bytes(void *ctx, struct slice bytes);
 static bool feed_sealed(struct client *client, struct slice bytes);
 static void advance(struct client *client);
@@ -85,6 +92,7 @@ struct resp_clients *resp_clients_create(const struct resp_config *config,
     list_init(&clients->all);
     list_init(&clients->strangers);
     list_init(&clients->dirty);
+    list_init(&clients->waiting);
     return clients;
 }
 
@@ -125,6 +133,7 @@ void resp_clients_accept(struct resp_clients *clients, struct uv_stream_s *serve
 
 void resp_clients_flush(struct resp_clients *clients)
 {
+    resume_handshakes(clients);
     for (struct list *link; (link = list_pop(&clients->dirty)) != NULL;) {
         flush_client(CONTAINER_OF(link, struct client, dirty_link));
     }
@@ -165,6 +174,7 @@ static struct client *create_client(struct resp_clients *clients, enum conn_kind
     list_init(&client->link);
     list_init(&client->stranger_link);
     list_init(&client->dirty_link);
+    list_init(&client->waiting_link);
     list_append(&clients->all, &client->link);
     clients->unfreed_count++;
     struct resp_stats *stats = &clients->shared->stats;
@@ -187,11 +197,27 @@ static bool make_room_for_client(struct resp_clients *clients)
     return stats->connections < count_max;
 }
 
+static void resume_handshakes(struct resp_clients *clients)
+{
+    clients->handshakes_ns = 0;
+    while (clients->handshakes_ns < HANDSHAKES_NS && !list_empty(&clients->waiting)) {
+        conn_retry(CONTAINER_OF(list_pop(&clients->waiting), struct client, waiting_link)->conn);
+        loop_turn_again(
+            clients->config->loop); /* for the rest, and for a command that came along */
+    }
+}
+
 static size_t on_bytes(void *ctx, struct slice bytes)
 {
     struct client *client = ctx;
     if (client->next == RESP_NEXT_END) {
         return bytes.len;
+    }
+    if (client->tls != NULL && !server_tls_ready(client->tls) &&
+        client->clients->handshakes_ns >= HANDSHAKES_NS) {
+        conn_pause(client->conn);
+        list_append(&client->clients->waiting, &client->waiting_link);
+        return 0;
     }
     if (client->tls == NULL) {
         resp_session_feed(&client->session, bytes);
@@ -218,7 +244,10 @@ static bool feed_sealed(struct client *client, struct slice bytes)
     const char *why = NULL;
     buf_clear(&clients->plain);
     buf_clear(&clients->sealed);
+    bool shakes_hands = !server_tls_ready(client->tls);
+    uint64_t began_ns = shakes_hands ? loop_clock_ns() : 0;
     bool goes_on = server_tls_receive(client->tls, bytes, &clients->plain, &clients->sealed, &why);
+    clients->handshakes_ns += shakes_hands ? loop_clock_ns() - began_ns : 0;
     write_bytes(client, buf_slice(&clients->sealed));
     if (goes_on) {
         resp_session_feed(&client->session, buf_slice(&clients->plain));
@@ -437,6 +466,7 @@ static void close_client(struct client *client)
     forget_stranger(client);
     list_remove(&client->link);
     list_remove(&client->dirty_link);
+    list_remove(&client->waiting_link);
     clients->shared->stats.connections--;
     conn_close(client->conn);
 }
