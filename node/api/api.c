@@ -32,8 +32,7 @@
 #define OUTPUT_SOFT_LEN (1024u * 1024u)
 #define OUTPUT_HARD_LEN (32u * 1024u * 1024u)
 #define OUTPUT_ALL_LEN (256u * 1024u * 1024u)
-#define UNREAD_LOOK_NS (250 * NS_PER_MS)
-#define SOCKET_LOOK_NS  (1000 * NS_PER_MS)
+#define UNREAD_LOOK_NS  (250 * NS_PER_MS)
 
 struct api {
     struct loop *loop;
@@ -42,7 +41,6 @@ struct api {
     uv_pipe_t *server; /* owned; another one after the socket file was lost */
     struct log *log;
     struct loop_timer *socket_timer;
-    char why_unreachable[API_SOCKET_WHY_LEN];
     uint32_t overflow_uid;
     struct conn_pool pool;
     struct list conns;  /* with a socket */
@@ -92,7 +90,6 @@ _Static_assert(MESSAGE_LEN_MAX < API_KEPT_LEN_MAX, "every message fits when noth
 
 static void open_server(struct api *api);
 static void on_socket_timer(void *ctx, uint64_t now_ns);
-static void restore_socket(struct api *api);
 static void on_old_server_closed(uv_handle_t *handle);
 static void on_connection(uv_stream_t *server, int st);
 static void accept_one(struct api *api);
@@ -153,7 +150,7 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     api->timer = loop_timer_create(loop, on_timer, api);
     api->unread_timer = loop_timer_create(loop, on_unread_timer, api);
     api->socket_timer = loop_timer_create(loop, on_socket_timer, api);
-    loop_timer_set(api->socket_timer, loop_now_ns(loop) + SOCKET_LOOK_NS);
+    loop_timer_set(api->socket_timer, loop_now_ns(loop) + API_SOCKET_LOOK_NS);
     prepare_errors(api);
     open_server(api);
     *out_api = api;
@@ -271,7 +268,7 @@ void api_stats(const struct api *api, struct api_stats *out_stats)
 
 const char *api_why_unreachable(const struct api *api)
 {
-    return api->why_unreachable[0] != '\0' ? api->why_unreachable : NULL;
+    return api->socket.why_unreachable[0] != '\0' ? api->socket.why_unreachable : NULL;
 }
 
 void api_close(struct api *api, void (*cb)(void *ctx), void *ctx)
@@ -314,33 +311,15 @@ static void open_server(struct api *api)
     }
 }
 
+/* Connections that are open stay so. */
 static void on_socket_timer(void *ctx, uint64_t now_ns)
 {
     struct api *api = ctx;
-    if (api_socket_lost(&api->socket)) {
-        restore_socket(api);
-    } else if (api->socket.seen.inode == api->socket.file.inode) {
-        api->why_unreachable[0] = '\0'; /* it may have been moved back */
-    }
-    loop_timer_set(api->socket_timer, now_ns + SOCKET_LOOK_NS);
-}
-
-/* Connections that are open stay so. */
-static void restore_socket(struct api *api)
-{
-    char why[API_SOCKET_WHY_LEN] = "";
-    bool restored = api_socket_rebind(&api->socket, why) == STATUS_OK;
-    if (api->log != NULL && restored) {
-        LOG_EVENT(api->log, LOG_LEVEL_WARN, "socket_restored",
-                  log_text("socket", api->socket.path));
-    } else if (api->log != NULL && strcmp(why, api->why_unreachable) != 0) {
-        LOG_EVENT(api->log, LOG_LEVEL_ERROR, "socket_lost", log_text("why", why));
-    }
-    memcpy(api->why_unreachable, why, sizeof why);
-    if (restored) {
+    if (api_socket_restore(&api->socket, api->log)) {
         close_on_fork_close_handle((uv_handle_t *)api->server, on_old_server_closed);
         open_server(api);
     }
+    loop_timer_set(api->socket_timer, now_ns + API_SOCKET_LOOK_NS);
 }
 
 static void on_old_server_closed(uv_handle_t *handle)

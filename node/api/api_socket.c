@@ -22,6 +22,8 @@ struct place {
     const char *name;
 };
 
+static bool is_lost(struct api_socket *socket);
+static enum status rebind(struct api_socket *socket, char *out_why);
 static enum status prepare_socket(const struct api_config *config, struct api_socket *out_socket,
                                   char *out_why);
 static enum status split_path(const char *path, struct place *out_place, char *out_why);
@@ -53,7 +55,7 @@ enum status api_socket_bind(const struct api_config *config, struct api_socket *
     struct api_socket socket;
     enum status st = prepare_socket(config, &socket, out_why);
     if (st == STATUS_OK) {
-        st = api_socket_rebind(&socket, out_why);
+        st = rebind(&socket, out_why);
     }
     if (st == STATUS_OK) {
         *out_socket = socket;
@@ -89,7 +91,28 @@ enum status api_socket_check(const struct api_config *config, char *out_why)
     return st;
 }
 
-bool api_socket_lost(struct api_socket *socket)
+bool api_socket_restore(struct api_socket *socket, struct log *log)
+{
+    if (!is_lost(socket)) {
+        if (socket->seen.inode == socket->file.inode) {
+            socket->why_unreachable[0] = '\0'; /* it may have been moved back */
+        }
+        return false;
+    }
+    char why[API_SOCKET_WHY_LEN] = "";
+    bool restored = rebind(socket, why) == STATUS_OK;
+    if (log != NULL && restored) {
+        LOG_EVENT(log, LOG_LEVEL_WARN, "socket_restored", log_text("socket", socket->path));
+    } else if (log != NULL && strcmp(why, socket->why_unreachable) != 0) {
+        LOG_EVENT(log, LOG_LEVEL_ERROR, "socket_lost", log_text("why", why));
+    }
+    memcpy(socket->why_unreachable, why, sizeof why);
+    return restored;
+}
+
+/* True if the path does not lead to our socket, and has not changed since the last call. The delay
+ * lets an `rm -r` finish, and another node that has bound the path begin to listen. */
+static bool is_lost(struct api_socket *socket)
 {
     if (socket->path[0] != '/' && !same_file(file_id(AT_FDCWD, "."), socket->cwd)) {
         return false; /* the program that embeds the node has changed its directory */
@@ -99,7 +122,8 @@ bool api_socket_lost(struct api_socket *socket)
     return !same_file(socket->seen, socket->file) && same_file(socket->seen, before);
 }
 
-enum status api_socket_rebind(struct api_socket *socket, char *out_why)
+/* On failure nothing has changed. */
+static enum status rebind(struct api_socket *socket, char *out_why)
 {
     struct place place;
     enum status st = split_path(socket->path, &place, out_why);

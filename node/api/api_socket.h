@@ -5,10 +5,12 @@
 #ifndef NODE_API_API_SOCKET_H_
 #define NODE_API_API_SOCKET_H_
 
+#include "fsm/base/units.h"
 #include "node/api/api.h"
 
 #define API_SOCKET_PATH_LEN_MAX 107u /* sun_path less its NUL */
 #define API_SOCKET_WHY_LEN 256u
+#define API_SOCKET_LOOK_NS      (1000 * NS_PER_MS)
 
 struct api_file_id {
     uint64_t device;
@@ -25,8 +27,9 @@ struct api_socket {
     uint32_t folder_mode; /* with which a missing folder is made; likewise the next */
     int64_t folder_gid;
     struct api_file_id file; /* that we made */
-    struct api_file_id seen; /* at the path, by the last api_socket_lost() */
+    struct api_file_id seen; /* at the path, at the last look */
     struct api_file_id cwd;  /* where a relative path begins */
+    char why_unreachable[API_SOCKET_WHY_LEN]; /* of the last api_socket_restore(), or "" */
 };
 
 /* STATUS_INVALID for a path that can't be used, STATUS_IN_USE when somebody answers there,
@@ -37,13 +40,10 @@ NODISCARD enum status api_socket_bind(const struct api_config *config,
 /* What api_socket_bind() would refuse, without changing a file. */
 NODISCARD enum status api_socket_check(const struct api_config *config, char *out_why);
 
-/* True if the path does not lead to our socket, and has not changed since the last call. The delay
- * lets an `rm -r` finish, and another node that has bound the path begin to listen. */
-bool api_socket_lost(struct api_socket *socket);
-
-/* Binds a new socket at the path, as api_socket_bind() does; a missing folder gets the mode and
- * group that it had. The old descriptor is the caller's. On failure nothing has changed. */
-NODISCARD enum status api_socket_rebind(struct api_socket *socket, char *out_why);
+/* To be called every API_SOCKET_LOOK_NS. Where the path no longer leads to our socket, it binds a
+ * new one there; a missing folder gets the mode and group that it had. True: `fd` is the new
+ * socket's, and the old descriptor is the caller's. `log` may be NULL. */
+bool api_socket_restore(struct api_socket *socket, struct log *log);
 
 /* Remove the file if it is the one we made; the descriptor is the caller's. */
 void api_socket_unlink(const struct api_socket *socket);

@@ -80,6 +80,14 @@ def refused_options(cluster, taken_port):
     ]
 
 
+def check_deleted_socket(node, path):
+    os.unlink(path)
+    wait_until(lambda: "event=socket_restored" in log_of(node), "the socket is made anew")
+    check(os.stat(path).st_mode & 0o777 == 0o660, "the new socket's mode")
+    with Wire(path) as wire:
+        check(wire.ask("GET", "k") == b"v", "GET at the new socket")
+
+
 def case_redis_options(rounds):
     """A start and --check-config refuse the same, before anything is written. Unix sockets."""
     for _ in range(rounds):
@@ -103,7 +111,9 @@ def case_redis_options(rounds):
             node.kill()
             cluster.restart(node)
             with Wire(path) as wire:
-                check(wire.ask("SET", "k", "v", "NX", "EX", 9) == "OK", "SET NX")
+                check(wire.ask("SET", "k", "v", "NX", "EX", 60) == "OK", "SET NX")
+                check_deleted_socket(node, path)
+                check(wire.ask("GET", "k") == b"v", "a connection from before")
             check(node.stop() == 0 and not os.path.exists(path), "the socket stays")
             node.options = []
             cluster.restart(node)

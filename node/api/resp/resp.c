@@ -21,6 +21,13 @@
 _Static_assert(RESP_SCRIPTS_WHY_LEN <= PASSWORD_WHY_LEN, "load_files has one buffer");
 _Static_assert(SERVER_TLS_WHY_LEN <= PASSWORD_WHY_LEN, "likewise");
 
+union server {
+    uv_handle_t handle;
+    uv_stream_t stream;
+    uv_tcp_t tcp;
+    uv_pipe_t pipe;
+};
+
 struct resp {
     struct resp_config config;
     struct password password;
@@ -29,13 +36,9 @@ struct resp {
     bool is_unix;
     struct address address;   /* of TCP */
     struct api_socket socket; /* of a unix socket */
+    uint64_t look_ns;         /* when its file is looked at next */
     char address_text[ADDRESS_TEXT_LEN];
-    union {
-        uv_handle_t handle;
-        uv_stream_t stream;
-        uv_tcp_t tcp;
-        uv_pipe_t pipe;
-    } server;
+    union server *server; /* freed when it is closed */
     struct resp_clients *clients;
     unsigned parts_open; /* while it closes */
     void (*on_closed)(void *ctx);
@@ -51,6 +54,7 @@ static enum status bind_port(struct resp *resp, bool checks_only, char *out_why,
 static void start_listening(struct resp *resp, int fd);
 static void on_connection(uv_stream_t *server, int st);
 static void renew_certificate(struct resp *resp);
+static void on_old_server_closed(uv_handle_t *handle);
 static void on_server_closed(uv_handle_t *handle);
 static void on_part_closed(void *ctx);
 static void free_port(struct resp *resp);
@@ -107,6 +111,15 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
 void resp_flush(struct resp *resp)
 {
     resp_clients_flush(resp->clients);
+    uint64_t now_ns = loop_now_ns(resp->config.loop);
+    if (!resp->is_unix || now_ns < resp->look_ns) {
+        return;
+    }
+    resp->look_ns = now_ns + API_SOCKET_LOOK_NS;
+    if (api_socket_restore(&resp->socket, resp->config.log)) {
+        close_on_fork_close_handle(&resp->server->handle, on_old_server_closed);
+        start_listening(resp, resp->socket.fd);
+    }
 }
 
 const char *resp_address(const struct resp *resp)
@@ -127,7 +140,7 @@ void resp_close(struct resp *resp, void (*cb)(void *ctx), void *ctx)
     if (resp->is_unix) {
         api_socket_unlink(&resp->socket);
     }
-    close_on_fork_close_handle(&resp->server.handle, on_server_closed);
+    close_on_fork_close_handle(&resp->server->handle, on_server_closed);
     resp_clients_close(resp->clients, on_part_closed, resp);
 }
 
@@ -231,16 +244,18 @@ static enum status bind_port(struct resp *resp, bool checks_only, char *out_why,
 static void start_listening(struct resp *resp, int fd)
 {
     uv_loop_t *loop = loop_uv(resp->config.loop);
+    resp->server = malloc(sizeof *resp->server);
+    CHECK(resp->server != NULL);
     if (resp->is_unix) {
-        CHECK(uv_pipe_init(loop, &resp->server.pipe, 0) == 0);
-        CHECK(uv_pipe_open(&resp->server.pipe, fd) == 0);
+        CHECK(uv_pipe_init(loop, &resp->server->pipe, 0) == 0);
+        CHECK(uv_pipe_open(&resp->server->pipe, fd) == 0);
     } else {
-        CHECK(uv_tcp_init(loop, &resp->server.tcp) == 0);
-        CHECK(uv_tcp_open(&resp->server.tcp, fd) == 0);
+        CHECK(uv_tcp_init(loop, &resp->server->tcp) == 0);
+        CHECK(uv_tcp_open(&resp->server->tcp, fd) == 0);
     }
-    resp->server.handle.data = resp;
+    resp->server->handle.data = resp;
     close_on_fork_add(fd);
-    CHECK(uv_listen(&resp->server.stream, BACKLOG, on_connection) == 0); /* it listens already */
+    CHECK(uv_listen(&resp->server->stream, BACKLOG, on_connection) == 0); /* it listens already */
     bool exposed = !resp->is_unix && !address_is_loopback(&resp->address) && resp->tls == NULL;
     LOG_EVENT(resp->config.log, exposed ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "redis_listening",
               log_text("address", resp_address(resp)),
@@ -277,9 +292,15 @@ static void renew_certificate(struct resp *resp)
     }
 }
 
+static void on_old_server_closed(uv_handle_t *handle)
+{
+    free(handle);
+}
+
 static void on_server_closed(uv_handle_t *handle)
 {
     on_part_closed(handle->data);
+    free(handle);
 }
 
 static void on_part_closed(void *ctx)
