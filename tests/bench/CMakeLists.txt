@@ -1,6 +1,6 @@
-# Benchmark programs; tests/bench/bench runs them. Not a test.
+# Benchmark programs; tests/bench/run runs them. Not a test.
 add_executable(bench_load load.c)
-target_link_libraries(bench_load PRIVATE tenure-protocol fsm-base)
+target_link_libraries(bench_load PRIVATE tenure-protocol fsm-base m)
 add_executable(bench_sync sync.c)
 add_executable(bench_fsm bench_fsm.c)
 target_link_libraries(bench_fsm PRIVATE fsm)

@@ -4,20 +4,24 @@ import os
 import subprocess
 import time
 
+from api import Api
+
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 READY_DEADLINE_S = 30.0
 # All that is measured or measures; linking every test as well would take minutes.
-PROGRAMS = ("tenured", "tenure", "bench_load", "bench_keeper", "bench_sync", "virtual_hosts")
+PROGRAMS = ("tenured", "tenure", "bench_load", "bench_keeper", "bench_sync", "virtual_hosts",
+            "disk_trap")
 
 
-def build():
-    """The release build's folder."""
+def build(targets=PROGRAMS, setup=()):
+    """The release build's folder. What a debug build costs says nothing."""
     if "TENURE_BENCH_BUILD" in os.environ:
-        return os.environ["TENURE_BENCH_BUILD"]
-    subprocess.run([os.path.join(ROOT, "scripts", "setup")], check=True, stdout=subprocess.DEVNULL)
-    for command in (["cmake", "--preset", "release"],
-                    ["cmake", "--build", "--preset", "release", "--target", *PROGRAMS]):
-        subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.DEVNULL)
+        return os.path.abspath(os.environ["TENURE_BENCH_BUILD"])
+    for command in (["scripts/setup", *setup], ["cmake", "--preset", "release"],
+                    ["cmake", "--build", "--preset", "release", "--target", *targets]):
+        done = subprocess.run(command, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
+        if done.returncode != 0:
+            raise SystemExit(f"{done.stdout[-4000:]}bench: {' '.join(command)} failed")
     return os.path.join(ROOT, "build", "release")
 
 
@@ -36,38 +40,105 @@ def cpu_s(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-class Cluster:
-    """`count` nodes by `tenure cluster dev`, with its further options."""
+def proc_number(path, name):
+    """The number behind `name:` in that file below /proc."""
+    with open(f"/proc/{path}", encoding="ascii") as rows:
+        return next(int(line.split()[1]) for line in rows if line.startswith(f"{name}:"))
 
-    def __init__(self, folder, programs, count, *options):
-        self.folder, self.tenure, self.count = folder, os.path.join(programs, "tenure"), count
-        subprocess.run([self.tenure, "cluster", "dev", str(count), "--dir", folder, *options],
-                       check=True, stdout=subprocess.DEVNULL, timeout=60)
 
-    def stop(self):
-        subprocess.run([self.tenure, "cluster", "dev", "--stop", "--dir", self.folder], check=False,
-                       stdout=subprocess.DEVNULL, timeout=60)
+def memory_mb(pid, name="VmRSS"):
+    return proc_number(f"{pid}/status", name) / 1024
+
+
+def measure(command, pids):
+    """The figures of a load generator, with what an operation has cost those processes. The
+    generator prints an empty line when its clock starts."""
+    def used():
+        return (sum(map(cpu_s, pids)),
+                sum(proc_number(f"{pid}/io", "write_bytes") for pid in pids))
+
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as load:
+        try:
+            load.stdout.readline()
+            before = used()
+            line = load.stdout.readline()
+            after = used()
+            load.wait(READY_DEADLINE_S)
+        finally:
+            load.kill()
+    if not line:
+        raise SystemExit(f"bench: {' '.join(command)[:200]} said nothing")
+    figures = json.loads(line)
+    return {**figures, "tail": figures["p99_ms"] / figures["p50_ms"],
+            "cpu_us": (after[0] - before[0]) * 1e6 / figures["ops"],
+            "written": (after[1] - before[1]) / figures["ops"]}
+
+
+class Nodes:
+    """Nodes of one cluster that somebody has started."""
+
+    def __init__(self, programs, sockets):
+        self.programs, self.paths = programs, sockets
+        self.tenure = os.path.join(programs, "tenure")
 
     def sockets(self):
-        return [os.path.join(self.folder, str(i + 1), "api.sock") for i in range(self.count)]
+        return list(self.paths)
 
     def status(self, path):
-        return run_json(self.tenure, "--socket", path, "status", "--json")
+        with Api(path) as api:
+            return api.status()
+
+    def pids(self):
+        return [self.status(path)["pid"] for path in self.paths]
 
     def clean(self):
         """Ends every lease, so that no workload meets what another one left."""
         path = self.leader_socket()
         run_json(self.tenure, "--socket", path, "--namespace", "bench", "purge", "--json")
         end_s = time.monotonic() + READY_DEADLINE_S
-        while any(self.status(each)["leases_own"] for each in self.sockets()):
+        while any(self.status(each).get("leases_own") for each in self.paths):
             if time.monotonic() > end_s:
                 raise SystemExit("bench: the table does not become empty")
-            time.sleep(0.05)
+            time.sleep(0.02)
 
     def leader_socket(self):
         end_s = time.monotonic() + READY_DEADLINE_S
         while time.monotonic() < end_s:
-            for path in self.sockets():
+            for path in self.paths:
                 if self.status(path).get("state") == "leader":
                     return path
+            time.sleep(0.02)
         raise SystemExit("bench: no leader")
+
+    def followers(self):
+        leader = self.leader_socket()
+        return [path for path in self.paths if path != leader]
+
+    def load(self, workload, connections, seconds, addresses=None):
+        """One connection goes to the leader, more are spread over all nodes."""
+        addresses = addresses or (self.paths if connections > 1 else [self.leader_socket()])
+        return measure([os.path.join(self.programs, "bench_load"), workload, str(connections),
+                        str(seconds), ",".join(addresses)], self.pids())
+
+    def play(self, *arguments):
+        """A load on an empty table."""
+        self.clean()
+        return self.load(*arguments)
+
+
+class Cluster(Nodes):
+    """`count` nodes by `tenure cluster dev`, with its further options."""
+
+    def __init__(self, folder, programs, count, *options):
+        super().__init__(programs, [os.path.join(folder, str(i + 1), "api.sock")
+                                    for i in range(count)])
+        self.folder = folder
+        done = subprocess.run([self.tenure, "cluster", "dev", str(count), "--dir", folder,
+                               *options], check=False, capture_output=True, text=True, timeout=60)
+        if done.returncode != 0:
+            self.stop()
+            raise SystemExit(f"bench: the cluster does not start: {done.stderr}")
+
+    def stop(self):
+        subprocess.run([self.tenure, "cluster", "dev", "--stop", "--dir", self.folder], check=False,
+                       stdout=subprocess.DEVNULL, timeout=60)

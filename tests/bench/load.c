@@ -1,9 +1,11 @@
 /* A closed-loop load generator: each connection sends its next request when the last one is
- * answered. One thread, one epoll. One line of JSON at the end.
+ * answered. One thread, one epoll. An empty line when the clock starts, a line of JSON at the end.
  *
  * Usage: bench_load WORKLOAD CONNECTIONS SECONDS SOCKET[,SOCKET...] [PERIOD_MS]
  *   take      every request takes one of 10,000 keys (W1 with one connection)
  *   mixed     70 % renew own, 20 % take, 5 % claim (half against a peer), 5 % release (W2)
+ *   contend   50 % take, 25 % claim, 25 % release of 100 shared keys, by Zipf's law with 0.99 (W3)
+ *   set       as take, but Redis gets a plain SET
  *   owner     linearizable owner reads of own keys (W5)
  *   renew_one every request renews one own key
  *   renew     10,000 leases of one owner renewed by their keys in one request (W4a)
@@ -11,8 +13,9 @@
  *   lock      claims an own key and releases it, in turns; each is one operation
  *   lock_new  the same with a new key each time
  *
- * For the last two a socket may be redis://IPv4:PORT or redis:///PATH: then they send SET NX with a
- * random value, and redis-py's release script by its digest, which a real Redis must have loaded.
+ * A socket may be redis://IPv4:PORT or redis:///PATH. The last two then send SET NX with a random
+ * value, and redis-py's release script by its digest, which a real Redis must have loaded. The
+ * others, but for renew_all, need a real Redis: a read is GET, and a write one call of a script.
  *
  * Connections are spread over the sockets in turn; each is an owner with its own share of the keys,
  * taken before the clock starts. With a period, for one connection only, requests are at least so
@@ -20,6 +23,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,15 +42,19 @@
 #define KEYS_COUNT 10000u
 #define KEY_TEXT_LEN 40u
 #define TTL_MS 120000u
-#define CONNECTIONS_MAX 1024u
+#define CONNECTIONS_MAX KEYS_COUNT
+#define HOT_KEYS 100u
 #define BATCH_KEYS 1000u
 #define REDIS_SCHEME "redis://"
 #define REDIS_RELEASE "c3f8721cbb97f72bc19e972846bd7aaf91901658"
 #define REDIS_VALUE_LEN 32u
+#define REDIS_DIGEST_LEN 40u
 
 enum workload {
     WORKLOAD_TAKE,
     WORKLOAD_MIXED,
+    WORKLOAD_CONTEND,
+    WORKLOAD_SET,
     WORKLOAD_OWNER,
     WORKLOAD_RENEW_ONE,
     WORKLOAD_RENEW,
@@ -55,9 +63,23 @@ enum workload {
     WORKLOAD_LOCK_NEW,
 };
 
-static const char *const workload_names[] = {"take",  "mixed",     "owner", "renew_one",
-                                             "renew", "renew_all", "lock",  "lock_new"};
+static const char *const workload_names[] = {
+    "take",      "mixed", "contend",   "set",  "owner",
+    "renew_one", "renew", "renew_all", "lock", "lock_new",
+};
 #define WORKLOAD_COUNT (sizeof workload_names / sizeof workload_names[0])
+
+/* The writes as Lua, for `key`. A value is its owner, or begins with del: during a teardown. */
+#define LUA_GET "local held = redis.call('GET', key) "
+#define LUA_SET "redis.call('SET', key, ARGV[1], 'PX', ARGV[2]) return 1"
+#define LUA_OWN LUA_GET "if held ~= ARGV[1] then return 0 end "
+static const char *const redis_scripts[] = {
+    [OP_KIND_TAKE] = LUA_GET "if held and held:sub(1, 4) == 'del:' then return 0 end " LUA_SET,
+    [OP_KIND_CLAIM] = LUA_GET "if held and held ~= ARGV[1] then return 0 end " LUA_SET,
+    [OP_KIND_RENEW] = LUA_OWN "return redis.call('PEXPIRE', key, ARGV[2])",
+    [OP_KIND_RELEASE] = LUA_OWN "return redis.call('DEL', key)",
+};
+#define SCRIPT_COUNT (sizeof redis_scripts / sizeof redis_scripts[0])
 
 struct connection {
     int fd;
@@ -69,6 +91,7 @@ struct connection {
     struct proto_scanner scanner; /* of the reply that is not whole yet */
     char owner[64];
     bool speaks_redis;
+    char expected[96]; /* from Redis, unless the workload expects refusals */
     bool locked; /* lock: the last request took `key` */
     char key[KEY_TEXT_LEN + 1];
     char value[REDIS_VALUE_LEN];
@@ -82,6 +105,8 @@ struct load {
     struct key_item *all; /* KEYS_COUNT items, of one owner in renew */
     char (*key_text)[KEY_TEXT_LEN + 1];
     bool *held;
+    double hot_sums[HOT_KEYS]; /* of the weights of the first keys */
+    char digests[SCRIPT_COUNT][2][REDIS_DIGEST_LEN + 1]; /* for one key, and for many */
     struct proto_decoder *decoder;
     struct buf out;
     struct rng rng;
@@ -95,15 +120,22 @@ static int connect_to(const char *path);
 static int connect_tcp(const char *address);
 static void keys_make(struct load *load);
 static void connections_open(struct load *load, char *sockets);
+static void scripts_load(struct load *load, struct connection *connection);
 static void take_all(struct load *load);
 static void pace(const struct load *load, const struct connection *connection);
 static void next_request(struct load *load, struct connection *connection);
 static void mixed_fill(struct load *load, struct connection *connection,
                        struct proto_request *request, unsigned key);
+static void contend_fill(struct load *load, struct proto_request *request);
 static void next_lock(struct load *load, struct connection *connection, unsigned key);
 static void fill_random(struct load *load, char *text, size_t len);
 static void send_redis(struct load *load, struct connection *connection);
+static void encode_redis(struct load *load, struct connection *connection,
+                         const struct proto_request *request);
+static void put_count(struct load *load, char kind, size_t count);
+static void put_word(struct load *load, struct slice word);
 static bool receive_redis(struct load *load, struct connection *connection);
+static bool expects_refusals(const struct load *load);
 static unsigned own_key(struct load *load, const struct connection *connection);
 static void send_request(struct load *load, struct connection *connection,
                          struct proto_request *request);
@@ -131,7 +163,7 @@ int main(int argc, char **argv)
     load->period_ns = argc > 5 ? strtoull(argv[5], NULL, 10) * 1000000u : 0;
     if (workload == WORKLOAD_COUNT || load->connection_count < 1 ||
         load->connection_count > CONNECTIONS_MAX || seconds < 1 || seconds > 600) {
-        (void)fprintf(stderr, "bench_load: unknown workload, or 1..1024 connections, 1..600 s\n");
+        (void)fprintf(stderr, "bench_load: unknown workload, or 1..10000 connections, 1..600 s\n");
         return 2;
     }
     if (load->workload == WORKLOAD_RENEW || load->workload == WORKLOAD_RENEW_ALL) {
@@ -149,6 +181,8 @@ int main(int argc, char **argv)
     if (load->workload < WORKLOAD_LOCK) {
         take_all(load);
     }
+    (void)puts("");
+    (void)fflush(stdout);
     uint64_t start_ns = clock_ns();
     run(load, seconds);
     double elapsed = (double)(clock_ns() - start_ns) / 1e9;
@@ -225,6 +259,9 @@ static void keys_make(struct load *load)
                        rng_next(&load->rng), rng_next(&load->rng), i & 0xffffu);
         load->all[i].key = slice_text(load->key_text[i]);
     }
+    for (unsigned i = 0; i < HOT_KEYS; i++) {
+        load->hot_sums[i] = (i > 0 ? load->hot_sums[i - 1] : 0) + pow(i + 1, -0.99);
+    }
 }
 
 static void connections_open(struct load *load, char *sockets)
@@ -245,9 +282,9 @@ static void connections_open(struct load *load, char *sockets)
         connection->idx = i;
         const char *path = paths[i % path_count];
         connection->speaks_redis = strncmp(path, REDIS_SCHEME, strlen(REDIS_SCHEME)) == 0;
-        if (connection->speaks_redis && load->workload < WORKLOAD_LOCK) {
+        if (connection->speaks_redis && load->workload == WORKLOAD_RENEW_ALL) {
             errno = EINVAL;
-            fail("Redis takes the workloads lock and lock_new");
+            fail("Redis has no renew_all");
         }
         path += connection->speaks_redis ? strlen(REDIS_SCHEME) : 0;
         bool is_tcp = connection->speaks_redis && path[0] != '/';
@@ -260,12 +297,44 @@ static void connections_open(struct load *load, char *sockets)
     }
 }
 
+static void scripts_load(struct load *load, struct connection *connection)
+{
+    for (size_t i = 0; i < 2 * SCRIPT_COUNT; i++) {
+        const char *body = redis_scripts[i / 2];
+        bool many = i % 2 == 1;
+        if (body == NULL) {
+            continue;
+        }
+        char script[512];
+        (void)snprintf(script, sizeof script,
+                       many ? "local function one(key) %s end local done = 0 "
+                              "for i = 1, #KEYS do done = done + one(KEYS[i]) end return done"
+                            : "local key = KEYS[1] %s",
+                       body);
+        buf_clear(&load->out);
+        put_count(load, '*', 3);
+        put_word(load, slice_text("SCRIPT"));
+        put_word(load, slice_text("LOAD"));
+        put_word(load, slice_text(script));
+        send_all(load, connection);
+        char reply[5 + REDIS_DIGEST_LEN + 2];
+        if (recv(connection->fd, reply, sizeof reply, MSG_WAITALL) != sizeof reply ||
+            reply[0] != '$') {
+            fail("SCRIPT LOAD");
+        }
+        memcpy(load->digests[i / 2][many], reply + 5, REDIS_DIGEST_LEN);
+    }
+}
+
 /* Each connection claims its share, BATCH_KEYS keys a request. */
 static void take_all(struct load *load)
 {
     struct key_item *items = calloc(BATCH_KEYS, sizeof *items);
     if (items == NULL) {
         fail("memory");
+    }
+    if (load->connections[0].speaks_redis) {
+        scripts_load(load, &load->connections[0]);
     }
     for (unsigned i = 0; i < load->connection_count; i++) {
         struct connection *connection = &load->connections[i];
@@ -309,6 +378,7 @@ static void next_request(struct load *load, struct connection *connection)
     request.op.key_count = 1;
     switch (load->workload) {
     case WORKLOAD_TAKE:
+    case WORKLOAD_SET:
         request.method = PROTO_METHOD_TAKE;
         request.op.kind = OP_KIND_TAKE;
         break;
@@ -316,6 +386,9 @@ static void next_request(struct load *load, struct connection *connection)
         mixed_fill(load, connection, &request, key);
         item = request.op.keys[0];
         request.op.keys = &item;
+        break;
+    case WORKLOAD_CONTEND:
+        contend_fill(load, &request);
         break;
     case WORKLOAD_OWNER:
         request.method = PROTO_METHOD_OWNER;
@@ -368,6 +441,20 @@ static void mixed_fill(struct load *load, struct connection *connection,
     (void)connection;
 }
 
+static void contend_fill(struct load *load, struct proto_request *request)
+{
+    static const enum proto_method methods[] = {PROTO_METHOD_TAKE, PROTO_METHOD_TAKE,
+                                                PROTO_METHOD_CLAIM, PROTO_METHOD_RELEASE};
+    double drawn = (double)rng_below(&load->rng, 1000000) / 1e6 * load->hot_sums[HOT_KEYS - 1];
+    unsigned key = 0;
+    while (load->hot_sums[key] < drawn) {
+        key++;
+    }
+    request->method = methods[rng_below(&load->rng, 4)];
+    request->op.kind = proto_method_op(request->method);
+    request->op.keys = &load->all[key];
+}
+
 static void next_lock(struct load *load, struct connection *connection, unsigned key)
 {
     connection->locked = !connection->locked;
@@ -413,11 +500,69 @@ static void send_redis(struct load *load, struct connection *connection)
     buf_append(&load->out, "\r\n$32\r\n", 7);
     buf_append(&load->out, connection->value, REDIS_VALUE_LEN);
     buf_append(&load->out, tail, strlen(tail));
+    (void)snprintf(connection->expected, sizeof connection->expected, "%s",
+                   connection->locked ? "+OK\r\n" : ":1\r\n");
     connection->sent_ns = clock_ns();
     send_all(load, connection);
 }
 
-/* Every reply to these commands is one line. */
+static void encode_redis(struct load *load, struct connection *connection,
+                         const struct proto_request *request)
+{
+    const struct key_item *keys = request->op.keys;
+    uint32_t count = request->op.key_count;
+    if (request->method == PROTO_METHOD_OWNER) {
+        put_count(load, '*', 2);
+        put_word(load, slice_text("GET"));
+        put_word(load, keys[0].key);
+        (void)snprintf(connection->expected, sizeof connection->expected, "$%zu\r\n%s\r\n",
+                       strlen(connection->owner), connection->owner);
+        return;
+    }
+    if (request->method == PROTO_METHOD_TAKE && load->workload == WORKLOAD_SET) {
+        put_count(load, '*', 5);
+        put_word(load, slice_text("SET"));
+        put_word(load, keys[0].key);
+        put_word(load, request->op.owner);
+        put_word(load, slice_text("PX"));
+        (void)snprintf(connection->expected, sizeof connection->expected, "+OK\r\n");
+    } else {
+        char number[16];
+        (void)snprintf(number, sizeof number, "%" PRIu32, count);
+        put_count(load, '*', 5 + (size_t)count);
+        put_word(load, slice_text("EVALSHA"));
+        put_word(load, slice_text(load->digests[request->op.kind][count > 1]));
+        put_word(load, slice_text(number));
+        for (uint32_t i = 0; i < count; i++) {
+            put_word(load, keys[i].key);
+        }
+        put_word(load, request->op.owner);
+        (void)snprintf(connection->expected, sizeof connection->expected, ":%s\r\n", number);
+    }
+    put_word(load, slice_text("120000"));
+}
+
+/* Not by snprintf, whose cost would count against Redis. */
+static void put_count(struct load *load, char kind, size_t count)
+{
+    char text[24] = {[22] = '\r', [23] = '\n'};
+    size_t at = 22;
+    do {
+        text[--at] = (char)('0' + count % 10);
+        count /= 10;
+    } while (count > 0);
+    text[--at] = kind;
+    buf_append(&load->out, text + at, sizeof text - at);
+}
+
+static void put_word(struct load *load, struct slice word)
+{
+    put_count(load, '$', word.len);
+    buf_append(&load->out, word.base, word.len);
+    buf_append(&load->out, "\r\n", 2);
+}
+
+/* Every reply to these commands is short, and written at once. */
 static bool receive_redis(struct load *load, struct connection *connection)
 {
     struct slice reply = buf_slice(&connection->in);
@@ -427,11 +572,17 @@ static bool receive_redis(struct load *load, struct connection *connection)
     histogram_add(&load->histogram, clock_ns() - connection->sent_ns);
     if (reply.base[0] == '-') {
         load->errors++;
-    } else if (!slice_equal(reply, slice_text(connection->locked ? "+OK\r\n" : ":1\r\n"))) {
+    } else if (!slice_equal(reply, slice_text(connection->expected)) &&
+               !(expects_refusals(load) && slice_equal(reply, slice_text(":0\r\n")))) {
         load->outcomes_bad++;
     }
     buf_clear(&connection->in);
     return true;
+}
+
+static bool expects_refusals(const struct load *load)
+{
+    return load->workload == WORKLOAD_MIXED || load->workload == WORKLOAD_CONTEND;
 }
 
 static unsigned own_key(struct load *load, const struct connection *connection)
@@ -454,7 +605,11 @@ static void send_request(struct load *load, struct connection *connection,
     }
     connection->method = request->method;
     buf_clear(&load->out);
-    proto_encode_request(request, &load->out);
+    if (connection->speaks_redis) {
+        encode_redis(load, connection, request);
+    } else {
+        proto_encode_request(request, &load->out);
+    }
     connection->sent_ns = clock_ns();
     send_all(load, connection);
 }
@@ -517,7 +672,7 @@ static void judge(struct load *load, const struct proto_reply *reply)
         enum outcome_kind kind = reply->outcomes[i].outcome.kind;
         bool expected = kind == OUTCOME_KIND_GRANTED || kind == OUTCOME_KIND_RENEWED ||
                         kind == OUTCOME_KIND_RELEASED ||
-                        (load->workload == WORKLOAD_MIXED &&
+                        (expects_refusals(load) &&
                          (kind == OUTCOME_KIND_HELD || kind == OUTCOME_KIND_LOST ||
                           kind == OUTCOME_KIND_NOT_OWNER));
         load->outcomes_bad += expected ? 0 : 1;

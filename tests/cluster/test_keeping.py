@@ -1,4 +1,4 @@
-"""One gateway with thousands of leases, as tests/bench/keeper.py measures it with more of them."""
+"""One gateway with thousands of leases, as `tests/bench/run keeper` measures it with more."""
 from harness import Cluster, check
 from many_leases import ManyLeases, most_calls
 

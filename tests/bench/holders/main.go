@@ -4,6 +4,7 @@
 //	holders tenure SOCKET,SOCKET,SOCKET
 //	holders etcd URL,URL,URL
 //	holders etcd-leader URL,URL,URL     prints the number of the node that leads, from 0
+//	holders WORKLOAD CONNECTIONS SECONDS URL,...     bench_load for etcd: see load.go
 //
 // `ready` is printed once all leases are granted. A line on standard input names a fault:
 //
@@ -35,6 +36,7 @@ const (
 	attemptTime = 500 * time.Millisecond
 	retryPause  = time.Millisecond
 	giveUpAfter = 30 * time.Second
+	followFor   = 8 * time.Second // after a fault; a holder not served by then counts as served then
 )
 
 // node is a connection to one node of a system.
@@ -197,7 +199,7 @@ func play(holders []*holder, line string) {
 			time.AfterFunc(time.Duration(moveMs)*time.Millisecond, h.move)
 		}
 	}
-	end := time.Now().Add(giveUpAfter)
+	end := time.Now().Add(followFor)
 	result := struct {
 		ServedMs  []float64 `json:"served_ms"`
 		Lost      int       `json:"lost"`
@@ -209,6 +211,9 @@ func play(holders []*holder, line string) {
 		}
 		result.Recovered = result.Recovered && h.recovered()
 		h.mutex.Lock()
+		if h.servedNs == 0 {
+			h.servedNs = nowNs()
+		}
 		result.ServedMs = append(result.ServedMs, float64(h.servedNs-beforeNs)/1e6)
 		result.Lost += h.lost
 		h.mutex.Unlock()
@@ -217,6 +222,10 @@ func play(holders []*holder, line string) {
 }
 
 func main() {
+	if len(os.Args) == 5 {
+		playLoad(os.Args[1], os.Args[2], os.Args[3], strings.Split(os.Args[4], ","))
+		return
+	}
 	if len(os.Args) != 3 {
 		fmt.Fprintln(os.Stderr, "usage: holders tenure|etcd|etcd-leader NODE,NODE,...")
 		os.Exit(2)

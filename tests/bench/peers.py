@@ -1,0 +1,109 @@
+"""etcd and Redis as they are measured: the programs of Debian's packages, from build/servers."""
+import functools
+import os
+import subprocess
+
+from bed import ROOT, measure
+from harness import Skip, check, free_port, wait_until
+
+# The collector's default costs etcd and its clients time that a little memory saves.
+GO_ENVIRONMENT = {"GOGC": "400"}
+
+
+def server(name):
+    path = os.path.join(ROOT, "build", "servers", "usr", "bin", name)
+    if not os.path.exists(path):
+        raise Skip(f"{name} is missing: scripts/setup --all")
+    return path
+
+
+@functools.cache
+def holders_program(programs):
+    """Builds holders/, which has etcd's client."""
+    path = os.path.join(programs, "holders")
+    subprocess.run(["go", "build", "-buildvcs=false", "-o", path, "."], check=True,
+                   cwd=os.path.join(ROOT, "tests", "bench", "holders"),
+                   env={**os.environ, "PATH": f"{os.environ['PATH']}:/usr/lib/go/bin"})
+    return path
+
+
+class Etcd:
+    """Three members on loopback, or on hosts 0 to 2 of a network with the clients on host 3."""
+
+    def __init__(self, folder, programs, *options, network=None):
+        self.folder, self.options, self.network = folder, options, network
+        self.holders = holders_program(programs)
+        hosts = [network.address(number) if network else "127.0.0.1" for number in range(3)]
+        self.urls, self.peers = ([f"http://{host}:{free_port()}" for host in hosts] for _ in "cp")
+        self.processes = [self.start(number) for number in range(3)]
+
+    def on(self, host):
+        return [*(self.network.on(host) if self.network else []), "env",
+                *map("=".join, GO_ENVIRONMENT.items())]
+
+    def start(self, number):
+        url, peer = self.urls[number], self.peers[number]
+        command = [*self.on(number), server("etcd"), "--name", f"n{number}",
+                   "--data-dir", os.path.join(self.folder, str(number)), "--initial-cluster",
+                   ",".join(f"n{i}={each}" for i, each in enumerate(self.peers)),
+                   "--initial-advertise-peer-urls", peer, "--listen-peer-urls", peer,
+                   "--listen-client-urls", url, "--advertise-client-urls", url, *self.options]
+        with open(os.path.join(self.folder, f"{number}.log"), "ab") as log:
+            return subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+
+    def client(self, *arguments, urls=None):
+        return [*self.on(3), self.holders, *map(str, arguments), ",".join(urls or self.urls)]
+
+    def leader(self):
+        number = int(subprocess.check_output(self.client("etcd-leader")))
+        check(number >= 0, "etcd has no leader")
+        return number
+
+    def pids(self):
+        return [process.pid for process in self.processes]
+
+    def play(self, workload, connections, seconds):
+        leader = self.leader()
+        urls = self.urls if connections > 1 else [self.urls[leader]]
+        return measure(self.client(workload, connections, seconds, urls=urls), self.pids())
+
+    def stop(self):
+        for process in self.processes:
+            process.kill()
+            process.wait()
+
+
+class Redis:
+    """One copy that syncs each write before it answers, and never stops to rewrite its log."""
+
+    def __init__(self, folder, programs):
+        self.folder, self.programs = folder, programs
+        self.path = os.path.join(folder, "redis.sock")
+        self.start()
+
+    def start(self):
+        self.process = subprocess.Popen(
+            [server("redis-server"), "--port", "0", "--unixsocket", self.path, "--dir", self.folder,
+             "--appendonly", "yes", "--appendfsync", "always", "--save", "",
+             "--auto-aof-rewrite-percentage", "0", "--maxclients", "10100"],
+            stdout=subprocess.DEVNULL)
+        wait_until(lambda: self.ask("PING") == "PONG", "Redis answers")
+
+    def ask(self, *words):
+        return subprocess.run([server("redis-cli"), "-s", self.path, *map(str, words)], text=True,
+                              capture_output=True, check=False).stdout.strip()
+
+    def pids(self):
+        return [self.process.pid]
+
+    def clean(self):
+        self.ask("FLUSHALL")
+
+    def play(self, workload, connections, seconds):
+        self.clean()
+        return measure([os.path.join(self.programs, "bench_load"), workload, str(connections),
+                        str(seconds), f"redis://{self.path}"], self.pids())
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait()

@@ -1,0 +1,100 @@
+"""The mixed load from one Python client: `python_load.py SYSTEM WAY SECONDS SOCKET`.
+
+SYSTEM is `tenure` or `redis`, WAY is `threads` (8) or `asyncio` (64 tasks). They play 70 %
+renewals, 20 % takes, 5 % claims and 5 % releases, each on keys of its own; Redis gets one call of
+a script for each. The output is that of bench_load.
+"""
+import asyncio
+import concurrent.futures
+import json
+import os
+import random
+import sys
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/python"))
+
+import tenure.aio  # noqa: E402 the path comes first
+
+THREADS, TASKS, KEYS_EACH = 8, 64, 100
+WARM_S = 0.2
+TTL_MS = 120_000
+OWNER = "host:0123456789abcdef0123456789abcdef"
+# As in load.c.
+GET = "local held = redis.call('GET', KEYS[1]) "
+SET = "redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2]) return 1"
+OWN = GET + "if held ~= ARGV[1] then return 0 end "
+SCRIPTS = {"take": GET + "if held and held:sub(1, 4) == 'del:' then return 0 end " + SET,
+           "claim": GET + "if held and held ~= ARGV[1] then return 0 end " + SET,
+           "renew": OWN + "return redis.call('PEXPIRE', KEYS[1], ARGV[2])",
+           "release": OWN + "return redis.call('DEL', KEYS[1])"}
+
+
+def connect_tenure(path, is_async):
+    """(what asks, what tells success from its answer)."""
+    client = (tenure.aio if is_async else tenure).Client(path, namespace="bench", owner=OWNER)
+    return (lambda verb, key: client.release(key) if verb == "release" else
+            getattr(client, verb)(key, ttl_ms=TTL_MS)), lambda outcome: outcome.ok
+
+
+def connect_redis(path, is_async):
+    import redis.asyncio  # Tenure's side does without it
+    with redis.Redis(unix_socket_path=path) as loader:
+        digests = {verb: loader.script_load(text) for verb, text in SCRIPTS.items()}
+    client = (redis.asyncio if is_async else redis).Redis(unix_socket_path=path)
+    return (lambda verb, key: client.evalsha(digests[verb], 1, key, OWNER, TTL_MS)), bool
+
+
+class Caller:
+    """One thread or task; `samples` has (seconds, whether it succeeded, as all of these must)."""
+
+    def __init__(self, number, ask, is_ok):
+        self.ask, self.is_ok, self.rng = ask, is_ok, random.Random(number)
+        self.keys = [f"sbx-{number:04x}{idx:032x}" for idx in range(KEYS_EACH)]
+        self.held, self.samples = set(), []
+
+    def calls(self, end_s):
+        self.samples = []
+        while time.monotonic() < end_s:
+            key, chance = self.rng.choice(self.keys), self.rng.random()
+            verb = ("take" if key not in self.held or chance < 0.20 else "claim" if chance < 0.25
+                    else "release" if chance < 0.30 else "renew")
+            (self.held.discard if verb == "release" else self.held.add)(key)
+            yield verb, key, time.perf_counter()
+
+    def play(self, end_s):
+        for verb, key, began_s in self.calls(end_s):
+            is_ok = self.is_ok(self.ask(verb, key))
+            self.samples.append((time.perf_counter() - began_s, is_ok))
+
+    async def play_async(self, end_s):
+        for verb, key, began_s in self.calls(end_s):
+            is_ok = self.is_ok(await self.ask(verb, key))
+            self.samples.append((time.perf_counter() - began_s, is_ok))
+
+
+async def main(system, way, seconds, path):
+    is_async = way == "asyncio"
+    ask, is_ok = {"tenure": connect_tenure, "redis": connect_redis}[system](path, is_async)
+    callers = [Caller(number, ask, is_ok) for number in range(TASKS if is_async else THREADS)]
+    with concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
+        async def play(length_s):
+            began_s = time.monotonic()
+            if is_async:
+                await asyncio.gather(*(each.play_async(began_s + length_s) for each in callers))
+            else:
+                list(pool.map(lambda each: each.play(began_s + length_s), callers))
+            return time.monotonic() - began_s
+
+        await play(WARM_S)
+        print(flush=True)
+        took_s = await play(float(seconds))
+    samples = sorted(sample for each in callers for sample in each.samples)
+    count = len(samples)
+    print(json.dumps({"ops": count, "per_s": count / took_s, "p50_ms": samples[count // 2][0] * 1e3,
+                      "p99_ms": samples[count * 99 // 100][0] * 1e3, "errors": 0,
+                      "unexpected": sum(not is_ok for _, is_ok in samples)}), flush=True)
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))

@@ -1,0 +1,174 @@
+"""Cases that play closed-loop loads on several systems, or configurations, in turns."""
+import contextlib
+import functools
+import os
+import subprocess
+import sys
+
+from bed import ROOT, Cluster, measure, memory_mb
+from harness import check, wait_until
+from peers import Etcd, Redis
+from trial import ETCD, REDIS, TENURE
+
+KEYS = 10000  # of bench_load
+
+
+def three_systems(trial):
+    systems = {TENURE: trial.cluster(), ETCD: trial.start(Etcd), REDIS: trial.start(Redis)}
+    trial.warm(*systems.values())
+    return systems
+
+
+def case_rates(trial):
+    """Takes, the mixed load and reads, beside etcd and Redis (W1, W2, W5)."""
+    systems, alone = three_systems(trial), trial.start(Cluster, 1)
+    trial.warm(alone)
+    plain = {"Redis SET": systems[REDIS]}
+    trial.interleave({
+        "take/64": trial.cells(systems, "take", 64) | trial.cells(plain, "set", 64),
+        "take/1": (trial.cells(systems | {"one voter": alone}, "take", 1) |
+                   trial.cells(plain, "set", 1)),
+        "mixed/64": (trial.cells(systems, "mixed", 64) |
+                     trial.cells({"etcd Txn": systems[ETCD]}, "mixed_txn", 64)),
+        "owner/64": trial.cells(systems, "owner", 64),
+    })
+    syncs = trial.median("take/1", TENURE, "p50_ms") / trial.median("sync", "disk", "p50_ms")
+    trial.bound(syncs <= 2.5, f"a serial take's p50 <= 2.5 x the sync baseline ({syncs:.2f} x)")
+    rate = trial.median("mixed/64", TENURE, "per_s")
+    trial.bound(rate >= 15000, f"the mixed load at 64 connections >= 15,000 per s ({rate:.0f})")
+
+
+def case_shapes(trial):
+    """The mixed load at 16 and 256 connections, contention, serial reads (W2, W3, W5)."""
+    systems = three_systems(trial)
+    trial.interleave({f"{workload}/{connections}": trial.cells(systems, workload, connections)
+                      for workload, connections in (("mixed", 16), ("mixed", 256),
+                                                    ("contend", 64), ("owner", 1))})
+
+
+def case_connections(trial):
+    """Takes over 1 to 10,000 connections; etcd up to 1,000."""
+    systems = three_systems(trial)
+    for count in (1, 10, 100, 1000, 10000):
+        if count > 1000:
+            systems.pop(ETCD).stop()  # 10,000 of its clients take longer to connect than to measure
+        for _ in range(trial.count):
+            for name, play in trial.cells(systems, "take", count).items():
+                trial.attempt(f"connections/{count}", name, play)
+
+
+@contextlib.contextmanager
+def running(*command):
+    """A process that must last as long as what is measured beside it."""
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+        try:
+            yield
+            check(process.poll() is None, f"{os.path.basename(command[0])} ended too early")
+        finally:
+            process.kill()
+
+
+def case_renewals(trial):
+    """10,000 leases of one owner renewed in one request (W4)."""
+    systems, watched = three_systems(trial), trial.cluster()
+    trial.warm(watched)
+
+    def with_watcher():
+        with running(watched.tenure, "watch", "--namespace", "bench", "--socket",
+                     watched.leader_socket()):
+            return watched.play("renew", 1, 1)
+
+    trial.interleave({
+        "renew": (trial.cells({name: systems[name] for name in (TENURE, REDIS)}, "renew", 1) |
+                  {"watched": with_watcher}),
+        "renew_all": trial.cells({name: systems[name] for name in (TENURE, ETCD)}, "renew_all", 1),
+    })
+    took_ms = trial.median("renew", TENURE, "p50_ms")
+    trial.bound(took_ms <= 20, f"10,000 keys are renewed within 20 ms ({took_ms:.1f})")
+
+
+def case_python(trial):
+    """The Python client with 8 threads and with 64 asyncio tasks, beside redis-py (W10)."""
+    cluster, redis = trial.cluster(), trial.start(Redis)
+    trial.warm(cluster, redis)
+
+    def play(system, kind, path, way):
+        system.clean()
+        return measure([sys.executable, "-B", os.path.join(ROOT, "tests/bench/python_load.py"),
+                        kind, way, "1", path()], system.pids())
+
+    ends = {TENURE: (cluster, "tenure", cluster.leader_socket),
+            REDIS: (redis, "redis", lambda: redis.path),
+            "follower": (cluster, "tenure", lambda: cluster.followers()[0])}
+    trial.interleave({way: {name: functools.partial(play, *end, way) for name, end in ends.items()}
+                      for way in ("threads", "asyncio")})
+
+
+def case_tls(trial):
+    """What TLS between the nodes costs the mixed load."""
+    systems = {"TLS": trial.cluster(), "plaintext": trial.cluster("--no-tls")}
+    trial.interleave({"tls": trial.cells(systems, "mixed", 64, 3)})
+    loss = 1 - trial.ratio("tls", "TLS", "plaintext", "per_s")
+    trial.bound(loss <= 0.15, f"TLS costs at most 15 % of the rate ({loss:.1%})", judged_from=5)
+
+
+def case_batches(trial):
+    """What a renewal of 10,000 keys on another connection costs single renewals."""
+    # Judged is a batch a second: a keeper of 10,000 leases of two minutes sends one each 40 s, so
+    # that is forty of them at one node. Batches back to back are all that the machine can do, and
+    # the same on another cluster says how much of that figure is the machine's.
+    cluster, other, seconds = trial.cluster(), trial.cluster(), trial.seconds(4)
+
+    def beside(batched, period_ms):
+        cluster.clean()
+        other.clean()
+        path = batched.leader_socket()
+        with running(os.path.join(trial.programs, "bench_load"), "renew", "1", "600", path,
+                     str(period_ms)):
+            wait_until(lambda: batched.status(path)["leases_own"] >= KEYS, "the keys are claimed")
+            return cluster.load("renew_one", 1, seconds)
+
+    trial.interleave({"batches": {
+        "alone": lambda: cluster.play("renew_one", 1, seconds),
+        "a batch a second": lambda: beside(cluster, 1000),
+        "back to back": lambda: beside(cluster, 0),
+        "on another cluster": lambda: beside(other, 0),
+    }})
+    ratio = trial.ratio("batches", "a batch a second", "alone", "p99_ms")
+    trial.bound(ratio < 2, f"p99 beside a batch a second < 2 x ({ratio:.2f} x)", judged_from=3)
+
+
+def redis_ports(cluster):
+    return [f"redis://{cluster.status(path)['redis_address']}" for path in cluster.sockets()]
+
+
+def case_redis_rate(trial):
+    """Lock and unlock through the Redis port, beside the native API."""
+    # Native callers keep one owner each and use the unix socket; Redis clients draw a value for
+    # each lock and use TCP.
+    cluster, seconds = trial.cluster("--redis"), trial.seconds(2)
+    trial.interleave({"lock": {
+        "native": lambda: cluster.load("lock", 64, seconds),
+        "Redis port": lambda: cluster.load("lock", 64, seconds, redis_ports(cluster)),
+    }})
+    ratio = trial.ratio("lock", "Redis port", "native", "per_s")
+    trial.bound(ratio >= 0.8, f"the Redis port reaches 0.8 of the native rate ({ratio:.2f})",
+                judged_from=5)
+
+
+def case_redis_memory(trial):
+    """Growth of a node over COUNT locks through the Redis port, each with a new key and value."""
+    cluster = trial.cluster("--redis")
+    # The log in memory fills and is cut in turns, so the peaks of the two halves are compared.
+    for half in ("first half", "second half"):
+        cycles = peak_mb = 0
+        while cycles < trial.count / 2:
+            played = cluster.load("lock_new", 64, trial.seconds(2), redis_ports(cluster))
+            check(played["errors"] + played["unexpected"] == 0, f"unexpected outcomes: {played}")
+            cycles += played["ops"] // 2
+            peak_mb = max(peak_mb, *map(memory_mb, cluster.pids()))
+        trial.add("lock_new", half, {"cycles": cycles, "peak_mb": peak_mb})
+    growth = (peak_mb - trial.median("lock_new", "first half", "peak_mb")) * 2**20 / cycles
+    # An owner that is remembered takes over 300.
+    trial.bound(growth <= 16, f"a node grows by at most 16 bytes a cycle ({growth:.1f})",
+                judged_from=1_000_000)

@@ -1,0 +1,176 @@
+"""Cases about size: an idle node, large tables, many members, a keeper of many leases."""
+import contextlib
+import functools
+import statistics
+import time
+
+import large
+from bed import Nodes, cpu_s, memory_mb, run_json
+from harness import Cluster, check, wait_until
+from many_leases import ManyLeases, most_calls
+from peers import Redis
+from trial import REDIS, TENURE
+
+KEEPER_TTL_MS = 20000
+FILL_REDIS = ("for i = 1, ARGV[1] do redis.call('SET', string.format('sbx-%036x', i), "
+              "string.format('host:%032x', i % 64), 'PX', 3600000) end")
+
+
+def cores_used(pids, meanwhile):
+    """(the share of a core that each process uses meanwhile, what that function returns)."""
+    began_s, before = time.monotonic(), list(map(cpu_s, pids))
+    result = meanwhile()
+    took_s = time.monotonic() - began_s
+    return [(cpu_s(pid) - used_s) / took_s for pid, used_s in zip(pids, before)], result
+
+
+def case_footprint(trial):
+    """An idle node with TLS and HTTP, and the start of a sole voter (W9)."""
+    with Cluster(1, options=["--voters", "1"]) as alone:
+        node = alone.nodes[0]
+        for _ in range(5):
+            node.stop()
+            start_s = time.monotonic()
+            node.start()
+            wait_until(node.is_ready, "the node is ready", pause_s=0.001)
+            trial.add("start", TENURE, {"ready_ms": (time.monotonic() - start_s) * 1000})
+    pids = trial.cluster().pids()
+    time.sleep(1)
+    for pid, used in zip(pids, cores_used(pids, lambda: time.sleep(trial.seconds(10)))[0]):
+        trial.add("idle", TENURE, {"cpu_percent": used * 100, "rss_mb": memory_mb(pid),
+                                   "anonymous_mb": memory_mb(pid, "RssAnon")})
+    for name, text, most in (("rss_mb", "VmRSS", 14), ("anonymous_mb", "RssAnon", 3)):
+        largest = max(trial.values("idle", TENURE, name))
+        trial.bound(largest <= most, f"idle {text} <= {most} MB ({largest:.1f})")
+    ready_ms = trial.median("start", TENURE, "ready_ms")
+    trial.bound(ready_ms <= 200, f"a sole voter is ready within 200 ms ({ready_ms:.0f})")
+
+
+def play_table(trial, leases):
+    """Each round locks and unlocks other keys, then waits for a snapshot of every voter."""
+    with large.filled(trial.programs, trial.folder, leases) as cluster:
+        def play():
+            pids, readings = cluster.pids(), []
+            rate = cluster.load("lock", 64, 1)
+            waits_ms = large.waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), 1)
+            for _ in range(2 + leases // 50_000):  # a node may be writing its next snapshot
+                readings.append(list(map(memory_mb, pids)))
+                time.sleep(0.1)
+            return {**rate, "wait_ms": waits_ms[-1], "rss_mb": max(map(min, zip(*readings))),
+                    "peak_mb": max(memory_mb(pid, "VmHWM") for pid in pids)}
+
+        for _ in range(trial.count):
+            trial.attempt(f"table/{leases}", TENURE, play)
+
+
+def restart_redis(trial, leases):
+    """From a log that has just been rewritten, which is the fastest."""
+    redis = trial.start(Redis)
+    redis.ask("EVAL", FILL_REDIS, 0, leases)
+    redis.ask("BGREWRITEAOF")
+    wait_until(lambda: "aof_rewrite_in_progress:0" in redis.ask("INFO", "persistence"), "the log")
+    for _ in range(trial.count):
+        redis.stop()
+        start_s = time.monotonic()
+        redis.start()
+        trial.add(f"restart/{leases}", REDIS, {"ready_s": time.monotonic() - start_s})
+        check(redis.ask("DBSIZE") == str(leases), "Redis has not all keys after the restart")
+        trial.add(f"table/{leases}", REDIS, {"rss_mb": memory_mb(redis.process.pid)})
+
+
+def case_large(trial):
+    """10^5 and 10^6 leases: waits over snapshots, memory, and restart to ready."""
+    smaller, larger = (2000, 20_000) if trial.is_short else (100_000, 1_000_000)
+    play_table(trial, smaller)
+    play_table(trial, larger)
+    trial.attempt(f"restart/{larger}", TENURE,
+                  lambda: large.restart(trial.programs, trial.folder, larger, trial.count))
+    restart_redis(trial, larger)
+
+
+def case_small(trial):
+    """Waits, memory and rate at 10^2 to 10^4 leases."""
+    for leases in (100, 1000, 10_000):
+        play_table(trial, leases)
+
+
+def case_expiry(trial):
+    """100,000 leases that are due at once, under the mixed load (W6)."""
+    play = functools.partial(large.expiry, trial.programs, trial.folder)
+    for _ in range(trial.count):
+        trial.attempt("expiry", TENURE, play)
+    gone_s, p99_ms = (trial.median("expiry", TENURE, name) for name in ("gone_s", "p99_ms"))
+    trial.bound(gone_s <= 1, f"the last is gone within 1 s ({gone_s:.2f})")
+    trial.bound(p99_ms < 20, f"p99 stays under 20 ms ({p99_ms:.1f})")
+
+
+def case_endurance(trial):
+    """COUNT minutes of 256 connections at 10^6 leases, without an election."""
+    leases, seconds = (20_000, 2) if trial.is_short else (1_000_000, 60 * trial.count)
+    trial.attempt("endurance", TENURE, lambda: {
+        **large.endurance(trial.programs, trial.folder, leases, seconds),
+        "leases": leases, "seconds": seconds})
+    elections = trial.median("endurance", TENURE, "elections")
+    trial.bound(elections == 0, f"no election ({elections})")
+
+
+def case_members(trial):
+    """Takes at 64 connections over all of 3 to 64 members."""
+    cluster = trial.enter_context(Cluster(64, ready=False))
+    cluster.start(cluster.nodes[:3])
+    entrance = cluster.entrance(cluster.leader(), uses=61)
+    for count in (3, 8, 16, 32, 64):
+        for node in cluster.nodes[len(cluster.up()):count]:
+            node.start(join=entrance)
+        for node in cluster.up():
+            wait_until(node.is_member, f"node {node.number} is a member", 60, pause_s=0.1)
+        cluster.wait_ready(cluster.up())
+        nodes = Nodes(trial.programs, [node.socket_path for node in cluster.up()])
+        trial.warm(nodes)
+        nodes.clean()
+        idle = statistics.mean(cores_used(nodes.pids(), lambda: time.sleep(trial.seconds(2)))[0])
+        for _ in range(trial.count):
+            trial.attempt(f"members/{count}", TENURE,
+                          lambda: {**nodes.play("take", 64, 1), "idle_percent": idle * 100})
+
+
+@contextlib.contextmanager
+def keeping(trial, cluster, leases, takes):
+    """A keeper at one follower. Afterwards a peer at the other takes one lease after the other."""
+    with ManyLeases(trial.programs, *cluster.followers(), leases, KEEPER_TTL_MS,
+                    20 if trial.is_short else takes) as gateway:
+        yield gateway
+        trial.add(f"loss/{leases}", TENURE, gateway.lose())
+    cluster.clean()
+
+
+def case_losses(trial):
+    """From a take to the event at the keeper that has lost the lease, 200 times (W8)."""
+    with keeping(trial, trial.cluster(), 10, 200) as gateway:
+        gateway.look()
+
+
+def case_keeper(trial):
+    """A keeper of 50,000 leases of 20 s for COUNT minutes, and how soon it hears of a loss (W8)."""
+    # A take waits for the disks: on a busy machine they alone miss the bound.
+    trial.add("sync", "disk", trial.sync_baseline())
+    cluster = trial.cluster()
+    with keeping(trial, cluster, 10, 1000) as gateway:
+        gateway.look()
+    path = cluster.followers()[0]
+    with keeping(trial, cluster, 50000, 1000) as gateway:
+        pids = [cluster.status(each)["pid"] for each in (path, cluster.leader_socket())]
+        (node, leader, own), most = cores_used([*pids, gateway.process.pid], lambda: most_calls(
+            lambda: run_json(cluster.tenure, "--socket", path, "metrics",
+                             "--json")["tenure_calls_total"],
+            KEEPER_TTL_MS / 3000, trial.seconds(60 * trial.count)))
+        told = gateway.look()
+    trial.add("keeper", TENURE, {**told, "own_percent": own * 100})
+    trial.bound(told["changed"] + told["lost"] == 0,
+                f"none lapsed ({told['changed']}), none was lost ({told['lost']})")
+    trial.bound(most <= 15, f"at most 15 requests in a third of the TTL ({most})")
+    trial.bound(max(node, leader) <= 0.1,
+                f"at most 10 % of a core for its node ({node:.1%}) and the leader ({leader:.1%})")
+    for leases in (10, 50000):
+        p99_ms = trial.median(f"loss/{leases}", TENURE, "p99_ms")
+        trial.bound(p99_ms <= 5, f"beside {leases} leases p99 of a loss <= 5 ms ({p99_ms:.2f})")

@@ -1,0 +1,93 @@
+"""One run of one case: the systems that it has started, its figures, and its bounds."""
+import contextlib
+import functools
+import os
+import statistics
+import subprocess
+import tempfile
+
+from api import ApiError
+from bed import Cluster, run_json
+from harness import TestFailure
+
+# What ends one measurement, and need not end the next.
+FAILURES = (SystemExit, TestFailure, ApiError, OSError, subprocess.SubprocessError)
+TENURE, ETCD, REDIS = "Tenure", "etcd", "Redis"
+
+
+class Trial(contextlib.ExitStack):
+    """`figures` is {row: {system: [{name: number} or None, for each round]}}."""
+
+    def __init__(self, programs, folder, count, is_short):
+        super().__init__()
+        self.programs, self.folder, self.count, self.is_short = programs, folder, count, is_short
+        self.figures, self.failures, self.missed = {}, [], []
+
+    def start(self, kind, *options, **keywords):
+        """Starts a system, which runs until the case ends."""
+        system = kind(tempfile.mkdtemp(dir=self.folder), self.programs, *options, **keywords)
+        self.callback(system.stop)
+        return system
+
+    def cluster(self, *options):
+        return self.start(Cluster, 3, *options)
+
+    def seconds(self, full):
+        return 1 if self.is_short else full
+
+    def add(self, row, system, figures):
+        self.figures.setdefault(row, {}).setdefault(system, []).append(figures)
+
+    def values(self, row, system, name):
+        return [figures[name] for figures in self.figures[row][system] if figures]
+
+    def median(self, row, system, name):
+        return statistics.median(self.values(row, system, name))
+
+    def ratio(self, row, system, other, name):
+        """The median of the rounds' ratios."""
+        pairs = zip(self.figures[row][system], self.figures[row][other])
+        return statistics.median(a[name] / b[name] for a, b in pairs if a and b)
+
+    def attempt(self, row, system, play):
+        """Adds what play() returns. A failure costs this figure, and fails the case at its end."""
+        figures = None
+        try:
+            figures = play()
+            if figures.get("errors") or figures.get("unexpected"):
+                self.failures.append(f"{row}, {system}: {figures['errors']} errors and "
+                                     f"{figures.get('unexpected', 0)} unexpected outcomes")
+        except FAILURES as failure:
+            self.failures.append(f"{row}, {system}: {failure}")
+        self.add(row, system, figures)
+
+    def interleave(self, rows):
+        """Plays {row: {system: function}} round after round, every other one backwards."""
+        for number in range(self.count):
+            if number % 2 == 0:
+                self.attempt("sync", "disk", self.sync_baseline)
+            for row, systems in rows.items():
+                for system, play in list(systems.items())[::-1 if number % 2 else 1]:
+                    self.attempt(row, system, play)
+
+    def sync_baseline(self):
+        return run_json(os.path.join(self.programs, "bench_sync"), self.folder, "3", "1")
+
+    def cells(self, systems, workload, connections, seconds=1):
+        """{system: function} for one row of `interleave`."""
+        return {name: functools.partial(system.play, workload, connections, self.seconds(seconds))
+                for name, system in systems.items()}
+
+    def warm(self, *systems):
+        """The first seconds of a system grow its files and its heap."""
+        for system in systems:
+            system.play("take", 64, 1)
+
+    def bound(self, holds, text, judged_from=1):
+        """A bound counts from so many rounds on, on a machine that has nothing else to do."""
+        if self.is_short or self.count < judged_from:
+            print(f"not judged by so short a run: {text}")
+            return
+        print(f"{'holds ' if holds else 'MISSED'} {text}")
+        if not holds:
+            self.missed.append(text)
