@@ -28,6 +28,7 @@ static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns);
 static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns);
 static bool links_speak(const struct swim *swim);
 static void ask_next(struct swim *swim, uint64_t now_ns);
+static struct entry *relinked(const struct swim *swim);
 static struct entry *successor_due(struct swim *swim);
 static struct entry *next_in_order(struct swim *swim);
 static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns);
@@ -133,6 +134,10 @@ void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
     entry->member.answers = entry->member.answers && link != SWIM_LINK_DOWN;
     if (link == SWIM_LINK_DOWN && entry->member.state == MEMBER_STATE_ALIVE) {
         swim->urgent_id = id;
+        swim->period_ns = 0;
+    }
+    if (link == SWIM_LINK_UP && !entry->member.answers) {
+        entry->misses = 0; /* they are from while it was away */
         swim->period_ns = 0;
     }
     if (link == SWIM_LINK_UP && entry->member.state != MEMBER_STATE_ALIVE) {
@@ -413,7 +418,7 @@ static bool links_speak(const struct swim *swim)
     bool speak = true;
     for (uint32_t i = 0; i < swim->count && speak; i++) {
         const struct entry *entry = swim->entries[i];
-        bool known = entry->misses == 0 || entry->misses >= MISSES_MAX;
+        bool known = (entry->misses == 0 && entry->member.answers) || entry->misses >= MISSES_MAX;
         speak = entry->member.state == MEMBER_STATE_DEAD ||
                 (entry->member.link == SWIM_LINK_UP && known);
     }
@@ -425,6 +430,9 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
     struct entry *entry = swim_entry(swim, swim->urgent_id);
     swim->urgent_id = 0;
     if (entry == NULL) {
+        entry = relinked(swim);
+    }
+    if (entry == NULL) {
         entry = successor_due(swim);
     }
     if (entry == NULL) {
@@ -433,6 +441,22 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
     if (entry != NULL) {
         (void)probe_begin(swim, entry->member.id, now_ns);
     }
+}
+
+/* One whose link is back counts as reached by TCP only until it answers, and its turn may be two
+ * rounds away. Those that were asked least come first. */
+static struct entry *relinked(const struct swim *swim)
+{
+    struct entry *found = NULL;
+    for (uint32_t i = 0; i < swim->count; i++) {
+        struct entry *entry = swim->entries[i];
+        if (entry->member.link == SWIM_LINK_UP && !entry->member.answers &&
+            entry->member.state != MEMBER_STATE_DEAD &&
+            entry->misses < (found != NULL ? found->misses : MISSES_MAX)) {
+            found = entry;
+        }
+    }
+    return found;
 }
 
 /* Among many, chance leaves one member in 150 unasked by anybody for five periods. So every other

@@ -121,6 +121,29 @@ static void test_swim_ring__a_successor_with_a_link_waits_for_its_turn(void **st
     swim_destroy(asker.swim);
 }
 
+/* As after a pause of this node: all links are silent at once, and heard again. */
+static void test_swim_ring__whose_link_is_back_is_asked_at_once(void **state)
+{
+    (void)state;
+    struct asker asker;
+    asker_init(&asker, SWIM_RING_MEMBERS_MIN);
+    for (uint64_t id = SUCCESSOR; id <= SWIM_RING_MEMBERS_MIN; id++) {
+        swim_link(asker.swim, id, SWIM_LINK_UP);
+    }
+    for (uint64_t id = SUCCESSOR; id + 1 <= SWIM_RING_MEMBERS_MIN; id++) {
+        ask(&asker, 1);
+        uint64_t back_ns = asker.now_ns;
+        swim_link(asker.swim, id, SWIM_LINK_DOWN);
+        swim_link(asker.swim, id + 1, SWIM_LINK_DOWN);
+        swim_link(asker.swim, id, SWIM_LINK_UP);
+        swim_link(asker.swim, id + 1, SWIM_LINK_UP);
+        ask(&asker, 2);
+        assert_true(swim_find(asker.swim, id)->answers && swim_find(asker.swim, id + 1)->answers);
+        assert_true(asker.now_ns - back_ns <= SWIM_PERIOD_NS);
+    }
+    swim_destroy(asker.swim);
+}
+
 /* The first question goes to the successor: nothing is known to be wrong yet. */
 static void test_swim_ring__who_hears_nobody_has_asked_all_after_one_round(void **state)
 {
@@ -141,6 +164,7 @@ int main(void)
         cmocka_unit_test(test_swim_ring__among_few_all_are_asked_in_turn),
         cmocka_unit_test(test_swim_ring__with_one_more_the_successor_gets_every_other_question),
         cmocka_unit_test(test_swim_ring__a_successor_with_a_link_waits_for_its_turn),
+        cmocka_unit_test(test_swim_ring__whose_link_is_back_is_asked_at_once),
         cmocka_unit_test(test_swim_ring__who_hears_nobody_has_asked_all_after_one_round),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
