@@ -11,7 +11,8 @@
  *   - Among many, every other question goes to the successor in the ring of ids, so that chance
  *     does not decide how long a death goes unnoticed.
  *   - Whoever has the cluster's key can forge a packet, an ephemeral node too. So once a member has
- *     introduced itself over its link, only that link changes its wish, zone and formats.
+ *     introduced itself over its link, only that link changes its wish, zone and formats. A
+ *     name, by which a node is stopped or loses its seat, changes only so from when it is known.
  *   - A rumour is kept with its member, one each: whatever happens, memory is that of the members.
  *   - A node that reaches fewer than half of the others itself says so: it lives, and is of little
  *     use to them (swim_isolation.c).

@@ -155,8 +155,10 @@ void swim_introduce(struct swim *swim, const struct rumour *rumour)
     struct member_about *about = &entry->member.about;
     bool same = about->wish == rumour->about.wish && strcmp(about->zone, rumour->about.zone) == 0 &&
                 about->format_min == rumour->about.format_min &&
-                about->format_max == rumour->about.format_max;
+                about->format_max == rumour->about.format_max &&
+                strcmp(about->name, rumour->about.name) == 0;
     copy_terms(about, &rumour->about);
+    memcpy(about->name, rumour->about.name, sizeof about->name);
     entry->introduced = true;
     if (!same && !list_linked(&entry->changed)) {
         list_append(&swim->changed, &entry->changed);
@@ -384,6 +386,9 @@ static void live(struct swim *swim, struct entry *entry, const struct rumour *ru
         member->about = rumour->about;
         if (entry->introduced) {
             copy_terms(&member->about, &before);
+        }
+        if (before.name[0] != '\0') {
+            memcpy(member->about.name, before.name, sizeof before.name);
         }
     }
     enter_state(swim, entry, MEMBER_STATE_ALIVE,

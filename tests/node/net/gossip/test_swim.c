@@ -703,6 +703,35 @@ static void test_swim__only_its_link_changes_what_a_member_wishes(void **state)
     world_deinit(&world);
 }
 
+/* Also of one that has been down since this node started: a voter would have it removed as its
+ * predecessor. */
+static void test_swim__only_its_link_renames_a_member(void **state)
+{
+    (void)state;
+    struct swim_config config = {
+        .self_id = 1,
+        .incarnation = 1,
+        .about = {.address = "127.0.0.1:1", .name = "one", .format_min = 1, .format_max = 1},
+    };
+    struct swim *swim = swim_create(&config, SECOND);
+    swim_know(swim, 2, &(struct member_about){.address = "127.0.0.1:2", .name = "two"}, 0, SECOND);
+    struct rumour rumour = {.state = MEMBER_STATE_ALIVE,
+                            .member_id = 2,
+                            .incarnation = 1,
+                            .by_id = 2,
+                            .has_about = true,
+                            .about = config.about};
+    struct buf table;
+    buf_init(&table, PACKET_TABLE_LEN_MAX);
+    assert_true(packet_write_rumour(&rumour, &table));
+    swim_read_table(swim, node_id_ephemeral(3), buf_slice(&table), SECOND);
+    assert_string_equal(swim_find(swim, 2)->about.name, "two");
+    swim_read_table(swim, 2, buf_slice(&table), SECOND);
+    assert_string_equal(swim_find(swim, 2)->about.name, "one");
+    buf_deinit(&table);
+    swim_destroy(swim);
+}
+
 static void hear_table(struct swim *swim, uint64_t id, enum member_state state, uint64_t now_ns)
 {
     struct rumour rumour = {.state = state,
@@ -766,6 +795,7 @@ int main(void)
         cmocka_unit_test(test_swim__a_pause_accuses_nobody),
         cmocka_unit_test(test_swim__a_member_moves),
         cmocka_unit_test(test_swim__only_its_link_changes_what_a_member_wishes),
+        cmocka_unit_test(test_swim__only_its_link_renames_a_member),
         cmocka_unit_test(test_swim__a_dead_ephemeral_node_is_soon_forgotten),
         cmocka_unit_test(test_swim__asks_rarely_while_links_speak),
         cmocka_unit_test(test_swim__who_was_gone_before_a_start_stays_so),
