@@ -5,6 +5,7 @@ import subprocess
 
 from api import ApiError
 from harness import Cluster, Node, check, free_port, leader_of, wait_until
+from test_formation import empty, voters as forming_voters, wait_formed
 
 PREFIX = "eeeeeeee"
 
@@ -165,6 +166,48 @@ def case_ephemeral_rejoin(_rounds):
         late.serve("after the revocation")
         cluster.cli(voters[0], "cluster", "remove", late_id, "--force")
         check(late.process.wait(20) == 3 and "revoked" in late.tail(), "it is not let in again")
+
+
+def case_ephemeral_formation(_rounds):
+    """Under --bootstrap-expect the token outlives a rotation, every founder's disk and a recovery,
+    and a running sidecar follows."""
+    def replace(node):
+        old_id = node.status()["node_id"]
+        empty(node)
+        node.start()
+        wait_until(lambda: (node.status() or {}).get("role") == "voter", "it votes again")
+        wait_until(lambda: old_id not in seats(node), "its old seat is gone")
+
+    with forming_voters() as cluster:
+        voters = list(cluster.nodes)
+        for node in voters:
+            node.start()
+        wait_formed(voters)
+        token = invite(cluster, voters[0])
+        witness = Sidecar(cluster, token, "n1")  # a voter's name
+        witness.join()
+        code, _, err = cluster.cli(voters[0], "cluster", "rotate-authority")
+        check(code == 0, f"rotate-authority: {err}")
+        for node in voters:
+            replace(node)
+        witness.serve("replaced")
+        survivor = voters[2]
+        wait_until(lambda: survivor.status()["ready"], "the last one has the log")
+        for node in voters[:2]:
+            empty(node)
+        check(survivor.stop() == 0, "the survivor stops")
+        code, out, err = cluster.cli(survivor, "cluster", "recover", "--data", survivor.data,
+                                     "--yes-i-know", "--force")
+        check(code == 0, f"cluster recover: exit {code}: {out}{err}")
+        for node in voters:
+            node.start()
+        late = Sidecar(cluster, token)
+        ids = {late.join()}
+        late.serve("late")
+        wait_until(lambda: witness.status()["generation"] == 2, "the sidecar follows")
+        ids.add(witness.wait_seated())
+        witness.serve("recovered")
+        wait_until(lambda: ids <= set(seats(survivor)) and check_spares(survivor) == 5, "all five")
 
 
 def check_older_voter():

@@ -9,6 +9,8 @@ import shutil
 import ssl
 import struct
 import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import msgpack
 
@@ -181,3 +183,24 @@ def case_ephemeral_rights(_rounds):
         check(reaches_raft(guest, leader), "Raft hears an ordinary node")
         guest.link.close()
     return f"{len(said)} administrative requests denied"
+
+
+def case_ephemeral_silent(_rounds):
+    """One that keeps its link and confirms no step delays a CA rotation, and does not stop it."""
+    if not shutil.which("openssl"):
+        raise Skip("there is no openssl command")
+    with Cluster(1) as cluster, ThreadPoolExecutor(1) as pool:
+        leader = cluster.nodes[0]
+        guest = Guest(cluster, leader, invite(cluster, leader))
+        guest.greet(leader)
+        guest.admit()
+        term, start = leader.status()["term"], time.monotonic()
+        rotation = pool.submit(cluster.cli, leader, "cluster", "rotate-authority")
+        while not rotation.done():
+            check(guest.query(term, "count") == OK, "it stays linked")
+            time.sleep(0.05)
+        code, _, err = rotation.result()
+        check(code == 0, f"rotate-authority: exit {code}: {err}")
+        check(f"{guest.node_id:016x}" in seats(leader), "it had its seat all along")
+        guest.link.close()
+    return f"the rotation took {time.monotonic() - start:.0f} s"
