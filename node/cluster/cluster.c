@@ -227,7 +227,8 @@ void cluster_tick(struct cluster *cluster, uint64_t now_ns)
     if (context->phase != NODE_PHASE_RUNNING) {
         return; /* its name was taken, or its token is of no use */
     }
-    bool slow = member && !succeeds && keyring_knows_time(cluster->keyring);
+    bool slow = member && !succeeds && keyring_knows_time(cluster->keyring) &&
+                !rotation_has_just_stepped(cluster->rotation);
     loop_timer_set(context->tick, now_ns + (slow ? TICK_SLOW_NS : TICK_NS));
 }
 

@@ -81,10 +81,10 @@ class Guest:
             pass
         return frame[1]
 
-    def admit(self):
+    def admit(self, trust_version=0):
         """Takes a seat, and says that it would like to vote and knows every format."""
         about = [peer.ADDRESS, b"guest", b"9", b"", 0, 1, 9]
-        self.tell(GOSSIP, struct.pack("<BQQQ", 0, 0, 0, 0) +
+        self.tell(GOSSIP, struct.pack("<BQQQ", 0, 0, 0, trust_version) +
                   msgpack.packb([1, self.node_id, 5, self.node_id, 0, about]))
         payload = struct.pack("<QB", self.node_id, len(peer.ADDRESS)) + peer.ADDRESS
         wait_until(lambda: self.ask(peer.ADMIT, payload)[0] == OK, "a seat")
@@ -186,14 +186,14 @@ def case_ephemeral_rights(_rounds):
 
 
 def case_ephemeral_silent(_rounds):
-    """One that keeps its link and confirms no step delays a CA rotation, and does not stop it."""
+    """One that keeps its link and confirms no step holds up a CA rotation once, and briefly."""
     if not shutil.which("openssl"):
         raise Skip("there is no openssl command")
     with Cluster(1) as cluster, ThreadPoolExecutor(1) as pool:
         leader = cluster.nodes[0]
         guest = Guest(cluster, leader, invite(cluster, leader))
         guest.greet(leader)
-        guest.admit()
+        guest.admit(leader.status()["trust_version"])
         term, start = leader.status()["term"], time.monotonic()
         rotation = pool.submit(cluster.cli, leader, "cluster", "rotate-authority")
         while not rotation.done():
@@ -201,6 +201,7 @@ def case_ephemeral_silent(_rounds):
             time.sleep(0.05)
         code, _, err = rotation.result()
         check(code == 0, f"rotate-authority: exit {code}: {err}")
+        check(time.monotonic() - start > 1.5, "it was waited for")
         check(f"{guest.node_id:016x}" in seats(leader), "it had its seat all along")
         guest.link.close()
-    return f"the rotation took {time.monotonic() - start:.0f} s"
+    return f"the rotation took {time.monotonic() - start:.1f} s"

@@ -8,7 +8,7 @@
  * A gossip key waits for members that are linked: who is away needs no gossip to come back, it gets
  * the keys over its first link. An authority waits for all, since who is away could believe nobody
  * and would not be believed; one that won't come back has to be removed. An ephemeral member is
- * waited for only while it is linked, and not for long: it can join again.
+ * waited for only while it is linked and keeps up, and not for long: it can join again.
  *
  * The wish may be any member's, which asks until it sees the first step, and knows by the last one
  * that it is done; so it outlives leaders. */
@@ -25,7 +25,7 @@
 /* Who was let in asks to be a member within a second or two. */
 #define NEWCOMER_NS (10 * NS_PER_S)
 
-#define EPHEMERAL_NS (5 * NS_PER_S) /* for each step */
+#define EPHEMERAL_NS (2 * NS_PER_S) /* as long as a link may be silent */
 
 struct caller {
     struct list link;
@@ -54,6 +54,7 @@ struct rotation {
     struct credentials *credentials; /* the keyring's */
     struct pending pending[ROTATION_KIND_COUNT];
     uint64_t spread_ns; /* when this node last told all of a change */
+    uint64_t version_before; /* that change */
     uint64_t joiner_ns; /* when a joining node may last have got a certificate, here or elsewhere */
 };
 
@@ -66,6 +67,8 @@ static bool all_have(const struct rotation *rotation, const struct replica_view 
                      bool absent_too);
 static void step(struct rotation *rotation, const struct replica_view *view,
                  enum rotation_kind kind);
+static void spread(struct rotation *rotation, const struct replica_view *view,
+                   uint64_t version_before);
 static enum credentials_rotation state_of(const struct rotation *rotation, enum rotation_kind kind);
 
 struct rotation *rotation_create(struct context *context, struct address_book *book,
@@ -154,6 +157,12 @@ bool rotation_is_idle(const struct rotation *rotation)
            rotation->pending[ROTATION_KIND_CA].state == REQUEST_STATE_NONE;
 }
 
+bool rotation_has_just_stepped(const struct rotation *rotation)
+{
+    return rotation->spread_ns != 0 &&
+           loop_now_ns(rotation->context->loop) - rotation->spread_ns < EPHEMERAL_NS;
+}
+
 void rotation_expect_joiner(struct rotation *rotation)
 {
     rotation->joiner_ns = loop_now_ns(rotation->context->loop);
@@ -201,9 +210,9 @@ void rotation_step(struct rotation *rotation, const struct replica_view *view)
     if (!view->serving || (!key && !authority)) {
         return;
     }
+    uint64_t version = rotation->credentials->trust_version;
     if (credentials_claim(rotation->credentials, view->term)) {
-        rotation->spread_ns = loop_now_ns(rotation->context->loop);
-        keyring_spread(rotation->keyring, view);
+        spread(rotation, view, version);
     } else if (key && may_step(rotation, view, ROTATION_KIND_GOSSIP_KEY)) {
         step(rotation, view, ROTATION_KIND_GOSSIP_KEY);
     } else if (authority && may_step(rotation, view, ROTATION_KIND_CA)) {
@@ -251,7 +260,6 @@ static bool all_have(const struct rotation *rotation, const struct replica_view 
                      bool absent_too)
 {
     uint64_t version = rotation->credentials->trust_version;
-    bool lately = loop_now_ns(rotation->context->loop) - rotation->spread_ns < EPHEMERAL_NS;
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(rotation->context->replica, members);
     for (unsigned i = 0; i < count; i++) {
@@ -260,8 +268,9 @@ static bool all_have(const struct rotation *rotation, const struct replica_view 
                        ? discovery_trust_version(rotation->discovery) == version
                        : peer != NULL && peer->trust_version == version;
         bool linked = links_peer_up(rotation->context->links, members[i].id);
+        bool keeps_up = peer != NULL && peer->trust_version == rotation->version_before;
         bool awaited = node_id_is_ephemeral(members[i].id)
-                           ? linked && lately
+                           ? linked && keeps_up && rotation_has_just_stepped(rotation)
                            : linked || absent_too || members[i].id == view->node_id;
         if (!has && awaited) {
             return false;
@@ -274,6 +283,7 @@ static void step(struct rotation *rotation, const struct replica_view *view,
                  enum rotation_kind kind)
 {
     struct credentials *credentials = rotation->credentials;
+    uint64_t version = credentials->trust_version;
     bool key = kind == ROTATION_KIND_GOSSIP_KEY;
     if (key) {
         credentials_rotate(credentials, view->term);
@@ -288,9 +298,16 @@ static void step(struct rotation *rotation, const struct replica_view *view,
     LOG_EVENT(rotation->context->log, LOG_LEVEL_INFO, key ? "keys_rotating" : "authority_rotating",
               log_u64("step", (uint64_t)state_of(rotation, kind)),
               log_u64("version", credentials->trust_version));
-    rotation->spread_ns = loop_now_ns(rotation->context->loop);
-    keyring_spread(rotation->keyring, view);
+    spread(rotation, view, version);
     rotation_on_trust_changed(rotation);
+}
+
+static void spread(struct rotation *rotation, const struct replica_view *view,
+                   uint64_t version_before)
+{
+    rotation->spread_ns = loop_now_ns(rotation->context->loop);
+    rotation->version_before = version_before;
+    keyring_spread(rotation->keyring, view);
 }
 
 static enum credentials_rotation state_of(const struct rotation *rotation, enum rotation_kind kind)

@@ -33,6 +33,9 @@ bool rotation_is_requested(const struct rotation *rotation, enum rotation_kind k
 /* This node has no unfinished request of either kind. */
 bool rotation_is_idle(const struct rotation *rotation);
 
+/* The wait for ephemeral members is not over, and nothing but a tick will end it. */
+bool rotation_has_just_stepped(const struct rotation *rotation);
+
 /* A node may just have got a certificate: the CA waits a while for it to become a member. */
 void rotation_expect_joiner(struct rotation *rotation);
 
