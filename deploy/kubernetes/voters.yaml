@@ -1,0 +1,122 @@
+# Three voters that form a cluster by themselves, in any namespace. They need the Secret
+# tenure-bootstrap, and the image from Dockerfile under a name that your nodes can pull: see
+# docs/kubernetes.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tenure
+  labels: {app.kubernetes.io/name: tenure}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # no voter is ready until they have found each other
+  selector: {app.kubernetes.io/name: tenure}
+  ports:
+    - {name: peer, port: 7420, targetPort: peer}
+    - {name: gossip, port: 7420, targetPort: gossip, protocol: UDP}
+    - {name: http, port: 7421, targetPort: http}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: tenure
+  labels: {app.kubernetes.io/name: tenure}
+spec:
+  serviceName: tenure
+  replicas: 3 # as many as --bootstrap-expect and --join say
+  podManagementPolicy: Parallel # the first cannot become ready alone
+  minReadySeconds: 5
+  selector:
+    matchLabels: {app.kubernetes.io/name: tenure}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: tenure}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 15
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: tenure}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: tenure}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch # else each start opens the node's keys to the group
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: tenure
+          image: tenure:0.2.0
+          # All options are in `command`, so that a patch can add more as `args`.
+          command:
+            - tenured
+            - --name=$(POD_NAME)
+            - --listen=0.0.0.0:7420
+            - --advertise=$(POD_NAME).tenure.$(POD_NAMESPACE).svc:7420
+            - --bootstrap-expect=3
+            - --join=tenure-0.tenure.$(POD_NAMESPACE).svc:7420,tenure-1.tenure.$(POD_NAMESPACE).svc:7420,tenure-2.tenure.$(POD_NAMESPACE).svc:7420
+            - --bootstrap-secret-file=/run/tenure-join/secret
+            - --data=/var/lib/tenure/node # the volume's root is root's, and may hold lost+found
+            - --http=0.0.0.0:7421
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+          ports:
+            - {name: peer, containerPort: 7420}
+            - {name: gossip, containerPort: 7420, protocol: UDP}
+            - {name: http, containerPort: 7421}
+          startupProbe: # the port opens once the data is loaded
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe: # passes without a quorum, which a restart would not bring back
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+          readinessProbe: # a rollout or a drain goes on only when this pod votes again
+            httpGet: {path: "/readyz?voter", port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources: # no CPU limit: a throttled leader misses its heartbeats
+            requests: {cpu: 100m, memory: 128Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/tenure}
+            - {name: socket, mountPath: /run/tenure}
+            - {name: bootstrap, mountPath: /run/tenure-join, readOnly: true}
+      volumes:
+        - name: socket
+          emptyDir: {}
+        - name: bootstrap
+          secret: {secretName: tenure-bootstrap, defaultMode: 0440}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 4Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: tenure
+  labels: {app.kubernetes.io/name: tenure}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: tenure}

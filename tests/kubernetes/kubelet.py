@@ -1,0 +1,181 @@
+"""Runs the pods of a manifest under Docker, with what Kubernetes would give them.
+
+It does only what our manifests need, and raises at a kind of volume or variable that it lacks.
+"""
+import http.client
+import os
+import re
+import shutil
+import subprocess
+
+NAMESPACE = "leases"
+
+
+def docker(*arguments):
+    done = subprocess.run(["docker", *arguments], capture_output=True, text=True, timeout=120)
+    if done.returncode != 0:
+        raise RuntimeError(f"docker {' '.join(arguments)}: {done.stdout}{done.stderr}")
+    return done.stdout.strip()
+
+
+def selects(selector, template):
+    return bool(selector) and selector.items() <= template["metadata"]["labels"].items()
+
+
+def patched(base, patch):
+    """A strategic merge, for lists whose items all have distinct names."""
+    if isinstance(base, dict):
+        return {**base, **{key: patched(base.get(key), value) for key, value in patch.items()}}
+    if isinstance(base, list) and isinstance(base[0], dict):
+        return list(patched({item["name"]: item for item in base},
+                            {item["name"]: item for item in patch}).values())
+    return patch
+
+
+def expanded(word, variables):
+    """As in Kubernetes, a reference to no variable stays as it is."""
+    return re.sub(r"\$\((\w+)\)", lambda found: variables.get(found[1], found[0]), word)
+
+
+def make_folder(path, group, mode):
+    path.mkdir(parents=True)
+    os.chown(path, 0, group or 0)
+    path.chmod(mode if group is None else mode | 0o2070)
+
+
+class Cluster:
+    """A closed network, Services, Secrets, and a folder for the volumes."""
+
+    def __init__(self, image, folder, services):
+        self.image, self.folder, self.services = image, folder, services
+        self.name = f"tenure-pods-{os.getpid()}"
+        self.secrets = {}
+        self.pods_made = 0
+        docker("network", "create", "--internal", self.name)
+
+    def containers(self):
+        return docker("ps", "-a", "--format={{.Names}}", f"--filter=label={self.name}").split()
+
+    def close(self):
+        if containers := self.containers():
+            docker("rm", "-fv", *containers)
+        docker("network", "rm", self.name)
+
+    def claim(self, volume, pod_name):
+        return self.folder / f"{volume}-{pod_name}"
+
+
+class Pod:
+    """A pod of a StatefulSet or Deployment. It has its address and volumes, and waits for start."""
+
+    def __init__(self, cluster, workload, name):
+        cluster.pods_made += 1
+        self.cluster, self.workload, self.name = cluster, workload["spec"], name
+        self.spec = self.workload["template"]["spec"]
+        self.group = self.spec["securityContext"].get("fsGroup")
+        self.sandbox = f"{cluster.name}-{cluster.pods_made}-{name}"
+        self.running = []
+        docker("run", "-d", f"--name={self.sandbox}", f"--label={cluster.name}",
+               f"--network={cluster.name}", f"--hostname={name}", "--no-healthcheck",
+               *(f"--network-alias={alias}" for alias in self._names()),
+               "--entrypoint=sleep", cluster.image, "infinity")
+        self.address = docker("inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}"
+                              "{{end}}", self.sandbox)
+        self.volumes = {volume["name"]: self._volume(volume) for volume in self.spec["volumes"]}
+        for claim in self.workload.get("volumeClaimTemplates", []):
+            self.volumes[claim["metadata"]["name"]] = self._claim(claim["metadata"]["name"])
+
+    def _names(self):
+        """The names that the pod has before it is ready."""
+        for service in self.cluster.services:
+            name, spec = service["metadata"]["name"], service["spec"]
+            if (name == self.workload.get("serviceName") and spec.get("clusterIP") == "None"
+                    and spec.get("publishNotReadyAddresses")
+                    and selects(spec["selector"], self.workload["template"])):
+                yield f"{self.name}.{name}.{NAMESPACE}.svc"
+
+    def _claim(self, name):
+        """A fresh ext4, or what the last pod of this name left."""
+        path = self.cluster.claim(name, self.name)
+        if not path.exists():
+            make_folder(path, self.group, 0o755)
+            make_folder(path / "lost+found", self.group, 0o700)
+        elif self.spec["securityContext"].get("fsGroupChangePolicy") != "OnRootMismatch":
+            subprocess.run(["chmod", "-R", "g+rwX", path], check=True)
+        return path
+
+    def _volume(self, volume):
+        path = self.cluster.folder / self.sandbox / volume["name"]
+        if "emptyDir" in volume:
+            make_folder(path, self.group, 0o777)
+            return path
+        make_folder(path, self.group, 0o1777)
+        make_folder(path / "..version", self.group, 0o755)
+        (path / "..data").symlink_to("..version")
+        for key, text in self.cluster.secrets[volume["secret"]["secretName"]].items():
+            file = path / "..version" / key
+            file.write_text(text)
+            os.chown(file, 0, self.group or 0)
+            file.chmod(volume["secret"].get("defaultMode", 0o644))
+            (path / key).symlink_to(f"..data/{key}")
+        return path
+
+    def start(self, container):
+        fields = {"metadata.name": self.name, "metadata.namespace": NAMESPACE,
+                  "status.podIP": self.address}
+        variables = {entry["name"]: fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
+                     for entry in container.get("env", [])}
+        command = [expanded(word, variables)
+                   for word in container["command"] + container.get("args", [])]
+        security = {**self.spec["securityContext"], **container["securityContext"]}
+        options = [f"--user={security['runAsUser']}:{security['runAsGroup']}"]
+        options += [f"--group-add={self.group}"] * (self.group is not None)
+        options += ["--read-only"] * security["readOnlyRootFilesystem"]
+        options += ["--security-opt=no-new-privileges"] * (not security["allowPrivilegeEscalation"])
+        options += [f"--cap-drop={name}" for name in security["capabilities"]["drop"]]
+        options += [f"--env={name}={value}" for name, value in variables.items()]
+        options += [f"--volume={self.volumes[mount['name']]}:{mount['mountPath']}:"
+                    + ("ro" if mount.get("readOnly") else "rw")
+                    for mount in container["volumeMounts"]]
+        name = f"{self.sandbox}-{container['name']}"
+        docker("run", "-d", f"--name={name}", f"--label={self.cluster.name}", "--no-healthcheck",
+               f"--network=container:{self.sandbox}", *options, f"--entrypoint={command[0]}",
+               self.cluster.image, *command[1:])
+        self.running.append(name)
+
+    def port(self, container, port):
+        if isinstance(port, int):
+            return port
+        return {entry["name"]: entry["containerPort"] for entry in container["ports"]}[port]
+
+    def passes(self, container, probe):
+        get = container[probe]["httpGet"]
+        connection = http.client.HTTPConnection(self.address, self.port(container, get["port"]),
+                                                timeout=container[probe].get("timeoutSeconds", 1))
+        try:
+            connection.request("GET", get["path"])
+            return 200 <= connection.getresponse().status < 400
+        except OSError:
+            return False
+        finally:
+            connection.close()
+
+    def tenure(self, *arguments):
+        """The command line, in the container that was started last."""
+        return docker("exec", self.running[-1], "tenure", *arguments)
+
+    def stop(self):
+        """Ends the containers, the last first, and returns their exit codes in that order."""
+        codes = []
+        while self.running:
+            name = self.running.pop()
+            docker("stop", "-t", str(self.spec.get("terminationGracePeriodSeconds", 30)), name)
+            codes.append(int(docker("wait", name)))
+        return codes
+
+    def successor(self, workload):
+        """The next pod of this name, at another address."""
+        pod = Pod(self.cluster, workload, self.name)
+        docker("rm", "-fv", self.sandbox)
+        shutil.rmtree(self.cluster.folder / self.sandbox)
+        return pod
