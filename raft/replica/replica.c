@@ -80,6 +80,7 @@ enum status replica_open(const struct replica_config *config,
     CHECK(replica != NULL);
     replica->config = *config;
     config_default(&replica->config);
+    replica->snapshots_stretch = config->snapshot_entries == 0 && config->snapshot_bytes == 0;
     replica->callbacks = *callbacks;
     replica->state = REPLICA_STATE_EMPTY;
     replica->audit = log_audit_create(replica);

@@ -181,8 +181,8 @@ struct replica_config {
     /* The least token floor, by the wall clock of now, of a birth that an earlier start left
      * undone; 0: the clock is of no use, and the floor that was kept must do. */
     uint64_t token_floor;
-    /* A snapshot every so many entries, up to four times as many with a large table; 0: the
-     * default. */
+    /* A snapshot every so many entries; 0: the default, which a large table stretches up to
+     * fourfold unless `snapshot_bytes` is set. */
     uint64_t snapshot_entries;
     /* Or bytes, whichever is first, but up to three times as many within 10 s of the last one; 0:
      * the default. */

@@ -97,6 +97,7 @@ struct replica_transfer {
 
 struct replica {
     struct replica_config config;
+    bool snapshots_stretch; /* the owner has set no interval between snapshots */
     struct replica_callbacks callbacks;
     enum replica_state state;
     struct disk_identity identity; /* node_id 0: none */

@@ -231,8 +231,8 @@ static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     struct replica *replica = snapshots->replica;
     const struct fsm_adapter *adapter = &replica->adapter;
-    uint64_t stretch =
-        min_u64(1 + adapter->snapshot_len / SNAPSHOT_STRETCH_LEN, SNAPSHOT_STRETCH_MAX);
+    uint64_t stretch = min_u64(1 + adapter->snapshot_len / SNAPSHOT_STRETCH_LEN,
+                               replica->snapshots_stretch ? SNAPSHOT_STRETCH_MAX : 1);
     uint64_t threshold = snapshot_full(snapshots, now_ns)
                              ? 1
                              : snapshot_share(replica, replica->config.snapshot_entries * stretch);

@@ -276,6 +276,51 @@ static void test_replica__a_backup_keeps_the_table_that_an_installation_replaces
     world_deinit(&scene.world);
 }
 
+/* A later one may get the memory of the one before. */
+static void test_replica__each_backup_begins_with_small_slices(void **state)
+{
+    (void)state;
+    struct scene scene;
+    scene_init(&scene, 40);
+    world_run(&scene.world, 100);
+    struct replica *leader = scene.world.nodes[scene.leader].replica;
+    leader->adapter.copies.slice_len = 1000;
+    for (unsigned i = 0; i < 3; i++) {
+        struct table_copy *copy = replica_copy_table(leader);
+        world_run(&scene.world, 20);
+        assert_null(table_copy_bytes(copy).base);
+        world_run(&scene.world, 5000);
+        assert_non_null(table_copy_bytes(copy).base);
+        table_copy_destroy(copy);
+    }
+    world_deinit(&scene.world);
+}
+
+/* Entries between two snapshots of so many bytes, which are only counted. */
+static unsigned snapshot_interval(uint64_t entries, uint64_t bytes, size_t snapshot_len)
+{
+    struct world world;
+    world_init(&world, 1, 41);
+    world.snapshot_entries = entries;
+    world.snapshot_bytes = bytes;
+    world_form(&world, 1);
+    struct replica *replica = world.nodes[0].replica;
+    replica->adapter.snapshot_len = snapshot_len;
+    world_run(&world, 100);
+    unsigned interval = replica->raft.legacy.snapshot_threshold;
+    world_deinit(&world);
+    return interval;
+}
+
+static void test_replica__a_large_table_stretches_only_the_default_interval(void **state)
+{
+    (void)state;
+    const size_t large = 100 * MIB;
+    assert_int_equal(snapshot_interval(0, 0, large), 4 * snapshot_interval(0, 0, 0));
+    assert_int_equal(snapshot_interval(8192, 0, large), snapshot_interval(8192, 0, 0));
+    assert_int_equal(snapshot_interval(0, MIB, large), snapshot_interval(0, MIB, 0));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -288,6 +333,8 @@ int main(void)
         cmocka_unit_test(test_replica__commits_while_it_encodes_a_snapshot),
         cmocka_unit_test(test_replica__a_close_drops_its_own_snapshot_and_completes_a_backup),
         cmocka_unit_test(test_replica__a_backup_keeps_the_table_that_an_installation_replaces),
+        cmocka_unit_test(test_replica__each_backup_begins_with_small_slices),
+        cmocka_unit_test(test_replica__a_large_table_stretches_only_the_default_interval),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
