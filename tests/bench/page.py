@@ -163,6 +163,9 @@ def growth(figures, plot):
         else f"It is highest at {last:,} {what}." for share, what, last, best in sorted(left))
     if min(left)[0] < 0.9:
         verdict = f"The rate gives way first to the number of {min(left)[1]}. {verdict}"
+    for stop in figures.rounds("joined", TENURE):
+        verdict += (f" The cluster grew to {stop['members']} members in the {stop['seconds']} s "
+                    "that it was given.")
     if len(grown) > 1:
         parts.insert(0, plot(plots.lines, "growth", "Growth", [
             (title, kind, name, heading.lower()) for kind, heading, name, title, _ in grown]))

@@ -12,6 +12,7 @@ from peers import Redis
 from trial import REDIS, TENURE
 
 KEEPER_TTL_MS = 20000
+JOINING_S = 110  # for all members, with what is measured on the way
 FILL_REDIS = ("for i = 1, ARGV[1] do redis.call('SET', string.format('sbx-%036x', i), "
               "string.format('host:%032x', i % 64), 'PX', 3600000) end")
 
@@ -119,16 +120,23 @@ def case_members(trial):
     cluster = trial.enter_context(Cluster(64, ready=False))
     cluster.start(cluster.nodes[:3])
     entrance = cluster.entrance(cluster.leader(), uses=61)
-    for count in (3, 8, 16, 32, 64):
-        for node in cluster.nodes[len(cluster.up()):count]:
-            node.start(join=entrance)
-        for node in cluster.up():
-            wait_until(node.is_member, f"node {node.number} is a member", 60, pause_s=0.1)
+    end_s = time.monotonic() + JOINING_S
+
+    def joins(node):
+        """One after the other: all members share this machine's cores, and each shakes hands with
+        every newcomer."""
+        node.start(join=entrance)
+        return wait_until(lambda: node.is_member() or time.monotonic() > end_s, "a member",
+                          2 * JOINING_S, pause_s=0.02) and time.monotonic() <= end_s
+
+    for count in (3, 8, 16, 32, 48, 64):
+        if not all(map(joins, cluster.nodes[len(cluster.up()):count])):
+            trial.add("joined", TENURE, {"members": len(cluster.up()) - 1, "seconds": JOINING_S})
+            return
         cluster.wait_ready(cluster.up())
         nodes = Nodes(trial.programs, [node.socket_path for node in cluster.up()])
+        idle = statistics.mean(cores_used(nodes.pids(), lambda: time.sleep(1))[0])
         trial.warm(nodes)
-        nodes.clean()
-        idle = statistics.mean(cores_used(nodes.pids(), lambda: time.sleep(trial.seconds(2)))[0])
         for _ in range(trial.count):
             trial.attempt(f"members/{count}", TENURE,
                           lambda: {**nodes.play("take", 64, 1), "idle_percent": idle * 100})

@@ -36,7 +36,7 @@ const (
 	attemptTime = 500 * time.Millisecond
 	retryPause  = time.Millisecond
 	giveUpAfter = 30 * time.Second
-	followFor   = 8 * time.Second // after a fault; a holder not served by then counts as served then
+	followFor   = 5 * time.Second // after a fault; a holder not served by then counts as served then
 )
 
 // node is a connection to one node of a system.
