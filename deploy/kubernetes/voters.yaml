@@ -60,8 +60,7 @@ spec:
           command:
             - tenured
             - --name=$(POD_NAME)
-            - --listen=0.0.0.0:7420
-            - --advertise=$(POD_NAME).tenure.$(POD_NAMESPACE).svc:7420
+            - --advertise=$(POD_IP):7420 # not the name: caches give its last address for a while
             - --bootstrap-expect=3
             - --join=tenure-0.tenure.$(POD_NAMESPACE).svc:7420,tenure-1.tenure.$(POD_NAMESPACE).svc:7420,tenure-2.tenure.$(POD_NAMESPACE).svc:7420
             - --bootstrap-secret-file=/run/tenure-join/secret
@@ -72,6 +71,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
           ports:
             - {name: peer, containerPort: 7420}
             - {name: gossip, containerPort: 7420, protocol: UDP}

@@ -161,8 +161,8 @@ class Pod:
             connection.close()
 
     def tenure(self, *arguments):
-        """The command line, in the container that was started last."""
-        return docker("exec", self.running[-1], "tenure", *arguments)
+        """The command line, in the container of the node, which is the first."""
+        return docker("exec", self.running[0], "tenure", *arguments)
 
     def stop(self):
         """Ends the containers, the last first, and returns their exit codes in that order."""
