@@ -15,6 +15,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 COMPARED = [
     ("Take, 64 connections, per s", "take/64", "per_s", {}),
     ("Take, 64 connections, against plain `SET`, per s", "take/64", "per_s", {REDIS: "Redis SET"}),
+    ("Take, 64 connections, etcd with `GOGC=400`, per s", "take/64", "per_s", {ETCD: "etcd GOGC"}),
     ("Take, one connection, per s", "take/1", "per_s", {}),
     ("Take, one connection, against plain `SET`, per s", "take/1", "per_s", {REDIS: "Redis SET"}),
     ("Take, one connection, p50 in ms", "take/1", "p50_ms", {}),
@@ -199,14 +200,16 @@ def machine_rows(results, figures):
 
 
 def headline(results, figures):
-    ratios = [figures.ratios("take/64", TENURE, peer, "per_s") for peer in (ETCD, REDIS)]
+    """Of etcd's two configurations the faster one counts."""
+    ratios = [figures.ratios("take/64", TENURE, peer, "per_s")
+              for peer in (REDIS, ETCD, "etcd GOGC")]
     if not all(ratios):
         return "Takes at 64 connections have not been measured on all three systems."
-    etcd, redis = map(statistics.median, ratios)
+    redis, *etcd = map(statistics.median, ratios)
     return (f"On {results['rates']['machine']['cores']} cores, three Tenure nodes commit "
             f"{number(figures.median('take/64', TENURE, 'per_s'))} takes a second from 64 "
-            f"connections: {etcd:.1f} times the rate of three etcd members, and {redis:.2f} times "
-            "that of a single Redis that syncs every write.")
+            f"connections: {min(etcd):.1f} times the rate of three etcd members, and "
+            f"{redis:.2f} times that of a single Redis that syncs every write.")
 
 
 def write(results, folder):

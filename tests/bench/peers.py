@@ -6,9 +6,6 @@ import subprocess
 from bed import ROOT, measure
 from harness import Skip, check, free_port, wait_until
 
-# The collector's default costs etcd and its clients time that a little memory saves.
-GO_ENVIRONMENT = {"GOGC": "400"}
-
 
 def server(name):
     path = os.path.join(ROOT, "build", "servers", "usr", "bin", name)
@@ -28,18 +25,18 @@ def holders_program(programs):
 
 
 class Etcd:
-    """Three members on loopback, or on hosts 0 to 2 of a network with the clients on host 3."""
+    """Three members on loopback, or on hosts 0 to 2 of a network with the clients on host 3.
+    With a higher `gogc` than Go's default, they collect garbage less often."""
 
-    def __init__(self, folder, programs, *options, network=None):
-        self.folder, self.options, self.network = folder, options, network
+    def __init__(self, folder, programs, *options, network=None, gogc=100):
+        self.folder, self.options, self.network, self.gogc = folder, options, network, gogc
         self.holders = holders_program(programs)
         hosts = [network.address(number) if network else "127.0.0.1" for number in range(3)]
         self.urls, self.peers = ([f"http://{host}:{free_port()}" for host in hosts] for _ in "cp")
         self.processes = [self.start(number) for number in range(3)]
 
     def on(self, host):
-        return [*(self.network.on(host) if self.network else []), "env",
-                *map("=".join, GO_ENVIRONMENT.items())]
+        return [*(self.network.on(host) if self.network else []), "env", f"GOGC={self.gogc}"]
 
     def start(self, number):
         url, peer = self.urls[number], self.peers[number]

@@ -22,10 +22,12 @@ def three_systems(trial):
 def case_rates(trial):
     """Takes, the mixed load and reads, beside etcd and Redis (W1, W2, W5)."""
     systems, alone = three_systems(trial), trial.start(Cluster, 1)
-    trial.warm(alone)
+    roomy = trial.start(Etcd, gogc=400)
+    trial.warm(alone, roomy)
     plain = {"Redis SET": systems[REDIS]}
     trial.interleave({
-        "take/64": trial.cells(systems, "take", 64) | trial.cells(plain, "set", 64),
+        "take/64": (trial.cells(systems | {"etcd GOGC": roomy}, "take", 64) |
+                    trial.cells(plain, "set", 64)),
         "take/1": (trial.cells(systems | {"one voter": alone}, "take", 1) |
                    trial.cells(plain, "set", 1)),
         "mixed/64": (trial.cells(systems, "mixed", 64) |
