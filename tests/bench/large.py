@@ -139,6 +139,8 @@ def waits_over_snapshots(leader, sockets, snapshots):
         def renews():
             bulk.send("renew", keys=keys, namespace=NAMESPACE, owner="bulk", ttl_ms=LONG_TTL_MS,
                       reestablish=True)
+            if len(bulk.sent_s) > 32:  # a node stops reading from a caller that does not read
+                bulk.receive()
             return within()
 
         while any(taken < goal for taken, goal in zip(counters(sockets, SNAPSHOTS_TAKEN), wanted)):
