@@ -1,7 +1,7 @@
 /* What both ends of the local API share: where a message ends, the names of the methods, memory.
  *
- * A message ends where its MessagePack object ends; mp_scan() finds that without allocating, so
- * that a header that promises four billion elements costs nothing (hazard I1). Objects are then
+ * A message ends where its MessagePack object ends; a scan finds that without allocating, so that
+ * a header that promises four billion elements costs nothing (hazard I1). Objects are then
  * laid out by msgpack-c in a zone that is cleared and used again: no allocation per message. */
 #include "client/protocol/protocol.h"
 
@@ -10,13 +10,12 @@
 #include <msgpack.h>
 
 #include "client/protocol/protocol_internal.h"
-#include "fsm/base/mp_codec.h"
 #include "fsm/base/mp_scan.h"
 
 #define ZONE_CHUNK_LEN (16u * 1024u) /* holds the objects of any request on a few keys */
 
 static enum proto_verdict begin_scan(struct proto_scanner *scanner, struct slice bytes);
-static void short_text(struct buf *out, const char *text);
+static void fit_zone(struct proto_decoder *decoder, uint64_t items);
 static bool integer_at(struct slice bytes, size_t *at, uint64_t *out_value);
 static bool header_of(struct slice bytes, uint64_t *out_type, uint64_t *out_id);
 
@@ -220,11 +219,13 @@ const struct msgpack_object *proto_unpack(struct proto_decoder *decoder, struct 
 {
     struct mp_scan_limits limits = {
         .depth = PROTOCOL_DEPTH_MAX, .items = items, .len = MESSAGE_LEN_MAX};
+    struct mp_scanner scanner;
+    mp_scanner_init(&scanner, &limits);
     size_t len = 0;
-    if (bytes.len == 0 || mp_scan(bytes, &limits, &len) != MP_SCAN_WHOLE || len != bytes.len) {
+    if (mp_scanner_look(&scanner, bytes, &len) != MP_SCAN_WHOLE || len != bytes.len) {
         return NULL;
     }
-    msgpack_zone_clear(decoder->zone);
+    fit_zone(decoder, scanner.items);
     size_t at = 0;
     if (msgpack_unpack((const char *)bytes.base, bytes.len, &at, decoder->zone, object) !=
             MSGPACK_UNPACK_SUCCESS ||
@@ -276,18 +277,6 @@ void proto_map_end(const struct proto_map *map)
     }
 }
 
-void proto_map_name(struct proto_map *map, const char *name)
-{
-    short_text(map->out, name);
-    map->count++;
-}
-
-void proto_map_u64(struct proto_map *map, const char *name, uint64_t value)
-{
-    proto_map_name(map, name);
-    mp_write_u64(map->out, value);
-}
-
 void proto_map_bool(struct proto_map *map, const char *name, bool value)
 {
     proto_map_name(map, name);
@@ -298,12 +287,6 @@ void proto_map_text(struct proto_map *map, const char *name, struct slice text)
 {
     proto_map_name(map, name);
     proto_pack_text(map->packer, text);
-}
-
-void proto_map_word(struct proto_map *map, const char *name, const char *word)
-{
-    proto_map_name(map, name);
-    short_text(map->out, word);
 }
 
 void proto_map_optional_text(struct proto_map *map, const char *name, struct slice text)
@@ -321,13 +304,21 @@ void proto_map_optional_bytes(struct proto_map *map, const char *name, struct sl
     }
 }
 
-/* Names and words are shorter than 32 bytes: their header is one byte, as the map's is. */
-static void short_text(struct buf *out, const char *text)
+/* Empties the zone. That keeps only its first chunk, so this one grows to the largest message:
+ * otherwise each large reply would fault megabytes in again. */
+static void fit_zone(struct proto_decoder *decoder, uint64_t items)
 {
-    size_t len = strlen(text);
-    CHECK(len < 32);
-    buf_append_u8(out, (uint8_t)(0xa0u | len));
-    buf_append(out, text, len);
+    size_t len = decoder->zone->chunk_size;
+    while (len <= items * sizeof(msgpack_object)) {
+        len *= 2;
+    }
+    if (len == decoder->zone->chunk_size) {
+        msgpack_zone_clear(decoder->zone);
+        return;
+    }
+    msgpack_zone_free(decoder->zone);
+    decoder->zone = msgpack_zone_new(len);
+    CHECK(decoder->zone != NULL);
 }
 
 /* The first two elements of a message, read in place: laying a whole reply out only to learn whose

@@ -5,6 +5,7 @@
 #define CLIENT_PROTOCOL_PROTOCOL_INTERNAL_H_
 
 #include "client/protocol/protocol.h"
+#include "fsm/base/mp_codec.h"
 
 struct msgpack_object;
 struct msgpack_packer;
@@ -71,13 +72,39 @@ struct proto_map {
 struct proto_map proto_map_begin(struct buf *out, struct msgpack_packer *packer);
 void proto_map_end(const struct proto_map *map);
 
+/* So that the length of a constant name is known when it is compiled. */
+#define PROTO_INLINE static inline __attribute__((always_inline))
+
+/* A text of the protocol's own, shorter than 32 bytes: its header is one byte. */
+PROTO_INLINE void proto_pack_word(struct buf *out, const char *word)
+{
+    size_t len = strlen(word);
+    CHECK(len < 32);
+    buf_append_u8(out, (uint8_t)(0xa0u | len));
+    buf_append(out, word, len);
+}
+
 /* The name of the next pair; its value is packed by the caller. */
-void proto_map_name(struct proto_map *map, const char *name);
-void proto_map_u64(struct proto_map *map, const char *name, uint64_t value);
+PROTO_INLINE void proto_map_name(struct proto_map *map, const char *name)
+{
+    proto_pack_word(map->out, name);
+    map->count++;
+}
+
+PROTO_INLINE void proto_map_u64(struct proto_map *map, const char *name, uint64_t value)
+{
+    proto_map_name(map, name);
+    mp_write_u64(map->out, value);
+}
+
+PROTO_INLINE void proto_map_word(struct proto_map *map, const char *name, const char *word)
+{
+    proto_map_name(map, name);
+    proto_pack_word(map->out, word);
+}
+
 void proto_map_bool(struct proto_map *map, const char *name, bool value);
 void proto_map_text(struct proto_map *map, const char *name, struct slice text);
-/* A text of the protocol's own, shorter than 32 bytes. */
-void proto_map_word(struct proto_map *map, const char *name, const char *word);
 
 /* Nothing when the slice is absent. */
 void proto_map_optional_text(struct proto_map *map, const char *name, struct slice text);

@@ -218,8 +218,9 @@ static struct slots slots_of(const msgpack_object *object, const char *const *na
             break;
         }
         for (size_t tried = 0; tried < count; tried++) {
-            size_t slot = (next + tried) % count;
-            if (!slice_equal(name, slice_text(names[slot]))) {
+            size_t slot = next + tried < count ? next + tried : next + tried - count;
+            if (name.len == 0 || name.base[0] != (uint8_t)names[slot][0] ||
+                !slice_equal(name, slice_text(names[slot]))) {
                 continue;
             }
             slots.failed = slots.values[slot] != NULL;

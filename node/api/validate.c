@@ -33,7 +33,9 @@ enum status request_validate(const struct proto_request *request, struct violati
     enum status st = STATUS_OK;
     if (proto_method_op(request->method) != 0) {
         st = op_validate(&request->op, out_violation);
-        st = st == STATUS_OK ? validate_settings(&request->op, out_violation) : st;
+        if (st == STATUS_OK && request->op.settings_given != 0) {
+            st = validate_settings(&request->op, out_violation);
+        }
         st = st == STATUS_OK ? validate_wait(request, out_violation) : st;
     } else if (request->method == PROTO_METHOD_WATCH || request->op.ns.base != NULL) {
         st = validate_read(request, out_violation); /* of leases */
