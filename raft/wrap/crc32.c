@@ -1,7 +1,18 @@
-/* Eight bytes at a time (Kounavis and Berry 2005). */
+/* From tables, eight bytes at a time (Kounavis and Berry 2005). Where the processor multiplies
+ * without carries, long input is first folded into 16 bytes that have the same checksum. */
 #include "raft/wrap/crc32.h"
 
+#if defined(__x86_64__)
+#include <immintrin.h>
+#endif
+
 #include "fsm/base/crc_table.h"
+
+#define BLOCK_LEN 16u
+
+/* Powers of x modulo the polynomial: they move each half of a block to the next block. */
+#define X_POWER_192 0xC5B9CD4C
+#define X_POWER_128 0xE8A45605
 
 static const uint32_t table[8][256] = {
     CRC_ROW(0x04C11DB7u, 0x09823B6Eu, 0x130476DCu, 0x2608EDB8u, 0x4C11DB70u, 0x9823B6E0u,
@@ -24,7 +35,7 @@ static const uint32_t table[8][256] = {
 
 unsigned on_raft_crc32(const void *bytes, size_t len, unsigned crc) __asm__("__wrap_byteCrc32");
 
-uint32_t crc32_raft(uint32_t crc, const uint8_t *bytes, size_t len)
+static uint32_t crc32_by_tables(uint32_t crc, const uint8_t *bytes, size_t len)
 {
     while (len >= 8) {
         uint32_t head = crc ^ ((uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 |
@@ -41,6 +52,37 @@ uint32_t crc32_raft(uint32_t crc, const uint8_t *bytes, size_t len)
         len--;
     }
     return crc;
+}
+
+#if defined(__x86_64__)
+/* Of `count` whole blocks, at least one. */
+__attribute__((target("pclmul,ssse3"))) static uint32_t
+crc32_by_folding(uint32_t crc, const uint8_t *bytes, size_t count)
+{
+    const __m128i reversed = _mm_set_epi8(0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15);
+    const __m128i powers = _mm_set_epi64x(X_POWER_192, X_POWER_128);
+    __m128i moved = _mm_set_epi32((int)crc, 0, 0, 0);
+    __m128i sum = moved;
+    for (size_t i = 0; i < count; i++) {
+        __m128i block = _mm_loadu_si128((const void *)(bytes + i * BLOCK_LEN));
+        sum = moved ^ _mm_shuffle_epi8(block, reversed);
+        moved = _mm_clmulepi64_si128(sum, powers, 0x11) ^ _mm_clmulepi64_si128(sum, powers, 0x00);
+    }
+    uint8_t folded[BLOCK_LEN];
+    _mm_storeu_si128((void *)folded, _mm_shuffle_epi8(sum, reversed));
+    return crc32_by_tables(0, folded, sizeof folded);
+}
+#endif
+
+uint32_t crc32_raft(uint32_t crc, const uint8_t *bytes, size_t len)
+{
+#if defined(__x86_64__)
+    if (len >= 2 * BLOCK_LEN && __builtin_cpu_supports("pclmul")) {
+        crc = crc32_by_folding(crc, bytes, len / BLOCK_LEN);
+        return crc32_by_tables(crc, bytes + len - len % BLOCK_LEN, len % BLOCK_LEN);
+    }
+#endif
+    return crc32_by_tables(crc, bytes, len);
 }
 
 /* libraft's own byteCrc32, as its code calls it. */
