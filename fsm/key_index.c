@@ -18,6 +18,7 @@
 #define SEGMENT_BUCKETS 4096u /* a power of two; 32 KiB */
 #define SEGMENTS_FIRST  4u
 #define FILL_AHEAD      16u /* about as many misses as a core has under way */
+#define CACHE_LINE_LEN  64u
 
 static uint64_t hash_of(const struct key_index *index, const struct key_index_node *node);
 static void link_first(struct key_index *index, struct key_index_node *node, uint64_t hash);
@@ -26,6 +27,7 @@ static struct key_index_bucket *bucket_at(const struct key_index *index, size_t 
 static struct key_index_bucket *bucket_of(const struct key_index *index, uint64_t hash);
 static void begin(struct key_index *index);
 static void split(struct key_index *index);
+static void prefetch_node(const struct key_index_node *node);
 static void join(struct key_index *index);
 static void make_room(struct key_index *index);
 static void give_back(struct key_index *index);
@@ -190,6 +192,18 @@ static void split(struct key_index *index)
             link = &node->next;
         }
     }
+    /* Chains are split in order, and reading one is a cache miss for each element. */
+    const struct key_index_node *next = bucket_at(index, (number + 2) & mask >> 1)->first;
+    const struct key_index_node *sooner = bucket_at(index, (number + 1) & mask >> 1)->first;
+    prefetch_node(next);
+    prefetch_node(sooner != NULL ? sooner->next : NULL);
+}
+
+/* And the key, if it stands behind the node, as a lease's does. NULL is harmless. */
+static void prefetch_node(const struct key_index_node *node)
+{
+    __builtin_prefetch(node);
+    __builtin_prefetch((const void *)((uintptr_t)node + CACHE_LINE_LEN - 1));
 }
 
 /* One bucket less: its chain goes to the bucket that stands in for it. */

@@ -88,6 +88,8 @@ struct tree_node *tree_find_from(const struct tree *tree, struct slice key)
     struct tree_node *best = NULL;
     struct tree_node *node = tree->root;
     while (node != NULL) {
+        __builtin_prefetch(node->left); /* the branch below is a guess half of the time */
+        __builtin_prefetch(node->right);
         if (compare(prefix, key, node) <= 0) {
             best = node;
             node = node->left;
