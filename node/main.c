@@ -61,7 +61,7 @@ int main(int argc, char **argv)
     process_reset_signals();
     (void)setenv("UV_THREADPOOL_SIZE", POOL_THREADS, 1);
     (void)setenv("RES_OPTIONS", RESOLVER_OPTIONS, 0);
-    struct node_callbacks callbacks = {.catches_signals = true, .on_stuck = on_stuck};
+    struct node_callbacks callbacks = {.owns_process = true, .on_stuck = on_stuck};
     struct node *node = NULL;
     enum node_exit code = node_create(&config, &callbacks, &node);
     if (code != NODE_EXIT_STOPPED) {

@@ -257,7 +257,7 @@ static enum node_exit open_all(struct node *node)
     if (code != NODE_EXIT_STOPPED) {
         return code;
     }
-    if (node->callbacks.catches_signals) {
+    if (node->callbacks.owns_process) {
         loop_catch_signals(node->context.loop, on_signal, node);
     }
     cluster_start(node->cluster);
@@ -366,6 +366,7 @@ static enum node_exit open_replica(struct node *node)
         .snapshot_entries = node->context.config.snapshot_entries,
         .snapshot_bytes = node->context.config.snapshot_bytes,
         .reserve_len = node->context.config.reserve_bytes,
+        .owns_process = node->callbacks.owns_process,
     };
     struct replica_callbacks callbacks = replica_callbacks_of(node);
     char why[WHY_LEN] = "";

@@ -19,8 +19,9 @@ struct node;
 struct node_callbacks {
     void *ctx;
 
-    /* SIGTERM and SIGINT stop it. Else it leaves the dispositions of all signals alone. */
-    bool catches_signals;
+    /* The process runs this node alone. SIGTERM and SIGINT stop it, and it replaces libraft's
+     * heap. Else it leaves both, and the dispositions of all signals, alone. */
+    bool owns_process;
 
     /* node_create() ends before its first write, and makes no node even where all is well. */
     bool checks_only;

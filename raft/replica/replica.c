@@ -25,6 +25,7 @@
 #include "fsm/base/check.h"
 #include "fsm/snapshot.h"
 #include "raft/replica/no_disk.h"
+#include "raft/wrap/log_memory.h"
 
 #define TICK_MS_DEFAULT 50u
 #define ELECTION_MS_DEFAULT 500u
@@ -76,6 +77,9 @@ enum status replica_open(const struct replica_config *config,
                          struct replica **out_replica)
 {
     CHECK(config->backend == NULL || config->dir == NULL);
+    if (config->owns_process) {
+        log_memory_enable();
+    }
     struct replica *replica = calloc(1, sizeof *replica);
     CHECK(replica != NULL);
     replica->config = *config;

@@ -189,6 +189,7 @@ struct replica_config {
     uint64_t snapshot_bytes;
     size_t snapshot_slice_len; /* bytes that are encoded in a millisecond; 0: the default */
     uint64_t reserve_len; /* bytes kept free by a reserve file; 0: the default, 64 MiB */
+    bool owns_process;    /* there is no other replica in it, so the log gets memory of its own */
 };
 
 /* Open the data directory: lock it, read the identity, check every file before libraft sees it,

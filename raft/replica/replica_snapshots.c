@@ -15,6 +15,7 @@
 #include "fsm/snapshot.h"
 #include "raft/guard/guard_internal.h"
 #include "raft/replica/replica_internal.h"
+#include "raft/wrap/log_memory.h"
 
 #define ENTRIES_FOR_MEAN 32u /* before their mean length is believed */
 #define SNAPSHOT_SHARES  16u
@@ -108,6 +109,10 @@ void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns
     struct replica *replica = snapshots->replica;
     const struct raft *raft = &replica->raft;
     schedule_turn(snapshots, now_ns);
+    /* A small table has a short log, whose pages are cheaper kept than faulted in again. */
+    if (replica->adapter.snapshot_len >= SNAPSHOT_STRETCH_LEN) {
+        log_memory_turn(now_ns);
+    }
     if (replica->disk != NULL && !raft->snapshot.installing) {
         const char *why = disk_snapshot_lost(replica->disk, raft->trail.snapshot.index);
         if (why != NULL) {

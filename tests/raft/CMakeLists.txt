@@ -2,6 +2,7 @@
 tenure_test(replica/test_cluster_clock LIBS raft-side)
 tenure_test(wrap/test_crc32 LIBS raft-side)
 tenure_test(guard/test_log_history LIBS raft-side)
+tenure_test(wrap/test_log_memory LIBS raft-side)
 tenure_test(wrap/test_log_write LIBS raft-side)
 tenure_test(wire/test_snapshot_transfer LIBS raft-side)
 tenure_test(replica/test_read_index LIBS raft-side)

@@ -1,0 +1,29 @@
+/* Memory for the entries of libraft's log, apart from malloc's heap.
+ *
+ * The log of a large table grows by tens of megabytes while a snapshot is written. In the heap its
+ * entries would lie between the leases and leave holes, which malloc keeps and which malloc_trim
+ * returns all in one turn of the loop. Entries are freed in the order of their arrival, so here
+ * they fill one chunk after the other, and an empty chunk goes back to the kernel.
+ *
+ * There is one for a process, and it has no lock: only a process that runs a single replica may
+ * enable it. Until then, and while all chunks are full, entries come from libraft's heap. */
+#ifndef RAFT_WRAP_LOG_MEMORY_H_
+#define RAFT_WRAP_LOG_MEMORY_H_
+
+#include <stddef.h>
+#include <stdint.h>
+
+#define LOG_MEMORY_CHUNK_LEN   ((size_t)1024 * 1024)
+#define LOG_MEMORY_CHUNK_COUNT 128u
+
+#define LOG_MEMORY_KEPT_NS   2000000000u /* an empty chunk is kept so long for the next entries */
+#define LOG_MEMORY_PERIOD_NS 20000000u   /* one chunk at most is returned in this time */
+
+/* For the rest of the process; before libraft has started a thread. May be called again. */
+void log_memory_enable(void);
+
+/* Returns a chunk to the kernel if one is due. It needs no timer: an idle node has several turns a
+ * second. */
+void log_memory_turn(uint64_t now_ns);
+
+#endif
