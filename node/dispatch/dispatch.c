@@ -115,7 +115,7 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
         return unreported ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
     }
     /* Who watches wants to hear of a takeover at once, also beside his own renewals. */
-    router_cut_finely(dispatch->router, watch_hub_is_watched(dispatch->hub));
+    router_cut_finely(dispatch->router, watch_hub_expects_takeovers(dispatch->hub));
     struct request *request = NULL;
     enum status st =
         router_submit(dispatch->router, call->request, call->deadline_ns, call, &request);

@@ -8,14 +8,20 @@
 #define KEPT_NS (600u * NS_PER_S) /* the history, while nobody watches */
 #define TURN_NS (5u * NS_PER_MS)  /* for streams in one turn; the rest waits */
 
+/* Takeovers come in bursts: after one, more are expected for so long. */
+#define TAKEOVERS_NS (60u * NS_PER_S)
+
 struct watch_hub {
     struct dispatch_deps deps;
     const struct consistency *consistency;
     const struct change_source *source;
     struct watchers *watchers; /* owned; NULL: nobody has watched for long */
     uint64_t watched_ns;       /* when somebody did last */
+    uint64_t takeovers_until_ns;
 };
 
+static bool is_watched(const struct watch_hub *hub);
+static void record(struct watch_hub *hub, uint64_t index, const struct changes *changes);
 static void begin_history(struct watch_hub *hub);
 static enum status may_watch(struct watch_hub *hub);
 static void carry(struct watch_hub *hub, enum watch_step step, const struct watch_part *part);
@@ -96,11 +102,9 @@ void watch_hub_queued(struct watch_hub *hub, struct dispatch_watch *watch, size_
     watchers_sent(hub->watchers, &watch->reader, len, view_now_ns(hub->deps.view));
 }
 
-bool watch_hub_is_watched(const struct watch_hub *hub)
+bool watch_hub_expects_takeovers(const struct watch_hub *hub)
 {
-    struct watchers_stats stats;
-    watch_hub_stats(hub, &stats);
-    return stats.watchers > 0;
+    return view_now_ns(hub->deps.view) < hub->takeovers_until_ns && is_watched(hub);
 }
 
 bool watch_hub_has_history(const struct watch_hub *hub)
@@ -116,7 +120,7 @@ void watch_hub_applied(struct watch_hub *hub, uint64_t index, const struct chang
     if (changes == NULL) {
         watchers_begin(hub->watchers, fsm_identity(replica_fsm(hub->deps.replica)), index);
     } else {
-        watchers_applied(hub->watchers, index, changes);
+        record(hub, index, changes);
     }
 }
 
@@ -124,7 +128,7 @@ void watch_hub_received(struct watch_hub *hub, uint64_t index, const struct chan
 {
     CHECK(hub->source->remote);
     if (hub->watchers != NULL) {
-        watchers_applied(hub->watchers, index, changes);
+        record(hub, index, changes);
     }
 }
 
@@ -145,7 +149,7 @@ bool watch_hub_turn(struct watch_hub *hub)
             break;
         }
     }
-    if (watch_hub_is_watched(hub)) {
+    if (is_watched(hub)) {
         hub->watched_ns = view_now_ns(hub->deps.view);
     } else if (view_now_ns(hub->deps.view) - hub->watched_ns >= KEPT_NS) {
         watchers_destroy(hub->watchers);
@@ -164,6 +168,24 @@ void watch_hub_stats(const struct watch_hub *hub, struct watchers_stats *out_sta
     *out_stats = (struct watchers_stats){0};
     if (hub->watchers != NULL) {
         watchers_stats(hub->watchers, out_stats);
+    }
+}
+
+static bool is_watched(const struct watch_hub *hub)
+{
+    struct watchers_stats stats;
+    watch_hub_stats(hub, &stats);
+    return stats.watchers > 0;
+}
+
+static void record(struct watch_hub *hub, uint64_t index, const struct changes *changes)
+{
+    watchers_applied(hub->watchers, index, changes);
+    for (uint32_t i = 0; i < changes_count(changes); i++) {
+        if (changes_get(changes, i).kind == CHANGE_KIND_TRANSFERRED) {
+            hub->takeovers_until_ns = view_now_ns(hub->deps.view) + TAKEOVERS_NS;
+            return;
+        }
     }
 }
 

@@ -37,7 +37,9 @@ void watch_hub_remove(struct watch_hub *hub, struct dispatch_watch *watch);
 /* Counts `len` bytes as queued for an added watch and not yet written. */
 void watch_hub_queued(struct watch_hub *hub, struct dispatch_watch *watch, size_t len);
 
-bool watch_hub_is_watched(const struct watch_hub *hub);
+/* True while somebody watches, and a lease has changed its owner within the last minute. */
+bool watch_hub_expects_takeovers(const struct watch_hub *hub);
+
 bool watch_hub_has_history(const struct watch_hub *hub);
 
 /* An entry was applied to the local table; NULL: a snapshot replaced it. Ignored while the source

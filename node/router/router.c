@@ -491,11 +491,19 @@ static bool may_pass(struct router *router, const struct request *small,
     return true;
 }
 
+static uint32_t parts_sending_max(const struct request *request)
+{
+    if (!request->fine) {
+        bool renews = request->asked->op.kind == OP_KIND_RENEW;
+        return renews ? ROUTER_RENEWAL_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;
+    }
+    bool small = request->parts[0].count == REQUEST_FINE_KEYS_MAX;
+    return small && request->slow ? ROUTER_SLOW_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;
+}
+
 static void feed(struct router *router, struct request *request)
 {
-    bool small = request->fine && request->parts[0].count == REQUEST_FINE_KEYS_MAX;
-    uint32_t sending_max =
-        small && request->slow ? ROUTER_SLOW_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;
+    uint32_t sending_max = parts_sending_max(request);
     while (request->part_next < request->part_count && request->parts_sending < sending_max) {
         struct request_part *part = &request->parts[request->part_next++];
         if (!part->done) {

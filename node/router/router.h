@@ -44,6 +44,10 @@
 #define ROUTER_WAITING_MAX 16384u  /* requests that are not numbered yet, and reads */
 #define ROUTER_PARTS_SENDING_MAX 4u /* of one request, so that large ones let others through */
 
+/* Of a renewal that is not cut finely. It costs a replica a fraction of what grants do, so its
+ * parts go together and share their writes to the disk. */
+#define ROUTER_RENEWAL_PARTS_SENDING_MAX 16u
+
 /* Where a commit takes this long, small parts spare others little and cost their own request its
  * deadline: then about as many keys go at a time as with full ones. */
 #define ROUTER_SLOW_NS                (20 * NS_PER_MS)

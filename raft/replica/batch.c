@@ -50,6 +50,7 @@ enum status batch_add(struct batch *batch, struct slice command,
     struct batch_entry *entry = collecting(batch, command.len);
     if (entry == NULL) {
         entry = entry_take(batch);
+        batch->follows = batch->follows && !list_empty(&batch->waiting);
         list_append(&batch->waiting, &entry->link);
     }
     buf_append(&entry->commands, command.base, command.len);
@@ -88,7 +89,7 @@ bool batch_ready(const struct batch *batch, uint64_t now_ns)
     if (list_empty(&batch->waiting) || batch->in_flight >= BATCH_IN_FLIGHT_MAX) {
         return false;
     }
-    if (batch->in_flight == 0 && !batch_lingers(batch, now_ns)) {
+    if (batch->follows || (batch->in_flight == 0 && !batch_lingers(batch, now_ns))) {
         return true;
     }
     /* Full: the next command went into another entry, or would have to. */
@@ -155,6 +156,7 @@ struct batch_entry *batch_close(struct batch *batch)
     }
     batch->answered_count = 0;
     struct list *link = list_pop(&batch->waiting);
+    batch->follows = !list_empty(&batch->waiting);
     batch->in_flight++;
     return link == NULL ? entry_take(batch) : entry_at(link);
 }

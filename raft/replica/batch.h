@@ -9,8 +9,9 @@
  * next one lingers until most of those callers are back, for at most BATCH_LINGER_NS. If fewer than
  * half come back, the next BATCH_LINGER_SKIPS such entries do not linger.
  *
- *   - an entry is closed when nothing is in flight and it does not linger, or when it is full and
- *     fewer than BATCH_IN_FLIGHT_MAX entries are in flight
+ *   - an entry is closed when nothing is in flight and it does not linger
+ *   - while fewer than BATCH_IN_FLIGHT_MAX are in flight, also when it is full or has waited
+ *     behind the one closed last: the end of a long write shares the commit of its beginning
  *   - an entry takes commands up to ENTRY_LEN_TARGET bytes; a longer one travels alone
  *   - at most BATCH_OUTSTANDING_LEN_MAX bytes wait or are in flight; beyond that: OVERLOADED
  *   - a command whose deadline has passed when its entry is closed is left out: it would be done
@@ -25,11 +26,11 @@
 #include "fsm/types.h"
 #include "raft/replica/replica.h"
 
-#define BATCH_LINGER_COUNT_MIN 16u
+#define BATCH_LINGER_COUNT_MIN 4u
 #define BATCH_LINGER_NS        1000000u
 #define BATCH_LINGER_SKIPS     8u
 
-#define BATCH_IN_FLIGHT_MAX 4u
+#define BATCH_IN_FLIGHT_MAX       16u /* a renewal of 10,000 keys of 40 bytes has 14 entries */
 #define BATCH_OUTSTANDING_LEN_MAX (2u * 1024u * 1024u)
 
 /* The commands of one entry, and those who wait for their results, in order. */
@@ -48,6 +49,7 @@ struct batch {
     struct list spare;   /* emptied entries, kept with their memory */
     unsigned spare_count;
     unsigned in_flight;
+    bool follows;           /* the first waiting entry was there when the last one was closed */
     size_t outstanding_len; /* bytes of commands that wait or are in flight */
 
     uint64_t linger_until_ns;

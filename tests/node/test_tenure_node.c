@@ -315,7 +315,7 @@ static unsigned first_part_count(struct tenure_client *client)
     return count;
 }
 
-static void test_tenure_node__cuts_long_writes_finely_while_somebody_watches(void **state)
+static void test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watched(void **state)
 {
     (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
@@ -328,6 +328,9 @@ static void test_tenure_node__cuts_long_writes_finely_while_somebody_watches(voi
     while (metric(host->client, "tenure_watching") == 0) {
         assert_int_equal(tenure_watch_next(watch, 10, &change, NULL), TENURE_ERROR_NONE);
     }
+    host_take(host->client, "box", "one");
+    assert_int_equal(first_part_count(host->client), PART_KEYS);
+    host_take(host->client, "box", "two");
     assert_int_equal(first_part_count(host->client), REQUEST_FINE_KEYS_MAX);
     tenure_watch_destroy(watch);
     assert_int_equal(first_part_count(host->client), PART_KEYS);
@@ -422,7 +425,7 @@ int main(int argc, char **argv)
         TEST(test_tenure_node__stops_while_a_name_server_is_silent),
         TEST(test_tenure_node__a_keeper_needs_no_socket_either),
         TEST(test_tenure_node__serves_requests_that_are_sent_together),
-        TEST(test_tenure_node__cuts_long_writes_finely_while_somebody_watches),
+        TEST(test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watched),
         TEST(test_tenure_node__who_watches_hears_of_a_takeover),
         TEST(test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves),
     };

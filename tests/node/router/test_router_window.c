@@ -216,6 +216,40 @@ static void test_router__more_small_parts_go_at_a_time_where_commits_are_slow(vo
     free(keys);
 }
 
+static void test_router__more_parts_of_a_renewal_go_at_a_time_unless_it_is_cut_finely(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    static char names[KEYS_MAX][64];
+    static struct key_item keys[KEYS_MAX];
+    for (unsigned i = 0; i < KEYS_MAX; i++) {
+        (void)snprintf(names[i], sizeof names[i], "%060u", i);
+        keys[i] = (struct key_item){.key = slice_text(names[i])};
+    }
+    struct proto_request asked = {
+        .method = PROTO_METHOD_RENEW,
+        .op = {.kind = OP_KIND_RENEW,
+               .ns = slice_text(NAMESPACE_DEFAULT),
+               .owner = slice_text("a"),
+               .ttl_ms = 60000,
+               .keys = keys,
+               .key_count = KEYS_MAX},
+    };
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
+    assert_int_equal(bed->sending_count, 16);
+    bed_serve(bed, 0);
+    assert_int_equal(bed->sending_count, 17);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_LAPSED);
+
+    uint32_t sent = bed->sending_count;
+    router_cut_finely(bed->router, true);
+    assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
+    assert_int_equal(bed->sending_count, sent + ROUTER_PARTS_SENDING_MAX);
+    bed_settle_all(bed);
+}
+
 /* A batch that gives up waiting, or is held back, takes its claim to room with it. */
 static void test_router__a_batch_that_ends_makes_room_for_small_ones(void **state)
 {
@@ -280,6 +314,7 @@ int main(void)
         ROUTER_TEST(outcomes_of_4_mib_are_under_way_and_no_more),
         ROUTER_TEST(small_ones_pass_a_batch_that_waits),
         ROUTER_TEST(more_small_parts_go_at_a_time_where_commits_are_slow),
+        ROUTER_TEST(more_parts_of_a_renewal_go_at_a_time_unless_it_is_cut_finely),
         ROUTER_TEST(a_batch_that_ends_makes_room_for_small_ones),
         ROUTER_TEST(16384_wait_and_the_next_is_refused),
     };

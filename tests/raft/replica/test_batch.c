@@ -110,8 +110,8 @@ static void test_batch__seldom_lingers_for_callers_that_do_not_come_back(void **
     (void)state;
     struct batch batch;
     batch_init(&batch);
-    assert_true(one_leaves_after(&batch, BATCH_LINGER_COUNT_MIN - 1));
-    assert_false(one_leaves_after(&batch, BATCH_LINGER_COUNT_MIN));
+    assert_true(one_leaves_after(&batch, 3));
+    assert_false(one_leaves_after(&batch, 4));
     for (unsigned i = 0; i < BATCH_LINGER_SKIPS; i++) {
         assert_true(one_leaves_after(&batch, 100));
     }
@@ -119,7 +119,7 @@ static void test_batch__seldom_lingers_for_callers_that_do_not_come_back(void **
     batch_deinit(&batch);
 }
 
-static void test_batch__a_full_entry_leaves_beside_others_up_to_four(void **state)
+static void test_batch__a_full_entry_leaves_beside_others_up_to_a_limit(void **state)
 {
     (void)state;
     struct batch batch;
@@ -158,6 +158,25 @@ static void test_batch__what_does_not_fit_opens_the_next_entry(void **state)
     assert_int_equal(second->command_count, 2);
     done(&batch, second);
     done(&batch, first);
+    batch_deinit(&batch);
+}
+
+static void test_batch__the_end_of_a_long_write_leaves_with_its_beginning(void **state)
+{
+    (void)state;
+    struct batch batch;
+    batch_init(&batch);
+    assert_int_equal(add(&batch, ENTRY_LEN_TARGET - 10), STATUS_OK);
+    assert_int_equal(add(&batch, 100), STATUS_OK);
+    struct batch_entry *first = batch_close(&batch);
+    assert_true(batch_ready(&batch, 0));
+
+    /* What comes after it has gone collects as usual. */
+    assert_true(batch_cancel(&batch, &waiters[(waiter_next - 1) % 512]));
+    assert_int_equal(add(&batch, 100), STATUS_OK);
+    assert_false(batch_ready(&batch, 0));
+    done(&batch, first);
+    done(&batch, batch_close(&batch));
     batch_deinit(&batch);
 }
 
@@ -358,8 +377,9 @@ int main(void)
         cmocka_unit_test(test_batch__collects_while_an_entry_is_under_way),
         cmocka_unit_test(test_batch__lingers_until_most_callers_are_back),
         cmocka_unit_test(test_batch__seldom_lingers_for_callers_that_do_not_come_back),
-        cmocka_unit_test(test_batch__a_full_entry_leaves_beside_others_up_to_four),
+        cmocka_unit_test(test_batch__a_full_entry_leaves_beside_others_up_to_a_limit),
         cmocka_unit_test(test_batch__what_does_not_fit_opens_the_next_entry),
+        cmocka_unit_test(test_batch__the_end_of_a_long_write_leaves_with_its_beginning),
         cmocka_unit_test(test_batch__a_long_command_travels_alone),
         cmocka_unit_test(test_batch__refuses_what_no_entry_can_hold),
         cmocka_unit_test(test_batch__bytes_outstanding_are_bounded),
