@@ -3,7 +3,7 @@ add_executable(bench_load load.c)
 target_link_libraries(bench_load PRIVATE tenure-protocol fsm-base m)
 add_executable(bench_sync sync.c)
 add_executable(bench_fsm bench_fsm.c)
-target_link_libraries(bench_fsm PRIVATE fsm)
+target_link_libraries(bench_fsm PRIVATE fsm tenure-protocol raft-side)
 add_executable(bench_keeper keeper.c)
 target_link_libraries(bench_keeper PRIVATE tenure-client)
 set_target_properties(bench_load bench_sync bench_fsm bench_keeper PROPERTIES

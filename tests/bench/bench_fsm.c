@@ -9,19 +9,22 @@
  * or, in the form `table`, are written to a snapshot in slices and loaded from it.
  *
  * Each step is a function of its own, so that callgrind can tell them apart: making the command is
- * the work of the node that was asked, closing the entry the leader's, decoding and applying that
- * of every node, reading the result again that of the node that answers. */
+ * the work of the node that was asked, closing the entry the leader's; its checksum for the disk,
+ * decoding and applying that of every node; reading the result again and encoding the reply that of
+ * the node that answers, and hearing the reply that of the client. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/protocol/protocol.h"
 #include "fsm/base/check.h"
 #include "fsm/base/rng.h"
 #include "fsm/command_codec.h"
 #include "fsm/fsm.h"
 #include "fsm/result.h"
 #include "fsm/snapshot.h"
+#include "raft/wrap/crc32.h"
 
 #define LEASES 10000u
 #define OWNERS 16u
@@ -38,9 +41,12 @@ struct bench {
     struct fsm *fsm;
     struct command_decoder *commands;
     struct result_decoder *results;
+    struct proto_decoder *replies;
     struct buf body;
     struct buf entry;
     struct buf result;
+    struct buf reply;
+    uint32_t crc;
     struct rng rng;
     uint64_t index;
     uint64_t clock_ms;
@@ -51,6 +57,7 @@ struct bench {
     char keys[LEASES][KEY_LEN + 1];
     uint32_t order[LEASES];
     struct key_item items[KEYS_OF_MANY];
+    struct keyed_outcome outcomes[KEYS_OF_MANY];
 };
 
 static STEP void step_make(struct bench *bench, const struct command *commands, uint32_t count)
@@ -70,6 +77,11 @@ static STEP void step_close(struct bench *bench, uint32_t count)
         .commands = buf_slice(&bench->body),
     };
     entry_encode(bench->clock_ms, &body, &bench->entry);
+}
+
+static STEP void step_sum(struct bench *bench)
+{
+    bench->crc = crc32_raft(bench->crc, bench->entry.base, bench->entry.len);
 }
 
 static STEP void step_decode(struct bench *bench, struct entry *out_entry)
@@ -97,6 +109,26 @@ static STEP void step_answer(struct bench *bench, struct result *out_result)
     CHECK(result_decode(bench->results, buf_slice(&bench->result), out_result) == STATUS_OK);
 }
 
+static STEP void step_reply(struct bench *bench, const struct result *result)
+{
+    for (uint32_t i = 0; i < result->outcome_count; i++) {
+        bench->outcomes[i] = (struct keyed_outcome){.outcome = result->outcomes[i]};
+    }
+    struct proto_reply reply = {.id = 1,
+                                .method = PROTO_METHOD_RENEW,
+                                .outcomes = bench->outcomes,
+                                .outcome_count = result->outcome_count};
+    buf_clear(&bench->reply);
+    proto_encode_reply(&reply, &bench->reply);
+}
+
+static STEP void step_hear(struct bench *bench)
+{
+    struct proto_reply reply;
+    CHECK(proto_decode_reply(bench->replies, buf_slice(&bench->reply), PROTO_METHOD_RENEW,
+                             &reply) == STATUS_OK);
+}
+
 /* One entry, from the commands to the last result; what every command's keys became is checked. */
 static void play(struct bench *bench, const struct command *commands, uint32_t count,
                  enum outcome_kind expected)
@@ -106,6 +138,7 @@ static void play(struct bench *bench, const struct command *commands, uint32_t c
     bench->clock_ms += ENTRY_MS;
     step_make(bench, commands, count);
     step_close(bench, count);
+    step_sum(bench);
     step_decode(bench, &entry);
     step_apply(bench, &entry);
     step_answer(bench, &result);
@@ -114,6 +147,8 @@ static void play(struct bench *bench, const struct command *commands, uint32_t c
         CHECK(result.outcomes[i].kind == expected);
     }
     for (uint32_t i = 0; i < count; i++) {
+        step_reply(bench, &result); /* the last command stands for each */
+        step_hear(bench);
         bench->keys_done += commands[i].op.key_count;
     }
 }
@@ -252,6 +287,8 @@ int main(int argc, char **argv)
     bench->fsm = fsm_create();
     bench->commands = command_decoder_create();
     bench->results = result_decoder_create();
+    bench->replies = proto_decoder_create();
+    buf_init(&bench->reply, MESSAGE_LEN_MAX);
     buf_init(&bench->body, ENTRY_LEN_MAX);
     buf_init(&bench->entry, ENTRY_LEN_MAX);
     buf_init(&bench->result, ENTRY_LEN_MAX);
@@ -277,6 +314,8 @@ int main(int argc, char **argv)
     }
     printf("%" PRIu64 " keys renewed, digest %016" PRIx64 "\n", bench->keys_done,
            fsm_digest(bench->fsm));
+    proto_decoder_destroy(bench->replies);
+    buf_deinit(&bench->reply);
     buf_deinit(&bench->body);
     buf_deinit(&bench->entry);
     buf_deinit(&bench->result);

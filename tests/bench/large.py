@@ -1,13 +1,6 @@
-"""Large tables: `python3 tests/bench/large.py CASE [LEASES [SECONDS]]`, or import it.
+"""Clusters with large tables, and what is measured on them.
 
-  memory      resident memory of three voters after the table is filled, and after snapshots
-  restart     from the start of a sole voter's process to its being ready
-  waits       the longest wait of one caller while every voter takes snapshots
-  backup      the same while the table is saved, and while it is sent to a follower
-  expiry      LEASES leases that are due at once, under the mixed load of 64 connections
-  endurance   elections under the mixed load of 256 connections
-
-Each function takes the folder of a release build and a folder for data, makes a cluster of its own
+A measurement takes the folder of a release build and a folder for data, makes a cluster of its own
 below the latter, removes it again, and returns {figure: number}. Keys have 40 bytes and belong to
 64 owners. A MB is 2^20 bytes.
 """
@@ -18,15 +11,11 @@ import random
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "cluster")]
-
-from api import Api, ApiError  # noqa: E402 the path comes first
-from bed import Cluster, build  # noqa: E402
+from api import Api, ApiError
+from bed import Cluster, memory_mb
 
 NAMESPACE = "bench"  # that of bench_load
 OWNERS = 64
@@ -61,11 +50,6 @@ def counters(sockets, name):
         with Api(path) as api:
             values.append(api.result("metrics")["fields"][name])
     return values
-
-
-def resident_mb(path, row="VmRSS"):
-    with open(f"/proc/{status(path)['pid']}/status", encoding="ascii") as rows:
-        return next(int(line.split()[1]) for line in rows if line.startswith(row)) / 1024
 
 
 def fill(path, leases, owners=OWNERS):
@@ -153,23 +137,6 @@ def waits_over_snapshots(leader, sockets, snapshots):
     return sorted(waits)
 
 
-def memory(programs, folder, leases=1_000_000):
-    """Of the voter that needs most, between snapshots; `peak_mb` includes one that is written."""
-    with filled(programs, folder, leases) as cluster:
-        def at_rest_mb():
-            readings = []
-            within = for_seconds(REST_S)
-            while within():
-                readings.append([resident_mb(path) for path in cluster.sockets()])
-                time.sleep(0.25)
-            return max(min(node) for node in zip(*readings))
-
-        figures = {"filled_mb": at_rest_mb()}
-        waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), 2)
-        return {**figures, "after_snapshots_mb": at_rest_mb(),
-                "peak_mb": max(resident_mb(path, "VmHWM") for path in cluster.sockets())}
-
-
 def restart(programs, folder, leases=1_000_000, rounds=3):
     """The median and the longest of so many starts, with the files in the page cache."""
     with filled(programs, folder, leases, nodes=1) as cluster:
@@ -187,18 +154,11 @@ def restart(programs, folder, leases=1_000_000, rounds=3):
                     times_s.append(time.monotonic() - start_s)
                     if status(path)["leases_own"] != leases:
                         raise SystemExit("bench: the table is not whole after the restart")
-                    restarted_mb = resident_mb(path)
+                    restarted_mb = memory_mb(node.pid)
                 finally:
                     node.terminate()
         return {"ready_s": sorted(times_s)[rounds // 2], "ready_max_s": max(times_s),
                 "restarted_mb": restarted_mb}
-
-
-def waits(programs, folder, leases=1_000_000, snapshots=2):
-    with filled(programs, folder, leases) as cluster:
-        all_ms = waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), snapshots)
-        return {"calls": len(all_ms), "p50_ms": all_ms[len(all_ms) // 2],
-                "p99_ms": all_ms[len(all_ms) * 99 // 100], "max_ms": all_ms[-1]}
 
 
 def backup(programs, folder, leases=1_000_000):
@@ -255,16 +215,3 @@ def endurance(programs, folder, leases=1_000_000, seconds=300):
         return {"elections": max(status(path)["term"] for path in cluster.sockets()) - term,
                 "snapshots": sum(counters(cluster.sockets(), SNAPSHOTS_TAKEN)) - taken,
                 **{name: load[name] for name in ("per_s", "p50_ms", "p99_ms", "max_ms", "errors")}}
-
-
-def main():
-    cases = {case.__name__: case for case in (memory, restart, waits, backup, expiry, endurance)}
-    if len(sys.argv) < 2 or sys.argv[1] not in cases:
-        raise SystemExit(__doc__)
-    programs = build()
-    figures = cases[sys.argv[1]](programs, programs, *map(int, sys.argv[2:]))
-    print(json.dumps({name: round(value, 3) for name, value in figures.items()}))
-
-
-if __name__ == "__main__":
-    main()

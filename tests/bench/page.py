@@ -15,7 +15,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 COMPARED = [
     ("Take, 64 connections, per s", "take/64", "per_s", {}),
     ("Take, 64 connections, against plain `SET`, per s", "take/64", "per_s", {REDIS: "Redis SET"}),
-    ("Take, 64 connections, etcd with `GOGC=400`, per s", "take/64", "per_s", {ETCD: "etcd GOGC"}),
+    ("Take, 64 connections, etcd untuned, per s", "take/64", "per_s", {ETCD: "etcd defaults"}),
     ("Take, one connection, per s", "take/1", "per_s", {}),
     ("Take, one connection, against plain `SET`, per s", "take/1", "per_s", {REDIS: "Redis SET"}),
     ("Take, one connection, p50 in ms", "take/1", "p50_ms", {}),
@@ -35,6 +35,8 @@ COMPARED = [
     ("Renew 10,000 keys by name, ms", "renew", "p50_ms", {}),
     ("Renew 10,000 keys by name, Tenure with a watcher, ms", "renew", "p50_ms",
      {TENURE: "watched"}),
+    ("Renew 10,000 keys by name, with a watcher and recent takeovers, ms", "renew", "p50_ms",
+     {TENURE: "yielding"}),
     ("Renew all keys of an owner (etcd: one lease, not replicated), ms", "renew_all", "p50_ms", {}),
     *((f"Fail-over, {fault}{text}, ms", fault, "outage_ms", instead) for fault in FAULTS
       for text, instead in (("", {}), (", etcd's default timeouts", {ETCD: "etcd defaults"}))),
@@ -59,7 +61,7 @@ ALONE = [
 GROWTH = [
     ("table", "Leases", "wait_ms", "Longest wait, ms", [
         ("Locks and unlocks per s", TENURE, "per_s"), ("Longest wait, ms", TENURE, "wait_ms"),
-        ("Resident memory, MB", TENURE, "rss_mb")]),
+        ("Resident memory at rest, MB", "at rest", "rss_mb")]),
     ("connections", "Connections", "per_s", "Takes per s", [
         ("Takes per s", TENURE, "per_s"), ("p99, ms", TENURE, "p99_ms"),
         ("etcd, per s", ETCD, "per_s"), ("Redis, per s", REDIS, "per_s")]),
@@ -82,7 +84,8 @@ def comparisons(figures):
     rows = COMPARED + [(f"Longest wait over snapshots, {size:,} leases, ms", f"table/{size}",
                         "wait_ms", {}) for size in figures.sizes("table")[-2:]]
     for size in figures.sizes("restart"):
-        rows += [(f"Resident memory, {size:,} leases, MB", f"table/{size}", "rss_mb", {}),
+        rows += [(f"Resident memory at rest, {size:,} leases, MB", f"table/{size}", "rss_mb",
+                  {TENURE: "at rest"}),
                  (f"Peak resident memory, {size:,} leases, MB", f"table/{size}", "peak_mb", {}),
                  (f"Restart to ready, {size:,} leases, s", f"restart/{size}", "ready_s", {})]
     for label, row, name, instead in rows:
@@ -202,7 +205,7 @@ def machine_rows(results, figures):
 def headline(results, figures):
     """Of etcd's two configurations the faster one counts."""
     ratios = [figures.ratios("take/64", TENURE, peer, "per_s")
-              for peer in (REDIS, ETCD, "etcd GOGC")]
+              for peer in (REDIS, ETCD, "etcd defaults")]
     if not all(ratios):
         return "Takes at 64 connections have not been measured on all three systems."
     redis, *etcd = map(statistics.median, ratios)

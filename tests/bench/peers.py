@@ -26,17 +26,20 @@ def holders_program(programs):
 
 class Etcd:
     """Three members on loopback, or on hosts 0 to 2 of a network with the clients on host 3.
-    With a higher `gogc` than Go's default, they collect garbage less often."""
+    When `tuned`, the backend's write buffer, which each transaction copies, stays short, and Go
+    keeps the pages that it frees. Neither changes what is durable."""
 
-    def __init__(self, folder, programs, *options, network=None, gogc=100):
-        self.folder, self.options, self.network, self.gogc = folder, options, network, gogc
+    def __init__(self, folder, programs, *options, network=None, tuned=True):
+        self.folder, self.network = folder, network
+        self.options = [*options, *(["--backend-batch-limit", "100"] if tuned else [])]
+        self.environment = ["GODEBUG=madvdontneed=0"] if tuned else []
         self.holders = holders_program(programs)
         hosts = [network.address(number) if network else "127.0.0.1" for number in range(3)]
         self.urls, self.peers = ([f"http://{host}:{free_port()}" for host in hosts] for _ in "cp")
         self.processes = [self.start(number) for number in range(3)]
 
     def on(self, host):
-        return [*(self.network.on(host) if self.network else []), "env", f"GOGC={self.gogc}"]
+        return [*(self.network.on(host) if self.network else []), "env", *self.environment]
 
     def start(self, number):
         url, peer = self.urls[number], self.peers[number]

@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 
+from api import Api
 from bed import ROOT, Cluster, measure, memory_mb
 from harness import check, wait_until
 from peers import Etcd, Redis
@@ -22,11 +23,11 @@ def three_systems(trial):
 def case_rates(trial):
     """Takes, the mixed load and reads, beside etcd and Redis (W1, W2, W5)."""
     systems, alone = three_systems(trial), trial.start(Cluster, 1)
-    roomy = trial.start(Etcd, gogc=400)
-    trial.warm(alone, roomy)
+    untuned = trial.start(Etcd, tuned=False)
+    trial.warm(alone, untuned)
     plain = {"Redis SET": systems[REDIS]}
     trial.interleave({
-        "take/64": (trial.cells(systems | {"etcd GOGC": roomy}, "take", 64) |
+        "take/64": (trial.cells(systems | {"etcd defaults": untuned}, "take", 64) |
                     trial.cells(plain, "set", 64)),
         "take/1": (trial.cells(systems | {"one voter": alone}, "take", 1) |
                    trial.cells(plain, "set", 1)),
@@ -72,17 +73,22 @@ def running(*command):
 
 def case_renewals(trial):
     """10,000 leases of one owner renewed in one request (W4)."""
-    systems, watched = three_systems(trial), trial.cluster()
-    trial.warm(watched)
+    systems, watched, yielding = three_systems(trial), trial.cluster(), trial.cluster()
+    trial.warm(watched, yielding)
 
-    def with_watcher():
-        with running(watched.tenure, "watch", "--namespace", "bench", "--socket",
-                     watched.leader_socket()):
-            return watched.play("renew", 1, 1)
+    def with_watcher(cluster, takes_over):
+        path = cluster.leader_socket()
+        with running(cluster.tenure, "watch", "--namespace", "bench", "--socket", path):
+            with Api(path) as api:
+                wait_until(lambda: api.result("metrics")["fields"]["tenure_watching"], "the watch")
+                for owner in ("one", "two") if takes_over else ():
+                    api.call("take", key="box", owner=owner, ttl_ms=1000)
+            return cluster.play("renew", 1, 1)
 
     trial.interleave({
         "renew": (trial.cells({name: systems[name] for name in (TENURE, REDIS)}, "renew", 1) |
-                  {"watched": with_watcher}),
+                  {"watched": lambda: with_watcher(watched, False),
+                   "yielding": lambda: with_watcher(yielding, True)}),
         "renew_all": trial.cells({name: systems[name] for name in (TENURE, ETCD)}, "renew_all", 1),
     })
     took_ms = trial.median("renew", TENURE, "p50_ms")

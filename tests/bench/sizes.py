@@ -12,6 +12,7 @@ from peers import Redis
 from trial import REDIS, TENURE
 
 KEEPER_TTL_MS = 20000
+REST_S = 20  # for the snapshot that follows a load, and the return of the log's memory
 JOINING_S = 110  # for all members, with what is measured on the way
 FILL_REDIS = ("for i = 1, ARGV[1] do redis.call('SET', string.format('sbx-%036x', i), "
               "string.format('host:%032x', i % 64), 'PX', 3600000) end")
@@ -50,18 +51,18 @@ def case_footprint(trial):
 def play_table(trial, leases):
     """Each round locks and unlocks other keys, then waits for a snapshot of every voter."""
     with large.filled(trial.programs, trial.folder, leases) as cluster:
+        pids = cluster.pids()
+
         def play():
-            pids, readings = cluster.pids(), []
             rate = cluster.load("lock", 64, 1)
             waits_ms = large.waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), 1)
-            for _ in range(2 + leases // 50_000):  # a node may be writing its next snapshot
-                readings.append(list(map(memory_mb, pids)))
-                time.sleep(0.1)
-            return {**rate, "wait_ms": waits_ms[-1], "rss_mb": max(map(min, zip(*readings))),
+            return {**rate, "wait_ms": waits_ms[-1],
                     "peak_mb": max(memory_mb(pid, "VmHWM") for pid in pids)}
 
         for _ in range(trial.count):
             trial.attempt(f"table/{leases}", TENURE, play)
+        time.sleep(trial.seconds(REST_S if leases > 100_000 else 1))
+        trial.add(f"table/{leases}", "at rest", {"rss_mb": max(map(memory_mb, pids))})
 
 
 def restart_redis(trial, leases):
@@ -87,6 +88,13 @@ def case_large(trial):
     trial.attempt(f"restart/{larger}", TENURE,
                   lambda: large.restart(trial.programs, trial.folder, larger, trial.count))
     restart_redis(trial, larger)
+    rss_mb = trial.median(f"table/{larger}", "at rest", "rss_mb")
+    trial.bound(rss_mb <= 220, f"a node at rest needs at most 220 MB ({rss_mb:.0f})")
+
+
+def case_backup(trial):
+    """The longest wait of a caller while COUNT leases are saved, and sent to a follower."""
+    trial.attempt("backup", TENURE, lambda: large.backup(trial.programs, trial.folder, trial.count))
 
 
 def case_small(trial):
@@ -136,7 +144,7 @@ def case_members(trial):
         cluster.wait_ready(cluster.up())
         nodes = Nodes(trial.programs, [node.socket_path for node in cluster.up()])
         idle = statistics.mean(cores_used(nodes.pids(), lambda: time.sleep(1))[0])
-        trial.warm(nodes)
+        nodes.play("take", 64, 1)
         for _ in range(trial.count):
             trial.attempt(f"members/{count}", TENURE,
                           lambda: {**nodes.play("take", 64, 1), "idle_percent": idle * 100})

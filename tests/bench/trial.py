@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 
 from api import ApiError
-from bed import Cluster, run_json
+from bed import Cluster, Nodes, run_json
 from harness import TestFailure
 
 # What ends one measurement, and need not end the next.
@@ -82,6 +82,8 @@ class Trial(contextlib.ExitStack):
         """The first seconds of a system grow its files and its heap."""
         for system in systems:
             system.play("take", 64, 1)
+            if isinstance(system, Nodes):
+                system.play("renew", 1, 1)  # fills the log in memory, as takes do in seconds
 
     def bound(self, holds, text, judged_from=1):
         """A bound counts from so many rounds on, on a machine that has nothing else to do."""
