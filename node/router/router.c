@@ -157,6 +157,7 @@ void router_set_route(struct router *router, const struct route *route, uint64_t
     bool same = router->route.kind == route->kind && router->route.peer_id == route->peer_id &&
                 router->route.term == route->term;
     router->route = *route;
+    router->route_is_fast = router->route_is_fast && same;
     read_queue_set_route(&router->reads, route);
     if (!same && route->kind != ROUTE_KIND_NONE) {
         jobs_set_route(router);
@@ -491,11 +492,11 @@ static bool may_pass(struct router *router, const struct request *small,
     return true;
 }
 
-static uint32_t parts_sending_max(const struct request *request)
+static uint32_t parts_sending_max(const struct router *router, const struct request *request)
 {
     if (!request->fine) {
-        bool renews = request->asked->op.kind == OP_KIND_RENEW;
-        return renews ? ROUTER_RENEWAL_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;
+        bool wide = router->route_is_fast && request->asked->op.kind == OP_KIND_RENEW;
+        return wide ? ROUTER_RENEWAL_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;
     }
     bool small = request->parts[0].count == REQUEST_FINE_KEYS_MAX;
     return small && request->slow ? ROUTER_SLOW_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;
@@ -503,7 +504,7 @@ static uint32_t parts_sending_max(const struct request *request)
 
 static void feed(struct router *router, struct request *request)
 {
-    uint32_t sending_max = parts_sending_max(request);
+    uint32_t sending_max = parts_sending_max(router, request);
     while (request->part_next < request->part_count && request->parts_sending < sending_max) {
         struct request_part *part = &request->parts[request->part_next++];
         if (!part->done) {

@@ -45,7 +45,8 @@
 #define ROUTER_PARTS_SENDING_MAX 4u /* of one request, so that large ones let others through */
 
 /* Of a renewal that is not cut finely. It costs a replica a fraction of what grants do, so its
- * parts go together and share their writes to the disk. */
+ * parts go together and share their writes to the disk. But only once a full part was answered
+ * within ROUTER_SLOW_NS: on a narrow link the last ones would be taken for lost. */
 #define ROUTER_RENEWAL_PARTS_SENDING_MAX 16u
 
 /* Where a commit takes this long, small parts spare others little and cost their own request its

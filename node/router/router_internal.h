@@ -104,6 +104,7 @@ struct router {
     struct route route;
     bool forwards_held;
     bool cuts_finely;
+    bool route_is_fast; /* the last full part was answered within ROUTER_SLOW_NS */
     struct read_queue reads;
     struct waiters *waiters; /* owned */
     struct rng rng;

@@ -452,6 +452,9 @@ static void part_answered(struct router *router, struct job *job, struct router_
         CHECK(job->fed);
         request->parts_sending--;
         request->slow = now_ns >= job->sent_ns + ROUTER_SLOW_NS;
+        if (!request->fine && job->part + 1 < request->part_count) {
+            router->route_is_fast = !request->slow;
+        }
         if (waits_on(router, request, now_ns)) {
             job_confirm(router, job);
             return;

@@ -216,7 +216,17 @@ static void test_router__more_small_parts_go_at_a_time_where_commits_are_slow(vo
     free(keys);
 }
 
-static void test_router__more_parts_of_a_renewal_go_at_a_time_unless_it_is_cut_finely(void **state)
+static uint32_t parts_at_once(struct bed *bed, const struct proto_request *asked)
+{
+    uint32_t before = bed->sending_count;
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, asked, 60000, &call), STATUS_OK);
+    uint32_t count = bed->sending_count - before;
+    bed_settle_all(bed);
+    return count;
+}
+
+static void test_router__more_parts_of_a_renewal_go_at_a_time_where_commits_are_fast(void **state)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -237,17 +247,22 @@ static void test_router__more_parts_of_a_renewal_go_at_a_time_unless_it_is_cut_f
     };
     uint32_t call = 0;
     assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
-    assert_int_equal(bed->sending_count, 16);
+    assert_int_equal(bed->sending_count, 4);
     bed_serve(bed, 0);
-    assert_int_equal(bed->sending_count, 17);
+    assert_int_equal(bed->sending_count, 1 + 16);
+    bed->now_ns += ROUTER_SLOW_NS;
+    bed_serve(bed, 1);
+    assert_int_equal(bed->sending_count, 1 + 16);
     bed_settle_all(bed);
     assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_LAPSED);
 
-    uint32_t sent = bed->sending_count;
+    /* The last parts were fast, which holds for the next request on that route. */
+    assert_int_equal(parts_at_once(bed, &asked), 16);
     router_cut_finely(bed->router, true);
-    assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
-    assert_int_equal(bed->sending_count, sent + ROUTER_PARTS_SENDING_MAX);
-    bed_settle_all(bed);
+    assert_int_equal(parts_at_once(bed, &asked), 4);
+    router_cut_finely(bed->router, false);
+    bed_follow(bed, 9, 2);
+    assert_int_equal(parts_at_once(bed, &asked), 4);
 }
 
 /* A batch that gives up waiting, or is held back, takes its claim to room with it. */
@@ -314,7 +329,7 @@ int main(void)
         ROUTER_TEST(outcomes_of_4_mib_are_under_way_and_no_more),
         ROUTER_TEST(small_ones_pass_a_batch_that_waits),
         ROUTER_TEST(more_small_parts_go_at_a_time_where_commits_are_slow),
-        ROUTER_TEST(more_parts_of_a_renewal_go_at_a_time_unless_it_is_cut_finely),
+        ROUTER_TEST(more_parts_of_a_renewal_go_at_a_time_where_commits_are_fast),
         ROUTER_TEST(a_batch_that_ends_makes_room_for_small_ones),
         ROUTER_TEST(16384_wait_and_the_next_is_refused),
     };
