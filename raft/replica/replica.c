@@ -77,9 +77,11 @@ enum status replica_open(const struct replica_config *config,
                          struct replica **out_replica)
 {
     CHECK(config->backend == NULL || config->dir == NULL);
+#ifndef __SANITIZE_ADDRESS__ /* which sees the misuse of an entry only in malloc's heap */
     if (config->owns_process) {
         log_memory_enable();
     }
+#endif
     struct replica *replica = calloc(1, sizeof *replica);
     CHECK(replica != NULL);
     replica->config = *config;

@@ -16,14 +16,13 @@
 #define LOG_MEMORY_CHUNK_LEN   ((size_t)1024 * 1024)
 #define LOG_MEMORY_CHUNK_COUNT 128u
 
-#define LOG_MEMORY_KEPT_NS   2000000000u /* an empty chunk is kept so long for the next entries */
-#define LOG_MEMORY_PERIOD_NS 20000000u   /* one chunk at most is returned in this time */
+#define LOG_MEMORY_PERIOD_NS 20000000u /* one chunk at most is returned in this time */
 
 /* For the rest of the process; before libraft has started a thread. May be called again. */
 void log_memory_enable(void);
 
-/* Returns a chunk to the kernel if one is due. It needs no timer: an idle node has several turns a
- * second. */
-void log_memory_turn(uint64_t now_ns);
+/* Returns a chunk to the kernel that has been empty for `kept_ns`, if one is due. It needs no
+ * timer: an idle node has several turns a second. */
+void log_memory_turn(uint64_t now_ns, uint64_t kept_ns);
 
 #endif

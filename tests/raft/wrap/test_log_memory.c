@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #define ENTRY_LEN (LOG_MEMORY_CHUNK_LEN / 4)
+#define KEPT_NS   2000000000u
 
 /* As libraft calls it. */
 int copy_entry(const struct raft_entry *entry, struct raft_entry *out_copy) __asm__("entryCopy");
@@ -49,7 +50,7 @@ static bool is_resident(uint8_t *entry)
 static void wait_ns(uint64_t length_ns)
 {
     now_ns += length_ns;
-    log_memory_turn(now_ns);
+    log_memory_turn(now_ns, KEPT_NS);
 }
 
 static int setup(void **state)
@@ -57,7 +58,7 @@ static int setup(void **state)
     (void)state;
     log_memory_enable();
     for (unsigned i = 0; i < LOG_MEMORY_CHUNK_COUNT; i++) {
-        wait_ns(LOG_MEMORY_KEPT_NS);
+        wait_ns(KEPT_NS);
     }
     return 0;
 }
@@ -70,14 +71,14 @@ static void test_log_memory__empty_chunks_go_back_later_and_one_at_a_time(void *
         entries[i] = add(ENTRY_LEN, (uint8_t)(i + 1));
     }
     drop(entries, 11);
-    wait_ns(LOG_MEMORY_KEPT_NS - LOG_MEMORY_PERIOD_NS);
+    wait_ns(KEPT_NS - LOG_MEMORY_PERIOD_NS);
     assert_true(is_resident(entries[0]) && is_resident(entries[4]));
     wait_ns(LOG_MEMORY_PERIOD_NS);
     wait_ns(LOG_MEMORY_PERIOD_NS - 1);
     assert_int_equal(is_resident(entries[0]) + is_resident(entries[4]), 1);
     wait_ns(1);
     assert_false(is_resident(entries[0]) || is_resident(entries[7]));
-    wait_ns(LOG_MEMORY_KEPT_NS);
+    wait_ns(KEPT_NS);
     assert_true(entries[11][0] == 12 && entries[11][ENTRY_LEN - 1] == 12);
     raft_free(entries[11]);
 }
@@ -90,12 +91,12 @@ static void test_log_memory__a_chunk_with_pages_is_filled_before_one_without(voi
         entries[i] = add(LOG_MEMORY_CHUNK_LEN, 1);
     }
     raft_free(entries[0]);
-    wait_ns(LOG_MEMORY_KEPT_NS);
+    wait_ns(KEPT_NS);
     raft_free(entries[1]);
     uint8_t *next[] = {add(3, 2), add(5, 3), entries[2]};
     assert_ptr_equal(next[0], entries[1]);
     assert_ptr_equal(next[1], entries[1] + 8);
-    wait_ns(LOG_MEMORY_KEPT_NS);
+    wait_ns(KEPT_NS);
     assert_true(next[0][2] == 2 && next[1][4] == 3);
     drop(next, 3);
 }
