@@ -8,6 +8,7 @@ from api import Api
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 READY_DEADLINE_S = 30.0
+RETENTION_MS = 600_000  # of tombstones, by default
 # All that is measured or measures; linking every test as well would take minutes.
 PROGRAMS = ("tenured", "tenure", "bench_load", "bench_keeper", "bench_sync", "virtual_hosts",
             "disk_trap")
@@ -77,6 +78,8 @@ def measure(command, pids):
 class Nodes:
     """Nodes of one cluster that somebody has started."""
 
+    BULK_LOAD = ("renew", 1)  # the workload and connections that write the most
+
     def __init__(self, programs, sockets):
         self.programs, self.paths = programs, sockets
         self.tenure = os.path.join(programs, "tenure")
@@ -92,14 +95,17 @@ class Nodes:
         return [self.status(path)["pid"] for path in self.paths]
 
     def clean(self):
-        """Ends every lease, so that no workload meets what another one left."""
-        path = self.leader_socket()
-        run_json(self.tenure, "--socket", path, "--namespace", "bench", "purge", "--json")
+        """Ends and forgets every lease, so that no workload meets what another one left."""
+        command = (self.tenure, "--socket", self.leader_socket(), "--json")
+        run_json(*command, "cluster", "set", "tombstone_retention_ms", "1")
+        run_json(*command, "--namespace", "bench", "purge")
         end_s = time.monotonic() + READY_DEADLINE_S
-        while any(self.status(each).get("leases_own") for each in self.paths):
+        while any(status.get("leases_own") or status.get("tombstones")
+                  for status in map(self.status, self.paths)):
             if time.monotonic() > end_s:
                 raise SystemExit("bench: the table does not become empty")
             time.sleep(0.02)
+        run_json(*command, "cluster", "set", "tombstone_retention_ms", str(RETENTION_MS))
 
     def leader_socket(self):
         end_s = time.monotonic() + READY_DEADLINE_S

@@ -1,8 +1,7 @@
 """Clusters with large tables, and what is measured on them.
 
 A measurement takes the folder of a release build and a folder for data, makes a cluster of its own
-below the latter, removes it again, and returns {figure: number}. Keys have 40 bytes and belong to
-64 owners. A MB is 2^20 bytes.
+below the latter, and removes it again. Keys have 40 bytes and belong to 64 owners.
 """
 import contextlib
 import json
@@ -15,7 +14,7 @@ import tempfile
 import time
 
 from api import Api, ApiError
-from bed import Cluster, memory_mb
+from bed import Cluster
 
 NAMESPACE = "bench"  # that of bench_load
 OWNERS = 64
@@ -137,28 +136,33 @@ def waits_over_snapshots(leader, sockets, snapshots):
     return sorted(waits)
 
 
-def restart(programs, folder, leases=1_000_000, rounds=3):
-    """The median and the longest of so many starts, with the files in the page cache."""
+def restart(programs, folder, leases, rounds):
+    """Seconds to ready of so many starts right after the table was filled, when much of it is in
+    the log alone, and of as many from a fresh snapshot. The files are in the page cache."""
     with filled(programs, folder, leases, nodes=1) as cluster:
         path = cluster.sockets()[0]
         with open(f"/proc/{status(path)['pid']}/cmdline", "rb") as line:
             command = line.read().rstrip(b"\0").split(b"\0")
         cluster.stop()
-        times_s = []
-        for _ in range(rounds):
+
+        def start(*options, then=lambda: None):
             start_s = time.monotonic()
-            with subprocess.Popen(command, executable=os.path.join(programs, "tenured"),
-                                  stderr=subprocess.DEVNULL) as node:
+            with subprocess.Popen([*command, *options], stderr=subprocess.DEVNULL,
+                                  executable=os.path.join(programs, "tenured")) as node:
                 try:
                     wait_for("the restart", lambda: status(path)["ready"])
-                    times_s.append(time.monotonic() - start_s)
+                    ready_s = time.monotonic() - start_s
                     if status(path)["leases_own"] != leases:
                         raise SystemExit("bench: the table is not whole after the restart")
-                    restarted_mb = memory_mb(node.pid)
+                    then()
+                    return ready_s
                 finally:
                     node.terminate()
-        return {"ready_s": sorted(times_s)[rounds // 2], "ready_max_s": max(times_s),
-                "restarted_mb": restarted_mb}
+
+        from_log_s = [start() for _ in range(rounds)]
+        start("--snapshot-entries", "1",
+              then=lambda: wait_for("a snapshot", lambda: counters([path], SNAPSHOTS_TAKEN)[0]))
+        return from_log_s, [start() for _ in range(rounds)]
 
 
 def backup(programs, folder, leases=1_000_000):

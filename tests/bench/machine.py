@@ -1,11 +1,25 @@
-"""On what, and with which versions, something was measured."""
+"""The machine: whether it is quiet, what it is, and which versions it has."""
 import datetime
 import os
 import platform
 import re
 import subprocess
+import time
 
 from bed import ROOT, proc_number
+
+
+def wait_for_quiet():
+    """For a second at most: what the last system has left to do must not count against the next."""
+    def idle_s():
+        with open("/proc/uptime", encoding="ascii") as uptime:
+            return float(uptime.read().split()[1])
+
+    for _ in range(10):
+        before_s = idle_s()
+        time.sleep(0.1)
+        if idle_s() - before_s >= 0.1 * (os.cpu_count() - 0.25):
+            return
 
 
 def said(pattern, *command):

@@ -23,6 +23,8 @@ COMPARED = [
     ("Linearizable read, one connection, per s", "owner/1", "per_s", {}),
     *((f"Mixed load, {count} connections, per s", f"mixed/{count}", "per_s", {})
       for count in (16, 64, 256)),
+    ("Mixed load, 64 connections, etcd untuned, per s", "mixed/64", "per_s",
+     {ETCD: "etcd defaults"}),
     ("Mixed load, 64 connections, etcd renewing by `Txn`, per s", "mixed/64", "per_s",
      {ETCD: "etcd Txn"}),
     ("Mixed load, 64 connections, p50 in ms", "mixed/64", "p50_ms", {}),
@@ -61,7 +63,7 @@ ALONE = [
 GROWTH = [
     ("table", "Leases", "wait_ms", "Longest wait, ms", [
         ("Locks and unlocks per s", TENURE, "per_s"), ("Longest wait, ms", TENURE, "wait_ms"),
-        ("Resident memory at rest, MB", "at rest", "rss_mb")]),
+        ("Resident memory afterwards, MB", "at rest", "rss_mb")]),
     ("connections", "Connections", "per_s", "Takes per s", [
         ("Takes per s", TENURE, "per_s"), ("p99, ms", TENURE, "p99_ms"),
         ("etcd, per s", ETCD, "per_s"), ("Redis, per s", REDIS, "per_s")]),
@@ -86,8 +88,11 @@ def comparisons(figures):
     for size in figures.sizes("restart"):
         rows += [(f"Resident memory at rest, {size:,} leases, MB", f"table/{size}", "rss_mb",
                   {TENURE: "at rest"}),
-                 (f"Peak resident memory, {size:,} leases, MB", f"table/{size}", "peak_mb", {}),
-                 (f"Restart to ready, {size:,} leases, s", f"restart/{size}", "ready_s", {})]
+                 (f"Peak resident memory, {size:,} leases, MB", f"table/{size}", "peak_mb",
+                  {TENURE: "at rest"}),
+                 (f"Restart to ready, {size:,} leases, s", f"restart/{size}", "ready_s", {}),
+                 (f"Restart to ready, {size:,} leases, Tenure right after the fill, s",
+                  f"restart/{size}", "ready_s", {TENURE: "filled"})]
     for label, row, name, instead in rows:
         peers = [peer for peer in (ETCD, REDIS) if peer in instead] or [ETCD, REDIS]
         if any(not figures.rounds(row, system) for system in instead.values()):

@@ -29,6 +29,8 @@ class Etcd:
     When `tuned`, the backend's write buffer, which each transaction copies, stays short, and Go
     keeps the pages that it frees. Neither changes what is durable."""
 
+    BULK_LOAD = ("take", 64)
+
     def __init__(self, folder, programs, *options, network=None, tuned=True):
         self.folder, self.network = folder, network
         self.options = [*options, *(["--backend-batch-limit", "100"] if tuned else [])]
@@ -75,6 +77,8 @@ class Etcd:
 
 class Redis:
     """One copy that syncs each write before it answers, and never stops to rewrite its log."""
+
+    BULK_LOAD = ("renew", 1)
 
     def __init__(self, folder, programs):
         self.folder, self.programs = folder, programs

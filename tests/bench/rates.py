@@ -31,7 +31,7 @@ def case_rates(trial):
                     trial.cells(plain, "set", 64)),
         "take/1": (trial.cells(systems | {"one voter": alone}, "take", 1) |
                    trial.cells(plain, "set", 1)),
-        "mixed/64": (trial.cells(systems, "mixed", 64) |
+        "mixed/64": (trial.cells(systems | {"etcd defaults": untuned}, "mixed", 64) |
                      trial.cells({"etcd Txn": systems[ETCD]}, "mixed_txn", 64)),
         "owner/64": trial.cells(systems, "owner", 64),
     })
@@ -82,7 +82,7 @@ def case_renewals(trial):
             with Api(path) as api:
                 wait_until(lambda: api.result("metrics")["fields"]["tenure_watching"], "the watch")
                 for owner in ("one", "two") if takes_over else ():
-                    api.call("take", key="box", owner=owner, ttl_ms=1000)
+                    api.call("take", key="box", namespace="bench", owner=owner, ttl_ms=1000)
             return cluster.play("renew", 1, 1)
 
     trial.interleave({

@@ -49,20 +49,18 @@ def case_footprint(trial):
 
 
 def play_table(trial, leases):
-    """Each round locks and unlocks other keys, then waits for a snapshot of every voter."""
+    """Locks come last: their tombstones would count as memory of the leases."""
     with large.filled(trial.programs, trial.folder, leases) as cluster:
-        pids = cluster.pids()
-
-        def play():
-            rate = cluster.load("lock", 64, 1)
-            waits_ms = large.waits_over_snapshots(cluster.leader_socket(), cluster.sockets(), 1)
-            return {**rate, "wait_ms": waits_ms[-1],
-                    "peak_mb": max(memory_mb(pid, "VmHWM") for pid in pids)}
-
+        row, pids, waits_ms = f"table/{leases}", cluster.pids(), []
         for _ in range(trial.count):
-            trial.attempt(f"table/{leases}", TENURE, play)
+            waits_ms.append(large.waits_over_snapshots(cluster.leader_socket(), cluster.sockets(),
+                                                       1)[-1])
         time.sleep(trial.seconds(REST_S if leases > 100_000 else 1))
-        trial.add(f"table/{leases}", "at rest", {"rss_mb": max(map(memory_mb, pids))})
+        trial.add(row, "at rest", {"rss_mb": max(map(memory_mb, pids)),
+                                   "peak_mb": max(memory_mb(pid, "VmHWM") for pid in pids)})
+        for _ in range(trial.count):
+            trial.attempt(row, TENURE,
+                          lambda: {**cluster.load("lock", 64, 1), "wait_ms": waits_ms.pop()})
 
 
 def restart_redis(trial, leases):
@@ -85,8 +83,10 @@ def case_large(trial):
     smaller, larger = (2000, 20_000) if trial.is_short else (100_000, 1_000_000)
     play_table(trial, smaller)
     play_table(trial, larger)
-    trial.attempt(f"restart/{larger}", TENURE,
-                  lambda: large.restart(trial.programs, trial.folder, larger, trial.count))
+    for state, times_s in zip(("filled", TENURE),
+                              large.restart(trial.programs, trial.folder, larger, trial.count)):
+        for ready_s in times_s:
+            trial.add(f"restart/{larger}", state, {"ready_s": ready_s})
     restart_redis(trial, larger)
     rss_mb = trial.median(f"table/{larger}", "at rest", "rss_mb")
     trial.bound(rss_mb <= 220, f"a node at rest needs at most 220 MB ({rss_mb:.0f})")

@@ -7,8 +7,9 @@ import subprocess
 import tempfile
 
 from api import ApiError
-from bed import Cluster, Nodes, run_json
+from bed import Cluster, run_json
 from harness import TestFailure
+from machine import wait_for_quiet
 
 # What ends one measurement, and need not end the next.
 FAILURES = (SystemExit, TestFailure, ApiError, OSError, subprocess.SubprocessError)
@@ -52,6 +53,7 @@ class Trial(contextlib.ExitStack):
     def attempt(self, row, system, play):
         """Adds what play() returns. A failure costs this figure, and fails the case at its end."""
         figures = None
+        wait_for_quiet()
         try:
             figures = play()
             if figures.get("errors") or figures.get("unexpected"):
@@ -82,8 +84,7 @@ class Trial(contextlib.ExitStack):
         """The first seconds of a system grow its files and its heap."""
         for system in systems:
             system.play("take", 64, 1)
-            if isinstance(system, Nodes):
-                system.play("renew", 1, 1)  # fills the log in memory, as takes do in seconds
+            system.play(*system.BULK_LOAD, 1)
 
     def bound(self, holds, text, judged_from=1):
         """A bound counts from so many rounds on, on a machine that has nothing else to do."""
