@@ -29,10 +29,6 @@
  * full for ever. */
 #define FULL_TRY_NS 1000000000ull
 
-/* Followers commit without the leader's disk, whose next write takes all that has piled up. That
- * must be no longer than a torn tail may be, with the entries' headers. */
-#define UNSTORED_LEN_MAX (DISK_WRITE_LEN_MAX / 2)
-
 #define RESULTS_LEN_MAX (64u * 1024u * 1024u)
 
 static void leadership_won(struct replica *replica, uint64_t now_ns);
@@ -46,7 +42,6 @@ static int submit(struct replica *replica, struct replica_flight *flight,
                   struct raft_buffer *buffer, uint64_t now_ns);
 static bool stamp_due(struct replica *replica, uint64_t now_ns);
 static bool transferring(const struct replica *replica);
-static bool disk_lags(const struct replica *replica);
 static struct replica_flight *flight_take(struct replica *replica);
 static void flight_deliver(struct replica_flight *flight, enum status status);
 static void on_entry_done(struct raft_apply *request, int code, void *result);
@@ -222,7 +217,7 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns)
         return;
     }
     append_ready(replica);
-    if (replica_running(replica) && !disk_lags(replica) && stamp_due(replica, now_ns)) {
+    if (replica_running(replica) && stamp_due(replica, now_ns)) {
         (void)append_entry(replica, replica_now(replica), false);
     }
 }
@@ -233,8 +228,7 @@ static void append_ready(struct replica *replica)
 {
     struct list expired;
     list_init(&expired);
-    while (replica_running(replica) && !disk_lags(replica) &&
-           batch_ready(&replica->batch, replica->now_ns)) {
+    while (replica_running(replica) && batch_ready(&replica->batch, replica->now_ns)) {
         uint64_t now_ns = replica_now(replica);
         if (batch_expire(&replica->batch, now_ns, &expired)) {
             (void)append_entry(replica, now_ns, false);
@@ -251,9 +245,6 @@ uint64_t replica_entries_timer_ns(const struct replica *replica)
     }
     if (!lead->serving) {
         return lead->barrier_sent ? UINT64_MAX : lead->retry_ns;
-    }
-    if (disk_lags(replica)) {
-        return UINT64_MAX; /* the end of its write causes a turn */
     }
     if (batch_ready(&replica->batch, replica->now_ns)) {
         return 0;
@@ -393,11 +384,6 @@ static int submit(struct replica *replica, struct replica_flight *flight,
 static bool transferring(const struct replica *replica)
 {
     return raft_transferee(&replica->raft) != 0;
-}
-
-static bool disk_lags(const struct replica *replica)
-{
-    return guard_pending_len(replica->guard) + ENTRY_LEN_MAX > UNSTORED_LEN_MAX;
 }
 
 /* --- completions */

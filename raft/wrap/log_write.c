@@ -16,7 +16,10 @@
  * A segment's blocks are allocated but unwritten. The first write to each changes the file's
  * metadata, which costs further writes and a thread. So a short write that enters unwritten blocks
  * carries zeros for those after it, and the next ones only overwrite. A context serves one
- * segment, which grows at its end alone: the zeros replace nothing. */
+ * segment, which grows at its end alone: the zeros replace nothing.
+ *
+ * Followers commit without the leader's disk, so after a stall its next write may be a whole
+ * segment. That goes in durable pieces: a torn tail must be no longer than raft/fsck allows. */
 #include <errno.h>
 #include <liburing.h>
 #include <linux/aio_abi.h>
@@ -33,6 +36,7 @@
 #define ZEROS_LEN     (128u * 1024u)
 #define ZEROS_ALIGN   4096u           /* for direct I/O */
 #define SHORT_LEN_MAX (ZEROS_LEN / 8) /* longer writes would use the zeros up too soon */
+#define PIECE_LEN     ((size_t)2 * 1024 * 1024)
 
 struct context {
     struct io_uring ring;
@@ -54,6 +58,7 @@ static int start_write(struct context *context, struct iocb *request);
 static void write_now(struct context *context, const struct iocb *request);
 static uint64_t end_of(const struct iocb *request);
 static size_t zeros_after(const struct context *context, const struct iocb *request);
+static ssize_t write_in_pieces(const struct iocb *request, const struct iovec *parts);
 static ssize_t write_durably(const struct iocb *request, const struct iovec *parts, int count);
 static bool is_unsupported(int error);
 static int wait_for_ring(struct context *context, struct io_uring_cqe **out_done);
@@ -159,7 +164,7 @@ static void write_now(struct context *context, const struct iocb *request)
     } else {
         struct iovec padded[] = {parts[0], {zeros, zeros_after(context, request)}};
         len = padded[1].iov_len > 0 ? write_durably(request, padded, 2)
-                                    : write_durably(request, parts, (int)request->aio_nbytes);
+                                    : write_in_pieces(request, parts);
         if (len > 0) {
             uint64_t end = (uint64_t)(request->aio_offset + len);
             context->written_len = max_u64(context->written_len, end);
@@ -190,6 +195,25 @@ static size_t zeros_after(const struct context *context, const struct iocb *requ
         return 0;
     }
     return min_u64(ZEROS_LEN, sub_or_zero_u64((uint64_t)file.st_size, end));
+}
+
+/* Libraft's writes have one part. */
+static ssize_t write_in_pieces(const struct iocb *request, const struct iovec *parts)
+{
+    if (request->aio_nbytes != 1 || parts[0].iov_len <= PIECE_LEN) {
+        return write_durably(request, parts, (int)request->aio_nbytes);
+    }
+    struct iocb rest = *request;
+    for (size_t at = 0; at < parts[0].iov_len; at += PIECE_LEN) {
+        struct iovec piece = {(uint8_t *)parts[0].iov_base + at,
+                              min_u64(PIECE_LEN, parts[0].iov_len - at)};
+        rest.aio_offset = request->aio_offset + (int64_t)at;
+        ssize_t len = write_durably(&rest, &piece, 1);
+        if (len != (ssize_t)piece.iov_len) {
+            return len < 0 ? len : (ssize_t)at + len;
+        }
+    }
+    return (ssize_t)parts[0].iov_len;
 }
 
 static ssize_t write_durably(const struct iocb *request, const struct iovec *parts, int count)

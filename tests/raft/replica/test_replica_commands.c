@@ -8,10 +8,6 @@
 
 #include <cmocka.h>
 
-#include <string.h>
-
-#include "raft/fsck/fsck.h"
-
 static void test_replica__commands_are_applied_everywhere_and_answered_once(void **state)
 {
     (void)state;
@@ -145,43 +141,6 @@ static void test_replica__what_waits_past_its_deadline_is_not_submitted(void **s
     world_deinit(&world);
 }
 
-/* Followers commit without the leader's disk, whose next write takes all that has piled up. */
-static void test_replica__a_leader_stays_within_one_write_of_its_disk(void **state)
-{
-    (void)state;
-    struct world world;
-    uint64_t origin = world_begin(&world, 3, 7);
-    unsigned leader = (unsigned)world_leader(&world);
-    static char key[KEY_LEN_MAX];
-    memset(key, 'k', sizeof key);
-    struct key_item keys[60];
-    for (size_t i = 0; i < 60; i++) {
-        keys[i] = (struct key_item){.key = slice_from(key, sizeof key)};
-    }
-    static struct world_call calls[200];
-    fake_disk_stall(world.nodes[leader].disk, true);
-    size_t count = 0;
-    do {
-        struct command command = world_take(origin, count + 1, "k", "a", 60000);
-        command.op.kind = OP_KIND_RENEW;
-        command.op.keys = keys;
-        command.op.key_count = 60;
-        assert_int_equal(world_propose(&world, leader, &command, &calls[count]), STATUS_OK);
-        world_run(&world, 8);
-    } while (calls[count].completions == 1 && ++count < 200);
-    assert_in_range(count * 60 * sizeof key, DISK_WRITE_LEN_MAX / 4, DISK_WRITE_LEN_MAX / 2);
-    uint64_t turns = world.nodes[leader].turns;
-    world_run(&world, 300);
-    assert_int_equal(calls[count].completions, 0);
-    assert_true(world.nodes[leader].turns < turns + 100);
-
-    fake_disk_stall(world.nodes[leader].disk, false);
-    world_run(&world, 1000);
-    assert_int_equal(calls[count].completions, 1);
-    assert_int_equal(calls[count].status, STATUS_OK);
-    world_deinit(&world);
-}
-
 static void test_replica__what_waits_can_be_taken_back(void **state)
 {
     (void)state;
@@ -272,7 +231,6 @@ int main(void)
         cmocka_unit_test(test_replica__a_command_longer_than_an_entry_is_refused),
         cmocka_unit_test(test_replica__a_follower_refuses_commands_and_reads),
         cmocka_unit_test(test_replica__what_waits_past_its_deadline_is_not_submitted),
-        cmocka_unit_test(test_replica__a_leader_stays_within_one_write_of_its_disk),
         cmocka_unit_test(test_replica__what_waits_can_be_taken_back),
         cmocka_unit_test(test_replica__lost_leadership_ends_as_unknown_and_once),
         cmocka_unit_test(test_replica__closing_ends_everything_that_waits),

@@ -146,6 +146,34 @@ static void test_log_write__tells_the_event_file_when_it_is_done(void **state)
     tear_down(&fixture);
 }
 
+static unsigned long count_write_calls(void)
+{
+    char text[512] = "";
+    int fd = open("/proc/self/io", O_RDONLY);
+    assert_true(read(fd, text, sizeof text - 1) > 0);
+    (void)close(fd);
+    return strtoul(strstr(text, "syscw:") + 6, NULL, 10);
+}
+
+static void test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces(void **state)
+{
+    (void)state;
+    static _Alignas(PART_LEN) uint32_t words[2][(DISK_WRITE_LEN_MAX + PART_LEN) / 4];
+    for (uint32_t i = 0; i < sizeof words[0] / 4; i++) {
+        words[0][i] = i;
+    }
+    struct fixture fixture;
+    set_up(&fixture);
+    assert_int_equal(io_make(1, &fixture.id), 0);
+    unsigned long before = count_write_calls();
+    assert_int_equal(write_in_pool(&fixture, (struct iovec){words[0], sizeof words[0]}, PART_LEN),
+                     sizeof words[0]);
+    assert_int_equal(count_write_calls() - before, 3);
+    assert_int_equal(pread(fixture.fd, words[1], sizeof words[1], PART_LEN), sizeof words[1]);
+    assert_true(memcmp(words[0], words[1], sizeof words[0]) == 0);
+    tear_down(&fixture);
+}
+
 /* Bytes that are not zero stand for unwritten blocks here, to show where the zeros go. */
 static void test_log_write__a_short_write_prepares_the_blocks_after_it_once(void **state)
 {
@@ -339,6 +367,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_log_write__tells_the_event_file_when_it_is_done),
         cmocka_unit_test(test_log_write__a_short_write_prepares_the_blocks_after_it_once),
+        cmocka_unit_test(test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces),
         cmocka_unit_test(test_log_write__is_over_when_its_context_ends),
         cmocka_unit_test(test_log_write__goes_to_the_pool_where_io_uring_is_refused),
         cmocka_unit_test(test_log_write__says_why_a_write_failed),
