@@ -304,6 +304,22 @@ static bool guard_vote_is_gone(const struct guard *guard, const struct raft_requ
            guard_log_reaches(guard, asked->last_log_term, asked->last_log_index + 1);
 }
 
+/* Whether an entry that is not known to be committed leaves the candidate the only voter. If it has
+ * sent that entry and lost it in a crash, it needs this node's vote, with the shorter log, and this
+ * node no longer campaigns. Its log is good enough: with two voters or one, whatever was committed
+ * is on its disk. */
+static bool guard_has_left_alone(const struct guard *guard, raft_id candidate_id)
+{
+    const struct raft *raft = guard_raft(guard);
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        const struct raft_server *server = &raft->configuration.servers[idx];
+        if ((server->role == RAFT_VOTER) != (server->id == candidate_id)) {
+            return false;
+        }
+    }
+    return raft->configuration_uncommitted_index > guard_committed_index(guard);
+}
+
 /* A vote is counted by the candidate's configuration alone, so that giving one is always safe for
  * who keeps to one vote a term and compares the logs; what this node believes of its own role has
  * no part in it (Ongaro's dissertation, 4.1: servers use requests without consulting their own
@@ -322,6 +338,9 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
     if (raft->state == RAFT_FOLLOWER && message->request_vote.term > raft->current_term &&
         raft->follower_state.current_leader.id == message->server_id) {
         raft->follower_state.current_leader.id = 0;
+    }
+    if (guard_has_left_alone(guard, message->request_vote.candidate_id)) {
+        message->request_vote.last_log_term = UINT64_MAX;
     }
     int role = self->role;
     self->role = RAFT_VOTER;

@@ -225,7 +225,7 @@ static void make_entries(const struct one_node_append *append, struct raft_appen
         const struct one_node_entry *entry = &append->entries[idx];
         if (entry->voters > 0) {
             struct raft_configuration configuration;
-            make_configuration(&configuration, entry->voters, 0);
+            make_configuration(&configuration, entry->voters, entry->spares);
             CHECK(raft_configuration_encode(&configuration, &bufs[idx]) == 0);
             raft_configuration_close(&configuration);
         } else {

@@ -47,6 +47,7 @@ struct one_node_entry {
     raft_term term;
     uint64_t value;
     unsigned voters; /* not 0: a configuration */
+    unsigned spares; /* of it, behind the voters */
 };
 
 struct one_node_append {

@@ -90,6 +90,37 @@ static void test_guard_votes__one_vote_a_term_and_only_for_a_log_as_good(void **
     one_node_destroy(node);
 }
 
+/* Node `id`, the last of the voters, gets an entry by which only `left` of them remain. Then node 1
+ * asks with a log that lacks it. */
+static bool votes_after_demotion(unsigned cures, unsigned id, unsigned left, raft_index commit)
+{
+    struct one_node *node = one_node_create(id, cures);
+    one_node_boot(node, id, 0);
+    const struct one_node_entry demotion = {.term = 2, .voters = left, .spares = id - left};
+    const struct one_node_append append = {.from = 1,
+                                           .term = 2,
+                                           .prev_index = 1,
+                                           .prev_term = 1,
+                                           .commit = commit,
+                                           .entries = &demotion,
+                                           .count = 1};
+    assert_true(one_node_append(node, &append));
+    one_node_run_ms(node, 20);
+    assert_int_equal(raft_role(&node->raft), RAFT_SPARE);
+    bool votes = granted(node, 1, 3, 1, true) && granted(node, 1, 3, 1, false);
+    one_node_destroy(node);
+    return votes;
+}
+
+static void test_guard_votes__the_last_voter_is_elected_though_it_lost_the_demotion(void **state)
+{
+    (void)state;
+    assert_true(votes_after_demotion(GUARD_CURES_ALL, 2, 1, 1));
+    assert_false(votes_after_demotion(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_VOTES, 2, 1, 1));
+    assert_false(votes_after_demotion(GUARD_CURES_ALL, 2, 1, 2)); /* then it has lost more */
+    assert_false(votes_after_demotion(GUARD_CURES_ALL, 3, 2, 1)); /* others may have committed */
+}
+
 static void test_guard_votes__a_leader_that_is_followed_is_not_disturbed(void **state)
 {
     (void)state;
@@ -242,6 +273,7 @@ int main(void)
         cmocka_unit_test(test_guard_votes__the_former_leader_gets_the_vote_it_needs),
         cmocka_unit_test(test_guard_votes__without_the_cure_there_is_no_leader_for_ever),
         cmocka_unit_test(test_guard_votes__one_vote_a_term_and_only_for_a_log_as_good),
+        cmocka_unit_test(test_guard_votes__the_last_voter_is_elected_though_it_lost_the_demotion),
         cmocka_unit_test(test_guard_votes__a_leader_that_is_followed_is_not_disturbed),
         cmocka_unit_test(test_guard_votes__m6_who_has_no_vote_any_more_deposes_nobody),
         cmocka_unit_test(test_guard_votes__a_late_answer_to_a_pre_vote_raises_no_term),
