@@ -16,6 +16,7 @@
 #define INVITE_TTL_S  (14ull * 24 * 3600)
 #define DAY_S         (24ull * 3600)
 #define REMOVE_NS     (1000 * SIM_MS) /* between two orders to remove somebody */
+#define VERSION_TERM_SHIFT 20u             /* as in credentials.c */
 #define STEPS_MAX     4u              /* that one leader can take between two looks */
 
 struct invitation {
@@ -223,7 +224,10 @@ static void check_step(struct sim *sim, const struct sim_node *leader)
 {
     struct sim_trust *trust = sim->trust;
     uint64_t version = keyring_credentials(leader->self->keyring)->trust_version;
-    bool stepped = version > trust->version && version - trust->version <= STEPS_MAX;
+    struct replica_view view;
+    replica_view(leader->replica, &view);
+    bool own = version >> VERSION_TERM_SHIFT == view.term; /* not learned late of a predecessor */
+    bool stepped = own && version > trust->version && version - trust->version <= STEPS_MAX;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         const struct sim_node *node = &sim->nodes[i];
         bool member = leader->peer_ids[i] == node->node_id && node->self != NULL &&
