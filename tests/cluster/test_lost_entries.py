@@ -286,6 +286,8 @@ def play_rollback_of_two(cluster, restarts, later_grants, again=False):
         cluster.wait_ready()
     tokens = grant(sound, "key", 20)
     cluster.digests()
+    for node in others:  # else the second could help the sound node into a later term
+        node.pause()
     for node in others:
         node.kill()
     check(sound.stop() == 0, "the sound node stops in order")
