@@ -3,7 +3,7 @@
  * Frames are MessagePack-RPC without an outer length: a request is [0, id, method, {parameters}], a
  * reply [1, id, error, result]; of notifications [2, method, {parameters}] there is one, CHANGES,
  * from the node to whoever watches. docs/protocol.md is the specification,
- * golden files pin the bytes. Decoding trusts nothing: mp_scan() first, exact types, ranges, names;
+ * golden files pin the bytes. Decoding trusts nothing: a scan first, exact types, ranges, names;
  * whatever breaks a rule of a field yields STATUS_INVALID with field, value and rule, in the same
  * words on every path; unknown parameters are ignored unless their name begins with '!' (then
  * STATUS_INCOMPATIBLE).

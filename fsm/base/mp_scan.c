@@ -16,14 +16,6 @@ static enum mp_scan_verdict step(struct mp_scanner *scanner, struct slice bytes)
 static struct lead lead_of(uint8_t byte);
 static struct lead lead_of_long(uint8_t byte);
 
-enum mp_scan_verdict mp_scan(struct slice bytes, const struct mp_scan_limits *limits,
-                             size_t *out_len)
-{
-    struct mp_scanner scanner;
-    mp_scanner_init(&scanner, limits);
-    return mp_scanner_look(&scanner, bytes, out_len);
-}
-
 void mp_scanner_init(struct mp_scanner *scanner, const struct mp_scan_limits *limits)
 {
     CHECK(limits->depth > 0 && limits->depth <= MP_SCAN_DEPTH_MAX);

@@ -24,11 +24,8 @@ enum mp_scan_verdict {
     MP_SCAN_REFUSED, /* malformed, or beyond a limit */
 };
 
-enum mp_scan_verdict mp_scan(struct slice bytes, const struct mp_scan_limits *limits,
-                             size_t *out_len);
-
-/* The same look at an object that arrives in pieces: each call goes on where the last one ended, so
- * that a long message costs its length once, however small the pieces. */
+/* The object may arrive in pieces: each call goes on where the last one ended, so that a long
+ * message costs its length once, however small the pieces. */
 struct mp_scanner {
     struct mp_scan_limits limits;
     uint64_t left[MP_SCAN_DEPTH_MAX + 1]; /* elements still missing, per open container */

@@ -374,7 +374,9 @@ static void test_base__utf8_names_control_characters(void **state)
 static enum mp_scan_verdict scan(const void *bytes, size_t len, size_t *out_len)
 {
     static const struct mp_scan_limits limits = {.depth = 3, .items = 10, .len = 64};
-    return mp_scan(slice_from(bytes, len), &limits, out_len);
+    struct mp_scanner scanner;
+    mp_scanner_init(&scanner, &limits);
+    return mp_scanner_look(&scanner, slice_from(bytes, len), out_len);
 }
 
 static void test_base__mp_scan_finds_the_end_of_each_type(void **state)
