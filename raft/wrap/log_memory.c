@@ -1,7 +1,6 @@
 /* Libraft copies each entry into its log with entryCopy, which the linker replaces (`--wrap`,
  * CMakeLists.txt), and frees it through its heap. All chunks lie in one mapping, so an address
- * tells whose it is. The pool's threads free other memory only, and read nothing here but `base`.
- */
+ * tells whose it is. The pool's threads free other memory only, and never touch the chunks. */
 #include "raft/wrap/log_memory.h"
 
 #include <raft.h>
