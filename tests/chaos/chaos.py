@@ -18,7 +18,7 @@ from faults import ALONE, ON_ALL, ON_ONE, OUT
 from gateways import Gateways
 from load import Load
 from api import ApiError, boot_ns
-from harness import TestFailure, check, equal_digests, leave_on_sigterm, wait_until
+from harness import TestFailure, check, check_time, equal_digests, leave_on_sigterm, wait_until
 
 BACK_S_MAX = 5.0  # after healing every node serves again
 OTHERS_S_MAX = 3.0  # while one is out, the others serve again (hazard F3)
@@ -110,8 +110,8 @@ class Nemesis:
             check(outcome["outcome"] == "RENEWED" and outcome["token"] == token,
                   f"an acknowledged lease is gone after: {text}: {outcome}, not token {token}")
         took_s = time.monotonic() - began_s
-        check(took_s <= most_s, f"service took {took_s:.1f} s to come back after: {text}; "
-              f"{engine_share(nodes, time.time() - took_s)}")
+        check_time(took_s <= most_s, f"service took {took_s:.1f} s to come back after: {text}; "
+                   f"{engine_share(nodes, time.time() - took_s)}")
         return took_s * 1000
 
 

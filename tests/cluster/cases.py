@@ -17,10 +17,19 @@ MODULES = sorted(name.removesuffix(".py") for name in glob.glob("test_*.py", roo
 SKIPPED = 77
 
 
-def all_cases():
+def modules_with(case):
+    """The module that defines the case, or all of them: importing all costs a third of a second."""
+    for name in MODULES:
+        with open(os.path.join(HERE, f"{name}.py"), encoding="utf-8") as source:
+            if f"def case_{case}(" in source.read():
+                return [name]
+    return MODULES
+
+
+def all_cases(modules=MODULES):
     """Every case by its name, in the order of the modules."""
     cases = {}
-    for name in MODULES:
+    for name in modules:
         module = importlib.import_module(name)
         for attribute in vars(module):
             if attribute.startswith("case_"):
@@ -63,7 +72,7 @@ def play(name, case, rounds, folder="cluster"):
 
 def main():
     leave_on_sigterm()
-    cases = all_cases()
+    cases = all_cases(modules_with(sys.argv[1]) if sys.argv[1:] else MODULES)
     chosen = sys.argv[1:2] or list(short_rounds())
     states = []
     for name in chosen:

@@ -52,6 +52,15 @@ def check(condition, text):
         raise TestFailure(text)
 
 
+def check_time(condition, text):
+    """As `check`, for an upper bound on a time or on a share of a core. A busy machine misses such
+    a bound, so only `tests/bench/run bounds` fails for it."""
+    if os.environ.get("TENURE_TIME_BOUNDS"):
+        check(condition, text)
+    elif not condition:
+        print(f"    slow: {text}")
+
+
 def wait_until(condition, what, deadline_s=READY_DEADLINE_S, pause_s=0.01):
     """Polls until the condition gives something true and returns it; a hang fails the test."""
     end_s = time.monotonic() + deadline_s

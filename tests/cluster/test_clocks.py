@@ -7,7 +7,7 @@ import subprocess
 import time
 
 from clocks import WallClock, give_clocks
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from test_hold import Held
 from test_time import ClockLag, claim_until_granted
 
@@ -71,8 +71,9 @@ class Lease:
         """The ms left are what the clock that counts leaves."""
         least_ms = TTL_MS - (time.monotonic() - self.sent_s) * 1000 - 1
         most_ms = TTL_MS - (asked_s - self.sent_s) * 1000 + lag.most_ms()
-        check(lease and lease["owner"] == "a" and least_ms <= lease["ms_left"] <= most_ms,
-              f"{least_ms:.0f}..{most_ms:.0f} ms should be left: {lease}")
+        text = f"{least_ms:.0f}..{most_ms:.0f} ms should be left: {lease}"
+        check(lease and lease["owner"] == "a" and least_ms <= lease["ms_left"] <= TTL_MS, text)
+        check_time(lease["ms_left"] <= most_ms, text)
 
     def check_unmoved(self, lag, clients_clock):
         for node in self.cluster.nodes:
@@ -99,7 +100,7 @@ def check_short_lease(cluster, lag, key):
         asked_s, answered_s = claim_until_granted(theirs, key)
     gone_ms, most_ms = (asked_s - sent_s) * 1000, SHORT_TTL_MS + lag.most_ms()
     check((answered_s - sent_s) * 1000 >= SHORT_TTL_MS, f"{key} ended early")
-    check(gone_ms <= most_ms, f"{key} ended after {gone_ms:.0f} ms of {most_ms:.0f}")
+    check_time(gone_ms <= most_ms, f"{key} ended after {gone_ms:.0f} ms of {most_ms:.0f}")
 
 
 def check_log(cluster, clocks):

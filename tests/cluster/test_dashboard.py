@@ -8,7 +8,7 @@ import time
 import urllib.parse
 
 from browser import open_browser
-from harness import Cluster, check, free_port, wait_until
+from harness import Cluster, check, check_time, free_port, wait_until
 
 HOUR_MS = 3_600_000
 MARKUP = '<script>window.ran=1</script><img src=x onerror="window.ran=1">'
@@ -221,7 +221,7 @@ def time_takeover(browser, api, key):
     took_s = wait_until(lambda: browser.run("return window.shownAt"), f"{key} is shown",
                         pause_s=0.1) / 1000 - began_s
     check("gateway-a→gateway-b" in browser.wait_for("#events li", key), "the owners")
-    check(took_s <= SHOWN_WITHIN_S, f"the takeover of {key} was shown after {took_s:.2f} s")
+    check_time(took_s <= SHOWN_WITHIN_S, f"the takeover of {key} was shown after {took_s:.2f} s")
     return took_s
 
 

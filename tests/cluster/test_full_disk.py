@@ -9,7 +9,7 @@ import os
 import time
 
 from api import ApiError
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from test_gossip import wait_state
 from test_time import fill, small_disks
 
@@ -65,9 +65,9 @@ def expect_service(cluster, node, what):
                        status["redundancy_left"] == 0, "one that can't write is missed")
     began_s = time.monotonic()
     wait_until(lambda: node.status()["applied_index"] >= serving.status()["commit_index"],
-               f"the {what} has caught up", 2 * BACK_S)
+               f"the {what} has caught up")
     took_s = time.monotonic() - began_s
-    check(took_s <= BACK_S, f"the {what} was back after {took_s:.1f} s")
+    check_time(took_s <= BACK_S, f"the {what} was back after {took_s:.1f} s")
     return took_s
 
 
@@ -91,7 +91,7 @@ def expect_refusal_and_return(cluster):
     with serving.api() as api:
         api.retry(lambda: api.take("k", owner="a", ttl_ms=1000))
     took_s = time.monotonic() - began_s
-    check(took_s <= BACK_S, f"served again after {took_s:.1f} s")
+    check_time(took_s <= BACK_S, f"served again after {took_s:.1f} s")
     return took_s
 
 

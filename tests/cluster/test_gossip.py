@@ -6,7 +6,7 @@ import shutil
 import socket
 import time
 
-from harness import Cluster, check, free_port, wait_until
+from harness import Cluster, check, check_time, free_port, wait_until
 from hosts import CUT, TCP, UDP, Names, Network, with_file
 
 VOTERS = 3
@@ -78,7 +78,7 @@ def case_moved(rounds):
         cluster.wait_ready()
         expect_known_addresses(cluster)
         check([id_of(node) for node in cluster.nodes] == ids, "ids stay")
-    check(max(took_s) < 5.0, f"ready after {max(took_s):.1f} s")
+    check_time(max(took_s) < 5.0, f"ready after {max(took_s):.1f} s")
     return f"all moved: ready after {max(took_s):.1f} s"
 
 
@@ -117,7 +117,7 @@ def case_renumbered(rounds):
         newcomer.start(join=token)
         cluster.wait_ready()
         expect_known_addresses(cluster)
-    check(max(took_s) < 5.0, f"ready after {max(took_s):.1f} s")
+    check_time(max(took_s) < 5.0, f"ready after {max(took_s):.1f} s")
     return f"all hosts renumbered: ready after {max(took_s):.1f} s"
 
 
@@ -221,7 +221,7 @@ def case_any_order(rounds):
                 wait_until(lambda node=node: states(node) == dict.fromkeys(everybody, "up"),
                            f"node {node.number} sees all of {everybody}")
             took_s.append(time.monotonic() - began_s)
-    check(max(took_s) < 10.0, f"together after {max(took_s):.1f} s")
+    check_time(max(took_s) < 10.0, f"together after {max(took_s):.1f} s")
     return f"all five together after {max(took_s):.1f} s"
 
 
@@ -293,7 +293,7 @@ def case_power_off(_rounds):
         check(cluster.leader().status()["redundancy_left"] == 1, "one may fail")
         network.ways(gone.number - 1, [node.number - 1 for node in others], lost_per_mille=CUT)
         took_s = wait_state(others, gone_id, "down")
-        check(took_s < 5.0, f"down after {took_s:.1f} s")
+        check_time(took_s < 5.0, f"down after {took_s:.1f} s")
         status = cluster.leader().status()
         check(status["redundancy_left"] == 0 and status["degraded"] and status["voters"] == VOTERS,
               f"one of three is gone: {status}")

@@ -10,7 +10,7 @@ import time
 
 from api import ApiError
 from gateway import Gateway, TenureError
-from harness import Cluster, Skip, check, wait_until
+from harness import Cluster, Skip, check, check_time, wait_until
 
 TTL_MS = 4000
 OUTAGE_S = 3.0  # F3: from the moment in which the disk hangs to the first grant through others
@@ -70,7 +70,8 @@ def case_hanging_leader(rounds):
                 check(code == 4, f"round {number}: exit {code}: {leader.tail()}")
                 check("disk stalled" in leader.tail(1), f"round {number}: {leader.tail()}")
                 check(cluster_leads_without(others), f"round {number}: nobody else leads")
-            check(outages_s[-1] <= OUTAGE_S, f"round {number}: no grant for {outages_s[-1]:.1f} s")
+            check_time(outages_s[-1] <= OUTAGE_S,
+                       f"round {number}: no grant for {outages_s[-1]:.1f} s")
             leader.process = None
             leader.start(traps={"TRAP_FAULT": "stall@1+", "TRAP_SWITCH": switch_of(leader)})
             cluster.wait_ready()
@@ -161,7 +162,7 @@ def case_frozen_volume(rounds):
             subprocess.run(["fsfreeze", "-u", node.data], check=True)
             code = node.process.wait(12.0)
             check(code == 4, f"round {number}: exit {code}: {node.tail()}")
-    check(slowest_s <= OUTAGE_S, f"told after {slowest_s:.1f} s")
+    check_time(slowest_s <= OUTAGE_S, f"told after {slowest_s:.1f} s")
     return f"clients were told after {slowest_s:.1f} s"
 
 
@@ -186,7 +187,8 @@ def expect_error_in_time(client, number):
         outcome = error.code
     took_s = time.monotonic() - began_s
     check(outcome in ("UNKNOWN", "UNAVAILABLE"), f"round {number}: a renewal was {outcome}")
-    check(took_s <= (DEADLINE_MS + OVERRUN_MS) / 1000, f"round {number}: told after {took_s:.2f} s")
+    check_time(took_s <= (DEADLINE_MS + OVERRUN_MS) / 1000,
+               f"round {number}: told after {took_s:.2f} s")
     return took_s
 
 

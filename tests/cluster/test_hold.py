@@ -13,7 +13,7 @@ import subprocess
 import sys
 import time
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from test_network import cut_off
 from test_waiting import waiting
 
@@ -241,7 +241,7 @@ def case_hold_queue(_rounds):
             second.process.terminate()
             check(second.process.wait() == 143, f"in the queue: exit {second.process.returncode}")
             ended_s = time.monotonic() - began_s
-            check(ended_s < SIGNALLED_S, f"ended {ended_s:.2f} s after the signal")
+            check_time(ended_s < SIGNALLED_S, f"ended {ended_s:.2f} s after the signal")
             api.one("release", "k", owner="peer")
             check(first.line() == "ready", "the first one is served")
         for end in (node.stop, node.kill):
@@ -286,7 +286,7 @@ def check_taken(cluster, node, api):
         check(api.take("taken", owner="peer", ttl_ms=60000)["outcome"] == "GRANTED", "take")
         check(held.line() == "", "killed without a word")
         lasted_s = time.monotonic() - began_s
-        check(lasted_s < TTL_S / 2, f"told by the next renewal, not after {lasted_s:.2f} s")
+        check_time(lasted_s < TTL_S / 2, f"told by the next renewal, not after {lasted_s:.2f} s")
         check(held.process.wait() == 125, f"exit {held.process.returncode}")
         check("LOST" in held.process.stderr.read(), "it says why")
     api.one("release", "taken", owner="peer")

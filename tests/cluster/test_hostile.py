@@ -10,7 +10,7 @@ import time
 import msgpack
 
 from api import Api
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from peer import frame, hello, link_to
 
 BAD = 200
@@ -180,7 +180,7 @@ def unread_replies(node):
     with node.api(20.0) as other:
         other.retry(lambda: other.take("box", owner="a", ttl_ms=60000))
     held_s = time.monotonic() - began_s
-    check(held_s < 12.0, f"held up for {held_s:.1f} s")
+    check_time(held_s < 12.0, f"held up for {held_s:.1f} s")
 
     def is_gone():
         with node.api() as other:

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 
-from harness import Cluster, check, free_port, wait_until
+from harness import Cluster, check, check_time, free_port, wait_until
 
 HTTP = ["--http", "127.0.0.1:0"]
 DEPLOY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "deploy")
@@ -230,7 +230,7 @@ def case_http_slow_clients(rounds):
         figure = (f"p99 {p99(control_ms):.2f} ms of {len(control_ms)} renewals without, "
                   f"{p99(loaded_ms):.2f} ms of {len(loaded_ms)} with slow clients; "
                   f"longest {max(control_ms):.1f} and {max(loaded_ms):.1f} ms")
-        check(p99(loaded_ms) - p99(control_ms) <= SLOWER_MS_MAX, figure)
+        check_time(p99(loaded_ms) - p99(control_ms) <= SLOWER_MS_MAX, figure)
         return figure
 
 

@@ -12,7 +12,7 @@ import time
 
 from clocks import give_clocks
 from credentials_file import crc32c, credentials_of, replace_credential
-from harness import Cluster, check, equal_digests, free_port, wait_until
+from harness import Cluster, check, check_time, equal_digests, free_port, wait_until
 from peer import connect, frame, hello
 from test_gossip import metric
 from test_hostile import SEED, judge_memory, noise, rests, rss_kib, serves
@@ -276,7 +276,7 @@ def case_wrong_clock(rounds):
                 check("event=certificate_renewed" not in log_of(node), f"no reason: {node.tail()}")
                 node.kill()
                 cluster.restart(node)
-    check(max(took_s) < 10.0, f"ready after {max(took_s):.1f} s")
+    check_time(max(took_s) < 10.0, f"ready after {max(took_s):.1f} s")
     return f"{len(took_s)} starts with a wrong clock, ready after {max(took_s):.1f} s"
 
 
@@ -319,7 +319,7 @@ def case_four_commands(_rounds):
         for node in cluster.nodes:  # only who leads knows
             lags = {type(member["lag_entries"]) for member in members_of(node)}
             check(lags == {int if node is leader else str}, f"node {node.number}: {lags}")
-    check(took_s < 10.0, f"took {took_s:.1f} s")
+    check_time(took_s < 10.0, f"took {took_s:.1f} s")
     return f"three voters after {took_s:.1f} s"
 
 

@@ -1,5 +1,5 @@
 """One gateway with thousands of leases, as `tests/bench/run keeper` measures it with more."""
-from harness import Cluster, check
+from harness import Cluster, check, check_time
 from many_leases import ManyLeases, most_calls
 
 LEASES = 5000
@@ -26,6 +26,6 @@ def case_keeper(rounds):
             losses = gateway.lose()
     check(told["changed"] + told["lost"] == 0, f"leases lapsed or were lost: {told}")
     check(0 < most <= REQUESTS_MAX, f"{most} calls in an interval")
-    check(losses["p99_ms"] < 1000 * INTERVAL_S / 2, f"losses were heard late: {losses}")
+    check_time(losses["p99_ms"] < 1000 * INTERVAL_S / 2, f"losses were heard late: {losses}")
     return (f"{LEASES} leases, none lapsed, at most {most} calls an interval; a loss was told "
             f"after {losses['p50_ms']:.1f} ms (median)")

@@ -5,7 +5,7 @@ import signal
 import subprocess
 import time
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 
 HAND_OVERS = 5  # one of them may meet a busy moment of the machine
 GAP_MS_MAX = 300
@@ -25,7 +25,7 @@ def case_ready(_rounds):
         code = leader.stop()
         stop_s = time.monotonic() - stop_s
         check(code == 0, f"SIGTERM: exit {code}")
-        check(stop_s < 5.0, f"SIGTERM took {stop_s:.1f} s")
+        check_time(stop_s < 5.0, f"SIGTERM took {stop_s:.1f} s")
         check(not os.path.exists(leader.socket_path), "the socket is gone after an orderly stop")
         with cluster.leader().api() as api:
             lease = api.owner_of("box")
@@ -41,7 +41,8 @@ def stop(node):
     """SIGTERM, as supervisors send it."""
     began_s = time.monotonic()
     code, took_s = node.stop(), time.monotonic() - began_s
-    check(code == 0 and took_s < 5.0, f"node {node.number}: exit {code} after {took_s:.1f} s")
+    check(code == 0, f"node {node.number}: exit {code}")
+    check_time(took_s < 5.0, f"node {node.number} stopped after {took_s:.1f} s")
 
 
 def gap_ms(cluster):
@@ -79,7 +80,8 @@ def case_stopped(rounds):
             token = api.take("box", owner="a", ttl_ms=3_600_000)["token"]
         for _ in range(rounds):
             gaps_ms = sorted(gap_ms(cluster) for _ in range(HAND_OVERS))
-            check(gaps_ms[-2] < GAP_MS_MAX, f"no service for {[round(gap) for gap in gaps_ms]} ms")
+            check_time(gaps_ms[-2] < GAP_MS_MAX,
+                       f"no service for {[round(gap) for gap in gaps_ms]} ms")
             worst_ms = max(worst_ms, gaps_ms[-1])
             for node in cluster.nodes:
                 stop(node)

@@ -6,7 +6,7 @@ import shutil
 import time
 
 from api import ApiError
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from hosts import CUT, TCP, Network
 from peer import is_admitted
 from test_gossip import metric, states, wait_state
@@ -74,7 +74,7 @@ def check_held(keepers, when):
     refused = [word for keeper in keepers for word in keeper.refused]
     check(not refused, f"{when}: {len(refused)} renewals were {set(refused)}")
     longest_s = max(keeper.longest_s for keeper in keepers)
-    check(longest_s < RENEWAL_S_MAX, f"{when}: a renewal took {longest_s:.1f} s")
+    check_time(longest_s < RENEWAL_S_MAX, f"{when}: a renewal took {longest_s:.1f} s")
     return longest_s
 
 

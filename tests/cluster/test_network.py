@@ -2,7 +2,7 @@
 import time
 
 from api import ApiError
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 
 
 def case_paused_leader(rounds):
@@ -112,11 +112,14 @@ def case_black_hole(rounds):
                 except ApiError as error:
                     waited_s = time.monotonic() - began_s
                     check(error.code in ("UNAVAILABLE", "UNKNOWN"), f"round {number}: {error}")
-                    check(waited_s < 3.2, f"round {number}: a deadline of 3 s took {waited_s:.1f}")
+                    check_time(waited_s < 3.2,
+                               f"round {number}: a deadline of 3 s took {waited_s:.1f}")
             check(not lonely.is_ready(), "a node that reaches nobody is not ready")
             for node in cluster.nodes:
                 node.proxy.heal()
-            wait_until(lonely.is_ready, "a link within a second of the heal", 5)
+            began_s = time.monotonic()
+            wait_until(lonely.is_ready, "a link after the heal")
+            check_time(time.monotonic() - began_s < 5, "a link within 5 s of the heal")
     return f"{rounds} of {rounds}"
 
 
@@ -131,7 +134,7 @@ def case_far_behind(rounds):
             began_s = time.monotonic()
             cluster.restart(away)
             caught_up_s = time.monotonic() - began_s
-            check(caught_up_s < 5.0, f"caught up after {caught_up_s:.1f} s")
+            check_time(caught_up_s < 5.0, f"caught up after {caught_up_s:.1f} s")
             cluster.digests()
     return f"{writes} entries behind: caught up in {caught_up_s:.1f} s"
 
@@ -152,7 +155,7 @@ def case_lagging(rounds):
             began_s = time.monotonic()
             cluster.restart(away)
             caught_up_s = time.monotonic() - began_s
-            check(caught_up_s < 5.0, f"caught up after {caught_up_s:.1f} s")
+            check_time(caught_up_s < 5.0, f"caught up after {caught_up_s:.1f} s")
             cluster.digests()
     return f"{renewals} x {len(keys)} keys behind: caught up in {caught_up_s:.1f} s"
 

@@ -4,7 +4,7 @@ import signal
 import subprocess
 import time
 
-from harness import Cluster, check
+from harness import Cluster, check, check_time
 
 TTL_MS = 1000
 TOLD_MS_MAX = 50.0  # from its waking to the event
@@ -122,7 +122,7 @@ def wake(holder, storage):
     check(holder.said("woke") == 0, f"{holder.key}: believes after it was stopped")
     check(not storage.write(holder.key, holder.said("write")), f"{holder.key}: writes after it")
     told_ms = (holder.lost(final=False) - holder.woken_ns) / 1e6
-    check(told_ms <= TOLD_MS_MAX, f"{holder.key}: told {told_ms:.1f} ms after it woke up")
+    check_time(told_ms <= TOLD_MS_MAX, f"{holder.key}: told {told_ms:.1f} ms after it woke up")
     return told_ms
 
 

@@ -9,12 +9,11 @@ import subprocess
 import sys
 import time
 
-from harness import Cluster, check
+from harness import Cluster, check, check_time
 from test_network import cut_off
 
 PACKAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "python")
 MARGIN_MS = 10
-TRIES = 3  # a busy machine may delay one process and not the other; a blocking client fails all
 
 
 async def tick(until):
@@ -114,12 +113,7 @@ def case_python_loop(seconds):
     the node is stopped, cut off, killed and restarted."""
     sys.path.insert(0, PACKAGE)
     importlib.import_module("tenure.aio")
-    tried = []
     with Cluster(with_proxies=True) as cluster:
-        for _ in range(TRIES):
-            passed, figures = measure(sys.modules["tenure"], cluster, seconds)
-            tried.append(figures)
-            if passed:
-                break
-    check(passed, "; then ".join(tried))
-    return "; then ".join(tried)
+        passed, figures = measure(sys.modules["tenure"], cluster, seconds)
+    check_time(passed, figures)
+    return figures

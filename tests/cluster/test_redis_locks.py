@@ -7,7 +7,7 @@ import random
 import threading
 import time
 
-from harness import Skip, check, wait_until
+from harness import Skip, check, check_time, wait_until
 from redis_port import Error, Wire, await_port, encode, is_error, redis_cluster, redis_server
 
 MINE = "local held = redis.call('GET', KEYS[1]); local mine = held == ARGV[1]\n"
@@ -357,6 +357,6 @@ def case_redis_no_quorum(rounds):
                 codes.add(reply.code)
                 expect(wire, "PONG", "PING")
                 wire.close()
-            check(time.monotonic() - began_s < 3.0, "clients give up after 3 s")
+            check_time(time.monotonic() - began_s < 3.0, "clients give up after 3 s")
     check(codes == {"TRYAGAIN", "UNKNOWN"}, f"{codes}")
     return f"{len(commands)} commands failed with TRYAGAIN or UNKNOWN"

@@ -6,7 +6,7 @@ import time
 
 from api import ApiError
 from gateway import Client, Gateway, TenureError
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from hosts import CUT, Network
 
 LEASES = 1000
@@ -112,7 +112,7 @@ def check_none_lost(keepers, gateway, when):
     refused = [word for keeper in keepers for word in keeper.refused]
     check(not refused, f"{when}: {len(refused)} renewals were {set(refused)}")
     longest_s = max(keeper.longest_s for keeper in keepers)
-    check(longest_s < RENEWAL_S_MAX, f"{when}: a renewal took {longest_s:.2f} s")
+    check_time(longest_s < RENEWAL_S_MAX, f"{when}: a renewal took {longest_s:.2f} s")
     lost = gateway.count("LOST")
     check(lost == 0, f"{when}: the product's keeper lost {lost} leases")
 
@@ -220,9 +220,9 @@ def case_slow_follower(rounds):
             for kind in random.sample(list(FOLLOWERS), len(FOLLOWERS)):
                 p99_ms[kind] = p99_beside(network, leader, other, FOLLOWERS[kind])
                 caught_up_s.append(catch_up(leader, other))
-                check(caught_up_s[-1] < 5.0, f"caught up after {caught_up_s[-1]:.1f} s")
+                check_time(caught_up_s[-1] < 5.0, f"caught up after {caught_up_s[-1]:.1f} s")
             slow_ms = p99_ms["slow"]
-            check(slow_ms < SLOW_MS / 2, f"p99 {slow_ms:.0f} ms: commits wait for it")
+            check_time(slow_ms < SLOW_MS / 2, f"p99 {slow_ms:.0f} ms: commits wait for it")
             for kind, found in ratios.items():
                 found.append(slow_ms / p99_ms[kind])
         check_term(cluster.nodes, term, "with a slow follower")
@@ -230,7 +230,7 @@ def case_slow_follower(rounds):
     medians = {kind: statistics.median(found) for kind, found in ratios.items()}
     figures = " and ".join(f"{ratio:.2f} times that beside one that is {kind}"
                            for kind, ratio in medians.items())
-    check(rounds < JUDGED_ROUNDS or medians["healthy"] <= RATIO_MAX, f"p99 {figures}")
+    check_time(rounds < JUDGED_ROUNDS or medians["healthy"] <= RATIO_MAX, f"p99 {figures}")
     return f"p99 {figures}; caught up within {max(caught_up_s):.1f} s"
 
 

@@ -9,7 +9,7 @@ import struct
 import subprocess
 import time
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from peer import link_to, peers
 
 NOBODY = 65534
@@ -368,7 +368,8 @@ def case_stop_handing_over(_rounds):
             took_s = time.monotonic() - began_s
         leader.process = None
         check(code == 0, f"exit {code}: {leader.tail()}")
-        check(1.0 < took_s < 6.0, f"{took_s:.2f} s to hand over and to stop: {leader.tail()}")
+        check(1.0 < took_s, f"it waited only {took_s:.2f} s for a successor: {leader.tail()}")
+        check_time(took_s < 6.0, f"{took_s:.2f} s to hand over and to stop: {leader.tail()}")
         for node in followers:
             node.resume()
     return f"waited {took_s:.1f} s"

@@ -5,7 +5,7 @@ import subprocess
 import time
 
 from api import ApiError
-from harness import Cluster, Skip, check, wait_until
+from harness import Cluster, Skip, check, check_time, wait_until
 from test_gossip import metric
 
 # A debug or sanitizer build on a busy machine answers late; what may never be is "early".
@@ -29,7 +29,7 @@ def case_expiry(rounds):
                       "holder sent its request")
                 gone_ms = (asked_s - sent_s) * 1000
                 latest_ms = max(latest_ms, gone_ms)
-                check(gone_ms <= 200 + LATE_MS, f"round {number}: held {gone_ms:.1f} ms")
+                check_time(gone_ms <= 200 + LATE_MS, f"round {number}: held {gone_ms:.1f} ms")
     return f"{rounds} of {rounds} gone after 200..{latest_ms:.0f} ms, none early"
 
 
@@ -81,13 +81,13 @@ def case_short_lease(rounds):
                 check(lasted_ms >= SHORT_TTL_MS,
                       f"{outcome['outcome']} {lasted_ms:.0f} ms after the renewal before was sent")
                 starved += 1
-        check(starved <= renewed * STARVED_PER_CENT_MAX / 100,
-              f"{starved} of {renewed} renewals came too late: this machine shows nothing")
+        check_time(starved <= renewed * STARVED_PER_CENT_MAX / 100,
+                   f"{starved} of {renewed} renewals came too late: this machine shows nothing")
         asked_s, answered_s = claim_until_granted(theirs, "box")
         gone_ms = (answered_s - sent_s) * 1000
         check(gone_ms >= SHORT_TTL_MS, f"granted after {gone_ms:.1f} ms")
         held_ms = (asked_s - sent_s) * 1000
-        check(held_ms <= SHORT_GONE_MS_MAX, f"held {held_ms:.0f} ms")
+        check_time(held_ms <= SHORT_GONE_MS_MAX, f"held {held_ms:.0f} ms")
     return f"{renewed} renewals, {starved} too late; then gone after {gone_ms:.0f} ms"
 
 
@@ -181,8 +181,9 @@ def adopt_after_grace(api, due_ms, sent_s, lag):
     check(outcome["outcome"] == "GRACE", f"the first with a grace of {grace_ms} ms: {outcome}")
     left_ms, least_ms = outcome["grace_ms_left"], (end_s - time.monotonic()) * 1000
     most_ms = (end_s - asked_s) * 1000 + lag.most_ms()
-    check(least_ms - CLOCK_MS <= left_ms <= most_ms,
-          f"{left_ms} ms of grace left, by the wall {least_ms:.0f}..{most_ms:.0f}")
+    text = f"{left_ms} ms of grace left, by the wall {least_ms:.0f}..{most_ms:.0f}"
+    check(least_ms - CLOCK_MS <= left_ms, text)
+    check_time(left_ms <= most_ms, text)
     while outcome["outcome"] == "GRACE":
         check(outcome["grace_ms_left"] == due_ms + grace_ms - clock_ms,
               f"due at {due_ms}, grace {grace_ms}, clock {clock_ms}: {outcome}")
@@ -194,7 +195,8 @@ def adopt_after_grace(api, due_ms, sent_s, lag):
     early_ms = (end_s - time.monotonic()) * 1000
     check(early_ms <= CLOCK_MS, f"adopted {early_ms:.1f} ms before the end of the grace")
     late_ms, most_ms = (asked_s - end_s) * 1000, lag.most_ms()
-    check(late_ms <= most_ms, f"adopted {late_ms:.0f} ms after the end, of {most_ms:.0f} allowed")
+    check_time(late_ms <= most_ms,
+               f"adopted {late_ms:.0f} ms after the end, of {most_ms:.0f} allowed")
     return max(late_ms, 0.0)  # asked before the end, and done after it
 
 
@@ -220,8 +222,8 @@ def case_elections(rounds):
             check(ends_ms[-1] >= ttl_ms, f"granted after {ends_ms[-1]:.0f} ms of {ttl_ms}")
             # P4: 100 ms, and 250 ms and a commit for each election; an outage stops the clock.
             limit_ms = ttl_ms + 100 + elections * (250 + OUTAGE_MS)
-            check(ends_ms[-1] <= limit_ms,
-                  f"round {number}: held {ends_ms[-1]:.0f} ms over {elections} elections")
+            check_time(ends_ms[-1] <= limit_ms,
+                       f"round {number}: held {ends_ms[-1]:.0f} ms over {elections} elections")
     return f"{ttl_ms} ms over {elections} elections: gone after {max(ends_ms):.0f} ms at most"
 
 
@@ -262,7 +264,8 @@ def case_idle(_rounds):
                 clocks.append((time.monotonic(), api.status()["clock_ms"]))
                 time.sleep(0.05)
         gap_ms = longest_rest(clocks)
-        check(gap_ms <= 400, f"the clock rested {gap_ms:.0f} ms with a lease alive")
+        check(clocks[-1][1] > clocks[0][1], "the clock stands with a lease alive")
+        check_time(gap_ms <= 400, f"the clock rested {gap_ms:.0f} ms with a lease alive")
     return f"idle for 5 s: nothing appended; alive: clock moves each {gap_ms:.0f} ms"
 
 
@@ -287,7 +290,7 @@ def case_idle_processor(rounds):
             check(metric(node, "gossip_received_total") > before,
                   f"node {node.number} hears no gossip")
     text = ", ".join(f"{share:.2%}" for share in shares)
-    check(max(shares) <= IDLE_SHARE_MAX, f"idle for {took_s:.0f} s: {text} of a core")
+    check_time(max(shares) <= IDLE_SHARE_MAX, f"idle for {took_s:.0f} s: {text} of a core")
     return f"idle for {took_s:.0f} s: {text} of a core"
 
 

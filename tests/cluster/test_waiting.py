@@ -2,7 +2,7 @@
 import contextlib
 import time
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 
 WAIT_MS = 20000
 SERVED_S = 1.0  # from a release to the next one's grant; nobody asks for the key meanwhile
@@ -49,7 +49,8 @@ def serve_three(node):
             check(not reply.error, f"{owner}: {reply.error}")
             check(reply.result["outcomes"][0]["outcome"] == "GRANTED", f"{owner}: {reply.result}")
             longest_s = max(longest_s, reply.received_s - released_s)
-        check(longest_s < SERVED_S, f"served after {longest_s:.1f} s through node {node.number}")
+        check_time(longest_s < SERVED_S,
+                   f"served after {longest_s:.1f} s through node {node.number}")
         check(apis["c"].one("release", "k", owner="c")["outcome"] == "RELEASED", "the last one")
     return longest_s
 

@@ -13,7 +13,7 @@ import random
 import threading
 import time
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from tenure import Client, Kind, ListAgain, UnavailableError, UnknownError, now_ns
 
 THREADS = 64
@@ -193,6 +193,6 @@ def summary(workers, kills):
     check(len(set(tokens)) == len(tokens), "two calls got one token")
     check(all(worker.tokens == sorted(worker.tokens) for worker in workers), "tokens fell")
     check(answered > asked / 2, f"only {answered} of {asked} were answered")
-    check(worst_ms <= END_MS_MAX, f"a call took {worst_ms:.0f} ms of {DEADLINE_MS}")
+    check_time(worst_ms <= END_MS_MAX, f"a call took {worst_ms:.0f} ms of {DEADLINE_MS}")
     return (f"{asked} calls, {answered} answered, {unavailable} unavailable, {unknown} unknown, "
             f"{kills} leaders killed, slowest {worst_ms:.0f} ms")

@@ -13,7 +13,7 @@ from typing import Any, Iterator
 
 import pytest
 
-from client_bed import NS_PER_MS, SLACK_MS
+from client_bed import NS_PER_MS
 from fake_node import FakeNode, Peer
 from tenure import (
     Client,
@@ -204,7 +204,7 @@ def test_the_release_of_a_grant_that_nobody_will_see_ends_with_the_call(
     late._result = (Outcome("a", Kind.GRANTED, Position(1, 0, 0), token=7),)
     threads.run(late._abandon())
     assert len(ends_ns) == 2
-    assert ends_ns[1] + call.ANSWER_GRACE_NS <= ends_ns[0] + SLACK_MS * NS_PER_MS
+    assert ends_ns[1] + call.ANSWER_GRACE_NS <= ends_ns[0] + 100 * NS_PER_MS
 
 
 def test_an_interrupted_call_is_settled_by_a_real_node(client: Client, alarm: Any) -> None:

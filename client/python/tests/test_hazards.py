@@ -18,7 +18,7 @@ from typing import Any, Callable, Iterator
 import pytest
 
 from api import Api
-from client_bed import SLACK_MS, Stopwatch
+from client_bed import SLACK_MS, TIME_BOUNDS, Stopwatch
 from conftest import ROOT
 from fake_node import BASE, GRANTED, FakeNode, Peer
 from harness import Node, wait_until
@@ -389,7 +389,7 @@ def test_c9_a_call_without_a_server_ends_by_its_deadline(
             with Stopwatch() as watch, pytest.raises(error):
                 ask()
             assert watch.ms <= deadline_ms + SLACK_MS
-            assert deadline_ms < 1000 or watch.cpu_ms < watch.ms / 100
+            assert not TIME_BOUNDS or deadline_ms < 1000 or watch.cpu_ms < watch.ms / 100
 
 
 def test_c9_a_call_waits_for_a_node_that_comes_back(tmp_path: os.PathLike[str]) -> None:

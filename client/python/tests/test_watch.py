@@ -204,7 +204,7 @@ def test_a_node_that_hangs_is_told(memory: MemoryNode, monkeypatch: pytest.Monke
         assert change_of(watch).key == "a"
         with memory.silent(), Stopwatch() as stopwatch, pytest.raises(TenureError):
             next(watch)
-        assert stopwatch.ms <= 3000 + 10 * SLACK_MS
+        assert stopwatch.ms <= 3000 + max(1000, SLACK_MS)
         client.claim("b", ttl_ms=60_000)
         assert change_of(watch).key == "b"
 

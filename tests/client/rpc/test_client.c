@@ -22,9 +22,11 @@
 
 #include "client/rpc/client.h"
 #include "client/tenure_admin.h"
+#include "tests/bench/time_bound.h"
 #include "tests/client/fake_node.h"
 
-#define SLACK_NS (100 * NS_PER_MS) /* that a call may outlive its deadline */
+/* By how much a call may outlive its deadline. The larger one only tells a call that hangs. */
+#define SLACK_NS ((time_bounds_apply() ? 100 : 2000) * NS_PER_MS)
 #define TEXT(literal)                                                                              \
     {                                                                                              \
         .base = (const uint8_t *)(literal), .len = sizeof(literal) - 1                             \
@@ -387,7 +389,7 @@ static void test_client__an_absent_node_costs_the_deadline_and_no_more(void **st
     assert_in_range(took_ns, 200 * NS_PER_MS, 300 * NS_PER_MS + SLACK_NS);
     took_ns = take_expecting(client, TENURE_ERROR_UNAVAILABLE);
     assert_in_range(took_ns, 200 * NS_PER_MS, 300 * NS_PER_MS + SLACK_NS);
-    assert_true(cpu_ns() - cpu_before_ns < 30 * NS_PER_MS);
+    assert_true(!time_bounds_apply() || cpu_ns() - cpu_before_ns < 30 * NS_PER_MS);
     (void)close(listener);
     tenure_client_destroy(client);
 
