@@ -55,7 +55,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: tenure
-          image: tenure:0.2.0
+          image: tenure:0.3.0
           # All options are in `command`, so that a patch can add more as `args`.
           command:
             - tenured

@@ -18,7 +18,8 @@ add_library(sim-glue OBJECT sim_glue.c sim_machine.c sim_seams.c sim_trust.c
     ${node}/cluster/seeds.c ${node}/cluster/twin_guard.c)
 target_compile_options(sim-glue PRIVATE
     "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/sim_seams.h")
-target_compile_definitions(sim-glue PRIVATE TENURE_VERSION="${PROJECT_VERSION}")
+set_property(SOURCE ${node}/cluster/base/discovery.c APPEND
+    PROPERTY COMPILE_DEFINITIONS TENURE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(sim-glue PRIVATE node-cluster raft-bench)
 add_executable(sim main.c)
 target_link_libraries(sim PRIVATE sim-nodes)

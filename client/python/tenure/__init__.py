@@ -56,7 +56,7 @@ from tenure.results import (
 from tenure.teardown import Teardown
 from tenure.watch import Watch
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 __all__ = [
     "Change",
