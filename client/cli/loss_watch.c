@@ -4,16 +4,17 @@
  * grant of the key is a loss in any case. */
 #include "client/cli/loss_watch.h"
 
-#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #define RETRY_MS 250 /* after the node refused the watch or the read */
 
-static void watch_lease(const struct watched_lease *lease, int report_fd);
+static void watch_lease(const struct watched_lease *lease);
+static void send_report(enum loss_report report);
 static bool change_is_loss(const struct watched_lease *lease, const struct tenure_change *change);
 static bool table_shows_loss(const struct watched_lease *lease, struct tenure_client *client);
 
@@ -33,15 +34,20 @@ void watched_lease_init(struct watched_lease *lease, const struct cli *cli, uint
 pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd)
 {
     int ends[2];
-    if (pipe2(ends, O_CLOEXEC) != 0) {
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return -1;
     }
+    (void)!send(ends[0], lease, sizeof *lease, MSG_NOSIGNAL);
     pid_t parent = getpid();
     pid_t pid = fork();
     if (pid == 0) {
-        (void)prctl(PR_SET_NAME, "lease-watch");
-        if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent) {
-            watch_lease(lease, ends[1]);
+        if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent &&
+            dup2(ends[1], STDIN_FILENO) == STDIN_FILENO) {
+            /* The keeper's threads may have held a lock at the fork, such as the allocator's, and
+             * nothing would release it here. So the watch runs in a new program image. Without
+             * /proc it runs in this one, and relies on the C library's fork handlers. */
+            (void)execl("/proc/self/exe", LOSS_WATCH_NAME, (char *)NULL);
+            loss_watch_run();
         }
         _exit(0);
     }
@@ -54,8 +60,18 @@ pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd)
     return pid;
 }
 
+void loss_watch_run(void)
+{
+    struct watched_lease lease;
+    (void)prctl(PR_SET_NAME, LOSS_WATCH_NAME);
+    if (recv(STDIN_FILENO, &lease, sizeof lease, 0) == sizeof lease) {
+        watch_lease(&lease);
+    }
+    _exit(0);
+}
+
 /* The process ends when this returns, so nothing is freed. */
-static void watch_lease(const struct watched_lease *lease, int report_fd)
+static void watch_lease(const struct watched_lease *lease)
 {
     const struct tenure_options options = {.socket = lease->socket, .ns = lease->ns};
     const struct tenure_watch_options wanted = {.key = lease->key};
@@ -68,16 +84,22 @@ static void watch_lease(const struct watched_lease *lease, int report_fd)
     for (bool lost = false; !lost;) {
         const struct tenure_change *change = NULL;
         if (tenure_watch_next(watch, DEADLINE_MS_MAX, &change, NULL) != TENURE_ERROR_NONE) {
+            send_report(LOSS_REPORT_REFUSED);
             (void)poll(NULL, 0, RETRY_MS);
         } else if (change != NULL) {
             bool missed = change->kind == TENURE_CHANGE_LIST_AGAIN;
             lost = missed ? table_shows_loss(lease, client) : change_is_loss(lease, change);
-            char report = lost ? LOSS_REPORT_LOST : LOSS_REPORT_WATCHING;
             if (lost || missed) {
-                (void)!write(report_fd, &report, sizeof report);
+                send_report(lost ? LOSS_REPORT_LOST : LOSS_REPORT_WATCHING);
             }
         }
     }
+}
+
+static void send_report(enum loss_report report)
+{
+    char byte = (char)report;
+    (void)!send(STDIN_FILENO, &byte, sizeof byte, MSG_NOSIGNAL);
 }
 
 static bool change_is_loss(const struct watched_lease *lease, const struct tenure_change *change)

@@ -13,6 +13,8 @@
 
 #include "client/cli/cli.h"
 
+#define LOSS_WATCH_NAME "lease-watch" /* the name of the process, and its argv[0] */
+
 /* The lease to watch. It holds copies, since the guard overwrites the command line. */
 struct watched_lease {
     char socket[PATH_MAX];
@@ -23,17 +25,21 @@ struct watched_lease {
     bool is_marker;
 };
 
-/* What the process writes to its pipe, one byte each. */
+/* What the process writes to its socket, one byte each. */
 enum loss_report {
     LOSS_REPORT_WATCHING = 'w', /* the lease was there after the watch had begun */
+    LOSS_REPORT_REFUSED = 'r',  /* the node does not serve the watch now; the process retries */
     LOSS_REPORT_LOST = 'l',
 };
 
 void watched_lease_init(struct watched_lease *lease, const struct cli *cli, uint64_t token,
                         bool is_marker);
 
-/* Forks the process, which dies with the caller, and returns its pid. *out_fd is the read end of
- * its pipe. -1: no process or no descriptor was left. */
+/* Forks the process, which dies with the caller, and returns its pid. Its reports arrive on
+ * *out_fd. -1: no process or no descriptor was left. */
 pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd);
+
+/* The body of that process. main() calls it when argv[0] is LOSS_WATCH_NAME. */
+__attribute__((noreturn)) void loss_watch_run(void);
 
 #endif

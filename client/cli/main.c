@@ -35,6 +35,9 @@ int main(int argc, char **argv)
     if (!open_standard_files()) {
         return EXIT_CODE_INTERNAL;
     }
+    if (argc == 1 && strcmp(argv[0], LOSS_WATCH_NAME) == 0) {
+        loss_watch_run();
+    }
     if (closed && !runs_command(argc - 1, argv + 1)) {
         complain("INTERNAL: standard output is closed", NULL);
         return EXIT_CODE_INTERNAL;

@@ -191,10 +191,14 @@ static bool launch(struct run *run)
         close_gate(run);
         return run->lost;
     }
-    /* The watch should see each change that the command makes or meets. Meanwhile the lease is
+    /* The command starts once the watch runs, or after one deadline: a watch that begins later
+     * cannot tell a new grant to the same owner from a re-establishment. Meanwhile the lease is
      * renewed, and with a short TTL the guard needs to know. */
-    look_at_lease(run);
-    watchdog_await_watch(&run->guard, look_interval_ms(plan));
+    uint64_t end_ns = tenure_now_ns() + TENURE_DEADLINE_MS_DEFAULT * NS_PER_MS;
+    do {
+        look_at_lease(run);
+    } while (!run->lost && tenure_now_ns() < end_ns &&
+             !watchdog_await_watch(&run->guard, look_interval_ms(plan)));
     look_at_lease(run);
     if (run->lost) {
         close_gate(run);

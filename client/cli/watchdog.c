@@ -79,9 +79,9 @@ bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan)
     return false;
 }
 
-void watchdog_await_watch(const struct watchdog *guard, int timeout_ms)
+bool watchdog_await_watch(const struct watchdog *guard, int timeout_ms)
 {
-    (void)poll(&(struct pollfd){.fd = guard->orders_fd, .events = POLLIN}, 1, timeout_ms);
+    return poll(&(struct pollfd){.fd = guard->orders_fd, .events = POLLIN}, 1, timeout_ms) > 0;
 }
 
 void watchdog_extend(const struct watchdog *guard, uint64_t until_ns)
@@ -127,6 +127,9 @@ __attribute__((noreturn)) static void run(int orders_fd, const struct watchdog_p
         _exit(VERDICT_BROKEN);
     }
     watch.loss_pid = loss_watch_start(plan->lease, &watch.loss_fd);
+    if (watch.loss_pid < 0) {
+        (void)!send(watch.orders_fd, &ready, sizeof ready, MSG_NOSIGNAL);
+    }
     (void)!chdir("/"); /* only now, since the socket's path may be relative */
     while (step(&watch)) {
     }
@@ -206,12 +209,12 @@ static void read_loss_report(struct watch *watch)
     if (read(watch->loss_fd, &report, sizeof report) != sizeof report) {
         (void)close(watch->loss_fd);
         watch->loss_fd = -1;
-    } else if (report == LOSS_REPORT_WATCHING) {
-        (void)!send(watch->orders_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
-    } else if (!watch->killed) {
+    } else if (report == LOSS_REPORT_LOST && !watch->killed) {
         watch->killed = true;
         act(watch, SIGKILL);
     }
+    /* Any report, and the end of the watch too, ends the parent's watchdog_await_watch(). */
+    (void)!send(watch->orders_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
 /* All that was said, so that the clock is held against the newest deadline. False: it is over. */

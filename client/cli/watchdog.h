@@ -38,8 +38,8 @@ struct watchdog_plan {
 /* When this returns the group is guarded. False: no process or no descriptor was left. */
 bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan);
 
-/* Waits until the guard watches the key, but no longer than that. */
-void watchdog_await_watch(const struct watchdog *guard, int timeout_ms);
+/* Waits until the guard watches the key, or has found that it cannot. False: the timeout passed. */
+bool watchdog_await_watch(const struct watchdog *guard, int timeout_ms);
 
 /* The lease lasts until then. */
 void watchdog_extend(const struct watchdog *guard, uint64_t until_ns);

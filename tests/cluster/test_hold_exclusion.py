@@ -148,6 +148,11 @@ def case_hold_revoked(_rounds):
             check_revoked(cluster, verb, number, revoke)
 
 
+def command_of(pid):
+    with open(f"/proc/{pid}/cmdline", encoding="utf-8") as line:
+        return line.read()
+
+
 def check_revoked(cluster, verb, number, revoke):
     what = f"{verb}, signal {number}, {revoke.__name__}"
     with Held(cluster, cluster.nodes[0], "k", "--owner", "A", "--ttl", LONG_TTL, "--", "sh", "-c",
@@ -156,6 +161,9 @@ def check_revoked(cluster, verb, number, revoke):
         guard = held.guard()
         with open(f"/proc/{guard}/task/{guard}/children", encoding="ascii") as children:
             helpers = [guard, *children.read().split()]
+        # A process that is forked beside threads may hang on a lock of theirs, unless it execs.
+        check([command_of(pid) for pid in helpers[1:] if name_of(pid)] == ["lease-watch\0"],
+              f"{what}: the watch is no new program image")
         if number:
             held.process.send_signal(number)
         revoke()
