@@ -17,7 +17,7 @@ OTHER_TESTS = ("client/test_client", "python/client", "python/threads", "pool/do
 
 
 def has_time_bound(function, seen):
-    """True if the function calls `check_time`, itself or through other code of the tests."""
+    """True if the function reads TIME_BOUNDS, itself or through `check_time` or other test code."""
     codes, names = [function.__code__], set()
     for code in codes:
         names.update(code.co_names)
@@ -25,7 +25,7 @@ def has_time_bound(function, seen):
     seen.add(function)
     used = [function.__globals__.get(name) for name in names]
     used += [member for each in used if isinstance(each, type) for member in vars(each).values()]
-    return "check_time" in names or any(
+    return "TIME_BOUNDS" in names or any(
         isinstance(each, types.FunctionType) and each not in seen and
         each.__code__.co_filename.startswith(ROOT) and has_time_bound(each, seen) for each in used)
 

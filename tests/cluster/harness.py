@@ -24,6 +24,7 @@ from api import Api, ApiError
 from proxy import Proxy
 
 READY_DEADLINE_S = 20.0
+TIME_BOUNDS = bool(os.environ.get("TENURE_TIME_BOUNDS"))  # see tests/bench/bounds.py
 
 # Sockets that stand for the ports drawn last; far more than a case uses at a time.
 PORT_CLAIMS = collections.deque(maxlen=128)
@@ -55,7 +56,7 @@ def check(condition, text):
 def check_time(condition, text):
     """As `check`, for an upper bound on a time or on a share of a core. A busy machine misses such
     a bound, so only `tests/bench/run bounds` fails for it."""
-    if os.environ.get("TENURE_TIME_BOUNDS"):
+    if TIME_BOUNDS:
         check(condition, text)
     elif not condition:
         print(f"    slow: {text}")

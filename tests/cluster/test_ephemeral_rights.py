@@ -197,7 +197,8 @@ def case_ephemeral_silent(_rounds):
         term, start = leader.status()["term"], time.monotonic()
         rotation = pool.submit(cluster.cli, leader, "cluster", "rotate-authority")
         while not rotation.done():
-            check(guest.query(term, "count") == OK, "it stays linked")
+            # A closed link raises. A leader that was held up may refuse a read and serve the next.
+            wait_until(lambda: guest.query(term, "count") == OK, "it stays linked")
             time.sleep(0.05)
         code, _, err = rotation.result()
         check(code == 0, f"rotate-authority: exit {code}: {err}")
