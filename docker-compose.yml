@@ -13,7 +13,6 @@
 # other by name, since the engine may give each of them another address with any `up`.
 x-container: &container
   image: tenure
-  build: .
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -53,8 +52,11 @@ services:
     volumes: ["data-3:/var/lib/tenure", "run-3:/run/tenure", "join:/run/tenure-join:ro"]
 
   # Makes the secret unless there is one, and ends. After a reboot the nodes come back without it.
+  # Only this service builds the image: Compose v2 builds in parallel, and two builds of one tag can
+  # fail. All others depend on it, so that Compose 1.29 builds before it looks for their image.
   tenure-init:
     <<: *container
+    build: .
     container_name: tenure-init
     entrypoint: [tenure]
     command: [cluster, secret, /run/tenure-join/secret]

@@ -31,7 +31,6 @@ services:
   # Makes the password unless there is one, and ends.
   tenure-redis-init:
     image: tenure
-    build: .
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
@@ -39,3 +38,4 @@ services:
     network_mode: none
     healthcheck: {disable: true}
     volumes: ["join:/run/tenure-join"]
+    depends_on: {tenure-init: {condition: service_completed_successfully}}

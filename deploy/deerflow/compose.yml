@@ -11,7 +11,6 @@
 # Only user 1000 and root, as which the gateway runs, can connect to them.
 x-container: &container
   image: tenure
-  build: .
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -47,6 +46,7 @@ services:
     network_mode: none
     healthcheck: {disable: true}
     volumes: [*sockets]
+    depends_on: {tenure-init: {condition: service_completed_successfully}}
 
   # Asks a voter for the token unless there is one, and ends.
   tenure-deerflow-token:
