@@ -162,7 +162,18 @@ def check_restarts(machine, token):
         check(found == [code, "failed", "0"], f"with a bad {path}: {found}")
         machine.sh(f"cat /run/good >{path}; systemctl start tenured")
     check_lease(machine, token)
-    machine.sh(f"{APT} purge tenure; test ! -e /run/tenure/api.sock; rm -r /var/lib/tenure")
+    machine.sh(f"{APT} purge tenure; test ! -e /run/tenure/api.sock")
+
+
+def check_purge_unmasks(machine):
+    """A purge removes the mask that the package made, and leaves that of an administrator."""
+    left = "find /etc/systemd/system -name '*tenured*'"
+    install = f"{APT} install /mnt/tenure_*.deb; test -L /etc/systemd/system/tenured.service"
+    check(not machine.sh(left), f"left by a purge: {machine.sh(left)}")
+    machine.sh(f"{install}; systemctl unmask tenured; systemctl mask tenured; {APT} purge tenure")
+    check(machine.sh(left) == "/etc/systemd/system/tenured.service", machine.sh(left))
+    machine.sh(f"systemctl unmask tenured; {install}; {APT} purge tenure; rm -r /var/lib/tenure")
+    check(not machine.sh(left), f"left by a purge: {machine.sh(left)}")
 
 
 def check_new_host_joins(machine):
@@ -194,6 +205,7 @@ def play(suite):
         boot(machine)
         check_old_data(machine, token)
         check_restarts(machine, token)
+        check_purge_unmasks(machine)
         check_new_host_joins(machine)
         version = machine.sh("systemctl --version").split()[1]
     return f"passed, also under systemd {version}; lintian says: {findings or 'nothing'}"

@@ -3,12 +3,13 @@ import os
 import subprocess
 import sys
 
+import contents
 import installed
 import unit
 from cases import SKIPPED, play
 from harness import leave_on_sigterm
 
-CASES = {"notify": unit.case_notify, "filter": unit.case_filter,
+CASES = {"notify": unit.case_notify, "filter": unit.case_filter, "contents": contents.case_contents,
          "bookworm": lambda _rounds: installed.play("bookworm"),
          "trixie": lambda _rounds: installed.play("trixie")}
 

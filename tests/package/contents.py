@@ -1,0 +1,57 @@
+"""The packages, unpacked into a folder: that needs no container, and installs none of them."""
+import os
+import pathlib
+import subprocess
+import tempfile
+
+from harness import check, wait_until
+from installed import run
+from unit import ROOT
+
+
+def check_manual(root):
+    """Every file of docs/ is there under its own name, so that the links between them work."""
+    for source in (ROOT / "docs").rglob("*"):
+        copy = root / "usr/share/doc/tenure" / source.relative_to(ROOT / "docs")
+        check(copy.exists(), f"no package has {copy.relative_to(root)}")
+
+
+def check_lease(root, wheel):
+    """The command line claims a key, and the Python and C clients use the same node."""
+    [libraries] = [path.parent for path in root.glob("usr/lib/*/libtenure.so")]
+    socket = root / "api.sock"
+    env = ("env", f"TENURE_SOCKET={socket}", f"LD_LIBRARY_PATH={libraries}")
+    tenure = (*env, root / "usr/bin/tenure", "--deadline", "60s")
+    with subprocess.Popen([root / "usr/bin/tenured", "--config", root / "etc/tenure/tenured.conf",
+                           "--data", root / "data", "--socket", socket, "--listen", "127.0.0.1:0",
+                           "--log-level", "error"]) as node:
+        try:
+            wait_until(socket.exists, "the node's socket", 60)
+            run(*tenure, "cluster", "init", "--voters", "1")
+            said = run(*tenure, "claim", "box", "--owner", "gateway", "--ttl", "1h")
+            check("GRANTED" in said, said)
+            for path in (root / "usr/lib/python3/dist-packages", wheel):
+                said = run(*env, f"PYTHONPATH={path}", "/usr/bin/python3", "-B", "-c",
+                           "import tenure, tenure.aio, tenure.sandbox, tenure.testing; "
+                           "print(tenure.__file__, tenure.Client().owner('box').owner)")
+                check(said == f"{path}/tenure/__init__.py gateway", said)
+            run("cc", root / "usr/share/doc/tenure/examples/stop.c", f"-I{root}/usr/include",
+                f"-L{libraries}", "-ltenure", "-o", root / "stop")
+            said = run(*env, root / "stop", "other", "true")
+            check(said == "other: stopped", said)
+        finally:
+            node.terminate()
+    check(node.returncode == 0, f"the node exits with {node.returncode}")
+
+
+def case_contents(_rounds):
+    if "TENURE_PACKAGES" not in os.environ:
+        run(ROOT / "scripts" / "package")
+    folder = pathlib.Path(os.environ.get("TENURE_PACKAGES", ROOT / "build" / "packages")).resolve()
+    packages, [wheel] = list(folder.glob("*.deb")), folder.glob("*.whl")
+    with tempfile.TemporaryDirectory() as root:
+        for package in packages:
+            run("dpkg-deb", "-x", package, root)
+        check_manual(pathlib.Path(root))
+        check_lease(pathlib.Path(root), wheel)
+    return f"a lease served from {len(packages)} packages and the wheel"
