@@ -61,13 +61,15 @@ def read_list(path):
 
 
 def place_of(source, change):
-    """Where the code begins."""
+    """Where the code begins, and its text there. Line breaks may differ from the list."""
+    def pattern(code):
+        return re.compile(r"\s+".join(map(re.escape, code.split())).replace(r"\(", r"\(\s*"))
     old = "\n".join(change.old)
-    start = source.find(change.before)
-    at = source.find(old, start)
-    if start < 0 or at < 0 or (not change.before and source.count(old) != 1):
+    start = pattern(change.before).search(source)
+    found = list(pattern(old).finditer(source, start.start())) if start else []
+    if not found or (not change.before and len(found) != 1):
         raise SystemExit(f"mutants: {change.path} does not have this once: {old}")
-    return at, old
+    return found[0].start(), found[0][0]
 
 
 def planted(source, changes):
