@@ -24,7 +24,9 @@ spec:
   serviceName: tenure
   replicas: 3 # as many as --bootstrap-expect and --join say
   podManagementPolicy: Parallel # the first cannot become ready alone
-  minReadySeconds: 5
+  # A rolling update would stop a voter while another one is down: it ignores the disruption
+  # budget. Run deploy/kubernetes/restart after a change. The null removes an earlier default.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: tenure}
   template:
@@ -85,7 +87,7 @@ spec:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
-          readinessProbe: # a rollout or a drain goes on only when this pod votes again
+          readinessProbe: # a restart or a drain goes on only when this pod votes again
             httpGet: {path: "/readyz?voter", port: http}
             periodSeconds: 2
             timeoutSeconds: 2

@@ -6,6 +6,7 @@ kind: StatefulSet
 metadata:
   name: tenure
 spec:
+  updateStrategy: {type: OnDelete, rollingUpdate: null} # as voters.yaml has it since 0.3.0
   template:
     spec:
       containers:
