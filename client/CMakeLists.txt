@@ -46,7 +46,9 @@ tenure_library(tenure-client SOURCES
     LIBS tenure-rpc tenure-lease
 )
 tenure_library(tenure-derive SOURCES rpc/derive.c LIBS PkgConfig::SODIUM)
-tenure_library(tenure-findings SOURCES findings/findings.c LIBS fsm-base)
+tenure_library(tenure-findings
+    SOURCES findings/findings.c findings/member_findings.c findings/report.c
+    LIBS fsm-base)
 tenure_program(tenure SOURCES
     cli/acquire_lock.c
     cli/commands/bulk.c

@@ -32,7 +32,7 @@ struct health {
 static unsigned peer_idx(const struct health *health, uint64_t peer_id);
 static bool reports_equal(const struct frame_health *a, const struct frame_health *b);
 static uint64_t best_connected(const struct health *health, const struct roles_view *view,
-                               bool *out_guessed);
+                               bool disk_slow, bool *out_guessed);
 
 struct health *health_create(void)
 {
@@ -92,10 +92,17 @@ void health_peer_silent(struct health *health, uint64_t peer_id, bool silent)
 void health_receive(struct health *health, uint64_t peer_id, const struct frame_health *report)
 {
     unsigned idx = peer_idx(health, peer_id);
-    if (idx < PEERS_MAX) {
-        health->peers[idx] = (struct peer_report){.peer_id = peer_id, .report = *report};
-        health->peer_count += idx == health->peer_count ? 1 : 0;
+    if (idx == PEERS_MAX) {
+        return;
     }
+    struct peer_report peer = {.peer_id = peer_id, .report = *report};
+    if (idx == health->peer_count) {
+        health->peer_count++;
+    } else if (!report->extended) { /* the extended form of this report comes next */
+        peer.report.conditions = health->peers[idx].report.conditions;
+        peer.report.voters_wanted = health->peers[idx].report.voters_wanted;
+    }
+    health->peers[idx] = peer;
 }
 
 const struct frame_health *health_report_of(const struct health *health, uint64_t peer_id)
@@ -103,6 +110,12 @@ const struct frame_health *health_report_of(const struct health *health, uint64_
     unsigned idx = peer_idx(health, peer_id);
     bool known = idx < health->peer_count && !health->peers[idx].silent;
     return known ? &health->peers[idx].report : NULL;
+}
+
+bool health_peer_has(const struct health *health, uint64_t peer_id, unsigned conditions)
+{
+    const struct frame_health *report = health_report_of(health, peer_id);
+    return report != NULL && (report->conditions & conditions) != 0;
 }
 
 uint64_t health_leader_of_peers(const struct health *health, uint64_t self_id)
@@ -125,10 +138,11 @@ bool health_may_lead(const struct health *health, const struct roles_view *view,
     return roles_may_inherit(view, member) && (report == NULL || !report->unfit);
 }
 
-uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term)
+uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term,
+                              bool disk_slow)
 {
     bool guessed = false;
-    uint64_t better_id = best_connected(health, view, &guessed);
+    uint64_t better_id = best_connected(health, view, disk_slow, &guessed);
     if (better_id == 0 || health->better_term != term || health->better_since_ns == 0) {
         health->better_term = term;
         health->better_since_ns = better_id == 0 ? 0 : view->now_ns;
@@ -161,7 +175,8 @@ static bool reports_equal(const struct frame_health *a, const struct frame_healt
 {
     return a->term == b->term && a->leader_id == b->leader_id && a->stalled == b->stalled &&
            a->unfit == b->unfit && a->voters_missing == b->voters_missing &&
-           a->voters_linked == b->voters_linked && a->members_linked == b->members_linked;
+           a->voters_linked == b->voters_linked && a->members_linked == b->members_linked &&
+           a->conditions == b->conditions && a->voters_wanted == b->voters_wanted;
 }
 
 static unsigned connectivity(unsigned voters_linked, unsigned members_linked)
@@ -173,7 +188,7 @@ static unsigned connectivity(unsigned voters_linked, unsigned members_linked)
  * while a member lives that the leader does not reach, a voter that sends no reports: it may reach
  * that member, and its release does not pass leadership on for this reason. */
 static uint64_t best_connected(const struct health *health, const struct roles_view *view,
-                               bool *out_guessed)
+                               bool disk_slow, bool *out_guessed)
 {
     unsigned best = 0;
     bool someone_cut_off = false;
@@ -182,6 +197,7 @@ static uint64_t best_connected(const struct health *health, const struct roles_v
         best += member->there ? connectivity(member->role == ROLE_VOTER ? 1 : 0, 1) : 0;
         someone_cut_off = someone_cut_off || (!member->there && member->dead_ns == 0);
     }
+    best = disk_slow ? 0 : best;
     uint64_t best_id = 0;
     uint64_t guess_id = 0;
     for (unsigned i = 0; i < view->count; i++) {
@@ -191,7 +207,7 @@ static uint64_t best_connected(const struct health *health, const struct roles_v
             continue;
         }
         if (report == NULL) {
-            guess_id = someone_cut_off ? member->id : 0;
+            guess_id = someone_cut_off || disk_slow ? member->id : 0;
         } else if (connectivity(report->voters_linked, report->members_linked) > best) {
             best = connectivity(report->voters_linked, report->members_linked);
             best_id = member->id;

@@ -9,6 +9,9 @@
  * network stays as it is it comes to rest, also where nobody reaches everyone. While the network
  * keeps changing, or the chosen voter fails to take over, each attempt doubles the wait.
  *
+ * A leader with a slow disk counts as the worst connected voter, so it hands over to any voter that
+ * may lead. Such a node reports itself as unfit, so leadership does not return to it.
+ *
  * Reports are hints: no lease, vote or term depends on them. Pure. */
 #ifndef NODE_MEMBERSHIP_HEALTH_H_
 #define NODE_MEMBERSHIP_HEALTH_H_
@@ -50,6 +53,9 @@ void health_receive(struct health *health, uint64_t peer_id, const struct frame_
  * no reports. */
 const struct frame_health *health_report_of(const struct health *health, uint64_t peer_id);
 
+/* True if that peer has a report with one of these bits of enum frame_condition. */
+bool health_peer_has(const struct health *health, uint64_t peer_id, unsigned conditions);
+
 /* The leader of the highest term that any peer follows, other than `self_id`; 0: none. */
 uint64_t health_leader_of_peers(const struct health *health, uint64_t self_id);
 
@@ -59,6 +65,7 @@ bool health_may_lead(const struct health *health, const struct roles_view *view,
 
 /* Call on the leader at each tick. Returns the voter to transfer leadership to now, and counts that
  * as an attempt; 0: none. */
-uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term);
+uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term,
+                              bool disk_slow);
 
 #endif

@@ -17,7 +17,11 @@ struct health_monitor {
 };
 
 static void add_connectivity(const struct health_monitor *monitor, struct frame_health *report);
-static uint8_t count_voters_missing(const struct roles_view *view);
+static uint16_t own_conditions(const struct health_monitor *monitor,
+                               const struct replica_view *replica);
+static uint8_t count_voters_missing(const struct roles_view *view, bool disk_slow);
+static void send_report(const struct health_monitor *monitor, uint64_t peer_id,
+                        struct frame_health report);
 
 struct health_monitor *health_monitor_create(struct replica *replica, struct outbox *outbox,
                                              struct view *view, struct autopilot *autopilot)
@@ -63,7 +67,9 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
         .term = view_route(monitor->view)->term,
         .leader_id =
             leadership_live_leader(view_leadership(monitor->view), view_now_ns(monitor->view)),
-        .unfit = replica.disk_low || unfit || view_leadership(monitor->view)->lag.behind,
+        .unfit = replica.disk_low || replica.disk_slow || unfit ||
+                 view_leadership(monitor->view)->lag.behind,
+        .conditions = own_conditions(monitor, &replica),
     };
     if (replica.role == REPLICA_MEMBER_ROLE_VOTER) {
         add_connectivity(monitor, &own);
@@ -74,16 +80,16 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
         struct roles_view view;
         autopilot_members(monitor->autopilot, members, &view);
         own.stalled = leadership_commit_stalled(view_leadership(monitor->view));
-        own.voters_missing = count_voters_missing(&view);
-        uint64_t better_id = health_better_leader(monitor->health, &view, replica.term);
+        own.voters_missing = count_voters_missing(&view, replica.disk_slow);
+        own.voters_wanted = (uint8_t)view.voters_wanted;
+        uint64_t better_id =
+            health_better_leader(monitor->health, &view, replica.term, replica.disk_slow);
         transferring =
             better_id != 0 && view_transfer_leadership(monitor->view, better_id) == STATUS_OK;
     }
     if (health_publish(monitor->health, &own, view_now_ns(monitor->view))) {
-        frame_health_encode(&own, outbox_frame(monitor->outbox));
         for (uint32_t i = 0; i < outbox_peer_count(monitor->outbox); i++) {
-            (void)outbox_send(monitor->outbox, outbox_peer(monitor->outbox, i), FRAME_TYPE_LEADER,
-                              false);
+            send_report(monitor, outbox_peer(monitor->outbox, i), own);
         }
     }
     return transferring;
@@ -94,7 +100,11 @@ void health_monitor_summary(const struct health_monitor *monitor,
 {
     const struct leadership *leadership = view_leadership(monitor->view);
     uint64_t self_id = view_replica(monitor->view)->node_id;
+    struct replica_view replica;
+    replica_view(monitor->replica, &replica);
     *out_health = (struct dispatch_health){
+        .conditions = own_conditions(monitor, &replica),
+        .peers = monitor->health,
         .leader_id = leadership_live_leader(leadership, view_now_ns(monitor->view)),
         .leader_of_peers = health_leader_of_peers(monitor->health, self_id),
         .commit_stalled = leadership_commit_stalled(leadership),
@@ -108,8 +118,15 @@ void health_monitor_summary(const struct health_monitor *monitor,
     const struct frame_health *leader = health_report_of(monitor->health, out_health->leader_id);
     if (leader != NULL) {
         out_health->commit_stalled = leader->stalled;
+        out_health->leader_reports = true;
         out_health->voters_missing = leader->voters_missing;
+        out_health->voters_wanted = leader->voters_wanted;
     }
+}
+
+unsigned health_monitor_voters_up(unsigned keeping_up, unsigned voters, bool disk_slow)
+{
+    return disk_slow && keeping_up > voters / 2 + 1 ? keeping_up - 1 : keeping_up;
 }
 
 uint64_t health_monitor_transfer_target(struct health_monitor *monitor)
@@ -148,13 +165,40 @@ static void add_connectivity(const struct health_monitor *monitor, struct frame_
     }
 }
 
-static uint8_t count_voters_missing(const struct roles_view *view)
+static uint16_t own_conditions(const struct health_monitor *monitor,
+                               const struct replica_view *replica)
 {
-    uint8_t missing = 0;
+    const struct leadership *leadership = view_leadership(monitor->view);
+    bool behind = leadership->replica.has_table && !replica->leader && leadership->lag.behind;
+    return (uint16_t)((replica->log_incomplete ? FRAME_CONDITION_LOG_INCOMPLETE : 0) |
+                      (replica->disk_slow ? FRAME_CONDITION_DISK_SLOW : 0) |
+                      (replica->disk_low ? FRAME_CONDITION_DISK_FULL : 0) |
+                      (behind ? FRAME_CONDITION_BEHIND : 0));
+}
+
+static uint8_t count_voters_missing(const struct roles_view *view, bool disk_slow)
+{
+    unsigned voters = 0;
+    unsigned keeping_up = 0;
     for (unsigned i = 0; i < view->count; i++) {
-        if (view->members[i].role == ROLE_VOTER && !roles_keeps_up(&view->members[i])) {
-            missing++;
+        if (view->members[i].role == ROLE_VOTER) {
+            voters++;
+            keeping_up += roles_keeps_up(&view->members[i]) ? 1 : 0;
         }
     }
-    return missing;
+    return (uint8_t)(voters - health_monitor_voters_up(keeping_up, voters, disk_slow));
+}
+
+/* Sends both forms of the report, since the peer may know only the short one. */
+static void send_report(const struct health_monitor *monitor, uint64_t peer_id,
+                        struct frame_health report)
+{
+    frame_health_encode(&report, outbox_frame(monitor->outbox));
+    (void)outbox_send(monitor->outbox, peer_id, FRAME_TYPE_LEADER, false);
+    report.extended = true;
+    if (outbox_is_one_way(monitor->outbox, peer_id)) {
+        report.conditions |= FRAME_CONDITION_RECEIVER_ONE_WAY;
+    }
+    frame_health_encode(&report, outbox_frame(monitor->outbox));
+    (void)outbox_send(monitor->outbox, peer_id, FRAME_TYPE_LEADER, false);
 }

@@ -1,5 +1,5 @@
 /* Measures this node's lag, exchanges health reports with its peers (health.h), and on the leader
- * transfers leadership to a voter that is better connected. */
+ * transfers leadership to a voter that is better connected, or away from a slow disk. */
 #ifndef NODE_MEMBERSHIP_HEALTH_MONITOR_H_
 #define NODE_MEMBERSHIP_HEALTH_MONITOR_H_
 
@@ -16,10 +16,14 @@ struct dispatch_health {
     uint64_t leader_id;       /* that this node hears now, or itself; 0: none */
     uint64_t leader_of_peers; /* that a linked peer hears; 0: none */
     bool commit_stalled;      /* the leader cannot commit */
-    unsigned voters_missing;  /* on a follower: out of reach or behind, as the leader reports */
+    bool leader_reports;      /* another node leads, and has reported the next two: */
+    unsigned voters_missing;  /* out of reach, behind or slow */
+    unsigned voters_wanted;   /* 0: its release does not say */
     bool behind;              /* a follower with a log that lags (lag.h); by so much: */
     uint64_t lag_entries;
     uint64_t lag_ms;
+    unsigned conditions;        /* of this node: enum frame_condition */
+    const struct health *peers; /* borrowed: their reports */
 };
 
 /* Borrows its arguments. */
@@ -36,6 +40,10 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit);
 
 void health_monitor_summary(const struct health_monitor *monitor,
                             struct dispatch_health *out_health);
+
+/* How many voters a leader counts as up, of which `keeping_up` store entries in time. Its own slow
+ * disk is no redundancy, but counts while the majority needs it. */
+unsigned health_monitor_voters_up(unsigned keeping_up, unsigned voters, bool disk_slow);
 
 /* Of the voters that are fit to lead, the one with the longest log. 0: there is none, or this node
  * does not serve. */

@@ -8,7 +8,7 @@
  *   QUERY_REPLY       ticket 8, status 2, reply (of status 0 only)
  *   LEADER            term 8, leader 8, serving 1
  *     health report   term 8, leader 8, stalled 1, unfit 1, voters missing 1, voters linked 1,
- *                     members linked 1
+ *                     members linked 1; the extended form adds conditions 2, voters wanted 1
  *   PEERS             count 2, then of each: id 8, role 1, address
  *   ADMIT             id 8, address
  *   ADMIT_REPLY       status 2, leader 8, address
@@ -257,6 +257,10 @@ void frame_health_encode(const struct frame_health *frame, struct buf *out)
     buf_append_u8(out, frame->voters_missing);
     buf_append_u8(out, frame->voters_linked);
     buf_append_u8(out, frame->members_linked);
+    if (frame->extended) {
+        buf_append_u16(out, frame->conditions);
+        buf_append_u8(out, frame->voters_wanted);
+    }
 }
 
 enum status frame_health_decode(struct slice payload, struct frame_health *out_frame)
@@ -269,6 +273,11 @@ enum status frame_health_decode(struct slice payload, struct frame_health *out_f
     frame.voters_missing = (uint8_t)read_number(&reader, 1);
     frame.voters_linked = (uint8_t)read_number(&reader, 1);
     frame.members_linked = (uint8_t)read_number(&reader, 1);
+    frame.extended = reader.rest.len > 0;
+    if (frame.extended) {
+        frame.conditions = (uint16_t)read_number(&reader, 2);
+        frame.voters_wanted = (uint8_t)read_number(&reader, 1);
+    }
     if (!reader.failed) {
         *out_frame = frame;
     }

@@ -74,6 +74,15 @@ struct frame_leader {
     bool serving;       /* it has applied an entry of its own term */
 };
 
+/* Bits of frame_health.conditions. A receiver ignores those that it does not know. */
+enum frame_condition {
+    FRAME_CONDITION_LOG_INCOMPLETE = 1 << 0,
+    FRAME_CONDITION_DISK_SLOW = 1 << 1,
+    FRAME_CONDITION_DISK_FULL = 1 << 2,
+    FRAME_CONDITION_BEHIND = 1 << 3,
+    FRAME_CONDITION_RECEIVER_ONE_WAY = 1 << 4, /* the sender cannot connect to the receiver */
+};
+
 /* A health report (health.h). It travels as a LEADER frame that is longer than the one above: a
  * release without reports ignores that, but closes the link on a type that it does not know. */
 struct frame_health {
@@ -84,6 +93,12 @@ struct frame_health {
     uint8_t voters_missing; /* of a leader: voters that are out of reach or behind */
     uint8_t voters_linked;  /* of a voter: to how many it has a link, counting itself */
     uint8_t members_linked; /* likewise, of all roles */
+
+    /* The extended form adds the next two fields. Release 0.2.0 ignores a report of that length, so
+     * a node sends each report in both forms. */
+    bool extended;
+    uint16_t conditions;   /* enum frame_condition */
+    uint8_t voters_wanted; /* of a leader: the cluster's setting */
 };
 
 /* PEERS: from a leader, what each node is to the cluster, and where it is. */

@@ -23,6 +23,7 @@ struct census {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count;
     unsigned voters;
+    uint64_t voters_wanted;
     unsigned voters_up; /* that a majority can be made of */
     unsigned standbys;
     uint64_t voter_lag_max; /* on the leader: entries that the last of the voters lacks */
@@ -50,7 +51,9 @@ static void add_health(const struct status_sources *sources, const struct replic
 static void add_health_metrics(const struct status_sources *sources, struct fields *out);
 static bool is_ready(const struct status_sources *sources);
 static unsigned redundancy_left(const struct census *census);
-static bool is_degraded(const struct status_sources *sources, const struct census *census);
+static bool is_degraded(const struct census *census);
+static uint64_t voters_designed(const struct status_sources *sources);
+static void add_table_counts(const struct fsm *fsm, struct fields *out);
 static void add_table(const struct status_sources *sources, struct fields *out);
 static void add_agreement(const struct status_sources *sources, struct fields *out);
 static enum digest_vote_verdict verdict_of(const struct status_sources *sources);
@@ -183,7 +186,9 @@ void status_log_view(struct status_log *status_log)
     if (stats.connectivity_transfers != status_log->connectivity_transfers) {
         status_log->connectivity_transfers = stats.connectivity_transfers;
         LOG_EVENT(context->log, LOG_LEVEL_WARN, "leadership_transfer",
-                  log_text("why", "another voter is better connected than this node"));
+                  log_text("why", view.disk_slow
+                                      ? "this node's disk is slow"
+                                      : "another voter is better connected than this node"));
     }
 }
 
@@ -343,18 +348,25 @@ static void add_table_metrics(const struct status_sources *sources, struct field
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
 
-/* The leader knows which voters keep up, and reports that. A follower adds what it sees itself. */
+/* The leader knows which voters keep up, and reports that. A follower adds what it sees itself. A
+ * spare has no current configuration or table, so it repeats the leader's figures, and falls back
+ * on its own links only while it has no report. */
 static void take_census(const struct status_sources *sources, const struct replica_view *view,
                         struct census *out_census)
 {
     *out_census = (struct census){0};
     out_census->count = roster_configuration(sources->cluster->roster, out_census->members);
+    bool announced = out_census->count == 0;
+    if (announced) {
+        out_census->count = roster_announced(sources->cluster->roster, out_census->members);
+    }
     struct dispatch_health health;
     dispatch_health(sources->context->dispatch, &health);
     for (unsigned i = 0; i < out_census->count; i++) {
         const struct replica_member *member = &out_census->members[i];
         bool self = member->id == view->node_id;
         bool up = self ? !health.behind : links_peer_up(sources->context->links, member->id);
+        up = up || (announced && health.leader_reports);
         if (member->role == REPLICA_MEMBER_ROLE_VOTER) {
             uint64_t lag = sub_or_zero_u64(view->last_index, member->match_index);
             if (view->leader && !self) {
@@ -369,7 +381,13 @@ static void take_census(const struct status_sources *sources, const struct repli
     uint64_t reported_up = sub_or_zero_u64(out_census->voters, health.voters_missing);
     out_census->voters_up = (unsigned)min_u64(out_census->voters_up, reported_up);
     unsigned voters_up = dispatch_voters_up(sources->context->dispatch);
-    out_census->voters_up = voters_up > 0 ? voters_up : out_census->voters_up;
+    if (voters_up > 0) {
+        out_census->voters_up =
+            health_monitor_voters_up(voters_up, out_census->voters, view->disk_slow);
+    }
+    out_census->voters_wanted = !announced || out_census->count == 0 ? voters_designed(sources)
+                                : health.voters_wanted > 0           ? health.voters_wanted
+                                                                     : out_census->voters;
 }
 
 static void add_identity(const struct status_sources *sources, const struct replica_view *view,
@@ -437,12 +455,12 @@ static void add_health(const struct status_sources *sources, const struct replic
     const char *told = reason != NULL ? reason : outside;
     fields_add_text(out, "reason", told == NULL ? "" : told);
     fields_add_bool(out, "members_full", roster_is_full(sources->cluster->roster));
-    fields_add_u64(out, "voters_designed", voters_designed(sources));
+    fields_add_u64(out, "voters_designed", census.voters_wanted);
     fields_add_u64(out, "voters", census.voters);
     fields_add_u64(out, "voters_up", census.voters_up);
     fields_add_u64(out, "standbys", census.standbys);
     fields_add_u64(out, "redundancy_left", redundancy_left(&census));
-    fields_add_bool(out, "degraded", is_degraded(sources, &census));
+    fields_add_bool(out, "degraded", is_degraded(&census));
     fields_add_text(out, "diagnosis", diagnosis.name);
     fields_add_u64(out, "lag_entries", health.lag_entries);
     fields_add_u64(out, "lag_ms", health.lag_ms);
@@ -464,13 +482,16 @@ static void add_health_metrics(const struct status_sources *sources, struct fiel
         {"tenure_lag_entries", health.lag_entries},
         {"tenure_lag_ms", health.lag_ms},
         {"tenure_voter_lag_entries_max", census.voter_lag_max},
-        {"tenure_voters", census.voters},
-        {"tenure_voters_up", census.voters_up},
-        {"tenure_redundancy_left", redundancy_left(&census)},
-        {"tenure_degraded", is_degraded(sources, &census) ? 1 : 0},
+        {"tenure_degraded", is_degraded(&census) ? 1 : 0},
         {"tenure_connectivity_transfers_total", dispatch.connectivity_transfers},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
+    /* Zeros from a member that has not heard who votes would describe a cluster without voters. */
+    if (census.count > 0 || view.state == REPLICA_STATE_EMPTY) {
+        fields_add_u64(out, "tenure_voters", census.voters);
+        fields_add_u64(out, "tenure_voters_up", census.voters_up);
+        fields_add_u64(out, "tenure_redundancy_left", redundancy_left(&census));
+    }
 }
 
 /* A node that is shutting down is about to refuse calls. */
@@ -489,10 +510,10 @@ static unsigned redundancy_left(const struct census *census)
 }
 
 /* A node without the configuration can't judge. */
-static bool is_degraded(const struct status_sources *sources, const struct census *census)
+static bool is_degraded(const struct census *census)
 {
     return census->count > 0 &&
-           (census->voters < voters_designed(sources) || census->voters_up < census->voters);
+           (census->voters < census->voters_wanted || census->voters_up < census->voters);
 }
 
 static void add_table(const struct status_sources *sources, struct fields *out)
@@ -501,8 +522,6 @@ static void add_table(const struct status_sources *sources, struct fields *out)
     if (fsm == NULL) {
         return;
     }
-    struct fsm_stats stats;
-    fsm_stats(fsm, &stats);
     char digest[17];
     (void)snprintf(digest, sizeof digest, "%016llx", (unsigned long long)fsm_digest(fsm));
     struct dispatch_view known;
@@ -512,10 +531,17 @@ static void add_table(const struct status_sources *sources, struct fields *out)
     fields_add_text(out, "digest", digest);
     fields_add_u64(out, "digest_index", fsm_index(fsm));
     add_agreement(sources, out);
-    fields_add_u64(out, "clock_ms", fsm_clock_ms(fsm));
-    if (fsm_born(fsm)) {
-        fields_add_u64(out, "state_lost_ago_ms", fsm_clock_ms(fsm) - fsm_lost_ms(fsm));
+    if (fsm_born(fsm) && !known.spare) { /* a spare's table is missing or out of date */
+        add_table_counts(fsm, out);
     }
+}
+
+static void add_table_counts(const struct fsm *fsm, struct fields *out)
+{
+    struct fsm_stats stats;
+    fsm_stats(fsm, &stats);
+    fields_add_u64(out, "clock_ms", fsm_clock_ms(fsm));
+    fields_add_u64(out, "state_lost_ago_ms", fsm_clock_ms(fsm) - fsm_lost_ms(fsm));
     fields_add_u64(out, "token", fsm_token(fsm));
     fields_add_u64(out, "leases_own", stats.leases_own);
     fields_add_u64(out, "leases_del", stats.leases_del);

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
@@ -29,7 +30,36 @@ struct roll {
     unsigned count;
 };
 
+/* What is wrong with a member. Each member counts under one cause: the first that applies. */
+enum cause {
+    CAUSE_VOTER_DOWN,
+    CAUSE_OTHER_DOWN,
+    CAUSE_ISOLATED,
+    CAUSE_ONE_WAY,
+    CAUSE_UDP_ONLY,
+    CAUSE_LOG_INCOMPLETE,
+    CAUSE_DISK_FULL,
+    CAUSE_DISK_SLOW,
+    CAUSE_BEHIND,
+    CAUSE_TCP_ONLY,
+    CAUSE_NONE,
+};
+
+static const char *const cause_fields[CAUSE_NONE] = {
+    [CAUSE_VOTER_DOWN] = "names_voters_down", [CAUSE_OTHER_DOWN] = "names_others_down",
+    [CAUSE_ISOLATED] = "names_isolated",      [CAUSE_ONE_WAY] = "names_one_way",
+    [CAUSE_UDP_ONLY] = "names_udp_only",      [CAUSE_LOG_INCOMPLETE] = "names_log_incomplete",
+    [CAUSE_DISK_FULL] = "names_disk_full",    [CAUSE_DISK_SLOW] = "names_disk_slow",
+    [CAUSE_BEHIND] = "names_behind",          [CAUSE_TCP_ONLY] = "names_tcp_only",
+};
+
 static void roll_call(const struct status_sources *sources, struct roll *out_roll);
+static void add_causes(const struct status_sources *sources, const struct roll *roll,
+                       struct fields *out);
+static enum cause cause_of(const struct roll *roll, const struct members_row *row,
+                           const struct dispatch_health *health);
+static bool is_self_one_way(const struct members_row *row, const struct dispatch_health *health);
+static void append_name(char names[NAMES_LEN], const struct members_row *row);
 static void add_member(const struct status_sources *sources, const struct roll *roll,
                        const struct members_row *row, struct fields *out);
 static const char *reach_name(enum members_reach reach);
@@ -63,6 +93,7 @@ void status_add_members(const struct status_sources *sources, struct fields *out
     fields_add_u64(out, "members_one_way", count_of(&roll, MEMBERS_REACH_ONE_WAY));
     fields_add_u64(out, "members_tcp_only", count_of(&roll, MEMBERS_REACH_TCP_ONLY));
     fields_add_u64(out, "members_udp_only", count_of(&roll, MEMBERS_REACH_UDP_ONLY));
+    add_causes(sources, &roll, out);
     fields_add_text(out, "name_shared", name_conflict_find(roll.rows, roll.count));
     fields_add_u64(out, "wall_clocks_differ_ms", differs_ms);
     fields_add_bool(out, "wall_clocks_agree", differs_ms <= WALL_DIFFERS_MS);
@@ -126,6 +157,92 @@ static void roll_call(const struct status_sources *sources, struct roll *out_rol
     out_roll->rows = calloc(ROWS_MAX, sizeof *out_roll->rows);
     CHECK(out_roll->rows != NULL);
     out_roll->count = members_list(&view, out_roll->rows, ROWS_MAX);
+}
+
+/* Adds the names of the members under each cause that has any; client/findings words them. */
+static void add_causes(const struct status_sources *sources, const struct roll *roll,
+                       struct fields *out)
+{
+    struct dispatch_health health;
+    dispatch_health(sources->context->dispatch, &health);
+    char names[CAUSE_NONE + 1][NAMES_LEN] = {""};
+    char unanswered[NAMES_LEN] = "";
+    unsigned incomplete = 0;
+    for (unsigned i = 0; i < roll->count; i++) {
+        const struct members_row *row = &roll->rows[i];
+        enum cause cause = row->seated ? cause_of(roll, row, &health) : CAUSE_NONE;
+        append_name(names[cause], row);
+        incomplete += cause == CAUSE_LOG_INCOMPLETE ? 1 : 0;
+        if (is_self_one_way(row, &health)) {
+            append_name(unanswered, row);
+        }
+    }
+    for (unsigned cause = 0; cause < CAUSE_NONE; cause++) {
+        if (names[cause][0] != '\0') {
+            fields_add_text(out, cause_fields[cause], names[cause]);
+        }
+    }
+    if (unanswered[0] != '\0') {
+        fields_add_text(out, "names_cannot_connect", unanswered);
+    }
+    fields_add_u64(out, "voters_incomplete", incomplete);
+}
+
+static enum cause cause_of(const struct roll *roll, const struct members_row *row,
+                           const struct dispatch_health *health)
+{
+    bool votes = row->role == ROLE_VOTER;
+    switch (row->reach) {
+    case MEMBERS_REACH_SUSPECT: /* a voter is missed at once, the others when they are dead */
+        return votes ? CAUSE_VOTER_DOWN : CAUSE_NONE;
+    case MEMBERS_REACH_DOWN:
+        return votes                           ? CAUSE_VOTER_DOWN
+               : node_id_is_ephemeral(row->id) ? CAUSE_NONE
+                                               : CAUSE_OTHER_DOWN;
+    case MEMBERS_REACH_ISOLATED:
+        return CAUSE_ISOLATED;
+    case MEMBERS_REACH_ONE_WAY:
+        return CAUSE_ONE_WAY;
+    case MEMBERS_REACH_UDP_ONLY:
+        return CAUSE_UDP_ONLY;
+    case MEMBERS_REACH_TCP_ONLY:
+    case MEMBERS_REACH_UP:
+        break;
+    }
+    const struct frame_health *report = health_report_of(health->peers, row->id);
+    unsigned conditions = row->id == roll->view.node_id ? health->conditions
+                          : report != NULL              ? report->conditions
+                                                        : 0;
+    bool no_packets = row->reach == MEMBERS_REACH_TCP_ONLY && !is_self_one_way(row, health);
+    return votes && (conditions & FRAME_CONDITION_LOG_INCOMPLETE) != 0 ? CAUSE_LOG_INCOMPLETE
+           : (conditions & FRAME_CONDITION_DISK_FULL) != 0             ? CAUSE_DISK_FULL
+           : (conditions & FRAME_CONDITION_DISK_SLOW) != 0             ? CAUSE_DISK_SLOW
+           : votes && (conditions & FRAME_CONDITION_BEHIND) != 0       ? CAUSE_BEHIND
+           : no_packets                                                ? CAUSE_TCP_ONLY
+                                                                       : CAUSE_NONE;
+}
+
+/* True if that member's packets do not arrive and it cannot connect here either. It sends both to
+ * the address that this node advertises, so that address is at fault, and not a filter for UDP. */
+static bool is_self_one_way(const struct members_row *row, const struct dispatch_health *health)
+{
+    return row->reach == MEMBERS_REACH_TCP_ONLY &&
+           health_peer_has(health->peers, row->id, FRAME_CONDITION_RECEIVER_ONE_WAY);
+}
+
+/* Appends the member's name, or its id if it has none. A full list ends in "...". */
+static void append_name(char names[NAMES_LEN], const struct members_row *row)
+{
+    size_t len = strlen(names);
+    const char *comma = len > 0 ? ", " : "";
+    if (len + MEMBER_NAME_LEN_MAX + sizeof ", , ..." > NAMES_LEN) {
+        bool ended = strcmp(names + len - strlen(", ..."), ", ...") == 0;
+        (void)snprintf(names + len, NAMES_LEN - len, "%s", ended ? "" : ", ...");
+    } else if (row->about != NULL && row->about->name[0] != '\0') {
+        (void)snprintf(names + len, NAMES_LEN - len, "%s%s", comma, row->about->name);
+    } else {
+        (void)snprintf(names + len, NAMES_LEN - len, "%s%016" PRIx64, comma, row->id);
+    }
 }
 
 static void add_member(const struct status_sources *sources, const struct roll *roll,
@@ -238,20 +355,10 @@ static bool has_old_keys(const struct status_sources *sources, const struct roll
 static void name_old_keys(const struct status_sources *sources, const struct roll *roll,
                           char out_names[NAMES_LEN])
 {
-    size_t len = 0;
     out_names[0] = '\0';
-    for (unsigned i = 0; i < roll->count && len < NAMES_LEN; i++) {
-        const struct members_row *row = &roll->rows[i];
-        if (!has_old_keys(sources, roll, row)) {
-            continue;
-        }
-        const char *comma = len > 0 ? ", " : "";
-        if (row->about != NULL && row->about->name[0] != '\0') {
-            len +=
-                (size_t)snprintf(out_names + len, NAMES_LEN - len, "%s%s", comma, row->about->name);
-        } else {
-            len +=
-                (size_t)snprintf(out_names + len, NAMES_LEN - len, "%s%016" PRIx64, comma, row->id);
+    for (unsigned i = 0; i < roll->count; i++) {
+        if (has_old_keys(sources, roll, &roll->rows[i])) {
+            append_name(out_names, &roll->rows[i]);
         }
     }
 }

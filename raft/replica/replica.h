@@ -84,6 +84,7 @@ struct replica_view {
     bool leader_silent;
     bool disk_full;      /* one of the next two */
     bool disk_low;       /* this node's own disk is full, or nearly */
+    bool disk_slow;      /* this node's writes to its log take too long for it to lead */
     bool append_refused; /* this leader's last entry found too few voters with room for it */
     bool log_incomplete; /* it may lack acknowledged entries, so this node does not vote freely */
     uint64_t clock_lost_ms; /* cluster time given away to stalls in this term */

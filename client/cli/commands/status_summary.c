@@ -46,9 +46,9 @@ static void print_verdict(const struct tenure_reply *status)
                                                                                  : "Warning");
         uint64_t spare = reply_number(status, "redundancy_left");
         fputs(": the cluster accepts writes", stdout);
-        if (spare == 0) {
+        if (spare == 0 && reply_number(status, "voters") > 0) { /* no voters: not known here */
             fputs(", but cannot survive the loss of a voter", stdout);
-        } else {
+        } else if (spare > 0) {
             print_count(" and can survive the loss of ", spare, "voter");
         }
     }
@@ -88,6 +88,9 @@ static void print_cluster(const struct tenure_reply *status, const struct tenure
     print_label("Leader");
     print_member(reply_text(status, "leader_id"), members);
     printf(", term %" PRIu64 "\n", reply_number(status, "term"));
+    if (reply_number(status, "voters") == 0) {
+        return; /* a spare that has not heard who votes */
+    }
     print_label("Voters");
     printf("%" PRIu64 " of %" PRIu64 " up, %" PRIu64 " wanted", reply_number(status, "voters_up"),
            reply_number(status, "voters"), reply_number(status, "voters_designed"));

@@ -1,0 +1,40 @@
+/* A status has about a hundred fields, so each lookup searches them all. */
+#include "client/findings/report.h"
+
+#include <string.h>
+
+void findings_add(struct findings_report *report, const struct finding *finding)
+{
+    report->problems += finding->problem ? 1 : 0;
+    if (report->cb != NULL) {
+        report->cb(report->ctx, finding);
+    }
+}
+
+const struct tenure_field *findings_field(const struct tenure_reply *status, const char *name)
+{
+    for (size_t i = 0; i < status->field_count; i++) {
+        if (strcmp(status->fields[i].name, name) == 0) {
+            return &status->fields[i];
+        }
+    }
+    return NULL;
+}
+
+uint64_t findings_number(const struct tenure_reply *status, const char *name)
+{
+    const struct tenure_field *field = findings_field(status, name);
+    return field != NULL ? field->number : 0;
+}
+
+const char *findings_text(const struct tenure_reply *status, const char *name)
+{
+    const struct tenure_field *field = findings_field(status, name);
+    return field != NULL && field->text != NULL ? field->text : "";
+}
+
+bool findings_is_no(const struct tenure_reply *status, const char *name)
+{
+    const struct tenure_field *field = findings_field(status, name);
+    return field != NULL && field->is_flag && field->number == 0;
+}

@@ -1,0 +1,22 @@
+/* What the rules of this folder share: the status that they read, and where findings go. */
+#ifndef CLIENT_FINDINGS_REPORT_H_
+#define CLIENT_FINDINGS_REPORT_H_
+
+#include "client/findings/findings.h"
+
+struct findings_report {
+    const struct tenure_reply *status;
+    finding_cb cb; /* may be NULL */
+    void *ctx;
+    unsigned problems; /* reported so far */
+};
+
+void findings_add(struct findings_report *report, const struct finding *finding);
+
+/* A field of the status. If it is absent they return NULL, 0, "" and false. */
+const struct tenure_field *findings_field(const struct tenure_reply *status, const char *name);
+uint64_t findings_number(const struct tenure_reply *status, const char *name);
+const char *findings_text(const struct tenure_reply *status, const char *name);
+bool findings_is_no(const struct tenure_reply *status, const char *name);
+
+#endif

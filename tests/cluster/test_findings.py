@@ -1,0 +1,149 @@
+"""A node says only what it knows, and `doctor` reports each cause once, by name, with a way out."""
+import os
+import re
+import shlex
+import shutil
+import subprocess
+
+from harness import Cluster, check, free_port, wait_until
+from test_ephemeral import Sidecar, invite
+from test_lost_entries import expect_all, grant, open_segment, write_at
+
+
+def named_cluster(count=3):
+    cluster = Cluster(count, options=["--reserve", "1MiB"])
+    for node in cluster.nodes:
+        node.options = ["--name", name_of(node)]
+    return cluster
+
+
+def name_of(node):
+    return f"node{node.number}"
+
+
+def wait_for_problems(cluster, node, *expected):
+    """Waits until doctor has exactly these problems, each a name and the words of its description.
+    Returns the advice of each by name."""
+    found = []
+
+    def matches():
+        if not node.status():
+            return False
+        found[:] = [finding for finding in cluster.cli_json(node, "doctor")[1]["findings"]
+                    if finding["problem"]]
+        return len(found) == len(expected) and all(
+            finding["name"] == name and all(word in finding["what"] for word in words)
+            for finding, (name, *words) in zip(found, expected))
+    try:
+        wait_until(matches, f"doctor on node {node.number} finds {expected}", 40, pause_s=0.1)
+    finally:
+        if not matches():
+            print(f"    doctor says {found}")
+    return {finding["name"]: finding["advice"] for finding in found}
+
+
+def case_sidecar_figures(_rounds):
+    """A sidecar repeats the cluster's figures, whatever its own settings, and counts no leases."""
+    for count in (3, 1):
+        with named_cluster(count) as cluster:
+            first = cluster.nodes[0]
+            check(cluster.cli(first, "cluster", "set", "voters", str(count))[0] == 0, "set voters")
+            grant(first, "box", 1)
+            sidecar = Sidecar(cluster, invite(cluster, first))
+            sidecar.join()
+            true = {"voters": count, "voters_up": count, "voters_designed": count,
+                    "redundancy_left": count // 2, "degraded": False}
+            wait_until(lambda: true.items() <= sidecar.status().items(), f"the status has {true}")
+            check(not {"leases_own", "token", "owners"} & set(sidecar.status()), "it counts leases")
+            wait_until(lambda: cluster.cli_json(sidecar, "metrics")[1]["tenure_redundancy_left"]
+                       == count // 2, "the metric agrees")
+            wait_for_problems(cluster, sidecar)
+
+
+def case_finding_per_cause(_rounds):
+    """One dead voter is one finding, and so are two, on a voter and on a sidecar."""
+    with named_cluster() as cluster:
+        survivor, (first, second) = cluster.leader(), cluster.followers()
+        sidecar = Sidecar(cluster, invite(cluster, survivor))
+        sidecar.join()
+        first.kill()
+        for node in (survivor, second, sidecar):
+            wait_for_problems(cluster, node, ("degraded", name_of(first), "2 of 3 voters"))
+        second.kill()
+        for node in (survivor, sidecar):
+            advice = wait_for_problems(cluster, node,
+                                       ("no_writes", "no quorum", name_of(first), name_of(second)))
+            check("invite" not in advice["no_writes"], f"an invitation needs a quorum: {advice}")
+
+
+def case_wrong_advertise(_rounds):
+    """A sidecar that advertises an address where it is not blames that address, and not UDP."""
+    with named_cluster() as cluster:
+        sidecar = Sidecar(cluster, invite(cluster, cluster.leader()), name="lost")
+        sidecar.advertised = f"127.0.0.1:{free_port()}"
+        sidecar.join()
+        for node in (sidecar, cluster.nodes[0]):
+            advice = wait_for_problems(cluster, node, ("one_way", "lost"))
+            check("--advertise" in advice["one_way"], f"{advice}")
+
+
+def run_printed(cluster, node, command):
+    """Runs a command of doctor's advice on that node's host, and returns its output."""
+    program, *arguments = shlex.split(command.replace("DIR", node.data))
+    done = subprocess.run([cluster.program(program), *arguments], capture_output=True, text=True,
+                          env={**os.environ, "TENURE_SOCKET": node.socket_path}, check=False)
+    check(done.returncode == 0, f"{command}: exit {done.returncode}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def cut_power_and_tear(cluster):
+    """Leaves one voter down and tears the log of another. Returns doctor's advice."""
+    down, torn, sound = cluster.nodes
+    for node in cluster.nodes:
+        if node.is_up():
+            node.kill()
+    path, offsets = open_segment(torn)
+    write_at(path, offsets[-1], b"\xa5" * 24)
+    torn.start()
+    sound.start()
+    advice = [wait_for_problems(cluster, node, ("no_writes", name_of(down)),
+                                ("log_incomplete", name_of(torn))) for node in (torn, sound)]
+    check(advice[0] == advice[1], f"the survivors disagree: {advice}")
+    return advice[0]
+
+
+def case_torn_survivor(_rounds):
+    """After a power cut both survivors name the torn log, and both ways out work as printed."""
+    with named_cluster() as cluster:
+        down, *survivors = cluster.nodes
+        tokens = grant(cluster.leader(), "first", 3)
+        cluster.digests()
+        advice = cut_power_and_tear(cluster)
+        check(f"Start {name_of(down)} " in advice["no_writes"], f"{advice}")
+        down.start()
+        cluster.wait_ready()
+        wait_until(lambda: not survivors[0].status()["warnings"], "the torn log is refilled")
+        tokens |= grant(cluster.leader(), "second", 3)
+        cluster.digests()
+
+        steps = cut_power_and_tear(cluster)["log_incomplete"]
+        check("may lose" in steps and "(1) Stop tenured on every node" in steps, steps)
+        inspect, recover, admit, join = re.findall("`(.*?)`", steps)
+        for node in survivors:
+            check(node.stop() == 0, f"node {node.number} stops")
+
+        def position(node):
+            said = dict(line.split(": ", 1)
+                        for line in run_printed(cluster, node, inspect).splitlines())
+            return [int(said[name]) for name in ("generation", "term", "index")]
+        best = max(survivors, key=position)
+        run_printed(cluster, best, recover)
+        cluster.restart(best)
+        token = run_printed(cluster, best, admit).strip()
+        for node in cluster.nodes:
+            if node is not best:
+                shutil.rmtree(node.data)
+                node.options += join.replace("TOKEN", token).split()
+                node.start()
+        wait_for_problems(cluster, best)
+        expect_all(best, tokens)
