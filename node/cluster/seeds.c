@@ -59,9 +59,7 @@ enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
         return STATUS_OK;
     }
     struct buf file;
-    struct buf text;
     buf_init(&file, TOKEN_FILE_LEN_MAX);
-    buf_init(&text, 2 * TOKEN_FILE_LEN_MAX);
     enum status st = STATUS_OK;
     bool absent = false;
     if (context->config.join_token[0] != '\0') {
@@ -70,8 +68,9 @@ enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
         st = atomic_file_read(context->config.join_file, &file, &absent);
     }
     int error = errno;
-    config_text_decode(buf_slice(&file), &text);
-    struct slice token = config_text_trim(buf_slice(&text));
+    struct config_secret secret;
+    config_secret_init(&secret, buf_slice(&file));
+    struct slice token = secret.value;
     if (st != STATUS_OK && !absent) {
         (void)snprintf(out_why, why_len, "%.120s: %s", context->config.join_file,
                        buf_overflown(&file) ? "is too long for a join token" : strerror(error));
@@ -87,7 +86,7 @@ enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
         }
     }
     credentials_wipe(&file);
-    credentials_wipe(&text);
+    config_secret_deinit(&secret);
     return st;
 }
 

@@ -66,6 +66,42 @@ struct slice config_text_trim(struct slice text)
     return text;
 }
 
+struct slice config_text_unquote(struct slice text)
+{
+    static const char *const pairs[][2] = {
+        {"\"", "\""},
+        {"'", "'"},
+        {"`", "`"},
+        {"\xe2\x80\x9c", "\xe2\x80\x9d"},
+        {"\xe2\x80\x98", "\xe2\x80\x99"},
+    };
+    text = config_text_trim(text);
+    for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++) {
+        size_t len = strlen(pairs[i][0]);
+        if (text.len >= 2 * len && memcmp(text.base, pairs[i][0], len) == 0 &&
+            memcmp(text.base + text.len - len, pairs[i][1], len) == 0) {
+            return config_text_trim(slice_from(text.base + len, text.len - 2 * len));
+        }
+    }
+    return text;
+}
+
+void config_secret_init(struct config_secret *secret, struct slice file)
+{
+    buf_init(&secret->text, 2 * file.len + 1);
+    /* A buffer that grows would leave copies behind. */
+    CHECK(buf_reserve(&secret->text, secret->text.len_max) != NULL);
+    config_text_decode(file, &secret->text);
+    secret->quoted = config_text_trim(buf_slice(&secret->text));
+    secret->value = config_text_unquote(secret->quoted);
+}
+
+void config_secret_deinit(struct config_secret *secret)
+{
+    explicit_bzero(secret->text.base, secret->text.len);
+    buf_deinit(&secret->text);
+}
+
 static bool begins_token(struct slice text)
 {
     return slice_starts_with(text, slice_text(CONFIG_TOKEN_START "1-")) ||

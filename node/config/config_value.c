@@ -66,8 +66,8 @@ enum status config_value_set(struct config *config, const struct spec *spec,
         done = text && set_text(field, spec, value->text);
         break;
     case KIND_ENDPOINTS:
-        done = text && (set_token(config, config_text_trim(value->text)) ||
-                        set_endpoints(config, config_text_trim(value->text)));
+        done = text && (set_token(config, config_text_unquote(value->text)) ||
+                        set_endpoints(config, config_text_unquote(value->text)));
         break;
     case KIND_MODE:
         done = text && parse_mode(value->text, field);

@@ -41,10 +41,13 @@ bool password_matches(const struct password *password, struct slice given)
     if (given.len == 0 || given.len > PASSWORD_LEN_MAX) {
         return false;
     }
-    struct password padded = {.len = given.len};
-    memcpy(padded.bytes, given.base, given.len);
-    bool matches = sodium_memcmp(&padded, password, sizeof padded) == 0;
-    explicit_bzero(&padded, sizeof padded);
+    uint8_t padded[PASSWORD_LEN_MAX] = {0};
+    memcpy(padded, given.base, given.len);
+    bool is_plain = sodium_memcmp(padded, password->bytes, sizeof padded) == 0;
+    bool is_quoted = sodium_memcmp(padded, password->quoted, sizeof padded) == 0;
+    explicit_bzero(padded, sizeof padded);
+    bool matches = (is_plain && given.len == password->len) ||
+                   (is_quoted && given.len == password->quoted_len);
     return matches;
 }
 
@@ -70,11 +73,11 @@ static const char *read_password_file(const char *path, uint8_t out_bytes[FILE_L
 /* NULL, or why not. */
 static const char *parse_password(struct slice file, struct password *out_password)
 {
-    struct buf text;
-    buf_init(&text, 2 * FILE_LEN_MAX);
-    CHECK(buf_reserve(&text, text.len_max) != NULL); /* growing would leave copies behind */
-    config_text_decode(file, &text);
-    struct slice line = config_text_trim(buf_slice(&text));
+    struct config_secret secret;
+    config_secret_init(&secret, file);
+    struct slice line = secret.quoted;
+    /* A length of 0 would turn the password off. */
+    struct slice value = secret.value.len > 0 ? secret.value : line;
     const char *why = NULL;
     if (line.len == 0) {
         why = "the file is empty";
@@ -83,10 +86,10 @@ static const char *parse_password(struct slice file, struct password *out_passwo
     } else if (utf8_check(line) != UTF8_OK) {
         why = "the password must be one line of UTF-8 text";
     } else {
-        *out_password = (struct password){.len = line.len};
-        memcpy(out_password->bytes, line.base, line.len);
+        *out_password = (struct password){.len = value.len, .quoted_len = line.len};
+        memcpy(out_password->bytes, value.base, value.len);
+        memcpy(out_password->quoted, line.base, line.len);
     }
-    explicit_bzero(text.base, text.len);
-    buf_deinit(&text);
+    config_secret_deinit(&secret);
     return why;
 }

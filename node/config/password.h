@@ -12,7 +12,9 @@
 /* Zeroed: there is none, and nothing matches. */
 struct password {
     size_t len;
-    uint8_t bytes[PASSWORD_LEN_MAX]; /* padded with zeros */
+    size_t quoted_len;
+    uint8_t bytes[PASSWORD_LEN_MAX];  /* padded with zeros, like the next */
+    uint8_t quoted[PASSWORD_LEN_MAX]; /* with the quotes that the file has around it, if any */
 };
 
 /* The one line of a text file in any form of config_text.h, without the white space around it.
@@ -20,7 +22,8 @@ struct password {
 NODISCARD enum status password_read(const char *path, struct password *out_password,
                                     char out_why[PASSWORD_WHY_LEN]);
 
-/* The time that this takes tells nothing about the password, not even its length. */
+/* Quotes in the file may be part of the password or not, so a client may send either form. The time
+ * that this takes tells nothing about the password, not even its length. */
 bool password_matches(const struct password *password, struct slice given);
 
 #endif

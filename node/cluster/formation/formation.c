@@ -104,7 +104,14 @@ enum status formation_check(struct formation *formation, char *out_why, size_t w
         why = "the secret must have at least 32 characters";
     }
     if (why == NULL) {
+        struct config_secret decoded;
+        config_secret_init(&decoded, buf_slice(&file));
+        /* Random bytes may lose their strength when they are decoded as text. */
+        bool is_text = decoded.value.len >= SECRET_LEN_MIN &&
+                       memchr(decoded.value.base, '\0', decoded.value.len) == NULL;
         tls_secret_derive(secret, &formation->secret);
+        tls_secret_derive_decoded(is_text ? decoded.value : secret, &formation->secret);
+        config_secret_deinit(&decoded);
     } else {
         (void)snprintf(out_why, why_len,
                        "%.200s: %s; `tenure cluster secret FILE` makes one, for all the nodes",

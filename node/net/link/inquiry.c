@@ -1,7 +1,9 @@
-/* See the header. */
+/* An inquiry that is denied asks once more, with the secret's decoded key: the other node may have
+ * the same secret in a file that was saved differently. */
 #include "node/net/link/inquiry.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <uv.h>
 
 #include "node/net/link/link_internal.h"
@@ -12,11 +14,17 @@ struct inquiry {
     uv_connect_t connect;
     void (*on_reply)(void *ctx, enum status status, struct slice reply); /* NULL: it is over */
     void *ctx;
+    struct loop *loop;
+    struct address address;
+    struct tls_secret secret;
+    struct buf question;
+    struct inquiry *retry; /* owned; NULL: none was made */
 };
 
 static void on_connect(uv_connect_t *connect, int st);
 static size_t on_bytes(void *ctx, struct slice bytes);
 static void on_end(void *ctx, enum status status);
+static void on_retry_reply(void *ctx, enum status status, struct slice reply);
 static void on_closed(void *ctx);
 static void finish(struct inquiry *inquiry, enum status status, struct slice reply);
 
@@ -27,7 +35,13 @@ struct inquiry *inquiry_open(struct loop *loop, const struct inquiry_options *op
     CHECK(options->question.len <= LINK_FRAME_HELLO_LEN_MAX);
     struct inquiry *inquiry = malloc(sizeof *inquiry);
     CHECK(inquiry != NULL);
-    *inquiry = (struct inquiry){.on_reply = options->on_reply, .ctx = options->ctx};
+    *inquiry = (struct inquiry){.on_reply = options->on_reply,
+                                .ctx = options->ctx,
+                                .loop = loop,
+                                .address = options->address,
+                                .secret = *options->secret};
+    buf_init(&inquiry->question, LINK_FRAME_HELLO_LEN_MAX);
+    buf_append(&inquiry->question, options->question.base, options->question.len);
     conn_pool_init(&inquiry->pool, loop, FRAME_LEN_MAX);
     struct tls *tls = tls_create_anonymous();
     inquiry->channel = channel_create(&inquiry->pool, tls, true, &callbacks, inquiry);
@@ -55,6 +69,10 @@ struct inquiry *inquiry_open(struct loop *loop, const struct inquiry_options *op
 void inquiry_close(struct inquiry *inquiry)
 {
     inquiry->on_reply = NULL;
+    if (inquiry->retry != NULL) {
+        inquiry->retry->on_reply = NULL;
+        channel_close(inquiry->retry->channel);
+    }
     channel_close(inquiry->channel);
 }
 
@@ -89,13 +107,33 @@ static size_t on_bytes(void *ctx, struct slice bytes)
 
 static void on_end(void *ctx, enum status status)
 {
-    finish(ctx, status == STATUS_OK ? STATUS_IO : status, (struct slice){0});
+    struct inquiry *inquiry = ctx;
+    if (status == STATUS_DENIED && inquiry->on_reply != NULL && !inquiry->secret.offers_decoded) {
+        inquiry->secret.offers_decoded = true;
+        struct inquiry_options options = {.address = inquiry->address,
+                                          .secret = &inquiry->secret,
+                                          .question = buf_slice(&inquiry->question),
+                                          .on_reply = on_retry_reply,
+                                          .ctx = inquiry};
+        inquiry->retry = inquiry_open(inquiry->loop, &options);
+    }
+    if (inquiry->retry == NULL) {
+        finish(inquiry, status == STATUS_OK ? STATUS_IO : status, (struct slice){0});
+    }
+}
+
+/* A node that does not know the decoded key fails in several ways; the first denial stands. */
+static void on_retry_reply(void *ctx, enum status status, struct slice reply)
+{
+    finish(ctx, status == STATUS_OK ? STATUS_OK : STATUS_DENIED, reply);
 }
 
 static void on_closed(void *ctx)
 {
     struct inquiry *inquiry = ctx;
     conn_pool_deinit(&inquiry->pool);
+    buf_deinit(&inquiry->question);
+    explicit_bzero(&inquiry->secret, sizeof inquiry->secret);
     free(inquiry);
 }
 

@@ -25,6 +25,7 @@
 #define HANDSHAKE_LEN_MAX  (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
 
 #define SECRET_NAME "tenure bootstrap 1" /* the key's identity, which travels in clear */
+#define DECODED_NAME "tenure bootstrap 2" /* the identity of the secret's decoded key */
 
 #define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
 
@@ -575,24 +576,32 @@ void tls_session_destroy(struct tls_session *session)
 
 void tls_secret_derive(struct slice text, struct tls_secret *out_secret)
 {
+    *out_secret = (struct tls_secret){0};
+    tls_secret_derive_decoded(text, out_secret);
+    memcpy(out_secret->key, out_secret->decoded_key, sizeof out_secret->key);
+}
+
+void tls_secret_derive_decoded(struct slice text, struct tls_secret *secret)
+{
     size_t len = 0;
     CHECK(EVP_Q_mac(NULL, "HMAC", NULL, "SHA256", NULL, SECRET_NAME, sizeof SECRET_NAME - 1,
-                    text.base, text.len, out_secret->key, sizeof out_secret->key, &len) != NULL &&
-          len == sizeof out_secret->key);
+                    text.base, text.len, secret->decoded_key, sizeof secret->decoded_key,
+                    &len) != NULL &&
+          len == sizeof secret->decoded_key);
 }
 
 /* OpenSSL takes a pre-shared key as a session to resume. Of its cipher only the hash counts, which
  * is SHA-256 in both of ours. */
-static SSL_SESSION *new_secret_session(SSL *ssl)
+static SSL_SESSION *new_secret_session(SSL *ssl, bool decoded)
 {
     static const uint8_t aes_128_gcm_sha256[] = {0x13, 0x01};
     struct tls_session *session = SSL_get_app_data(ssl);
     const SSL_CIPHER *cipher = SSL_CIPHER_find(ssl, aes_128_gcm_sha256);
+    const uint8_t *key = decoded ? session->secret.decoded_key : session->secret.key;
     SSL_SESSION *shared = SSL_SESSION_new();
     CHECK(cipher != NULL && shared != NULL && SSL_SESSION_set_cipher(shared, cipher) == 1 &&
           SSL_SESSION_set_protocol_version(shared, TLS1_3_VERSION) == 1 &&
-          SSL_SESSION_set1_master_key(shared, session->secret.key, sizeof session->secret.key) ==
-              1);
+          SSL_SESSION_set1_master_key(shared, key, sizeof session->secret.key) == 1);
     session->secret_offered = true;
     return shared;
 }
@@ -601,17 +610,20 @@ static int on_offer_secret(SSL *ssl, const EVP_MD *digest, const uint8_t **out_n
                            size_t *out_name_len, SSL_SESSION **out_shared)
 {
     (void)digest;
-    *out_name = (const uint8_t *)SECRET_NAME;
-    *out_name_len = sizeof SECRET_NAME - 1;
-    *out_shared = new_secret_session(ssl);
+    const struct tls_session *session = SSL_get_app_data(ssl);
+    struct slice name = slice_text(session->secret.offers_decoded ? DECODED_NAME : SECRET_NAME);
+    *out_name = name.base;
+    *out_name_len = name.len;
+    *out_shared = new_secret_session(ssl, session->secret.offers_decoded);
     return 1;
 }
 
 static int on_secret_offered(SSL *ssl, const uint8_t *name, size_t name_len,
                              SSL_SESSION **out_shared)
 {
-    bool ours = slice_equal(slice_from(name, name_len), slice_text(SECRET_NAME));
-    *out_shared = ours ? new_secret_session(ssl) : NULL;
+    bool decoded = slice_equal(slice_from(name, name_len), slice_text(DECODED_NAME));
+    bool ours = decoded || slice_equal(slice_from(name, name_len), slice_text(SECRET_NAME));
+    *out_shared = ours ? new_secret_session(ssl, decoded) : NULL;
     return 1;
 }
 

@@ -43,12 +43,20 @@ struct tls_options {
     void *now_ctx;
 };
 
+/* A secret has two keys. `key` comes from its file's bytes, and is the only one that 0.2.0 knows.
+ * `decoded_key` comes from the text in the file, and so is the same however the file was saved. The
+ * accepting end takes both; the dialling end can offer only one in a handshake. */
 struct tls_secret {
     uint8_t key[32];
+    uint8_t decoded_key[32];
+    bool offers_decoded;
 };
 
 /* From a text that is hard to guess: the hash is a fast one. */
 void tls_secret_derive(struct slice text, struct tls_secret *out_secret);
+
+/* Replaces `decoded_key`, which tls_secret_derive() sets to `key`. */
+void tls_secret_derive_decoded(struct slice text, struct tls_secret *secret);
 
 /* What the sessions of one node share. They keep it: to change keys or authorities destroy it and
  * make another one, for those that begin later. */

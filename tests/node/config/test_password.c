@@ -43,6 +43,27 @@ static void test_password__line_ends_marks_and_encodings_are_no_part_of_it(void 
     }
 }
 
+static void test_password__matches_with_and_without_its_quotes(void **state)
+{
+    (void)state;
+    struct password password;
+    char why[PASSWORD_WHY_LEN];
+    assert_int_equal(read_saved(BYTES("\"p w\" \r\n"), &password, why), STATUS_OK);
+    assert_true(password_matches(&password, BYTES("p w")));
+    assert_true(password_matches(&password, BYTES("\"p w\"")));
+    assert_false(password_matches(&password, BYTES("\"p w")));
+    assert_false(password_matches(&password, BYTES("p w\0\0")));
+
+    assert_int_equal(read_saved(BYTES("'p\""), &password, why), STATUS_OK);
+    assert_true(password_matches(&password, BYTES("'p\"")));
+    assert_false(password_matches(&password, BYTES("p")));
+
+    assert_int_equal(read_saved(BYTES("''"), &password, why), STATUS_OK);
+    assert_int_not_equal(password.len, 0); /* the port stays guarded */
+    assert_true(password_matches(&password, BYTES("''")));
+    assert_false(password_matches(&password, BYTES("")));
+}
+
 static void expect_refused(struct slice file, const char *words)
 {
     struct password password;
@@ -91,6 +112,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_password__line_ends_marks_and_encodings_are_no_part_of_it),
         cmocka_unit_test(test_password__a_file_without_one_is_refused_and_not_quoted),
+        cmocka_unit_test(test_password__matches_with_and_without_its_quotes),
         cmocka_unit_test(test_password__has_at_most_512_bytes),
         cmocka_unit_test(test_password__nothing_matches_where_there_is_none),
     };
