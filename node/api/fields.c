@@ -62,6 +62,16 @@ void fields_add_id(struct fields *fields, const char *name, uint64_t id)
     fields_add_text(fields, name, text);
 }
 
+const struct proto_field *fields_find(const struct fields *fields, const char *name)
+{
+    uint32_t i = 0;
+    while (i < fields->count && !slice_equal(fields->items[i].name, slice_text(name))) {
+        i++;
+    }
+    CHECK(i < fields->count);
+    return &fields->items[i];
+}
+
 static struct proto_field *append(struct fields *fields, const char *name,
                                   enum proto_value_kind kind)
 {

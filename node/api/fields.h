@@ -35,4 +35,7 @@ void fields_add_histogram(struct fields *fields, const char *name, const struct 
 /* Ids are shown as 16 hex digits everywhere, so that they can be told from counts. */
 void fields_add_id(struct fields *fields, const char *name, uint64_t id);
 
+/* The field of that name, which must exist. */
+const struct proto_field *fields_find(const struct fields *fields, const char *name);
+
 #endif

@@ -52,6 +52,7 @@ struct conn {
     bool writing;
     bool closing;
     bool ended;
+    bool eof; /* on_eof was called */
 };
 
 static void on_alloc(uv_handle_t *handle, size_t suggested_len, uv_buf_t *out_buf);
@@ -143,7 +144,7 @@ struct uv_stream_s *conn_stream(struct conn *conn)
 
 void conn_read(struct conn *conn)
 {
-    if (conn->reading || conn->closing || conn->ended) {
+    if (conn->reading || conn->closing || conn->ended || conn->eof) {
         return;
     }
     conn->reading = true;
@@ -278,6 +279,10 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
     }
     if (len == UV_ENOBUFS) {
         starve(conn);
+    } else if (len == UV_EOF && conn->callbacks.on_eof != NULL) {
+        conn->eof = true;
+        conn->reading = false; /* libuv has stopped */
+        conn->callbacks.on_eof(conn->ctx);
     } else if (len < 0) {
         end(conn, len == UV_EOF ? STATUS_OK : STATUS_IO);
     } else {
@@ -372,7 +377,8 @@ static void look_for_hangup(struct conn_pool *pool)
         uv_os_fd_t fd = -1;
         CHECK(uv_fileno(&conn->uv.handle, &fd) == 0);
         list_append(&pool->quiet, &conn->quiet);
-        polled[count] = (struct pollfd){.fd = fd, .events = POLLRDHUP};
+        short events = conn->callbacks.on_eof == NULL ? POLLRDHUP : 0;
+        polled[count] = (struct pollfd){.fd = fd, .events = events};
         conns[count++] = conn;
     }
     if (poll(polled, count, 0) <= 0) {

@@ -71,6 +71,10 @@ struct conn_callbacks {
      * conn_flush. The owner closes now or later. */
     void (*on_end)(void *ctx, enum status status);
 
+    /* Optional. The peer has finished sending, and all its bytes were given to on_bytes. It may
+     * still read, so the connection stays writable. Without this callback that is on_end. */
+    void (*on_eof)(void *ctx);
+
     void (*on_closed)(void *ctx);
 };
 

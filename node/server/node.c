@@ -472,7 +472,9 @@ static enum node_exit open_redis(struct node *node)
     }
     char why[WHY_LEN] = "";
     uint32_t connections_max = descriptors_take(&node->descriptors, RESP_CONNECTIONS_MAX);
-    enum status st = redis_port_open(&node->context, connections_max, why, &node->resp);
+    struct service_node service_node = service_node_of(node);
+    enum status st =
+        redis_port_open(&node->context, &service_node, connections_max, why, &node->resp);
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "redis_refused", st, why);
 }
 

@@ -1,10 +1,14 @@
-/* The port sees the node through the dispatcher, but for one look at the local table. */
+/* The port sees the node through the dispatcher, except for two looks at the local table. */
 #include "node/server/redis_port.h"
 
-static struct slice on_peek(void *ctx, struct slice ns, struct slice key);
+#include "fsm/command.h"
 
-enum status redis_port_open(struct context *context, uint32_t connections_max,
-                            char out_why[RESP_WHY_LEN], struct resp **out_resp)
+static struct slice on_peek(void *ctx, struct slice ns, struct slice key);
+static bool has_format(void *ctx);
+
+enum status redis_port_open(struct context *context, const struct service_node *node,
+                            uint32_t connections_max, char out_why[RESP_WHY_LEN],
+                            struct resp **out_resp)
 {
     const struct resp_config config = {
         .options = &context->config,
@@ -14,7 +18,9 @@ enum status redis_port_open(struct context *context, uint32_t connections_max,
         .version = TENURE_VERSION,
         .connections_max = connections_max,
         .peek = on_peek,
-        .peek_ctx = context,
+        .has_format = has_format,
+        .ctx = context,
+        .node = *node,
     };
     return resp_open(&config, out_why, out_resp);
 }
@@ -49,4 +55,15 @@ static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
     return fsm != NULL && fsm_query_owner(fsm, ns, key, fsm_clock_ms(fsm), &lease)
                ? lease.owner
                : (struct slice){0};
+}
+
+/* All members report the format, or the state has reached it already. */
+static bool has_format(void *ctx)
+{
+    struct context *context = ctx;
+    const struct fsm *fsm = replica_fsm(context->replica);
+    struct dispatch_view view;
+    dispatch_view(context->dispatch, &view);
+    uint32_t needed = op_format(&(struct op){.kind = OP_KIND_CLAIM, .redis = true});
+    return view.format >= needed || (fsm != NULL && fsm_format(fsm) >= needed);
 }

@@ -183,7 +183,7 @@ def check_connection_limit(node):
     members = [logged_in(node.redis_port) for _ in range(limit)]
     check(all(wire.rest() == b"" for wire in strangers), "strangers stay")
     with Wire(node.redis_port) as wire:
-        check(is_error(wire.reply(), "TRYAGAIN"), "a connection beyond the limit")
+        check(wire.reply() == "ERR max number of clients reached", "a connection beyond the limit")
     check(all(wire.ask("PING") == "PONG" for wire in members), "a member was closed")
     check(metric(node, "connections_refused_total") == 1, "the local API, or the count")
     for wire in strangers + members:

@@ -10,6 +10,12 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
+static bool is_serving(void *ctx)
+{
+    const struct slice *input = ctx;
+    return input->len % 2 == 0;
+}
+
 static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
 {
     (void)ctx;
@@ -49,6 +55,8 @@ static void play(struct slice input, size_t piece_len, struct buf *out)
     CHECK(shared != NULL);
     shared->password = input.base[0] == 'p' ? &password : NULL;
     shared->version = "0";
+    shared->is_serving = is_serving;
+    shared->serving_ctx = &input;
     shared->table.peek = on_peek;
     rng_init(&shared->table.rng, 1);
     struct rng dice;

@@ -1,7 +1,10 @@
 /* A connection has at most one call at the dispatcher. Its reply counts as delivered once it is
  * encoded: nothing that came through this port is ever taken back, so a slow reader holds up
  * nobody. Replies go to the socket straight from the session's buffer, and only what the kernel
- * does not take is copied. */
+ * does not take is copied.
+ *
+ * As in Redis, every whole command that was read is run, even if the client has finished sending or
+ * is gone. The connection closes when these commands are answered. */
 #include "node/api/resp/client.h"
 
 #include <stdlib.h>
@@ -47,6 +50,8 @@ struct client {
     struct list waiting_link;
     struct dispatch_call call;
     enum resp_next next; /* ASK: the dispatcher has the call */
+    bool input_ended;    /* no more commands will arrive */
+    bool broken;         /* replies cannot be written any more, and are discarded */
     size_t input_cap;    /* as it is counted */
     uint64_t received_len;
     uint64_t accepted_ns;
@@ -74,6 +79,7 @@ static void mark_dirty(struct client *client);
 static void forget_stranger(struct client *client);
 static void drop_client(struct client *client, const char *why);
 static void close_client(struct client *client);
+static void on_eof(void *ctx);
 static void on_end(void *ctx, enum status status);
 static void on_conn_closed(void *ctx);
 static void free_if_closed(struct resp_clients *clients);
@@ -111,7 +117,7 @@ void resp_clients_accept(struct resp_clients *clients, struct uv_stream_s *serve
         LOG_EVENT(clients->config->log, LOG_LEVEL_WARN, "redis_connection_refused",
                   log_u64("connections_max", clients->config->connections_max));
         if (clients->tls == NULL) {
-            write_bytes(client, slice_text("-TRYAGAIN max number of clients reached\r\n"));
+            write_bytes(client, slice_text("-ERR max number of clients reached\r\n"));
         }
         close_client(client);
         return;
@@ -164,6 +170,7 @@ static struct client *create_client(struct resp_clients *clients, enum conn_kind
         .on_bytes = on_bytes,
         .on_written = on_written,
         .on_end = on_end,
+        .on_eof = on_eof,
         .on_closed = on_conn_closed,
     };
     struct client *client = calloc(1, sizeof *client);
@@ -210,7 +217,7 @@ static void resume_handshakes(struct resp_clients *clients)
 static size_t on_bytes(void *ctx, struct slice bytes)
 {
     struct client *client = ctx;
-    if (client->next == RESP_NEXT_END) {
+    if (client->next == RESP_NEXT_END || client->input_ended) {
         return bytes.len;
     }
     if (client->tls != NULL && !server_tls_ready(client->tls) &&
@@ -249,7 +256,8 @@ static bool feed_sealed(struct client *client, struct slice bytes)
     bool goes_on = server_tls_receive(client->tls, bytes, &clients->plain, &clients->sealed, &why);
     clients->handshakes_ns += shakes_hands ? loop_clock_ns() - began_ns : 0;
     write_bytes(client, buf_slice(&clients->sealed));
-    if (goes_on) {
+    if (goes_on || why == NULL) {
+        client->input_ended = client->input_ended || !goes_on; /* close_notify */
         resp_session_feed(&client->session, buf_slice(&clients->plain));
     } else {
         drop_client(client, why);
@@ -269,7 +277,8 @@ static void advance(struct client *client)
         }
         resp_session_answer(session, &(struct proto_reply){.status = st});
     }
-    if (session->caller.writer.bytes.len > 0 || client->next == RESP_NEXT_END) {
+    if (session->caller.writer.bytes.len > 0 || client->next == RESP_NEXT_END ||
+        client->input_ended) {
         mark_dirty(client);
     }
 }
@@ -339,17 +348,21 @@ static void bound_input(struct client *client, uint64_t now_ns)
 static void flush_client(struct client *client)
 {
     struct resp_clients *clients = client->clients;
-    if (conn_output_len(client->conn) == 0) {
+    if (client->next == RESP_NEXT_READ && client->input_ended) {
+        client->next = RESP_NEXT_END;
+    }
+    if (client->broken || conn_output_len(client->conn) == 0) {
         write_replies(client);
     }
     if (conn_closing(client->conn)) {
         return;
     }
-    if (conn_output_len(client->conn) > 0 && clients->pool.output_len > RESP_KEPT_LEN_MAX) {
+    bool written = client->broken || conn_output_len(client->conn) == 0;
+    if (!written && clients->pool.output_len > RESP_KEPT_LEN_MAX) {
         drop_client(client, "all connections together leave too many replies unread");
-    } else if (conn_output_len(client->conn) == 0 && client->next == RESP_NEXT_END) {
+    } else if (written && client->next == RESP_NEXT_END) {
         drop_client(client, client->session.fault);
-    } else if (conn_output_len(client->conn) == 0 && client->next == RESP_NEXT_WRITE) {
+    } else if (written && client->next == RESP_NEXT_WRITE) {
         advance(client);
         bound_input(client, loop_now_ns(clients->config->loop));
         loop_turn_again(clients->config->loop);
@@ -374,7 +387,7 @@ static void write_replies(struct client *client)
 
 static void write_bytes(struct client *client, struct slice bytes)
 {
-    if (bytes.len == 0 || conn_closing(client->conn)) {
+    if (bytes.len == 0 || client->broken || conn_closing(client->conn)) {
         return;
     }
     size_t taken = 0;
@@ -471,10 +484,21 @@ static void close_client(struct client *client)
     conn_close(client->conn);
 }
 
+static void on_eof(void *ctx)
+{
+    struct client *client = ctx;
+    client->input_ended = true;
+    mark_dirty(client);
+}
+
 static void on_end(void *ctx, enum status status)
 {
     (void)status;
-    close_client(ctx);
+    struct client *client = ctx;
+    client->broken = true;
+    client->unread_ns = 0;
+    on_eof(client);
+    loop_turn_again(client->clients->config->loop); /* this may come after the turn's flush */
 }
 
 static void on_conn_closed(void *ctx)

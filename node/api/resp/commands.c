@@ -51,6 +51,8 @@ static bool run_ping(const struct run *run);
 static bool run_quit(const struct run *run);
 static bool run_client(const struct run *run);
 static bool run_info(const struct run *run);
+static bool run_role(const struct run *run);
+static bool is_master(const struct resp_caller *caller);
 static const struct spec *find_spec(struct slice name);
 static bool order_script(const struct run *run, const struct resp_row *row);
 static bool read_script_arg(const struct run *run, char letter, struct slice arg);
@@ -86,6 +88,7 @@ static const struct spec specs[] = {
     {"select", run_select, 1, 1, .usage = NULL},
     {"client", run_client, 1, ANY, .usage = NULL},
     {"info", run_info, 0, ANY, .usage = NULL},
+    {"role", run_role, 0, 0, .usage = NULL},
 };
 
 bool resp_command_run(struct resp_caller *caller, const struct resp_command *command,
@@ -212,7 +215,7 @@ static void put_hello(const struct resp_caller *caller, struct resp_writer *writ
     resp_put_bulk(writer, slice_text("mode"));
     resp_put_bulk(writer, slice_text("standalone"));
     resp_put_bulk(writer, slice_text("role"));
-    resp_put_bulk(writer, slice_text("master"));
+    resp_put_bulk(writer, slice_text(is_master(caller) ? "master" : "replica"));
     resp_put_bulk(writer, slice_text("modules"));
     resp_put_array(writer, 0);
 }
@@ -313,10 +316,36 @@ static bool run_info(const struct run *run)
     (void)snprintf(text, sizeof text,
                    "# Server\r\nredis_version:" REDIS_VERSION "\r\nredis_mode:standalone\r\n"
                    "tenure_version:%s\r\n\r\n# Persistence\r\nloading:0\r\n\r\n"
-                   "# Replication\r\nrole:master\r\n",
-                   run->caller->shared->version);
+                   "# Replication\r\nrole:%s\r\n",
+                   run->caller->shared->version,
+                   is_master(run->caller) ? "master" : "slave\r\nmaster_link_status:down");
     resp_put_text(run->writer, text);
     return false;
+}
+
+static bool run_role(const struct run *run)
+{
+    if (is_master(run->caller)) {
+        resp_put_array(run->writer, 3);
+        resp_put_bulk(run->writer, slice_text("master"));
+        resp_put_integer(run->writer, 0); /* the replication offset */
+        resp_put_array(run->writer, 0);   /* the replicas */
+    } else {
+        resp_put_array(run->writer, 5);
+        resp_put_bulk(run->writer, slice_text("slave"));
+        resp_put_bulk(run->writer, slice_text("")); /* the master's host and port */
+        resp_put_integer(run->writer, 0);
+        resp_put_bulk(run->writer, slice_text("connect"));
+        resp_put_integer(run->writer, -1);
+    }
+    return false;
+}
+
+/* Load balancers send writes to whichever server reports the role "master". A node that cannot
+ * grant locks therefore reports what a replica without a master would. */
+static bool is_master(const struct resp_caller *caller)
+{
+    return caller->shared->is_serving(caller->shared->serving_ctx);
 }
 
 static const struct spec *find_spec(struct slice name)

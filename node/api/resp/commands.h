@@ -20,6 +20,8 @@ struct resp_stats {
 struct resp_shared {
     const struct password *password; /* borrowed; NULL: none is asked for */
     const char *version;             /* Tenure's; static */
+    bool (*is_serving)(void *ctx);   /* true if a lock is expected to work here now */
+    void *serving_ctx;
     struct resp_scripts scripts;
     struct resp_stats stats;
     struct resp_table table;

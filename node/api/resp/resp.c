@@ -38,6 +38,8 @@ struct resp {
     struct api_socket socket; /* of a unix socket */
     uint64_t look_ns;         /* when its file is looked at next */
     char address_text[ADDRESS_TEXT_LEN];
+    bool serving;
+    uint64_t serving_ns; /* the turn in which `serving` was computed */
     union server *server; /* freed when it is closed */
     struct resp_clients *clients;
     unsigned parts_open; /* while it closes */
@@ -51,6 +53,7 @@ static enum status prepare_port(const struct config *options, char *out_why,
 static const char *judge_options(const struct config *options, struct resp *resp);
 static bool load_files(const struct config *options, struct resp *resp, char *out_why);
 static enum status bind_port(struct resp *resp, bool checks_only, char *out_why, int *out_fd);
+static bool is_serving(void *ctx);
 static void start_listening(struct resp *resp, int fd);
 static void on_connection(uv_stream_t *server, int st);
 static void renew_certificate(struct resp *resp);
@@ -99,8 +102,10 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
     }
     resp->config = *config;
     resp->shared.version = config->version;
+    resp->shared.is_serving = is_serving;
+    resp->shared.serving_ctx = resp;
     resp->shared.table.peek = config->peek;
-    resp->shared.table.ctx = config->peek_ctx;
+    resp->shared.table.ctx = config->ctx;
     rng_init(&resp->shared.table.rng, seed);
     resp->clients = resp_clients_create(&resp->config, &resp->shared, resp->tls);
     start_listening(resp, fd);
@@ -239,6 +244,25 @@ static enum status bind_port(struct resp *resp, bool checks_only, char *out_why,
     enum status st = api_socket_bind(&config, &resp->socket, out_why);
     *out_fd = st == STATUS_OK ? resp->socket.fd : -1;
     return st;
+}
+
+/* As /readyz?write, and the cluster must know the format of Redis locks. A status report is too
+ * costly for every HELLO, so the commands of a turn share one. */
+static bool is_serving(void *ctx)
+{
+    struct resp *resp = ctx;
+    uint64_t now_ns = loop_now_ns(resp->config.loop);
+    if (resp->serving_ns != now_ns) {
+        struct fields status;
+        fields_init(&status);
+        resp->config.node.status(resp->config.node.ctx, &status);
+        resp->serving = fields_find(&status, "ready")->number != 0 &&
+                        fields_find(&status, "write")->number != 0 &&
+                        resp->config.has_format(resp->config.ctx);
+        resp->serving_ns = now_ns;
+        fields_deinit(&status);
+    }
+    return resp->serving;
 }
 
 static void start_listening(struct resp *resp, int fd)

@@ -16,6 +16,7 @@
 #define NODE_API_RESP_RESP_H_
 
 #include "node/api/resp/commands.h"
+#include "node/api/service.h"
 #include "node/config/config.h"
 #include "node/dispatch/dispatch.h"
 #include "node/os/log.h"
@@ -41,7 +42,9 @@ struct resp_config {
     const char *version;
     uint32_t connections_max;
     struct slice (*peek)(void *ctx, struct slice ns, struct slice key); /* of struct resp_table */
-    void *peek_ctx;
+    bool (*has_format)(void *ctx); /* true if the cluster can store Redis locks */
+    void *ctx;
+    struct service_node node; /* its status says whether locks work */
 };
 
 /* What resp_open would refuse, without changing a file; OK where the port is off. INVALID, IN_USE

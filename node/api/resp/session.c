@@ -46,6 +46,7 @@ enum resp_next resp_session_run(struct resp_session *session, uint64_t now_ns)
             return RESP_NEXT_WRITE;
         }
         if (resp_session_input_len(session) == 0 || !run_next_command(session, now_ns)) {
+            session->stalled = false;
             return RESP_NEXT_READ;
         }
         if (resp_session_input_len(session) == 0) {
@@ -61,6 +62,8 @@ void resp_session_answer(struct resp_session *session, const struct proto_reply 
     CHECK(session->asking);
     struct resp_caller *caller = &session->caller;
     size_t reply_at = caller->writer.bytes.len;
+    enum status_class class = status_class(reply->status);
+    session->stalled = class == STATUS_CLASS_NOT_DONE || class == STATUS_CLASS_MAYBE;
     session->asking =
         resp_task_step(&session->task, &caller->shared->table, reply, &caller->writer);
     count_error(session, reply_at);
@@ -98,7 +101,9 @@ static bool run_next_command(struct resp_session *session, uint64_t now_ns)
         return true;
     }
     session->command_count++;
-    session->deadline_ns = now_ns + RESP_COMMAND_NS;
+    if (!session->stalled) {
+        session->deadline_ns = now_ns + RESP_COMMAND_NS;
+    }
     caller->shared->stats.commands++;
     struct resp_order order;
     session->asking =

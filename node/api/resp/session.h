@@ -29,6 +29,11 @@ struct resp_session {
     uint64_t command_count;
     uint64_t deadline_ns; /* of the command that runs */
     bool asking;
+
+    /* The cluster did not answer the last command. Commands that were waiting behind it share its
+     * deadline, so each fails within RESP_COMMAND_NS of its arrival. After an answer the next
+     * command gets the whole time, or a long pipeline would fail on a healthy cluster. */
+    bool stalled;
     const char *fault; /* why it ends, unless by QUIT; static */
     struct resp_task task;
 };

@@ -33,12 +33,19 @@ static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
     return bed->local_owner != NULL ? slice_text(bed->local_owner) : (struct slice){0};
 }
 
+static bool is_serving(void *ctx)
+{
+    (void)ctx;
+    return true;
+}
+
 static int set_up(void **state)
 {
     struct bed *bed = calloc(1, sizeof *bed);
     CHECK(bed != NULL);
     bed->shared.table.peek = on_peek;
     bed->shared.table.ctx = bed;
+    bed->shared.is_serving = is_serving;
     rng_init(&bed->shared.table.rng, 1);
     resp_session_init(&bed->session, &bed->shared, 1);
     *state = bed;
@@ -257,6 +264,34 @@ static void test_resp_session__del_goes_again_within_one_deadline(void **state)
     expect_reply(bed, ":1\r\n+PONG\r\n");
 }
 
+static void test_resp_session__commands_behind_a_failure_share_its_deadline(void **state)
+{
+    struct bed *bed = *state;
+    say(bed, SET "\nPING\nGET k\nDEL k");
+    const enum status failures[] = {STATUS_UNKNOWN, STATUS_DEADLINE, STATUS_NO_LEADER};
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(resp_session_run(&bed->session, bed->now_ns), RESP_NEXT_ASK);
+        assert_int_equal(bed->session.deadline_ns, RESP_COMMAND_NS);
+        bed->now_ns = RESP_COMMAND_NS;
+        resp_session_answer(&bed->session, &(struct proto_reply){.status = failures[i]});
+    }
+    expect_reply(bed, "-UNKNOWN ");
+    say(bed, "GET k");
+    expect_ask(bed, PROTO_METHOD_OWNER);
+    assert_int_equal(bed->session.deadline_ns, 2 * RESP_COMMAND_NS);
+}
+
+static void test_resp_session__a_pipeline_that_advances_does_not_time_out(void **state)
+{
+    struct bed *bed = *state;
+    say(bed, "GET k\nGET k\nGET k\nGET k");
+    for (int i = 0; i < 4; i++) {
+        answer_read(bed, NULL, 0);
+        assert_int_equal(bed->session.deadline_ns, bed->now_ns + RESP_COMMAND_NS);
+        bed->now_ns += 2 * NS_PER_S;
+    }
+}
+
 static void test_resp_session__what_would_differ_from_redis_is_an_error(void **state)
 {
     struct bed *bed = *state;
@@ -347,6 +382,8 @@ int main(void)
         TEST(each_grant_has_an_identity_of_its_own),
         TEST(a_key_that_seems_held_is_read_first),
         TEST(del_goes_again_within_one_deadline),
+        TEST(commands_behind_a_failure_share_its_deadline),
+        TEST(a_pipeline_that_advances_does_not_time_out),
         TEST(what_would_differ_from_redis_is_an_error),
         TEST(nothing_of_a_transaction_runs),
         TEST(no_command_begins_while_replies_wait),
