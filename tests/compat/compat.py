@@ -60,6 +60,15 @@ def case_symbols(_rounds):
     return f"{len(released)} names"
 
 
+def case_python(_rounds):
+    paths = glob.glob(os.path.join(release.HERE, "*", "python.txt"))
+    check(paths, "there are no records")
+    for path in paths:
+        broken = release.python_api(release.ROOT, "check", path)
+        check(not broken, f"the package no longer has, of {path}:\n{broken}")
+    return "every recorded name exists, and every recorded call binds"
+
+
 def case_types(_rounds):
     released = set().union(*(release.declared(release.unpack(commit)) for commit in RELEASES))
     changed = released - release.declared(release.ROOT)
@@ -170,8 +179,13 @@ def case_mixed(rounds):
     for commit in RELEASES:
         old, new = release.build(commit), os.environ["TENURE_BUILD"]
         # Snapshots come often, so that a node that returns may be sent one by the other release.
-        with Cluster(3, program=os.path.join(old, "tenured"),
+        with Cluster(3, program=os.path.join(old, "tenured"), ready=False,
                      options=["--snapshot-entries", "500"]) as cluster:
+            if os.path.exists(os.path.join(release.HERE, commit, "format-3.json")):
+                release.start_with_bootstrap_expect(cluster)
+                release.write_format_3(cluster, cluster.nodes[0], "mixed")
+            else:
+                cluster.start()
             loads = [Load(node, f"load-{node.number}") for node in cluster.nodes]
             for load in loads:
                 load.start()
@@ -180,7 +194,8 @@ def case_mixed(rounds):
                     check(node.stop() == 0, f"node {node.number} stops gracefully")
                     node.program = os.path.join(binaries, "tenured")
                     cluster.restart(node)
-                    check_mixed(cluster, (old, new))
+                    if node is not cluster.nodes[-1]:  # with the last one, none is of the other
+                        check_mixed(cluster, (old, new))
                     exchanged += 1
             for load in loads:
                 load.end()

@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
 import tarfile
@@ -11,8 +12,9 @@ from harness import Cluster, Skip, check, wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, "..", "..")
-FORMATS = (1, 2)
+FORMATS = (2, 3)  # of the next record; format 1 has not changed since the first
 NAMESPACES = ("default", "jobs")
+REDIS_NAMESPACE = "redis:0"
 DAY_MS = 24 * 3600 * 1000
 
 
@@ -58,6 +60,15 @@ def exported(binaries, source):
     return sorted(names)
 
 
+def python_api(source, *arguments):
+    """What python_api.py prints for the Python package of that source."""
+    done = subprocess.run([sys.executable, "-B", os.path.join(HERE, "python_api.py"), *arguments],
+                          env={**os.environ, "PYTHONPATH": os.path.join(source, "client/python")},
+                          capture_output=True, text=True, check=False)
+    check(done.returncode == 0, done.stderr)
+    return done.stdout
+
+
 def declared(source):
     """The structures, enumerators and prototypes of the installed headers, without white space."""
     text = subprocess.run(["cc", "-E", "-P", "-I", "client", "-I", "node", "-"], cwd=source,
@@ -75,7 +86,7 @@ def state_of(cluster, node):
         code, answer = cluster.cli_json(node, *words)
         check(code == 0, f"tenure {' '.join(words)}: {answer}")
         return answer
-    leases = [lease for namespace in NAMESPACES
+    leases = [lease for namespace in (*NAMESPACES, REDIS_NAMESPACE)
               for lease in ask("list", "--namespace", namespace)["leases"]]
     for lease in leases:
         del lease["ms_left"]
@@ -108,10 +119,41 @@ def write_leases(api, prefix):
         api.one("release", f"{prefix}-released", owner="gateway-a", namespace=namespace)
 
 
+def write_format_3(cluster, node, prefix):
+    """A lock of the Redis port and an invitation for ephemeral nodes."""
+    def is_locked():
+        words = ["SET", f"{prefix}-lock", "worker", "NX", "PX", str(DAY_MS)]
+        with socket.socket(socket.AF_UNIX) as port:
+            port.connect(os.path.join(node.folder, "redis.sock"))
+            port.sendall(f"*{len(words)}\r\n".encode() +
+                         "".join(f"${len(word)}\r\n{word}\r\n" for word in words).encode())
+            return port.recv(64) in (b"+OK\r\n", b"$-1\r\n")  # the latter after a lost reply
+    wait_until(is_locked, "a lock of the Redis port")
+    check(cluster.cli(node, "cluster", "invite", "--ephemeral")[0] == 0, "an ephemeral invitation")
+
+
+def start_with_bootstrap_expect(cluster):
+    """Such voters store an identity of a newer version, which names all of them. Each has a
+    Redis port."""
+    secret = os.path.join(cluster.folder, "secret")
+    subprocess.run([cluster.program("tenure"), "cluster", "secret", secret], capture_output=True,
+                   check=True)
+    for node in cluster.nodes:
+        node.options += ["--bootstrap-expect", "3", "--bootstrap-secret-file", secret,
+                         "--join", ",".join(each.address for each in cluster.nodes),
+                         "--redis", os.path.join(node.folder, "redis.sock")]
+        node.start()
+    cluster.wait_ready()
+
+
 def record_format(folder, version):
     # Invitations and changes of settings are what version 2 added; TLS needs an invitation.
-    with Cluster(3, options=["--snapshot-entries", "64"], tls=version > 1) as cluster:
+    with Cluster(3, options=["--snapshot-entries", "64"], tls=version > 1,
+                 ready=version < 3) as cluster:
         first = cluster.nodes[0]
+        if version > 2:
+            start_with_bootstrap_expect(cluster)
+            write_format_3(cluster, first, "early")
         with first.api() as api:
             write_leases(api, "early")
             if version > 1:
@@ -124,6 +166,8 @@ def record_format(folder, version):
                                        for name in os.listdir(os.path.join(node.data, "raft"))),
                            f"a snapshot on node {node.number}")
             write_leases(api, "late")
+        if version > 2:
+            write_format_3(cluster, first, "late")
         snapshot = os.path.join(cluster.folder, "snapshot")
         check(cluster.cli(first, "snapshot", "save", snapshot)[0] == 0, "snapshot save")
         expected = {"state": state_of(cluster, first), "snapshot": inspect(cluster.build, snapshot)}
@@ -142,10 +186,12 @@ def record_format(folder, version):
 
 def record(commit):
     """Makes the commit's folder, with the commit's own programs."""
-    binaries, folder = build(commit), os.path.join(HERE, commit)
+    binaries, source, folder = build(commit), unpack(commit), os.path.join(HERE, commit)
     os.mkdir(folder)
     with open(os.path.join(folder, "symbols.txt"), "w", encoding="ascii") as file:
-        print(*exported(binaries, os.path.join(binaries, "..", "source")), sep="\n", file=file)
+        print(*exported(binaries, source), sep="\n", file=file)
+    with open(os.path.join(folder, "python.txt"), "w", encoding="ascii") as file:
+        file.write(python_api(source, "record", os.path.join(source, "docs")))
     os.environ["TENURE_BUILD"] = binaries
     for version in FORMATS:
         record_format(folder, version)
