@@ -276,6 +276,9 @@ static enum node_exit check_start(struct node *node)
         enum node_exit code = refuse(node, "join_refused", st, why);
         return st == STATUS_INCOMPATIBLE ? code : NODE_EXIT_CONFIG;
     }
+    if (!preflight_check_config(&node->context.config, node->context.log)) {
+        return NODE_EXIT_CONFIG;
+    }
     enum node_exit code = ephemeral ? NODE_EXIT_STOPPED : check_directory(node);
     return code == NODE_EXIT_STOPPED ? check_addresses(node) : code;
 }

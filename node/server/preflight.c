@@ -5,14 +5,18 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/config/config.h"
+#include "node/os/address.h"
 
-#define PATH_LEN (CONFIG_PATH_LEN_MAX + 16u)
+#define PATH_LEN     (CONFIG_PATH_LEN_MAX + 16u)
+#define RESOLVED_LEN (PATH_MAX + PATH_LEN)
 
 int preflight_directory_error(const char *dir)
 {
@@ -73,4 +77,74 @@ bool preflight_is_socket(const char *path)
 {
     struct stat about;
     return lstat(path, &about) == 0 && S_ISSOCK(about.st_mode);
+}
+
+/* Spells the path one way: the part that exists is resolved, and the other names follow it. The
+ * result ends with a slash, so that a prefix of it is a directory above it. */
+static void resolve_path(const char *path, char out_path[RESOLVED_LEN])
+{
+    char existing[PATH_LEN];
+    (void)snprintf(existing, sizeof existing, "%s%s", path[0] == '/' ? "/" : "./", path);
+    char names[PATH_LEN];
+    memcpy(names, existing, sizeof names);
+    char *cut = NULL;
+    while (realpath(existing, out_path) == NULL) {
+        cut = strrchr(existing, '/');
+        if (cut == NULL) {
+            out_path[0] = '\0';
+            break;
+        }
+        *cut = '\0';
+    }
+    char *end = out_path + strlen(out_path);
+    end -= end > out_path && end[-1] == '/' ? 1 : 0;
+    char *rest = names + strlen(existing);
+    for (const char *name = strsep(&rest, "/"); name != NULL; name = strsep(&rest, "/")) {
+        if (name[0] != '\0' && strcmp(name, ".") != 0) {
+            end = stpcpy(stpcpy(end, "/"), name);
+        }
+    }
+    (void)stpcpy(end, "/");
+}
+
+/* Returns true if a socket at the first path leaves no room for the second. */
+static bool is_blocked_by_socket(const char *socket_path, const char *other_path)
+{
+    if (socket_path[0] == '\0' || other_path[0] == '\0') {
+        return false;
+    }
+    char socket[RESOLVED_LEN];
+    char other[RESOLVED_LEN];
+    resolve_path(socket_path, socket);
+    resolve_path(other_path, other);
+    return strncmp(other, socket, strlen(socket)) == 0;
+}
+
+static const char *path_error(const struct config *config)
+{
+    struct address address;
+    bool redis_is_port = address_parse(slice_text(config->redis), &address) == STATUS_OK;
+    const char *redis = redis_is_port ? "" : config->redis;
+    if (access(config->data, F_OK) != 0 && errno == ENAMETOOLONG) {
+        return "a name in the path of data is too long for the file system";
+    }
+    if (is_blocked_by_socket(config->socket, redis) ||
+        is_blocked_by_socket(redis, config->socket)) {
+        return "socket and redis need paths of their own";
+    }
+    if (is_blocked_by_socket(config->socket, config->data) ||
+        is_blocked_by_socket(redis, config->data)) {
+        return "a socket cannot have the path of data";
+    }
+    return NULL;
+}
+
+bool preflight_check_config(const struct config *config, struct log *log)
+{
+    const char *why = path_error(config);
+    if (why != NULL) {
+        LOG_EVENT(log, LOG_LEVEL_ERROR, "path_refused", log_text("why", why));
+        return false;
+    }
+    return true;
 }

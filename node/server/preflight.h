@@ -5,6 +5,9 @@
 
 #include <stdbool.h>
 
+#include "node/config/config.h"
+#include "node/os/log.h"
+
 /* 0 if this process can write to the directory, or can create it; else an errno value. */
 int preflight_directory_error(const char *dir);
 
@@ -16,5 +19,9 @@ bool preflight_is_locked(const char *dir);
 
 /* True if the path itself is a socket, whoever owns it. */
 bool preflight_is_socket(const char *path);
+
+/* Returns false, and logs why, if the paths of the data directory and the sockets cannot all be
+ * created. Logs a warning for each address to listen on that the host does not have yet. */
+bool preflight_check_config(const struct config *config, struct log *log);
 
 #endif
