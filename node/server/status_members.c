@@ -54,6 +54,7 @@ static const char *const cause_fields[CAUSE_NONE] = {
 };
 
 static void roll_call(const struct status_sources *sources, struct roll *out_roll);
+static bool is_only_rumoured(const struct swim_member *known);
 static void add_causes(const struct status_sources *sources, const struct roll *roll,
                        struct fields *out);
 static enum cause cause_of(const struct roll *roll, const struct members_row *row,
@@ -156,7 +157,23 @@ static void roll_call(const struct status_sources *sources, struct roll *out_rol
     discovery_members(sources->cluster->discovery, seats, &view);
     out_roll->rows = calloc(ROWS_MAX, sizeof *out_roll->rows);
     CHECK(out_roll->rows != NULL);
-    out_roll->count = members_list(&view, out_roll->rows, ROWS_MAX);
+    unsigned count = members_list(&view, out_roll->rows, ROWS_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        struct members_row row = out_roll->rows[i];
+        bool rumoured = is_only_rumoured(swim_find(view.swim, row.id));
+        if (rumoured && row.reach == MEMBERS_REACH_UDP_ONLY) {
+            row.reach = MEMBERS_REACH_SUSPECT;
+        }
+        if (row.seated || !rumoured) {
+            out_roll->rows[out_roll->count++] = row;
+        }
+    }
+}
+
+/* True if all that speaks for this node's life may be old packets, or an old file of peers. */
+static bool is_only_rumoured(const struct swim_member *known)
+{
+    return known != NULL && known->link != SWIM_LINK_UP && !known->confirmed;
 }
 
 /* Adds the names of the members under each cause that has any; client/findings words them. */

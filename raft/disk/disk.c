@@ -102,7 +102,11 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
     case TRACE_KIND_SNAPSHOT_STAYS:
         atomic_store(&disk->put_kept_old, true);
         return;
+    case TRACE_KIND_SEGMENT_CLOSING:
+        disk_watch_segment_closing(disk->watch);
+        return;
     case TRACE_KIND_SEGMENT_CLOSED:
+        disk_watch_segment_closed(disk->watch);
         atomic_store(&disk->segment_closed, true);
         return;
     case TRACE_KIND_SEGMENT_CUT:

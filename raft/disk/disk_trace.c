@@ -9,6 +9,7 @@ static const struct trace_place places[] = {
     {"uv_append.c", 472, TRACE_KIND_FAILURE, "there is no segment to write to"},
     {"uv_append.c", 486, TRACE_KIND_FAILURE, "a segment can't be written to"},
     {"uv_append.c", 492, TRACE_KIND_FAILURE, "a write to a new segment failed"},
+    {"uv_finalize.c", 39, TRACE_KIND_SEGMENT_CLOSING, "a segment is being closed"},
     {"uv_finalize.c", 68, TRACE_KIND_FAILURE, "closing a segment failed"},
     {"uv_finalize.c", 78, TRACE_KIND_SEGMENT_CLOSED, "a segment is closed"},
     {"uv_prepare.c", 187, TRACE_KIND_FAILURE, "creating a segment failed"},

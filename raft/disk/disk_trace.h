@@ -16,6 +16,7 @@ enum trace_kind {
     TRACE_KIND_SNAPSHOT_FAILURE, /* a failure whose text is a number */
     TRACE_KIND_SEGMENT_RETRY,    /* none could be made; told on the loop, like the next */
     TRACE_KIND_SEGMENT_MADE,
+    TRACE_KIND_SEGMENT_CLOSING, /* told in the pool, before the file is shortened and renamed */
     TRACE_KIND_SEGMENT_CLOSED,
     TRACE_KIND_SEGMENT_CUT, /* by the next call of this thread */
     TRACE_KIND_CUT_BEGUN,   /* of the log; told on the loop, like its end */

@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -22,6 +23,18 @@ static const char *const lasting_names[] = {"identity", "raft/metadata1", "raft/
 
 #define LASTING_COUNT (sizeof lasting_names / sizeof lasting_names[0])
 
+/* A file in raft/ that is never written to again, and the length with which it was first seen. */
+struct file_len {
+    char name[NAME_LEN_MAX + 8];
+    ino_t inode;
+    off_t len;
+};
+
+struct file_lens {
+    struct file_len *items; /* owned */
+    size_t count;
+};
+
 /* Belongs to the pool while a scan runs. */
 struct scan {
     struct watermark stored; /* what the log held at least when the scan began */
@@ -30,6 +43,8 @@ struct scan {
     uint64_t written_counter; /* of an open segment that is known to have entries; 0: none */
     unsigned log_misses;      /* scans in a row that did not find the whole log */
     unsigned snapshot_misses;
+    struct file_lens lens;      /* of the last scan */
+    struct file_lens lens_next; /* of this one */
     struct disk_detail loss; /* empty: none */
 };
 
@@ -39,6 +54,8 @@ struct disk_watch {
     uv_work_t work;
     bool scanning;
     uint64_t scanned_ns;
+    atomic_ulong closings_begun; /* of segments */
+    atomic_ulong closings_ended;
     struct scan scan;
 };
 
@@ -47,8 +64,11 @@ static void on_scan_done(uv_work_t *work, int status);
 static bool is_gone(int error);
 static bool scan_names(struct disk_watch *watch);
 static bool still_named(struct disk_watch *watch, const char *name, int fd);
-static void scan_log(struct scan *scan, const struct check *listing);
-static bool open_segment_written(struct scan *scan, const struct check *listing);
+static bool has_content(int dir_fd, const char *name);
+static void scan_log(struct disk_watch *watch, const struct check *listing);
+static bool keeps_len(struct scan *scan, int dir_fd, const char *name, const char *suffix);
+static bool open_segment_written(struct disk_watch *watch, const struct check *listing);
+static bool is_open_segment_cut(struct disk_watch *watch, const char *name);
 
 struct disk_watch *disk_watch_create(struct disk *disk)
 {
@@ -61,7 +81,7 @@ struct disk_watch *disk_watch_create(struct disk *disk)
     watch->disk = disk;
     watch->raft_fd = raft_fd;
     for (size_t idx = 0; idx < LASTING_COUNT; idx++) {
-        watch->scan.lasting_seen[idx] = faccessat(disk->dir_fd, lasting_names[idx], F_OK, 0) == 0;
+        watch->scan.lasting_seen[idx] = has_content(disk->dir_fd, lasting_names[idx]);
     }
     return watch;
 }
@@ -70,6 +90,7 @@ void disk_watch_destroy(struct disk_watch *watch)
 {
     CHECK(!watch->scanning);
     (void)close(watch->raft_fd);
+    free(watch->scan.lens.items);
     free(watch);
 }
 
@@ -96,6 +117,16 @@ bool disk_watch_scanning(const struct disk_watch *watch)
     return watch->scanning;
 }
 
+void disk_watch_segment_closing(struct disk_watch *watch)
+{
+    atomic_fetch_add(&watch->closings_begun, 1);
+}
+
+void disk_watch_segment_closed(struct disk_watch *watch)
+{
+    atomic_fetch_add(&watch->closings_ended, 1);
+}
+
 static void on_scan_work(uv_work_t *work)
 {
     struct disk_watch *watch = CONTAINER_OF(work, struct disk_watch, work);
@@ -107,7 +138,7 @@ static void on_scan_work(uv_work_t *work)
     struct disk_detail ignored;
     struct check listing = {.detail = &ignored, .dir = watch->raft_fd};
     if (check_list_dir(&listing, path) == STATUS_OK) {
-        scan_log(&watch->scan, &listing);
+        scan_log(watch, &listing);
     }
     check_deinit(&listing);
 }
@@ -122,7 +153,7 @@ static void on_scan_done(uv_work_t *work, int status)
     }
     if (watch->scan.snapshot_misses >= SCANS_TO_CONFIRM) {
         watch->scan.snapshot_misses = 0;
-        watch->disk->snapshot_loss = "its file is missing";
+        watch->disk->snapshot_loss = "its file is missing or truncated";
     }
     watch->disk->on_pool_done(watch->disk);
 }
@@ -141,14 +172,26 @@ static bool scan_names(struct disk_watch *watch)
                  still_named(watch, "lock", disk->lock_fd) &&
                  still_named(watch, "watermark", disk->watermark_fd);
     for (size_t idx = 0; idx < LASTING_COUNT && whole; idx++) {
-        if (faccessat(disk->dir_fd, lasting_names[idx], F_OK, 0) == 0) {
+        if (has_content(disk->dir_fd, lasting_names[idx])) {
             watch->scan.lasting_seen[idx] = true;
         } else if (watch->scan.lasting_seen[idx] && is_gone(errno)) {
-            disk_say(&watch->scan.loss, "%.300s/%s was removed", disk->dir, lasting_names[idx]);
+            disk_say(&watch->scan.loss, "%.300s/%s was removed or emptied", disk->dir,
+                     lasting_names[idx]);
             whole = false;
         }
     }
     return whole;
+}
+
+/* If false, errno says why: ENOENT also for an empty file. */
+static bool has_content(int dir_fd, const char *name)
+{
+    struct stat about;
+    if (fstatat(dir_fd, name, &about, 0) != 0) {
+        return false;
+    }
+    errno = ENOENT;
+    return about.st_size > 0;
 }
 
 /* Whether the name in the data directory still leads to the open file. */
@@ -171,41 +214,74 @@ static bool still_named(struct disk_watch *watch, const char *name, int fd)
 }
 
 /* The newest snapshot, the closed segments behind it and an open one must cover the stored log. */
-static void scan_log(struct scan *scan, const struct check *listing)
+static void scan_log(struct disk_watch *watch, const struct check *listing)
 {
+    struct scan *scan = &watch->scan;
+    size_t file_count = listing->segment_count + 2 * listing->snapshot_count;
+    scan->lens_next = (struct file_lens){calloc(file_count + 1, sizeof(struct file_len)), 0};
+    CHECK(scan->lens_next.items != NULL);
     uint64_t covered = 0;
     for (size_t idx = 0; idx < listing->snapshot_count; idx++) {
         const struct snapshot_file *file = &listing->snapshots[idx];
-        covered = file->data && file->meta ? max_u64(covered, file->index) : covered;
+        bool has_data = file->data && keeps_len(scan, listing->dir, file->name, "");
+        bool has_meta = file->meta && keeps_len(scan, listing->dir, file->name, ".meta");
+        covered = has_data && has_meta ? max_u64(covered, file->index) : covered;
     }
     scan->snapshot_misses = covered < scan->snapshot_index ? scan->snapshot_misses + 1 : 0;
     covered = max_u64(covered, scan->snapshot_index);
     for (size_t idx = 0; idx < listing->segment_count; idx++) {
         const struct segment *segment = &listing->segments[idx];
-        if (!segment->open && segment->first <= covered + 1) {
+        if (!segment->open && segment->first <= covered + 1 &&
+            keeps_len(scan, listing->dir, segment->name, "")) {
             covered = max_u64(covered, segment->last);
         }
     }
+    free(scan->lens.items);
+    scan->lens = scan->lens_next;
     bool whole = covered >= scan->stored.index ||
-                 (covered >= scan->stored.closed && open_segment_written(scan, listing));
+                 (covered >= scan->stored.closed && open_segment_written(watch, listing));
     scan->log_misses = whole ? 0 : scan->log_misses + 1;
     if (scan->log_misses >= SCANS_TO_CONFIRM) {
-        disk_say(&scan->loss, "the segment in raft/ that held log entry %llu was removed",
+        disk_say(&scan->loss,
+                 "the segment in raft/ that held log entry %llu was removed or truncated",
                  (unsigned long long)covered + 1);
     }
 }
 
-/* Whether an open segment has entries, or may have. Each is read only until it has some: a read
- * through the page cache slows down the next direct write. */
-static bool open_segment_written(struct scan *scan, const struct check *listing)
+/* False if that closed segment or snapshot is empty, or shorter than an earlier scan found it. Both
+ * get their names only when they are complete. Notes the length for the next scan. */
+static bool keeps_len(struct scan *scan, int dir_fd, const char *name, const char *suffix)
 {
+    struct file_len *file = &scan->lens_next.items[scan->lens_next.count];
+    (void)snprintf(file->name, sizeof file->name, "%s%s", name, suffix);
+    struct stat about;
+    if (fstatat(dir_fd, file->name, &about, 0) != 0) {
+        return true; /* the next listing tells whether it is gone */
+    }
+    scan->lens_next.count++;
+    file->inode = about.st_ino;
+    file->len = about.st_size;
+    for (size_t idx = 0; idx < scan->lens.count; idx++) {
+        const struct file_len *before = &scan->lens.items[idx];
+        if (before->inode == file->inode && strcmp(before->name, file->name) == 0) {
+            file->len = before->len;
+        }
+    }
+    return about.st_size > 0 && about.st_size >= file->len;
+}
+
+/* Whether an open segment has entries, or may have, and has not been truncated. Each is read only
+ * until it has some: a read through the page cache slows down the next direct write. */
+static bool open_segment_written(struct disk_watch *watch, const struct check *listing)
+{
+    struct scan *scan = &watch->scan;
     for (size_t idx = 0; idx < listing->segment_count; idx++) {
         const struct segment *segment = &listing->segments[idx];
         if (!segment->open) {
             continue;
         }
         if (segment->counter == scan->written_counter) {
-            return true;
+            return !is_open_segment_cut(watch, segment->name);
         }
         uint64_t format = 0; /* the first bytes that are written */
         int fd = openat(listing->dir, segment->name, O_RDONLY | O_CLOEXEC);
@@ -217,8 +293,18 @@ static bool open_segment_written(struct scan *scan, const struct check *listing)
         (void)close(fd);
         if (len < 0 || format != 0) {
             scan->written_counter = format != 0 ? segment->counter : 0;
-            return true;
+            return len < 0 || !is_open_segment_cut(watch, segment->name);
         }
     }
     return false;
+}
+
+/* Libraft allocates an open segment in full before it writes, and shortens it only to close it. So
+ * a shorter file was truncated by somebody else, unless a closing overlaps this look at it. */
+static bool is_open_segment_cut(struct disk_watch *watch, const char *name)
+{
+    unsigned long ended = atomic_load(&watch->closings_ended);
+    struct stat about;
+    return fstatat(watch->raft_fd, name, &about, 0) == 0 && about.st_size < (off_t)SEGMENT_LEN &&
+           atomic_load(&watch->closings_begun) == ended;
 }

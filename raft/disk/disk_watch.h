@@ -1,11 +1,12 @@
-/* Notices when the files of a running node are removed, renamed or replaced.
+/* Notices when the files of a running node are removed, renamed, replaced or truncated.
  *
  * Writes to an open file succeed after it has lost its name, so a node would go on acknowledging
  * entries that no restart can find. The watch compares the names in the data directory with what
  * the node has open and has stored: the directory itself, raft/, lock, watermark, identity,
  * libraft's metadata, and the segments that hold the log behind the newest snapshot. A loss is a
  * failure of the disk (disk_meet_failure). A missing snapshot is only reported, since it can be
- * written again from memory. File contents are not compared.
+ * written again from memory. A file that has become shorter counts as lost; other changes of its
+ * contents are not noticed.
  *
  * It scans in libuv's pool, beside the disk's other jobs: a disk that hangs stops neither the loop
  * nor them. An error that does not prove a loss, such as EMFILE, is left to the next scan. */
@@ -31,5 +32,9 @@ void disk_watch_destroy(struct disk_watch *watch);
 /* Starts a scan if one is due. At its end the watch calls the disk's on_pool_done. */
 void disk_watch_tick(struct disk_watch *watch, uint64_t now_ns);
 bool disk_watch_scanning(const struct disk_watch *watch);
+
+/* Libraft begins to close a segment, which shortens the file, and has finished. On any thread. */
+void disk_watch_segment_closing(struct disk_watch *watch);
+void disk_watch_segment_closed(struct disk_watch *watch);
 
 #endif

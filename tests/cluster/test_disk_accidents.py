@@ -2,6 +2,7 @@
 import glob
 import os
 import shutil
+import time
 
 from api import ApiError
 from harness import Cluster, check, wait_until
@@ -100,9 +101,22 @@ def replace_by_copy(path):
     os.rename(f"{path}.copy", path)
 
 
+def truncate_known(node, paths, length):
+    """Truncates files that the node has had the time to look at: it scans four times a second."""
+    for _ in range(8):
+        write_entries(node, 1)
+        time.sleep(0.1)
+    for path in paths:
+        os.truncate(path, length)
+
+
 LOSSES = {
     "rm -r": lambda node: shutil.rmtree(node.data, ignore_errors=True),
     "the open segment": lambda node: os.unlink(in_raft(node, "open-*")[0]),
+    "the open segments emptied": lambda node: truncate_known(node, in_raft(node, "open-*"), 0),
+    "the open segment cut": lambda node: truncate_known(node, in_raft(node, "open-*")[:1], 64),
+    "a closed segment cut": lambda node: truncate_known(node, in_raft(node, "0*")[-1:], 64),
+    "metadata emptied": lambda node: truncate_known(node, in_raft(node, "metadata1"), 0),
     "replaced": lambda node: replace_by_copy(node.data),
     "renamed": lambda node: os.rename(node.data, f"{node.data}.old"),
     "raft replaced": lambda node: replace_by_copy(os.path.join(node.data, "raft")),
@@ -130,7 +144,7 @@ def case_removed_files(rounds):
     for what, busy in plays:
         with Cluster(1, options=["--reserve", "1MiB"]) as cluster:
             node = cluster.nodes[0]
-            if what == "a closed segment":  # which the watermark has to know of
+            if what.startswith("a closed segment"):  # which the watermark has to know of
                 check(node.stop() == 0, "stops")
                 cluster.restart(node)
             if busy:

@@ -3,10 +3,12 @@ import os
 import re
 import shlex
 import shutil
+import socket
 import subprocess
 
 from harness import Cluster, check, free_port, wait_until
 from test_ephemeral import Sidecar, invite
+from test_gossip import metric
 from test_lost_entries import expect_all, grant, open_segment, write_at
 
 
@@ -85,6 +87,39 @@ def case_wrong_advertise(_rounds):
         for node in (sidecar, cluster.nodes[0]):
             advice = wait_for_problems(cluster, node, ("one_way", "lost"))
             check("--advertise" in advice["one_way"], f"{advice}")
+
+
+def case_old_gossip(_rounds):
+    """Packets of a sidecar that arrive after its death, at a restarted voter, do not revive it."""
+    with named_cluster() as cluster:
+        voter = cluster.followers()[0]
+        sidecar = Sidecar(cluster, invite(cluster, cluster.leader()))
+        sidecar_id = sidecar.join()
+        voter.kill()
+        delayed = []
+        with socket.socket(type=socket.SOCK_DGRAM) as port:
+            port.bind((voter.host, voter.port))
+            port.settimeout(30)
+            while len(delayed) < 6:
+                packet, (_, from_port) = port.recvfrom(2048)
+                delayed += [packet] if from_port == sidecar.port else []
+        sidecar.kill()
+        leader = cluster.leader()
+        wait_until(lambda: cluster.cli(leader, "cluster", "remove", sidecar_id)[0] == 0, "removal")
+
+        def is_listed(node):
+            with node.api() as api:
+                return sidecar_id in [row["id"] for row in api.members()]
+        wait_until(lambda: not any(map(is_listed, cluster.up())), "the sidecar is gone")
+        cluster.restart(voter)
+        wait_until(lambda: not is_listed(voter), "the restarted voter has caught up")
+        with socket.socket(type=socket.SOCK_DGRAM) as network:
+            for packet in delayed:
+                received = metric(voter, "gossip_received_total")
+                network.sendto(packet, (voter.host, voter.port))
+                wait_until(lambda count=received: metric(voter, "gossip_received_total") > count,
+                           "a packet arrives")
+                check(not any(map(is_listed, cluster.up())), "the dead sidecar is listed again")
 
 
 def run_printed(cluster, node, command):

@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/types.h"
 #include "node/net/gossip/swim_internal.h"
 
 #define OTHERS_ASKED      3u
@@ -45,6 +46,8 @@ struct swim *swim_create(const struct swim_config *config, uint64_t now_ns)
     CHECK(swim != NULL);
     swim_members_init(swim);
     rng_init(&swim->rng, config->seed);
+    /* Each start numbers its probes differently, so that no old answer matches a new probe. */
+    swim->number_last = (uint32_t)config->seed;
     buf_init(&swim->bytes, PACKET_LEN_MAX);
     swim->self.member = (struct swim_member){
         .id = config->self_id,
@@ -91,8 +94,9 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
 {
     struct mp_reader reader = mp_reader_of(bytes);
     struct packet packet;
-    if (from_id == swim->self.member.id || packet_read(&reader, &packet) != STATUS_OK ||
-        !packet_is_sound(reader)) {
+    bool unknown_ephemeral = node_id_is_ephemeral(from_id) && swim_entry(swim, from_id) == NULL;
+    if (from_id == swim->self.member.id || unknown_ephemeral ||
+        packet_read(&reader, &packet) != STATUS_OK || !packet_is_sound(reader)) {
         swim->stats.refused++;
         return;
     }
@@ -289,6 +293,9 @@ static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *p
         if (probe->number == 0 || probe->number != packet->number ||
             probe->subject_id != packet->subject_id) {
             continue;
+        }
+        if (from_id == packet->subject_id && subject != NULL) {
+            subject->member.confirmed = true;
         }
         if (probe->for_id != 0) {
             swim_send(swim, probe->for_id, PACKET_TYPE_ACK, probe->for_number, probe->subject_id);

@@ -13,6 +13,9 @@
  *   - Whoever has the cluster's key can forge a packet, an ephemeral node too. So once a member has
  *     introduced itself over its link, only that link changes its wish, zone and formats. A
  *     name, by which a node is stopped or loses its seat, changes only so from when it is known.
+ *   - A node that has just started cannot tell old packets from new ones. So an unknown ephemeral
+ *     node, whose death is soon forgotten, is learned of over a link or from a known member, never
+ *     from its own packets; and only the answer to a probe confirms a member.
  *   - A rumour is kept with its member, one each: whatever happens, memory is that of the members.
  *   - A node that reaches fewer than half of the others itself says so: it lives, and is of little
  *     use to them (swim_isolation.c).
@@ -62,6 +65,7 @@ struct swim_member {
     enum swim_link link;
     bool heard;   /* a packet of it has come since this node began */
     bool answers; /* packets; false after several in vain, and since its link broke until it does */
+    bool confirmed; /* it has answered a probe of this process, which no old packet can do */
     struct member_about about;
 };
 

@@ -133,6 +133,7 @@ static const struct {
 } landmarks[] = {
     {"put snapshot at ", "uv_snapshot.c", 718}, /* the test has it last */
     {"enqueue ", "uv_append.c", 622},
+    {"finalize open-", "uv_finalize.c", 39},
     {"uv finalize after work ", "uv_finalize.c", 78},
     {"completed creation ", "uv_prepare.c", 259},
     {"truncate ", "uv_segment.c", 1089},

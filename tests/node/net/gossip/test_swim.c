@@ -773,12 +773,67 @@ static void test_swim__a_dead_ephemeral_node_is_soon_forgotten(void **state)
     swim_destroy(swim);
 }
 
+/* Passes a packet in which the sender introduces itself, as it does to a node that was silent. */
+static void hear_packet(struct swim *swim, uint64_t from_id, struct packet packet)
+{
+    struct rumour rumour = {.state = MEMBER_STATE_ALIVE,
+                            .member_id = from_id,
+                            .incarnation = 1,
+                            .by_id = from_id,
+                            .has_about = true,
+                            .about = {.address = "127.0.0.1:1", .format_min = 1, .format_max = 1}};
+    struct buf bytes;
+    buf_init(&bytes, PACKET_LEN_MAX);
+    packet_write(&packet, &bytes);
+    assert_true(packet_write_rumour(&rumour, &bytes));
+    swim_receive(swim, from_id, buf_slice(&bytes), SECOND);
+    buf_deinit(&bytes);
+}
+
+/* Starts a node that knows member 5, and returns the answer that its first probe waits for. */
+static struct swim *start_probing(uint64_t seed, struct packet *out_answer)
+{
+    struct swim_config config = {
+        .self_id = 1,
+        .incarnation = 1,
+        .about = {.address = "127.0.0.1:2", .format_min = 1, .format_max = 1},
+        .seed = seed,
+    };
+    struct swim *swim = swim_create(&config, 0);
+    hear_table(swim, 5, MEMBER_STATE_ALIVE, 0);
+    swim_tick(swim, SWIM_PERIOD_NS);
+    struct swim_effect effect;
+    assert_true(swim_next_effect(swim, SWIM_PERIOD_NS, &effect));
+    struct mp_reader reader = mp_reader_of(effect.bytes);
+    assert_int_equal(packet_read(&reader, out_answer), STATUS_OK);
+    assert_int_equal(out_answer->type, PACKET_TYPE_PING);
+    out_answer->type = PACKET_TYPE_ACK;
+    return swim;
+}
+
+static void test_swim__old_packets_prove_nothing_after_a_restart(void **state)
+{
+    (void)state;
+    struct packet old_answer;
+    struct packet answer;
+    swim_destroy(start_probing(1000, &old_answer));
+    struct swim *swim = start_probing(2000, &answer);
+    hear_packet(swim, node_id_ephemeral(7), (struct packet){.type = PACKET_TYPE_NEWS});
+    assert_null(swim_find(swim, node_id_ephemeral(7)));
+    hear_packet(swim, 5, old_answer);
+    assert_false(swim_find(swim, 5)->confirmed);
+    hear_packet(swim, 5, answer);
+    assert_true(swim_find(swim, 5)->confirmed);
+    swim_destroy(swim);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_swim__the_dead_are_found_and_come_back),
         cmocka_unit_test(test_swim__among_many_each_is_missed_by_its_predecessor),
         cmocka_unit_test(test_swim__a_doubt_is_refuted),
+        cmocka_unit_test(test_swim__old_packets_prove_nothing_after_a_restart),
         cmocka_unit_test(test_swim__a_refutation_is_repeated),
         cmocka_unit_test(test_swim__a_pause_shortens_no_suspicion),
         cmocka_unit_test(test_swim__a_pause_ends_no_suspicion),
