@@ -15,10 +15,15 @@ import uuid
 from harness import Skip
 from tenure.sandbox import Instance, MemoryBackend
 
-# An HTTP server that needs no module, so that the image is perl and its libraries.
+# An HTTP server that needs no module, so that the image is perl and its libraries. It echoes the
+# request, and leaves it to the client to close the connection.
 SERVER = r'''
 socket(S, 2, 1, 0); bind(S, pack("S n N x8", 2, 8080, 0)); listen(S, 16); $SIG{PIPE} = "IGNORE";
-while (accept(C, S)) { sysread(C, $_, 4096); syswrite(C, "HTTP/1.0 200 OK\r\n\r\n$_"); close(C) }
+while (accept(my $client, S)) {
+    sysread($client, $_, 4096); $status = -e "/dev/shm/failing" ? 500 : 200;
+    syswrite($client, "HTTP/1.1 $status X\r\nContent-Length: " . length() . "\r\n\r\n$_");
+    shift(@open) if push(@open, $client) > 100;
+}
 '''
 
 

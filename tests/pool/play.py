@@ -11,6 +11,7 @@ import random
 import sys
 
 import cases
+from containers import case_health
 from engines import DockerEngine, MemoryEngine
 from example import case_example
 from fleet import Fleet, Load
@@ -56,6 +57,7 @@ def case_without(safeguard, seed, turns):
 
 
 CASES = {"memory": case_memory, "docker": case_docker, "example": lambda *_: case_example(),
+         "health": lambda *_: case_health(),
          **{f"no_{name}": functools.partial(case_without, name)
             for name in ("marker", "grace", "reservation")}}
 

@@ -11,15 +11,16 @@ import argparse
 import asyncio
 import contextlib
 import functools
+import http.client
 import logging
 import re
 import signal
 from urllib.parse import urlsplit
 
 from tenure import TenureError
-from tenure.sandbox import AsyncPool, Config, DockerBackend
+from tenure.sandbox import AsyncPool, AsyncSandbox, Config, DockerBackend
 
-REQUEST = re.compile(rb"GET /([\w.-]+)/([\w.-]+)(/\S*)? HTTP/1\.[01]\r\n")
+REQUEST = re.compile(rb"GET /([\w.-]+)/([\w.-]+)(/[!-~]*)? HTTP/1\.[01]\r\n")
 TIMEOUT_S = 30
 
 
@@ -27,13 +28,18 @@ def error_response(status: str, text: str) -> bytes:
     return f"HTTP/1.0 {status}\r\nContent-Type: text/plain\r\n\r\n{text}\n".encode()
 
 
-async def fetch(url: str, path: bytes) -> bytes:
-    """The sandbox's whole response."""
-    address = urlsplit(url)
-    reader, writer = await asyncio.open_connection(address.hostname, address.port)
-    with contextlib.closing(writer):
-        writer.write(b"GET %s HTTP/1.0\r\n\r\n" % path)
-        return await reader.read()
+def fetch(sandbox: AsyncSandbox, path: str) -> bytes:
+    """The sandbox's response, with a header that names its container."""
+    link = http.client.HTTPConnection(urlsplit(sandbox.url or "").netloc, timeout=TIMEOUT_S)
+    with contextlib.closing(link):
+        link.request("GET", path)
+        response = link.getresponse()
+        head = (
+            f"HTTP/1.0 {response.status} {response.reason}\r\n"
+            f"Content-Type: {response.getheader('Content-Type', 'text/plain')}\r\n"
+            f"X-Sandbox: {sandbox.instance.incarnation[:12]}\r\n\r\n"
+        )
+        return head.encode("latin-1") + response.read()
 
 
 async def respond(pool: AsyncPool, head: bytes) -> bytes:
@@ -42,15 +48,11 @@ async def respond(pool: AsyncPool, head: bytes) -> bytes:
         return error_response("404 Not Found", "usage: GET /USER/THREAD/PATH")
     try:
         async with pool.turn(request[1].decode(), request[2].decode()) as sandbox:
-            response = await asyncio.wait_for(
-                fetch(sandbox.url or "", request[3] or b"/"), TIMEOUT_S
-            )
+            return await asyncio.to_thread(fetch, sandbox, (request[3] or b"/").decode())
     except TenureError as error:
         return error_response("503 Service Unavailable", str(error))
-    except (OSError, asyncio.TimeoutError) as error:
+    except (OSError, http.client.HTTPException) as error:
         return error_response("502 Bad Gateway", f"the sandbox did not answer: {error!r}")
-    header = f"\r\nX-Sandbox: {sandbox.instance.incarnation[:12]}\r\n".encode()
-    return response.replace(b"\r\n", header, 1)
 
 
 async def serve(

@@ -127,7 +127,7 @@ class Awaited:
 
     def __getattr__(self, name):
         value = getattr(self.blocking, name)
-        if name in ("get", "holds", "touch") or not inspect.ismethod(value):
+        if name in ("get", "holds", "is_protected", "touch") or not inspect.ismethod(value):
             return value
 
         async def call(*arguments, **options):
@@ -144,12 +144,13 @@ class Bed:
         self.close_fails = False
         self.pools = []
 
-    def pool(self, backend=None, **settings):
+    def pool(self, backend=None, connect=None, spec=None, **settings):
         """Its timers are slow, unless the settings say otherwise: the test calls the passes."""
         config = Config(**{"ttl_ms": TTL_MS, "grace_ms": TTL_MS, "reconcile_interval_ms": TTL_MS,
                            **settings})
         pool = self.face(backend or self.backend, config, socket_path=self.node.socket_path,
-                         connect=functools.partial(Handle, self))
+                         connect=connect or functools.partial(Handle, self),
+                         **({"spec": spec} if spec else {}))
         self.pools.append(Awaited(pool) if self.face is Pool else pool)
         return self.pools[-1]
 

@@ -118,7 +118,8 @@ async def test_only_the_provisioners_own_answer_means_absent(bed):
 
 def scripted(state="running", status="Up 1 second", others="exit 0", **options):
     """A Docker backend whose `ps` shows one container, and whose other commands run `others`."""
-    line = "\t".join(("c0ffee", state, status, ID, IDENTITY, "127.0.0.1:49153->80/tcp"))
+    line = "\t".join(("c0ffee", state, status, ID, IDENTITY, "127.0.0.1:49153->80/tcp",
+                      f"sandboxes-{ID}", "", ""))
     script = f'case "$*" in ps*=id=*) ;; ps*) echo "{line}";; *) {others};; esac'
     return DockerBackend("image", docker=["sh", "-c", script, "docker"], ready_path=None, **options)
 
@@ -128,8 +129,9 @@ def scripted(state="running", status="Up 1 second", others="exit 0", **options):
     ("running", "Up 1 second", 81, Health.STARTING),
     ("running", "Up 1 second (healthy)", None, Health.READY),
     ("running", "Up 1 second (health: starting)", 80, Health.STARTING),
-    ("running", "Up 1 second (unhealthy)", 80, Health.DEAD),
-    ("created", "Created", 80, Health.STARTING),
+    ("running", "Up 1 second (unhealthy)", 80, Health.STARTING),
+    ("created", "Created", 80, Health.DEAD),  # `docker start` has not helped
+    ("paused", "Up 1 second (Paused)", 80, Health.STARTING),
     ("exited", "Exited (0) 1 second ago", 80, Health.DEAD),
 ])
 def test_docker_states(state, status, port, health):

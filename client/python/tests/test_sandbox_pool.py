@@ -84,7 +84,7 @@ async def test_a_lease_lost_during_start_up_is_taken_again_before_the_turn(bed):
     taken = bed.peer.take(ID, ttl_ms=TTL_MS)
     await asyncio.sleep(0.3)  # the keeper's watch tells it
     gate.is_open = True
-    assert (await acquire).token > taken.token and bed.backend.log == ["create", "close"]
+    assert (await acquire).token > taken.token and bed.backend.log == ["create"]
 
 
 # --- readiness and rollback ---
@@ -315,7 +315,8 @@ async def test_concurrent_acquires_keep_the_capacity_and_evict_no_turn(bed):
     results = await asyncio.gather(*(pool.acquire("alice", str(n)) for n in range(4)),
                                    return_exceptions=True)
     assert sum(isinstance(result, CapacityError) for result in results) == 2
-    assert bed.backend.log == ["create", "create"] and bed.peer.count().count == 2
+    assert bed.backend.log == ["create", "create"]
+    await until(lambda: bed.peer.count().count == 4)  # of two sandboxes and their two turns
 
 
 @both_faces

@@ -12,7 +12,16 @@ public Tenure client. Guide and reference: docs/sandbox-pool.md.
 
 from __future__ import annotations
 
-from tenure.sandbox.backend import Backend, Health, Instance, Location, Presence
+from tenure.sandbox.backend import (
+    NO_INCARNATION,
+    Backend,
+    Capabilities,
+    Health,
+    Instance,
+    Location,
+    Presence,
+    Support,
+)
 from tenure.sandbox.blocking import Pool, Sandbox
 from tenure.sandbox.config import Config
 from tenure.sandbox.docker import DockerBackend
@@ -29,6 +38,7 @@ from tenure.sandbox.memory import MemoryBackend
 from tenure.sandbox.pool import AsyncPool
 from tenure.sandbox.registry import AsyncSandbox
 from tenure.sandbox.remote import HttpBackend
+from tenure.sandbox.spec import Mount, Spec
 
 __all__ = [
     "AsyncPool",
@@ -36,6 +46,7 @@ __all__ = [
     "Backend",
     "BackendError",
     "BusyError",
+    "Capabilities",
     "CapacityError",
     "ClosedError",
     "Config",
@@ -46,9 +57,13 @@ __all__ = [
     "Instance",
     "Location",
     "MemoryBackend",
+    "Mount",
+    "NO_INCARNATION",
     "NotReadyError",
     "Pool",
     "Presence",
     "Sandbox",
     "SandboxError",
+    "Spec",
+    "Support",
 ]

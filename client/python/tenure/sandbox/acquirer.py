@@ -1,12 +1,12 @@
 """From (user, thread) to a ready sandbox whose lease is ours::
 
-    take the lease ─► find ─┬─ usable ──────────────┬─► wait until ready ─► connect ─► turn
-          ▲                 ├─ absent ─► create ────┘
-          └───── stop ◄─────┴─ dead, or being stopped
+    plan ─► claim a turn ─► take ─► find ─┬─ usable ───────────┬─► wait until ready ─► connect
+                  ▲                       ├─ absent ─► create ─┘
+                  └──────── stop ◄────────┴─ dead, being stopped, or of another specification
 
-The lease is taken, not claimed: consecutive turns of a thread land on different gateways. Whenever
-it turns out not to be ours, the acquire starts again. It runs in a task of its own, so a cancelled
-caller never frees the id's lock while the backend still works.
+The lease is taken, not claimed: consecutive turns of a thread land on different gateways. If the
+version changes, the acquire plans again. It runs in a task of its own, so a caller that is
+cancelled or runs out of time never frees the id's lock while the backend still works.
 """
 
 from __future__ import annotations
@@ -14,11 +14,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from dataclasses import dataclass
+import random
+import uuid
+from dataclasses import dataclass, field
 from typing import Any, AsyncContextManager, Callable
 
 from tenure import Kind, TenureError, derive_id, now_ns
-from tenure.sandbox.backend import Backend, Health, Instance
+from tenure.sandbox.backend import BoundedBackend, Health, Instance
 from tenure.sandbox.config import Config
 from tenure.sandbox.errors import (
     BackendError,
@@ -28,8 +30,11 @@ from tenure.sandbox.errors import (
     IdentityError,
     NotReadyError,
 )
+from tenure.sandbox.health import HealthChecker
+from tenure.sandbox.planner import Plan, Planner
 from tenure.sandbox.registry import NS_PER_MS, AsyncSandbox, Entry, Registry
 from tenure.sandbox.stopper import Stopper
+from tenure.sandbox.turn import Connection, TurnLease
 
 Connect = Callable[[Instance], AsyncContextManager[Any]]
 
@@ -40,158 +45,220 @@ _log = logging.getLogger("tenure.sandbox")
 
 @dataclass
 class _Request:
-    id: str
-    identity: str
-    deadline_ns: int
+    began_ns: int
+    deadline_ns: int  # for waiting on a teardown, on other turns or for capacity
+    end_ns: int  # for the whole acquire
+    plan: Plan = field(init=False)
+    turn: TurnLease = field(init=False)
+    step: str = "its specification"  # what it waits for
     is_cancelled: bool = False
     pause_s: float = _PAUSE_S_MIN
     created: Entry | None = None  # not yet ready: it is stopped if the acquire fails
 
+    @property
+    def id(self) -> str:
+        return self.plan.id
 
+
+@dataclass
 class Acquirer:
     """Hands out turns until ``is_closed`` is set."""
 
-    def __init__(
-        self,
-        registry: Registry,
-        stopper: Stopper,
-        backend: Backend,
-        config: Config,
-        connect: Connect | None,
-    ) -> None:
-        self._registry = registry
-        self._keeper = registry.keeper
-        self._stopper = stopper
-        self._backend = backend
-        self._config = config
-        self._connect = connect
-        self._creating = 0
-        self.is_closed = False
+    _registry: Registry
+    _planner: Planner
+    _health: HealthChecker
+    _stopper: Stopper
+    _backend: BoundedBackend
+    _config: Config
+    _connect: Connect | None
+    _creating: int = 0
+    is_closed: bool = False
 
-    async def acquire(self, user: str, thread: str) -> AsyncSandbox:
-        derived = derive_id(user, thread)
-        deadline_ns = now_ns() + self._config.acquire_timeout_ms * NS_PER_MS
-        request = _Request(derived.id, derived.identity.hex(), deadline_ns)
-        task = self._registry.spawn(self._serve(request))
+    async def acquire(self, user: str, thread: str | None) -> AsyncSandbox:
+        derive_id(user, "" if thread is None else thread)  # refuses what is not text
+        config, began_ns = self._config, now_ns()
+        total_ms = config.total_timeout_ms or (
+            config.acquire_timeout_ms + config.backend_timeout_ms + config.ready_timeout_ms
+        )
+        deadline_ns = began_ns + config.acquire_timeout_ms * NS_PER_MS
+        request = _Request(began_ns, deadline_ns, began_ns + total_ms * NS_PER_MS)
+        task = self._registry.spawn(self._serve(request, user, thread))
         try:
-            return await asyncio.shield(task)
-        except asyncio.CancelledError:
+            await asyncio.wait([task], timeout=total_ms / 1000)
             if task.cancelled() and self.is_closed:
-                raise ClosedError("the pool was shut down during the acquire") from None
+                raise ClosedError("the pool was shut down during the acquire")
+            if not task.done() or (task.cancelled() and now_ns() >= request.end_ns):
+                raise BusyError(
+                    f"cannot acquire a sandbox within total_timeout_ms ({total_ms}): "
+                    f"the acquire still waits for {request.step}"
+                )
+        except BaseException:
             request.is_cancelled = True
             self._registry.spawn(_release_when_done(task))
             raise
+        return task.result()
 
-    async def _serve(self, request: _Request) -> AsyncSandbox:
-        async with self._registry.locked(request.id):
-            self._check_wanted(request)
-            try:
-                while (sandbox := await self._attempt(request)) is None:
-                    await self._pause(request)
-                return sandbox
-            except Exception:
-                await self._roll_back(request)
-                raise
+    async def _serve(self, request: _Request, user: str, thread: str | None) -> AsyncSandbox:
+        nonce = uuid.uuid4().hex if thread is None else ""
+        while True:
+            request.plan = await self._planner.plan(user, thread, nonce)
+            request.step = f"earlier acquires of {request.id}"
+            async with self._registry.locked(request.id):
+                self._check_wanted(request)
+                try:
+                    while self._planner.is_current(request.plan):
+                        if (sandbox := await self._attempt(request)) is not None:
+                            return sandbox
+                        await self._pause(request)
+                except Exception as error:
+                    await self._roll_back(request)
+                    is_outdated = not self._planner.is_current(request.plan)
+                    if not (isinstance(error, BackendError) and is_outdated):
+                        raise
+                else:
+                    await self._roll_back(request)
+            await self._pause(request)
 
     async def _attempt(self, request: _Request) -> AsyncSandbox | None:
         """None: try again."""
+        registry = self._registry
         request.created = None  # another gateway may have served it since the last attempt
-        token = await self._take(request)
-        if token is None:
-            return None
-        entry = await self._find_or_create(request)
-        if entry is None or not await self._wait_ready(request, entry):
-            return None
-        request.created = None
+        request.step = "the node"
+        request.turn = TurnLease(registry.keeper, registry.spawn, request.id, self._config.ttl_ms)
         async with contextlib.AsyncExitStack() as closer:
-            handle = None
-            if self._connect is not None:
-                handle = await closer.enter_async_context(self._connect(entry.instance))
+            closer.push_async_callback(request.turn.end)
+            await request.turn.claim()
+            if (token := await self._take(request)) is None:
+                return None
+            entry = await self._find_or_create(request)
+            if entry is None or not await self._wait_ready(request, entry):
+                return None
+            request.created = None
+            await self._health.record_ready(entry)
+            handle = await self._open_handle(request, entry, closer)
             self._check_wanted(request)
-            if self._registry.owns(entry):
-                entry.is_verified = True
-                return AsyncSandbox(self._registry, entry, token, handle, closer.pop_all())
+            if not self._planner.is_current(request.plan):
+                return None
+            if request.turn.holds() and not registry.owns(entry):
+                # The turn's lease has protected the sandbox, so it needs no new check. With one,
+                # two gateways could take the lease from each other for ever.
+                token = await self._take(request)
+                if entry.instance.incarnation in await self._stopper.recorded(request.id):
+                    token = None
+            if token is not None and request.turn.holds() and registry.is_current(entry):
+                entry.is_verified, entry.is_orphan = True, False
+                entry.is_garbage = request.plan.thread is None
+                return AsyncSandbox(registry, entry, token, request.turn, handle, closer.pop_all())
         self._check_time(request, "its lease was lost")
         return None
 
+    async def _open_handle(
+        self, request: _Request, entry: Entry, closer: contextlib.AsyncExitStack
+    ) -> Any:
+        if self._connect is None:
+            return None
+        request.step = "connect"
+        manager, timeout_ms = self._connect(entry.instance), self._config.backend_timeout_ms
+        connection = Connection(self._registry.spawn, manager, timeout_ms)
+        handle = await connection.open((request.end_ns - now_ns()) / 1e9)
+        closer.push_async_callback(connection.close)
+        return handle
+
     async def _take(self, request: _Request) -> int | None:
         """Returns the token, or None during a teardown."""
-        entry = self._registry.entries.get(request.id)
-        if entry is not None and not self._keeper.holds(request.id):
+        entry, keeper = self._registry.entries.get(request.id), self._registry.keeper
+        if entry is not None and not keeper.holds(request.id):
             entry.is_verified = False
-        identity = bytes.fromhex(request.identity)
-        outcome = await self._keeper.take(request.id, ttl_ms=self._config.ttl_ms, identity=identity)
+        identity = bytes.fromhex(request.plan.identity)
+        outcome = await keeper.take(request.id, ttl_ms=self._config.ttl_ms, identity=identity)
         if entry is not None and not outcome.held_before and outcome.ok:
             entry.is_verified = False
         if outcome.kind is Kind.MISMATCH:
             raise _collision(request)
         if not outcome.ok:
             self._check_time(request, "it is being stopped")
-        return outcome.token
+        return outcome.token if outcome.ok else None
 
     async def _find_or_create(self, request: _Request) -> Entry | None:
         """None: our lease has ended, perhaps because we stopped an unusable sandbox."""
         entry = self._registry.entries.get(request.id)
-        verified = entry if entry is not None and entry.is_verified else None
-        recorded = set() if verified else await self._stopper.recorded(request.id)
-        try:
-            found = await self._backend.find(request.id)
-        except BackendError as error:
-            if verified is None or verified.instance.health is not Health.READY:
-                raise
-            _log.warning("reusing sandbox %s without a health check: %s", request.id, error)
-            found = verified.instance
-        if entry is not None and (found is None or found.incarnation != entry.instance.incarnation):
+        is_verified = entry is not None and entry.is_verified
+        recorded = set() if is_verified else await self._stopper.recorded(request.id)
+        request.step = "the backend"
+        found = await self._health.check(request.id, request.began_ns)
+        if entry is not None and not entry.is_for(found):
             self._registry.forget(entry)
             await self._registry.end_turns(entry)
         if found is None:
             await self._make_room(request)
-            if not self._keeper.holds(request.id):
-                self._check_time(request, "its lease was lost")
+            if not self._registry.keeper.holds(request.id) and await self._take(request) is None:
                 return None
-            found = await self._create(request)
+            return await self._create(request, recorded)
         entry = self._register(request, found)
-        if found.identity and found.health is not Health.DEAD and found.incarnation not in recorded:
+        if found.health is Health.DEAD or found.incarnation in recorded:
+            if not await self._stopper.stop(entry, lambda _: True, force=True):
+                self._check_time(request, "its previous incarnation cannot be stopped")
+        elif found.identity is None or not entry.fits(request.plan.spec):
+            await self._replace(request, entry)
+        else:
             return entry
-        if entry is request.created:
-            raise NotReadyError(f"sandbox {request.id} exited during start-up")
-        if not await self._stopper.stop(entry, lambda _: True):
-            self._check_time(request, "its previous incarnation cannot be stopped")
         return None
 
+    async def _replace(self, request: _Request, entry: Entry) -> None:
+        """Stops a sandbox that runs but must not be handed out, or waits for its turns to end."""
+        await request.turn.end()
+        request.step = "the turns on a sandbox of another specification"
+        if not await self._stopper.stop(entry, lambda entry: not entry.turns):
+            reason = "it has another specification, and a turn still uses it"
+            self._check_time(request, reason)
+            while entry.turns or await self._stopper.has_turns_elsewhere(request.id):
+                self._check_time(request, reason)
+                await self._pause(request)
+
     def _register(self, request: _Request, instance: Instance) -> Entry:
-        if instance.identity not in (None, request.identity):
+        if instance.identity not in (None, request.plan.identity):
             raise _collision(request)
         entry = self._registry.entries.get(request.id)
-        if entry is None or entry.instance.incarnation != instance.incarnation:
+        if entry is None or not entry.is_for(instance):
             entry = self._registry.entries[request.id] = Entry(instance)
         entry.instance, entry.is_garbage = instance, False
         return entry
 
-    async def _create(self, request: _Request) -> Instance:
+    async def _create(self, request: _Request, recorded: set[str]) -> Entry:
         self._check_wanted(request)
+        plan, request.step = request.plan, "the backend to create it"
         self._creating += 1
         try:
-            instance = await self._backend.create(request.id, request.identity)
+            instance = await self._backend.create(
+                plan.id, plan.identity, user=plan.user, thread=plan.thread, spec=plan.spec
+            )
         except BackendError:
             with contextlib.suppress(BackendError):  # it may exist all the same
                 if (partial := await self._backend.find(request.id)) is not None:
                     request.created = self._register(request, partial)
+            await self._planner.negotiate()  # it may have refused a contract that is outdated
             raise
         finally:
             self._creating -= 1
-        request.created = self._register(request, instance)
-        if instance.identity is None:
-            raise BackendError(f"{self._backend.scope} created {request.id} without its identity")
+        entry = request.created = self._register(request, instance)
+        if instance.identity is None or not entry.fits(plan.spec):
+            raise BackendError(
+                f"{self._backend.scope} created {request.id} without its identity or specification"
+            )
+        if instance.incarnation in recorded:
+            await self._stopper.clear_stale_record(instance)
+        entry.spec_digest = plan.spec.digest if self._backend.takes_spec() else None
         _log.info("created sandbox %s", request.id)
-        return instance
+        return entry
 
     async def _make_room(self, request: _Request) -> None:
         registry, capacity = self._registry, self._config.capacity
+        request.step = "capacity"
         while capacity is not None and registry.count_owned() + self._creating >= capacity:
-            warm = registry.warm()
-            if warm and await self._stopper.stop(warm[0], registry.is_warm):
-                continue
+            if warm := registry.warm():
+                await self._stopper.stop(warm[0], registry.is_warm)
+                if not registry.is_current(warm[0]):
+                    continue
             if now_ns() >= request.deadline_ns:
                 raise CapacityError(
                     f"all {capacity} sandboxes of this gateway are in use; release one, or raise "
@@ -200,40 +267,53 @@ class Acquirer:
             await self._pause(request)
 
     async def _wait_ready(self, request: _Request, entry: Entry) -> bool:
-        """False: another gateway has the sandbox now."""
+        """False: start again, because the sandbox has changed or has been stopped."""
+        if entry.instance.health is Health.READY:
+            return True
+        is_new = entry is request.created
+        if not is_new:
+            await request.turn.end()  # acquires that only wait must not keep a hung sandbox alive
+        request.step = "the sandbox to become ready"
         timeout_ms = self._config.ready_timeout_ms
         deadline_ns = now_ns() + timeout_ms * NS_PER_MS
-        reason = "it is still starting"
+        failure: BackendError | None = None
         while entry.instance.health is Health.STARTING and now_ns() < deadline_ns:
             await self._pause(request)
             try:
-                found = await self._backend.find(request.id)
+                found, failure = await self._health.find(request.id), None
             except BackendError as error:
-                reason = str(error)
+                failure = error
                 continue
-            if found is None or found.incarnation != entry.instance.incarnation:
-                break
-            entry.instance = found
-        if entry.instance.health is Health.READY:
-            return True
-        if now_ns() < deadline_ns:
-            if not self._registry.owns(entry):
-                self._check_time(request, "its lease was lost")
+            if found is None or not entry.is_for(found):
+                if is_new and self._registry.owns(entry):
+                    raise NotReadyError(f"sandbox {request.id} exited during start-up and is gone")
+                self._check_time(request, "it was removed while it started")
                 return False
-            reason = "it exited"
-        await self._stopper.try_stop(entry, lambda entry: not entry.turns)
-        raise NotReadyError(f"sandbox {request.id} was not ready within {timeout_ms} ms: {reason}")
+            entry.instance = found
+        health: Health = entry.instance.health
+        if health is Health.READY or (health is Health.DEAD and not is_new):
+            return is_new
+        problem = f"was not ready within {timeout_ms} ms"
+        if health is Health.DEAD:
+            problem = "exited during start-up"
+        reason = str(failure or await self._backend.explain(entry.instance))
+        if not is_new and failure is None:
+            if await self._stopper.try_stop(entry, lambda entry: not entry.turns):
+                _log.warning("replacing sandbox %s, which %s: %s", request.id, problem, reason)
+                return False
+        raise NotReadyError(f"sandbox {request.id} {problem}" + (reason and f": {reason}"))
 
     async def _roll_back(self, request: _Request) -> None:
         """Stops what the acquire created. What it found stays, and a lease on nothing ends."""
-        if request.created is not None:
-            await self._stopper.try_stop(request.created, lambda _: True)
-        if request.id not in self._registry.entries and self._keeper.holds(request.id):
+        created, request.created, keeper = request.created, None, self._registry.keeper
+        if created is not None:
+            await self._stopper.try_stop(created, lambda _: True)
+        if request.id not in self._registry.entries and keeper.holds(request.id):
             with contextlib.suppress(TenureError):  # its TTL ends it
-                await self._keeper.release(request.id)
+                await keeper.release(request.id)
 
     async def _pause(self, request: _Request) -> None:
-        await asyncio.sleep(request.pause_s)
+        await asyncio.sleep(request.pause_s * random.uniform(0.5, 1))
         request.pause_s = min(2 * request.pause_s, _PAUSE_S_MAX)
         self._check_wanted(request)
 

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import inspect
 import re
-from dataclasses import dataclass
-from typing import Awaitable, Protocol, Sequence, TypeVar
+from dataclasses import dataclass, field
+from typing import Any, Awaitable, Callable, Mapping, Protocol, Sequence, TypeVar
 
 from tenure.sandbox.config import invalid
 from tenure.sandbox.errors import BackendError
+from tenure.sandbox.spec import Spec
+
+CHECK_TIMEOUT_MS = 5000
+"""The limit for a question to the backend whose answer the pool can do without."""
+
+NO_INCARNATION = "no-incarnation"
+"""The incarnation of every sandbox of a backend that cannot tell two with the same id apart."""
 
 _T = TypeVar("_T")
 
@@ -33,6 +41,9 @@ class Instance:
         identity: the digest of (user, thread) that ``create`` was given, 64 hexadecimal digits.
             None: it was made by something else; the pool reaps it and never hands it out.
         url: where it answers; None if it has no address.
+        spec_digest: ``Spec.digest`` of what ``create`` was given. None: the backend cannot tell.
+        has_mounts: the sandbox has the mounts of that specification.
+        is_answering: the backend's probe got an HTTP response, of whatever status.
     """
 
     scope: str
@@ -41,6 +52,9 @@ class Instance:
     identity: str | None
     url: str | None = None
     health: Health = Health.READY
+    spec_digest: str | None = field(default=None, compare=False)
+    has_mounts: bool = field(default=False, compare=False)
+    is_answering: bool = field(default=False, compare=False)
 
     def __post_init__(self) -> None:
         check_name("id", self.id)
@@ -70,11 +84,43 @@ class Location:
     instance: Instance | None = None
 
 
+class Support(str, enum.Enum):
+    """Whether a backend's provisioner takes specifications."""
+
+    SUPPORTED = "supported"
+    TOO_OLD = "too-old"
+    """It has answered, and knows nothing of them."""
+    UNREACHABLE = "unreachable"
+    """It has not answered, so nothing new is known."""
+
+
+@dataclass(frozen=True)
+class Capabilities:
+    """What a backend has negotiated with its provisioner.
+
+    Attributes:
+        contract: the provisioner's own version of what a sandbox is. It is part of the id.
+        features: all that the provisioner has said of itself.
+        has_labels: the backend stores identity and ``spec_digest`` with a sandbox. If it cannot,
+            the pool puts the digest into the id, and the identity is the id written twice.
+    """
+
+    support: Support = Support.SUPPORTED
+    contract: str | int | None = None
+    features: Mapping[str, Any] = field(default_factory=dict)
+    has_labels: bool = True
+
+
 class Backend(Protocol):
     """Runs sandboxes. All gateways of one Tenure namespace must see the same ones.
 
     A method that cannot tell raises. Methods are called concurrently on the pool's event loop, must
     not block it, and are cancelled after ``Config.backend_timeout_ms``.
+
+    A ``create`` that has the keyword arguments ``user``, ``thread`` and ``spec`` gets them. A
+    backend may also have ``check_spec(spec)``, which raises InvalidError for what it cannot create,
+    and the coroutines ``negotiate()``, which returns Capabilities, and ``explain(instance)``, which
+    says why a sandbox is not ready.
     """
 
     @property
@@ -95,35 +141,69 @@ class Backend(Protocol):
 
 
 class BoundedBackend:
-    """A backend whose calls have a time limit and raise nothing but BackendError."""
+    """A backend whose calls have a time limit and raise nothing but BackendError, and which has
+    all the optional methods."""
 
-    def __init__(self, backend: Backend, timeout_ms: int) -> None:
+    def __init__(self, backend: Backend, timeout_ms: int, has_specs: bool) -> None:
         self._backend = backend
         self._timeout_ms = timeout_ms
+        self._has_specs = has_specs
+        self.negotiates = hasattr(backend, "negotiate")
 
     @property
     def scope(self) -> str:
         return self._backend.scope
 
-    async def create(self, sandbox_id: str, identity: str) -> Instance:
-        return await self._call(f"create {sandbox_id}", self._backend.create(sandbox_id, identity))
+    def takes_spec(self) -> bool:
+        """A ``create`` with ``**kwargs`` may pass them on to one that has only two arguments, so it
+        gets the others only if the pool was given a ``spec`` function."""
+        parameters = inspect.signature(self._backend.create).parameters
+        takes_any = any(one.kind is one.VAR_KEYWORD for one in parameters.values())
+        return "spec" in parameters or (takes_any and self._has_specs)
 
-    async def find(self, sandbox_id: str) -> Instance | None:
-        return await self._call(f"find {sandbox_id}", self._backend.find(sandbox_id))
+    def check_spec(self, spec: Spec) -> None:
+        if self._has_specs and hasattr(self._backend, "check_spec"):
+            self._backend.check_spec(spec)
+
+    async def negotiate(self, is_first: bool) -> Capabilities:
+        negotiate: Callable[[], Awaitable[Capabilities]] = getattr(self._backend, "negotiate")
+        timeout_ms = None if is_first else CHECK_TIMEOUT_MS
+        return await self._call("ask for capabilities", negotiate, timeout_ms)
+
+    async def create(self, sandbox_id: str, identity: str, **details: Any) -> Instance:
+        given = details if self.takes_spec() else {}
+        return await self._call(
+            f"create {sandbox_id}", lambda: self._backend.create(sandbox_id, identity, **given)
+        )
+
+    async def find(self, sandbox_id: str, timeout_ms: int | None = None) -> Instance | None:
+        what = f"find {sandbox_id}"
+        return await self._call(what, lambda: self._backend.find(sandbox_id), timeout_ms)
 
     async def list(self) -> Sequence[Instance]:
-        return await self._call("list sandboxes", self._backend.list())
+        return await self._call("list sandboxes", self._backend.list)
 
     async def stop(self, instance: Instance) -> None:
-        await self._call(f"stop {instance.id}", self._backend.stop(instance))
+        await self._call(f"stop {instance.id}", lambda: self._backend.stop(instance))
 
-    async def _call(self, what: str, call: Awaitable[_T]) -> _T:
+    async def explain(self, instance: Instance) -> str:
+        """The empty string if the backend has nothing to say."""
         try:
-            return await asyncio.wait_for(call, self._timeout_ms / 1000)
+            explain: Callable[[Instance], Awaitable[str]] = getattr(self._backend, "explain")
+            return await self._call("explain", lambda: explain(instance), CHECK_TIMEOUT_MS)
+        except (AttributeError, BackendError):
+            return ""
+
+    async def _call(
+        self, what: str, call: Callable[[], Awaitable[_T]], timeout_ms: int | None = None
+    ) -> _T:
+        timeout_ms = min(self._timeout_ms, timeout_ms or self._timeout_ms)
+        try:
+            return await asyncio.wait_for(call(), timeout_ms / 1000)
         except Exception as error:
             reason = str(error) or repr(error)
             if isinstance(error, asyncio.TimeoutError):
-                reason = f"no answer within {self._timeout_ms} ms"
+                reason = f"no answer within {timeout_ms} ms"
             raise BackendError(f"cannot {what} in {self.scope}: {reason}") from error
 
 

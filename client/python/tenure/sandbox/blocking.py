@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
+import contextvars
 import functools
 import os
+import sys
 import threading
 from typing import Any, AsyncIterator, Callable, ContextManager, Coroutine, Iterator, TypeVar
 
-from tenure.sandbox.backend import Backend, Instance, Location
+from tenure.duration import Duration
+from tenure.sandbox.backend import Backend, Capabilities, Instance, Location
 from tenure.sandbox.config import Config
 from tenure.sandbox.errors import ClosedError
+from tenure.sandbox.planner import SpecFunction
 from tenure.sandbox.pool import SHUTDOWN_MS_DEFAULT, AsyncPool
 from tenure.sandbox.registry import AsyncSandbox
 
@@ -23,7 +28,7 @@ class _LoopThread:
     """An event loop that starts with its first call and serves any number of threads."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # the garbage collector may release a turn anywhere
         self._thread: threading.Thread | None = None
         self._pid = os.getpid()
         self.is_closed = False
@@ -32,6 +37,8 @@ class _LoopThread:
         """An interrupt of the caller cancels the work."""
         if self._thread is not None and self._pid != os.getpid():
             raise ClosedError("the pool was started before a fork; make one in each process")
+        if sys.is_finalizing():  # the loop's thread is frozen; the TTL ends the leases
+            raise ClosedError("the program is exiting")
         with self._lock:
             if self.is_closed:
                 raise ClosedError("the pool was shut down")
@@ -45,6 +52,14 @@ class _LoopThread:
         except BaseException:
             future.cancel()
             raise
+
+    def finish(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Like ``run``, but the loop's own thread, which cannot wait, only starts the work. The
+        garbage collector can end a generator's ``with`` block there."""
+        if threading.current_thread() is self._thread and self._pid == os.getpid():
+            asyncio.run_coroutine_threadsafe(work(), self._loop)
+        else:
+            self.run(work)
 
     def close(self) -> None:
         with self._lock:
@@ -75,6 +90,11 @@ class Sandbox:
         self.url = turn.url
         self.token = turn.token
         self.handle = turn.handle
+        self.has_mounts = turn.has_mounts
+
+    def is_protected(self) -> bool:
+        """Is the turn running, and its own lease held? Answered without I/O."""
+        return self._turn.is_protected()
 
     def holds(self) -> bool:
         """Is the turn running, and the lease this gateway's? Answered without I/O."""
@@ -87,14 +107,14 @@ class Sandbox:
     def release(self) -> None:
         """Closes the handle and leaves the sandbox warm. Needs no node, and may be repeated."""
         with contextlib.suppress(ClosedError):  # the shutdown has released it
-            self._loop.run(self._turn.release)
+            self._loop.finish(self._turn.release)
 
 
 class Pool:
     """``AsyncPool`` with blocking methods, for any number of threads. Not for signal handlers,
     which should set a flag.
 
-    ``connect`` returns a plain context manager, which is entered and left on worker threads.
+    ``connect`` returns a plain context manager, which one thread of its own enters and leaves.
     """
 
     def __init__(
@@ -105,6 +125,7 @@ class Pool:
         socket_path: str | os.PathLike[str] | None = None,
         namespace: str = "sandboxes",
         connect: Connect | None = None,
+        spec: SpecFunction | None = None,
     ) -> None:
         self._pool = AsyncPool(
             backend,
@@ -112,6 +133,7 @@ class Pool:
             socket_path=socket_path,
             namespace=namespace,
             connect=None if connect is None else functools.partial(_connect_on_thread, connect),
+            spec=spec,
         )
         self._loop = _LoopThread()
         self._left = 0
@@ -132,7 +154,7 @@ class Pool:
         """See ``AsyncPool.start``."""
         self._loop.run(self._pool.start)
 
-    def acquire(self, user: str, thread: str) -> Sandbox:
+    def acquire(self, user: str, thread: str | None = None) -> Sandbox:
         """See ``AsyncPool.acquire``. An interrupted acquire leaves no turn."""
         acquired: list[AsyncSandbox] = []
 
@@ -152,7 +174,7 @@ class Pool:
             raise
 
     @contextlib.contextmanager
-    def turn(self, user: str, thread: str) -> Iterator[Sandbox]:
+    def turn(self, user: str, thread: str | None = None) -> Iterator[Sandbox]:
         """``acquire``, and ``release`` at the end of the block."""
         sandbox = self.acquire(user, thread)
         try:
@@ -173,6 +195,10 @@ class Pool:
         """See ``AsyncPool.locate``."""
         return self._loop.run(lambda: self._pool.locate(instance))
 
+    def capabilities(self) -> Capabilities:
+        """See ``AsyncPool.capabilities``."""
+        return self._loop.run(self._pool.capabilities)
+
     def reconcile(self) -> None:
         """See ``AsyncPool.reconcile``."""
         self._loop.run(self._pool.reconcile)
@@ -181,7 +207,7 @@ class Pool:
         """See ``AsyncPool.reap``."""
         self._loop.run(self._pool.reap)
 
-    def shutdown(self, *, stop: bool = True, timeout_ms: int = SHUTDOWN_MS_DEFAULT) -> int:
+    def shutdown(self, *, stop: bool = True, timeout_ms: Duration = SHUTDOWN_MS_DEFAULT) -> int:
         """See ``AsyncPool.shutdown``. It also ends the pool's thread."""
         with contextlib.suppress(ClosedError):  # by another thread, or it is the parent's
             self._left = self._loop.run(
@@ -193,13 +219,26 @@ class Pool:
 
 @contextlib.asynccontextmanager
 async def _connect_on_thread(connect: Connect, instance: Instance) -> AsyncIterator[Any]:
-    stack = contextlib.ExitStack()
+    """Locks, SQLite connections and context variables must be left where they were entered."""
+    entered: concurrent.futures.Future[Any] = concurrent.futures.Future()
+    left: concurrent.futures.Future[Any] = concurrent.futures.Future()
+    is_released = threading.Event()
 
-    def enter() -> Any:
-        return stack.enter_context(connect(instance))
+    def hold() -> None:
+        try:
+            with connect(instance) as handle:
+                entered.set_result(handle)
+                is_released.wait()
+            left.set_result(None)
+        except BaseException as error:
+            (left if entered.done() else entered).set_exception(error)
 
-    handle = await asyncio.to_thread(enter)
+    for future in (entered, left):
+        future.set_running_or_notify_cancel()  # from here on, a cancelled waiter cannot cancel it
+    run = contextvars.copy_context().run
+    threading.Thread(target=run, args=(hold,), name="tenure-handle", daemon=True).start()
     try:
-        yield handle
+        yield await asyncio.wrap_future(entered)
     finally:
-        await asyncio.to_thread(stack.close)
+        is_released.set()
+    await asyncio.wrap_future(left)

@@ -1,29 +1,45 @@
 """The backend for one Docker engine, through the ``docker`` command.
 
-Labels mark a container as this pool's and carry its id and identity. Its name makes a second create
-of one id fail. It is removed by container id, which is its incarnation.
+A container is this pool's only if its name is ``POOL-ID`` and its labels agree: an image that was
+committed from a sandbox carries the labels, but no image carries a name. The name also makes a
+second create of one id fail. A container is removed by container id, which is its incarnation.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import csv
+import io
+import json
 import logging
+import math
 import re
 from dataclasses import replace
-from subprocess import DEVNULL, PIPE
-from typing import Sequence
+from subprocess import DEVNULL, PIPE, STDOUT
+from typing import Any, Sequence
 
-from tenure.sandbox import http_client
+from tenure.duration import Duration
 from tenure.sandbox.backend import Health, Instance, check_name
-from tenure.sandbox.config import invalid
+from tenure.sandbox.config import invalid, milliseconds
 from tenure.sandbox.errors import BackendError
+from tenure.sandbox.http_client import probed
+from tenure.sandbox.spec import Mount, Spec
 
 _FORMAT = (
     '{{.ID}}\t{{.State}}\t{{.Status}}\t{{.Label "tenure.id"}}\t{{.Label "tenure.identity"}}'
-    "\t{{.Ports}}"
+    '\t{{.Ports}}\t{{.Names}}\t{{.Label "tenure.spec"}}\t{{.Label "tenure.mounts"}}'
 )
-_PROBE_TIMEOUT_S = 2.0
+# The options of a Spec that become one option of `docker run`, and the values that they take.
+_LIMITS = {
+    "memory": r"\d+(\.\d+)?[bkmgBKMG]?",
+    "cpus": r"\d+(\.\d+)?",
+    "pids_limit": r"\d+",
+    "user": r"[\w.-]+(:[\w.-]+)?",
+}
+_ENV_LINE_LEN_MAX = 16_000  # characters; Docker reads at most 64 KiB for a line of --env-file
+_LOG_LINES = 20
+_LOG_LEN_MAX = 2000
 # Another gateway is creating or removing the same container: wait up to 10 s for the result.
 _RACE_POLLS = 50
 _RACE_POLL_S = 0.2
@@ -42,6 +58,9 @@ class DockerBackend:
         ready_path: a GET of it must return a status below 400. None: no probe.
         run_args: more options for ``docker run``, such as ``["--memory", "1g"]``.
         docker: the command, such as ``["docker", "--context", "sandboxes"]``.
+        network: a Docker network that the gateway is on. Containers join it and publish no port.
+        stop_timeout_ms: between the stop signal and SIGKILL. 0: SIGKILL at once.
+        mounts: False if the engine does not see the gateway's files; mounts are then left out.
     """
 
     def __init__(
@@ -55,31 +74,71 @@ class DockerBackend:
         ready_path: str | None = "/",
         run_args: Sequence[str] = (),
         docker: Sequence[str] = ("docker",),
+        network: str | None = None,
+        stop_timeout_ms: Duration = 0,
+        mounts: bool = True,
     ) -> None:
-        if not isinstance(image, str) or not re.fullmatch(r"\w\S*", image):
-            raise invalid("image", image, "must be the name of an image")
         if port is not None and (type(port) is not int or not 1 <= port <= 65535):
             raise invalid("port", port, "must be an integer in 1..65535 or None")
         if ready_path is not None and not re.fullmatch("/[!-~]*", str(ready_path)):
             raise invalid("ready_path", ready_path, "must be a URL path or None")
-        for field, words in (("command", command), ("run_args", run_args), ("docker", docker)):
-            if isinstance(words, str) or not all(isinstance(word, str) for word in words):
-                raise invalid(field, words, "must be a list of strings")
+        if network is not None and check_name("network", network) in ("host", "none"):
+            raise invalid("network", network, "must give each container an address of its own")
+        self._image, self._command = _check_image(image), _check_words("command", command)
         self._name = check_name("name", name)
         self._port, self._host, self._ready_path = port, host, ready_path
-        self._docker = tuple(docker)
-        publish = () if port is None else ("--publish", f"{host}::{port}")
-        self._run_args = (*publish, *run_args, image, *command)
+        self._docker = _check_words("docker", docker)
+        self._network, self._mounts = network, mounts
+        self._stop_timeout_s = math.ceil(milliseconds("stop_timeout_ms", stop_timeout_ms, 0) / 1000)
+        reach = () if port is None else ("--publish", f"{host}::{port}")
+        if network is not None:
+            reach = ("--network", network)
+        self._run_args = (*reach, *_check_words("run_args", run_args))
         self.scope = f"docker:{name}"
 
-    async def create(self, sandbox_id: str, identity: str) -> Instance:
-        labels = {"pool": self._name, "id": sandbox_id, "identity": identity}
-        options = [f"--label=tenure.{name}={value}" for name, value in labels.items()]
+    def check_spec(self, spec: Spec) -> None:
+        """Raises InvalidError for an option that this backend does not know, or a bad value."""
+        known = ("image", "command", "run_args", *_LIMITS)
+        for name, value in spec.options.items():
+            if name not in known:
+                raise invalid("options", name, f"must be among {', '.join(known)}")
+            if name == "image":
+                _check_image(value)
+            elif name not in _LIMITS:
+                _check_words(name, value)
+            elif isinstance(value, bool | None) or not re.fullmatch(_LIMITS[name], str(value)):
+                raise invalid(name, value, f"must match {_LIMITS[name]}")
+
+    async def create(
+        self,
+        sandbox_id: str,
+        identity: str,
+        *,
+        user: str = "",
+        thread: str | None = None,
+        spec: Spec = Spec(),
+    ) -> Instance:
+        self.check_spec(spec)
         name = f"{self._name}-{sandbox_id}"
+        labels = {"pool": self._name, "id": sandbox_id, "identity": identity, "spec": spec.digest}
+        labels["mounts"] = "yes" if self._mounts else "no"
+        env_options, env_file = _env_options(spec)
+        arguments = (
+            *self._run_args,
+            *(f"--{key.replace('_', '-')}={spec.options[key]}" for key in _LIMITS
+              if key in spec.options),
+            *spec.options.get("run_args", ()),
+            *(_mount_option(mount) for mount in spec.mounts if self._mounts),
+            *env_options,
+            *(f"--label=tenure.{key}={value}" for key, value in labels.items()),
+            f"--name={name}",
+            spec.options.get("image", self._image),
+            *spec.options.get("command", self._command),
+        )
         failure = BackendError(f"the container {name} was removed as soon as it started")
         polls = 1
         try:
-            await self._run("run", "--detach", "--name", name, *options, *self._run_args)
+            await self._run("run", "--detach", *arguments, stdin=env_file)
         except BackendError as error:
             if "already in use" not in str(error):
                 raise
@@ -91,16 +150,42 @@ class DockerBackend:
         raise failure
 
     async def find(self, sandbox_id: str) -> Instance | None:
-        for instance in await self._containers(f"label=tenure.id={sandbox_id}"):
-            if instance.health is Health.READY and not await self._answers(instance):
-                return replace(instance, health=Health.STARTING)
-            return instance
-        return None
+        """Also starts a container whose gateway died between Docker's create and start."""
+        condition = f"label=tenure.id={sandbox_id}"
+        found = await self._containers(condition)
+        if found and found[0][1] == "created":
+            with contextlib.suppress(BackendError):  # its state says what came of it
+                await self._run("start", found[0][0].incarnation)
+            found = await self._containers(condition)
+        if not found:
+            return None
+        instance, state = found[0]
+        if state == "created":
+            return replace(instance, health=Health.DEAD)
+        return await self._probe(instance) if state == "running" else instance
 
     async def list(self) -> Sequence[Instance]:
-        return await self._containers("label=tenure.id")
+        return [instance for instance, _ in await self._containers("label=tenure.id")]
+
+    async def explain(self, instance: Instance) -> str:
+        """The container's state or exit code, and the last lines of its log."""
+        container = instance.incarnation
+        state = json.loads(await self._run("inspect", "--format={{json .State}}", container))
+        reason = f"it is {state['Status']}"
+        if not state["Running"]:
+            cause = "out of memory" if state["OOMKilled"] else state["Error"]
+            reason = f"exit code {state['ExitCode']}" + (cause and f" ({cause})")
+        elif state.get("Health"):
+            reason += f" and {state['Health']['Status']}"
+        with contextlib.suppress(BackendError):  # not every log driver can be read
+            log = await self._run("logs", f"--tail={_LOG_LINES}", container, stderr=STDOUT)
+            reason += log.strip() and f"; its last lines:\n{log.rstrip()[-_LOG_LEN_MAX:]}"
+        return reason
 
     async def stop(self, instance: Instance) -> None:
+        if self._stop_timeout_s:
+            with contextlib.suppress(BackendError):  # the removal kills it, or reports the error
+                await self._run("stop", "-t", str(self._stop_timeout_s), instance.incarnation)
         try:
             await self._run("rm", "--force", "--volumes", instance.incarnation)
         except BackendError:
@@ -110,53 +195,100 @@ class DockerBackend:
                 await asyncio.sleep(_RACE_POLL_S)
             raise
 
-    async def _containers(self, condition: str) -> Sequence[Instance]:
-        filters = (f"--filter=label=tenure.pool={self._name}", f"--filter={condition}")
+    async def _containers(self, condition: str) -> Sequence[tuple[Instance, str]]:
+        """The pool's containers, each with its state."""
+        prefix = self._name.replace(".", "[.]")
+        conditions = (f"label=tenure.pool={self._name}", f"name=^/?{prefix}-", condition)
+        filters = (f"--filter={one}" for one in conditions)
         output = await self._run("ps", "--all", "--no-trunc", *filters, "--format", _FORMAT)
-        instances = []
+        containers: list[tuple[Instance, str]] = []
         for line in output.splitlines():
             try:
-                instances.append(self._parse(line))
+                containers.extend(self._parse(line))
             except ValueError as error:
                 _log.warning("ignoring the container %s: %s", line[:12], error)
-        return instances
+        return containers
 
-    def _parse(self, line: str) -> Instance:
-        container, state, status, sandbox_id, identity, ports = line.split("\t")
+    def _parse(self, line: str) -> Sequence[tuple[Instance, str]]:
+        """Empty if the container only carries the pool's labels."""
+        container, state, status, key, identity, ports, names, digest, mounts = line.split("\t")
+        if f"{self._name}-{key}" not in names.split(","):
+            return []
         health = Health.STARTING
-        if state in ("exited", "dead", "removing") or "(unhealthy)" in status:
+        if state in ("exited", "dead", "removing"):
             health = Health.DEAD
-        elif state == "running" and "(health: starting)" not in status:
+        elif state == "running" and not re.search(r"\((health: starting|unhealthy)\)", status):
             health = Health.READY
         published = re.search(rf":(\d+)->{self._port}/tcp", ports)
         url = f"http://{self._host}:{published[1]}" if published else None
-        return Instance(self.scope, sandbox_id, container, identity or None, url, health)
+        instance = Instance(self.scope, key, container, identity or None, url, health)
+        digest = digest or Spec().digest  # version 0.2 of this backend made containers without one
+        return [(replace(instance, spec_digest=digest, has_mounts=mounts == "yes"), state)]
 
-    async def _answers(self, instance: Instance) -> bool:
-        if instance.url is None or self._ready_path is None:
-            return instance.url is not None or self._port is None
-        probe = http_client.request("GET", instance.url + self._ready_path)
-        try:
-            status, _ = await asyncio.wait_for(probe, _PROBE_TIMEOUT_S)
-        except (OSError, asyncio.TimeoutError):
-            return False
-        return status < 400
+    async def _probe(self, instance: Instance) -> Instance:
+        if self._port is None:
+            return instance
+        if self._network is not None:
+            form = '--format={{with index .NetworkSettings.Networks "%s"}}{{.IPAddress}}{{end}}'
+            output = await self._run("inspect", form % self._network, instance.incarnation)
+            if address := output.strip():  # one from before the network was set has a host port
+                instance = replace(instance, url=f"http://{address}:{self._port}")
+        if instance.url is None:
+            return replace(instance, health=Health.STARTING)
+        if self._ready_path is None:
+            return instance
+        return await probed(instance, self._ready_path)
 
-    async def _run(self, *arguments: str) -> str:
+    async def _run(self, *arguments: str, stdin: bytes = b"", stderr: int = PIPE) -> str:
         try:
             process = await asyncio.create_subprocess_exec(
-                *self._docker, *arguments, stdin=DEVNULL, stdout=PIPE, stderr=PIPE
+                *self._docker,
+                *arguments,
+                stdin=PIPE if stdin else DEVNULL,
+                stdout=PIPE,
+                stderr=stderr,
             )
         except OSError as error:
             raise BackendError(f"cannot run {self._docker[0]}: {error}") from error
         try:
-            output, errors = await process.communicate()
+            output, errors = await process.communicate(stdin or None)
         except asyncio.CancelledError:
-            with contextlib.suppress(ProcessLookupError):
+            with contextlib.suppress(OSError, asyncio.TimeoutError):
                 process.kill()
-            await process.wait()
+                await asyncio.wait_for(process.wait(), 0.1)  # a wrapper's child may hold the pipes
             raise
         if process.returncode != 0:
-            reason = errors.decode(errors="replace").strip()[-500:]
+            reason = (errors or output).decode(errors="replace").strip()[-500:]
             raise BackendError(f"docker {arguments[0]} exited with {process.returncode}: {reason}")
         return output.decode(errors="replace")
+
+
+def _mount_option(mount: Mount) -> str:
+    """Docker reads the value as a line of CSV, so a quoted path may hold commas and colons."""
+    fields = ["type=bind", f"source={mount.source}", f"target={mount.target}"]
+    line = io.StringIO()
+    csv.writer(line, lineterminator="").writerow(fields + ["readonly"] * mount.read_only)
+    return f"--mount={line.getvalue()}"
+
+
+def _env_options(spec: Spec) -> tuple[list[str], bytes]:
+    """The options, and the standard input. Every user of the host can read a command line, so a
+    variable goes there only if the format of --env-file cannot hold it."""
+    lines = [f"{name}={value}" for name, value in spec.env.items()]
+    awkward = [one for one in lines if re.search("[\r\n]", one) or len(one) > _ENV_LINE_LEN_MAX]
+    text = "".join(f"{line}\n" for line in lines if line not in awkward)
+    options = [f"--env={line}" for line in awkward] + ["--env-file=/dev/stdin"] * bool(text)
+    return options, text.encode()
+
+
+def _check_image(image: object) -> str:
+    if not isinstance(image, str) or not re.fullmatch(r"\w[!-~]*", image):
+        raise invalid("image", image, "must be the name of an image")
+    return image
+
+
+def _check_words(field: str, words: Any) -> tuple[str, ...]:
+    is_list = hasattr(words, "__iter__") and not isinstance(words, (str, dict))
+    if not is_list or not all(isinstance(word, str) and "\0" not in word for word in words):
+        raise invalid(field, words, "must be a list of strings")
+    return tuple(words)

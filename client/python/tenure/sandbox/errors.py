@@ -16,7 +16,7 @@ class BackendError(SandboxError):
 
 
 class BusyError(SandboxError):
-    """The sandbox was being stopped, or taken by other gateways, until the acquire timed out."""
+    """The acquire timed out, for example while the sandbox was being stopped."""
 
 
 class CapacityError(SandboxError):
@@ -24,7 +24,7 @@ class CapacityError(SandboxError):
 
 
 class ClosedError(SandboxError):
-    """The pool was shut down, or belongs to the parent of this process."""
+    """The pool was shut down, or belongs to another event loop or to the parent process."""
 
 
 class IdentityError(SandboxError):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import uuid
+from dataclasses import replace
 from typing import Sequence
 
 from tenure.sandbox.backend import Instance, check_name
+from tenure.sandbox.spec import Spec
 
 
 class MemoryBackend:
@@ -16,9 +18,19 @@ class MemoryBackend:
         self.scope = f"memory:{check_name('name', name)}"
         self.instances: dict[str, Instance] = {}
 
-    async def create(self, sandbox_id: str, identity: str) -> Instance:
+    async def create(
+        self,
+        sandbox_id: str,
+        identity: str,
+        *,
+        user: str = "",
+        thread: str | None = None,
+        spec: Spec | None = None,
+    ) -> Instance:
         incarnation = uuid.uuid4().hex
         created = Instance(self.scope, sandbox_id, incarnation, identity, f"memory://{incarnation}")
+        if spec is not None:
+            created = replace(created, spec_digest=spec.digest, has_mounts=True)
         return self.instances.setdefault(sandbox_id, created)
 
     async def find(self, sandbox_id: str) -> Instance | None:

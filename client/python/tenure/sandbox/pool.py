@@ -4,14 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 from typing import AsyncIterator
 
 from tenure import TenureError, aio
+from tenure.duration import Duration
 from tenure.sandbox.acquirer import Acquirer, Connect
-from tenure.sandbox.backend import Backend, BoundedBackend, Instance, Location, Presence
-from tenure.sandbox.config import Config, invalid
+from tenure.sandbox.backend import (
+    NO_INCARNATION,
+    Backend,
+    BoundedBackend,
+    Capabilities,
+    Instance,
+    Location,
+    Presence,
+)
+from tenure.sandbox.config import Config, invalid, milliseconds
 from tenure.sandbox.errors import BackendError, ClosedError
+from tenure.sandbox.health import HealthChecker
+from tenure.sandbox.planner import Planner, SpecFunction
 from tenure.sandbox.reaper import STOPS_MAX, Reaper
 from tenure.sandbox.registry import AsyncSandbox, Registry
 from tenure.sandbox.stopper import Stopper
@@ -20,7 +32,7 @@ SHUTDOWN_MS_DEFAULT = 30_000
 
 
 class AsyncPool:
-    """One gateway's share of the sandboxes. Use it on one event loop; it starts no thread.
+    """One gateway's share of the sandboxes. It belongs to the event loop that starts it.
 
     Making one connects to nothing. ``async with`` starts it and shuts it down.
 
@@ -31,6 +43,8 @@ class AsyncPool:
         namespace: of the leases. All pools in it must have the same backend.
         connect: returns an async context manager for an instance, such as an HTTP client. It is
             entered for each turn and left at its release; what it yields is ``sandbox.handle``.
+        spec: returns the ``Spec`` for a user and a thread, at each acquire. A plain function runs
+            in the loop's default executor.
     """
 
     def __init__(
@@ -41,17 +55,22 @@ class AsyncPool:
         socket_path: str | os.PathLike[str] | None = None,
         namespace: str = "sandboxes",
         connect: Connect | None = None,
+        spec: SpecFunction | None = None,
     ) -> None:
         config = Config() if config is None else config
         if not isinstance(config, Config):
             raise invalid("config", config, "must be a tenure.sandbox.Config")
         if not all(hasattr(backend, name) for name in ("scope", "create", "find", "list", "stop")):
             raise invalid("backend", backend, "must have scope, create, find, list and stop")
+        if spec is not None and not callable(spec):
+            raise invalid("spec", spec, "must be a function of user and thread that returns a Spec")
         self._config = config
+        self._spec = spec
         self._connect = connect
-        self._backend = BoundedBackend(backend, config.backend_timeout_ms)
+        self._backend = BoundedBackend(backend, config.backend_timeout_ms, spec is not None)
         self._client = aio.Client(socket_path, namespace=namespace, deadline_ms=config.deadline_ms)
         self._timers: list[asyncio.Task[None]] = []
+        self._registry: Registry  # from `start` on
         self._shutdown: asyncio.Task[int] | None = None
 
     async def __aenter__(self) -> AsyncPool:
@@ -71,28 +90,32 @@ class AsyncPool:
         if self._shutdown is not None:
             raise ClosedError("the pool was shut down")
         if self._timers:
+            self._registry.check_loop()
             return
         client, backend, config = self._client, self._backend, self._config
         self._registry = registry = Registry(aio.Keeper(client))
         self._stopper = stopper = Stopper(client, registry, backend, config.ttl_ms)
-        self._acquirer = Acquirer(registry, stopper, backend, config, self._connect)
-        self._reaper = Reaper(client, registry, stopper, backend, config)
+        self._planner = planner = Planner(registry, backend, config, self._spec)
+        health, connect = HealthChecker(client, registry, backend), self._connect
+        self._acquirer = Acquirer(registry, planner, health, stopper, backend, config, connect)
+        self._reaper = Reaper(client, registry, stopper, planner, backend, config)
         self._timers = [
             asyncio.create_task(self._reaper.reconcile_forever()),
             asyncio.create_task(self._reaper.reap_forever()),
         ]
 
-    async def acquire(self, user: str, thread: str) -> AsyncSandbox:
+    async def acquire(self, user: str, thread: str | None = None) -> AsyncSandbox:
         """Begins a turn on the pair's sandbox: a warm one, another gateway's or a new one.
 
-        It is ready, and its lease is ours; otherwise a TenureError is raised. Concurrent turns of
-        one pair share the sandbox. A cancelled acquire leaves no turn.
+        It is ready, and no gateway will reap it during the turn; otherwise a TenureError is raised.
+        Concurrent turns of one pair share the sandbox. Without a thread, the sandbox is new and is
+        stopped after the turn. A cancelled acquire leaves no turn.
         """
         await self.start()
         return await self._acquirer.acquire(user, thread)
 
     @contextlib.asynccontextmanager
-    async def turn(self, user: str, thread: str) -> AsyncIterator[AsyncSandbox]:
+    async def turn(self, user: str, thread: str | None = None) -> AsyncIterator[AsyncSandbox]:
         """``acquire``, and ``release`` at the end of the block."""
         sandbox = await self.acquire(user, thread)
         try:
@@ -106,7 +129,7 @@ class AsyncPool:
         return next(iter(entry.turns[-1:]), None) if entry else None
 
     async def destroy(self, instance: Instance) -> bool:
-        """Ends this pool's turns on the instance and stops it.
+        """Ends this pool's turns on the instance and stops it, even under other gateways' turns.
 
         False: this gateway does not own that incarnation, or is stopping it already.
         """
@@ -115,7 +138,7 @@ class AsyncPool:
 
     async def locate(self, instance: Instance) -> Location:
         """Does this exact incarnation still exist, and where? Takes no lease, creates nothing."""
-        if instance.scope != self._backend.scope:
+        if instance.scope != self._backend.scope or instance.incarnation == NO_INCARNATION:
             return Location(Presence.UNKNOWN)
         try:
             found = await self._backend.find(instance.id)
@@ -129,6 +152,11 @@ class AsyncPool:
             return Location(Presence.UNKNOWN)
         return Location(Presence.PRESENT, found)
 
+    async def capabilities(self) -> Capabilities:
+        """Asks the backend what its provisioner supports, now."""
+        await self.start()
+        return await self._planner.negotiate()
+
     async def reconcile(self) -> None:
         """Adopts the orphans whose grace is over and notes dead sandboxes, now."""
         await self.start()
@@ -139,20 +167,24 @@ class AsyncPool:
         await self.start()
         await asyncio.shield(self._registry.spawn(self._reaper.reap()))
 
-    async def shutdown(self, *, stop: bool = True, timeout_ms: int = SHUTDOWN_MS_DEFAULT) -> int:
+    async def shutdown(
+        self, *, stop: bool = True, timeout_ms: Duration = SHUTDOWN_MS_DEFAULT
+    ) -> int:
         """Ends all turns, stops the sandboxes that this gateway owns, and closes the pool.
 
         ``stop=False`` releases their leases instead and leaves them to the other gateways. Returns
-        how many could not be stopped or released in time; they are adopted after TTL and grace.
+        how many could not be stopped or released in time, including those whose lease has lapsed;
+        they are adopted after TTL and grace. One that another gateway uses is left to that one.
         A call of the node that hangs can add ``Config.deadline_ms`` to ``timeout_ms``. Further
         calls wait for the first one.
         """
-        if isinstance(timeout_ms, bool) or not isinstance(timeout_ms, int) or timeout_ms < 0:
-            raise invalid("timeout_ms", timeout_ms, "must be an integer of at least 0")
+        timeout_ms = milliseconds("timeout_ms", timeout_ms, 0, math.inf)
         if self._shutdown is None:
             await self.start()
             self._acquirer.is_closed = True
             self._shutdown = asyncio.create_task(self._close(stop, timeout_ms))
+        elif not self._shutdown.done():
+            self._registry.check_loop()
         return await asyncio.shield(self._shutdown)
 
     async def _destroy(self, instance: Instance) -> bool:
@@ -160,13 +192,13 @@ class AsyncPool:
             entry = self._registry.entries.get(instance.id)
             if entry is None or entry.instance.incarnation != instance.incarnation:
                 return False
-            return await self._stopper.stop(entry, lambda _: True)
+            return await self._stopper.stop(entry, lambda _: True, force=True)
 
     async def _close(self, stop: bool, timeout_ms: int) -> int:
         registry = self._registry
         for timer in self._timers:
             timer.cancel()
-        left = {key for key in registry.entries if registry.keeper.holds(key)}
+        left = {*registry.entries, *registry.abandoned}
         drain = asyncio.create_task(self._drain(stop, left))
         await asyncio.wait([drain], timeout=timeout_ms / 1000)
         tasks = [drain, *self._timers]
@@ -186,17 +218,32 @@ class AsyncPool:
         async def let_go(sandbox_id: str) -> None:
             with contextlib.suppress(TenureError):
                 async with registry.locked(sandbox_id), slots:
-                    if (entry := registry.entries.get(sandbox_id)) is not None:
-                        left.add(sandbox_id)
-                        await registry.end_turns(entry)
-                        if stop:
-                            await self._stopper.stop(entry, lambda _: True)
-                        elif registry.owns(entry):
-                            registry.forget(entry)
-                            await registry.keeper.release(sandbox_id)
-                    left.discard(sandbox_id)
+                    left.add(sandbox_id)
+                    if await self._let_go(sandbox_id, stop):
+                        left.discard(sandbox_id)
 
-        await asyncio.gather(*(registry.spawn(let_go(key)) for key in registry.entries))
+        await asyncio.gather(*(registry.spawn(let_go(key)) for key in tuple(left)))
         while registry.tasks:  # acquires that are rolling back, and the reaper's stops
             await asyncio.wait(tuple(registry.tasks))
-        await asyncio.gather(*(registry.spawn(let_go(key)) for key in registry.entries))
+        again = {*registry.entries, *(registry.abandoned - left), *(left - registry.abandoned)}
+        await asyncio.gather(*(registry.spawn(let_go(key)) for key in again))
+
+    async def _let_go(self, sandbox_id: str, stop: bool) -> bool:
+        """True if the sandbox is gone, is another gateway's, or was released as asked."""
+        registry = self._registry
+        if (entry := registry.entries.get(sandbox_id)) is not None:
+            await registry.end_turns(entry)
+            if not registry.owns(entry):
+                registry.abandon(entry)
+            elif stop:
+                await self._stopper.stop(entry, lambda _: True)
+            else:
+                registry.abandon(entry)
+                await registry.keeper.release(sandbox_id)
+                registry.abandoned.discard(sandbox_id)
+        if sandbox_id in registry.abandoned:
+            lease = await self._client.owner(sandbox_id)
+            is_handed_over = not stop if lease is None else lease.owner != self.owner_id
+            if is_handed_over or await self._backend.find(sandbox_id) is None:
+                registry.abandoned.discard(sandbox_id)
+        return sandbox_id not in registry.abandoned and sandbox_id not in registry.entries

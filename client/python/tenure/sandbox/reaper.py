@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from dataclasses import replace
 from typing import Callable, Iterable, Sequence
 
 from tenure import Item, TenureError, aio, now_ns
-from tenure.sandbox.backend import Backend, Health, Instance
+from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
 from tenure.sandbox.config import Config
+from tenure.sandbox.planner import Planner
 from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
 from tenure.sandbox.stopper import Stopper
 
@@ -31,16 +33,19 @@ class Reaper:
         client: aio.Client,
         registry: Registry,
         stopper: Stopper,
-        backend: Backend,
+        planner: Planner,
+        backend: BoundedBackend,
         config: Config,
     ) -> None:
         self._client = client
         self._registry = registry
         self._keeper = registry.keeper
         self._stopper = stopper
+        self._planner = planner
         self._backend = backend
         self._config = config
         self._stops = asyncio.Semaphore(STOPS_MAX)
+        self._checks = asyncio.Semaphore(STOPS_MAX)
 
     async def reconcile_forever(self) -> None:
         while True:
@@ -65,19 +70,25 @@ class Reaper:
     async def reconcile(self) -> int | None:
         """Returns when the first running grace ends, if there is one."""
         registry = self._registry
+        turns = [turn for entry in registry.entries.values() for turn in entry.turns]
+        await asyncio.gather(*(turn.lease.claim() for turn in turns if not turn.is_protected()))
         lost = filter(self._is_lost, registry.entries.values())
         await asyncio.gather(*map(self._resolve_loss, lost))
-        before = [(entry, entry.used_ns) for entry in registry.entries.values()]
+        abandoned = set(registry.abandoned)
+        await self._planner.negotiate()
         listed = await self._backend.list()
-        alive = {one.incarnation for one in listed if one.health is not Health.DEAD}
-        for entry, used_ns in before:
-            is_untouched = registry.is_warm(entry) and entry.used_ns == used_ns
-            if is_untouched and entry.instance.incarnation not in alive:
-                entry.is_garbage = True
+        registry.abandoned -= abandoned - {instance.id for instance in listed}
         unknown = [instance for instance in listed if self._is_unknown(instance)]
         grace_ends_ns: list[int] = []
         for start in range(0, len(unknown), _BATCH_COUNT):
             grace_ends_ns += await self._adopt(unknown[start:start + _BATCH_COUNT])
+        alive = {(one.id, one.incarnation) for one in listed if one.health is not Health.DEAD}
+        missing = [
+            entry
+            for entry in registry.warm()
+            if (entry.instance.id, entry.instance.incarnation) not in alive
+        ]
+        await asyncio.gather(*map(self._confirm_death, missing))
         return min(grace_ends_ns, default=None)
 
     async def reap(self) -> None:
@@ -91,6 +102,22 @@ class Reaper:
         if config.capacity is not None:
             excess = registry.count_owned() - len(registry.stopping) - config.capacity
             await self._stop_all(registry.warm()[: max(excess, 0)], registry.is_warm)
+
+    async def _confirm_death(self, entry: Entry) -> None:
+        """A list may be stale or incomplete, so ``find`` decides. A sandbox that it does not find
+        is only forgotten: if it exists after all, it is adopted again."""
+        registry, used_ns = self._registry, entry.used_ns
+        with contextlib.suppress(TenureError):  # the next pass asks again, or the TTL ends it
+            async with self._checks:
+                found = await self._backend.find(entry.instance.id)
+            if not registry.is_warm(entry) or entry.used_ns != used_ns:
+                return
+            if found is None or not entry.is_for(found):
+                async with registry.locked(entry.instance.id):
+                    registry.forget(entry)
+                    await self._keeper.release(entry.instance.id)
+            elif found.health is Health.DEAD:
+                entry.instance, entry.is_garbage = found, True
 
     async def _stop_all(self, entries: Iterable[Entry], is_due: Callable[[Entry], bool]) -> None:
         async def stop(entry: Entry) -> None:
@@ -113,6 +140,9 @@ class Reaper:
         """Returns when the graces end that are still running. Reads first, so that the sandboxes
         of live gateways cost no write."""
         leases = await self._client.owners([instance.id for instance in instances])
+        for lease in leases:
+            if lease is not None and lease.owner != self._client.owner_id:
+                self._registry.abandoned.discard(lease.key)
         orphans = [
             instance
             for instance, lease in zip(instances, leases)
@@ -128,8 +158,11 @@ class Reaper:
         )
         for instance, outcome in zip(orphans, outcomes):
             if outcome.ok and self._is_unknown(instance):
-                is_garbage = instance.identity is None or instance.health is Health.DEAD
-                self._registry.entries[instance.id] = Entry(instance, is_garbage=is_garbage)
+                self._registry.entries[instance.id] = Entry(
+                    replace(instance, health=Health.STARTING),  # only find can report a death
+                    is_garbage=instance.identity is None,
+                    is_orphan=True,
+                )
                 _log.info("adopted sandbox %s", instance.id)
         graces_ms = (one.grace_ms_left for one in outcomes if one.grace_ms_left is not None)
         return [now_ns() + grace_ms * NS_PER_MS for grace_ms in graces_ms]
@@ -148,7 +181,7 @@ class Reaper:
                 if entry.turns:
                     await self._reclaim(entry)
                 else:
-                    registry.forget(entry)
+                    registry.abandon(entry)
                     await self._keeper.release(sandbox_id)
 
     async def _reclaim(self, entry: Entry) -> None:
@@ -156,9 +189,8 @@ class Reaper:
         identity = bytes.fromhex(instance.identity or "")
         if await self._keeper.claim(instance.id, ttl_ms=self._config.ttl_ms, identity=identity):
             recorded = await self._stopper.recorded(instance.id)
-            found = await self._backend.find(instance.id)
-            is_same = found is not None and found.incarnation == instance.incarnation
-            entry.is_verified = is_same and instance.incarnation not in recorded
+            found = await self._backend.find(instance.id, CHECK_TIMEOUT_MS)
+            entry.is_verified = entry.is_for(found) and instance.incarnation not in recorded
 
 
 def _has_passed(since_ns: int, timeout_ms: int | None) -> bool:

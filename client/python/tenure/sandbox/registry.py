@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, AsyncIterator, Coroutine, TypeVar
 
 from tenure import aio, now_ns
 from tenure.sandbox.backend import Instance
+from tenure.sandbox.errors import BackendError, ClosedError
+from tenure.sandbox.spec import Spec
+from tenure.sandbox.turn import TurnLease
 
 NS_PER_MS = 1_000_000
 _T = TypeVar("_T")
@@ -28,40 +30,74 @@ class Entry:
     Attributes:
         is_verified: it was found fit for use, and the lease has been ours ever since.
         is_garbage: it will not be used again, so it need not wait for the idle timeout.
+        is_orphan: it was adopted, and has had no turn here since.
+        spec_digest: of the specification that this gateway created it with.
     """
 
     instance: Instance
     is_verified: bool = False
     is_garbage: bool = False
+    is_orphan: bool = False
+    spec_digest: str | None = None
     used_ns: int = field(default_factory=now_ns)
     turns: list[AsyncSandbox] = field(default_factory=list)
 
+    def is_for(self, found: Instance | None) -> bool:
+        return found is not None and found.incarnation == self.instance.incarnation
+
+    def fits(self, spec: Spec) -> bool:
+        """False if it is known to have been created with another specification."""
+        return (self.instance.spec_digest or self.spec_digest) in (None, spec.digest)
+
+
+@dataclass
+class Queue:
+    """The tasks that work on one id or wait to, and the last health check that they made."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    count: int = 0
+    checked_ns: int = 0
+    error: BackendError | None = None
+
 
 class Registry:
-    """The entries by id, the ids that are being worked on, and the pool's tasks."""
+    """The entries by id, the ids that are being worked on, and the pool's tasks.
+
+    ``abandoned`` has the ids that this gateway gave up without a stop, because their lease lapsed
+    or their stop failed. They stay there until the sandbox is gone or has an owner again.
+    """
 
     def __init__(self, keeper: aio.Keeper) -> None:
         self.keeper = keeper
         self.entries: dict[str, Entry] = {}
         self.stopping: set[str] = set()
+        self.abandoned: set[str] = set()
+        self.queues: dict[str, Queue] = {}
         self.tasks: set[asyncio.Task[Any]] = set()
-        self._lockers: Counter[str] = Counter()
-        self._locks: dict[str, asyncio.Lock] = {}
+        self._loop = asyncio.get_running_loop()
+
+    def check_loop(self) -> None:
+        if asyncio.get_running_loop() is not self._loop:
+            raise ClosedError(
+                "the pool was started on another event loop; make one AsyncPool for each loop, "
+                "or use the blocking Pool"
+            )
 
     @contextlib.asynccontextmanager
     async def locked(self, sandbox_id: str) -> AsyncIterator[None]:
         """Serializes the acquires of one id. Waiting counts as use, so the reaper keeps away."""
-        self._lockers[sandbox_id] += 1
+        queue = self.queues.setdefault(sandbox_id, Queue())
+        queue.count += 1
         try:
-            async with self._locks.setdefault(sandbox_id, asyncio.Lock()):
+            async with queue.lock:
                 yield
         finally:
-            self._lockers[sandbox_id] -= 1
-            if not self._lockers[sandbox_id]:
-                del self._lockers[sandbox_id], self._locks[sandbox_id]
+            queue.count -= 1
+            if not queue.count:
+                del self.queues[sandbox_id]
 
     def is_busy(self, sandbox_id: str) -> bool:
-        return sandbox_id in self._lockers or sandbox_id in self.stopping
+        return sandbox_id in self.queues or sandbox_id in self.stopping
 
     def is_current(self, entry: Entry) -> bool:
         return self.entries.get(entry.instance.id) is entry
@@ -70,12 +106,15 @@ class Registry:
         return self.is_current(entry) and self.keeper.holds(entry.instance.id)
 
     def is_warm(self, entry: Entry) -> bool:
-        return self.owns(entry) and not entry.turns and entry.instance.id not in self._lockers
+        return self.owns(entry) and not entry.turns and entry.instance.id not in self.queues
 
     def warm(self) -> list[Entry]:
-        """The least recently used first."""
+        """In the order of eviction: garbage, then orphans, then the least recently used."""
         entries = (one for one in self.entries.values() if one.instance.id not in self.stopping)
-        return sorted(filter(self.is_warm, entries), key=lambda entry: entry.used_ns)
+        return sorted(
+            filter(self.is_warm, entries),
+            key=lambda entry: (not entry.is_garbage, not entry.is_orphan, entry.used_ns),
+        )
 
     def count_owned(self) -> int:
         """A sandbox that is being stopped still takes its place."""
@@ -84,6 +123,12 @@ class Registry:
     def forget(self, entry: Entry) -> None:
         if self.is_current(entry):
             del self.entries[entry.instance.id]
+            self.abandoned.discard(entry.instance.id)
+
+    def abandon(self, entry: Entry) -> None:
+        if self.is_current(entry):
+            del self.entries[entry.instance.id]
+            self.abandoned.add(entry.instance.id)
 
     async def end_turns(self, entry: Entry) -> None:
         await asyncio.gather(*(turn.release() for turn in tuple(entry.turns)))
@@ -115,6 +160,7 @@ class AsyncSandbox:
         registry: Registry,
         entry: Entry,
         token: int,
+        lease: TurnLease,
         handle: Any,
         closer: contextlib.AsyncExitStack,
     ) -> None:
@@ -123,6 +169,7 @@ class AsyncSandbox:
         self.token = token
         self.handle = handle
         self.used_ns = now_ns()
+        self.lease = lease
         self._registry = registry
         self._entry = entry
         self._closer = closer
@@ -137,6 +184,15 @@ class AsyncSandbox:
     def url(self) -> str | None:
         return self.instance.url
 
+    @property
+    def has_mounts(self) -> bool:
+        """Does the sandbox have the mounts of its specification? If not, copy the files."""
+        return self.instance.has_mounts
+
+    def is_protected(self) -> bool:
+        """Is the turn running, and its own lease held? Answered without I/O."""
+        return self._closing is None and self.lease.holds()
+
     def holds(self) -> bool:
         """Is the turn running, and the lease this gateway's? Answered without I/O."""
         entry = self._entry
@@ -148,15 +204,16 @@ class AsyncSandbox:
 
     async def release(self) -> None:
         """Closes the handle and leaves the sandbox warm. Needs no node, and may be repeated."""
-        if self._closing is None:
+        if self not in self._entry.turns:
+            return
+        self._registry.check_loop()
+        if self._closing is None or self._closing.cancelled():
             self._closing = self._registry.spawn(self._close())
         await asyncio.shield(self._closing)
 
     async def _close(self) -> None:
         try:
             await self._closer.aclose()
-        except Exception:
-            _log.exception("cannot close the handle of sandbox %s", self.id)
         finally:
             self._entry.turns.remove(self)
             self._entry.used_ns = now_ns()

@@ -14,11 +14,15 @@ from typing import Any, Mapping, Sequence
 from urllib.parse import urlsplit
 
 from tenure.sandbox import http_client
-from tenure.sandbox.backend import Instance, check_name
-from tenure.sandbox.config import invalid
+from tenure.sandbox.backend import Capabilities, Instance, Support, check_name
+from tenure.sandbox.config import invalid, version_text
 from tenure.sandbox.errors import BackendError
+from tenure.sandbox.spec import Spec
 
 _VERSION = 1
+# The capabilities come with the answer about this id, which no sandbox has. A provisioner that is
+# too old answers it as well, whereas its 404 for a new route could not be told from a proxy's.
+_UNUSED_ID = "0" * 32
 _log = logging.getLogger("tenure.sandbox")
 
 
@@ -39,18 +43,34 @@ class HttpBackend:
         tls: ssl.SSLContext | None = None,
     ) -> None:
         self._namespace = check_name("namespace", namespace)
-        self._url = f"{_check_url(url).rstrip('/')}/v{_VERSION}/namespaces/{namespace}/sandboxes"
-        self._headers = {"Content-Type": "application/json", **(headers or {})}
-        for name, value in self._headers.items():
-            if not re.fullmatch(r"[A-Za-z0-9_-]+: [ -~]*", f"{name}: {value}"):
-                raise invalid("headers", name, "must be printable ASCII")
-        if tls is not None and not url.startswith("https:"):
-            raise invalid("url", url, "must begin with https:// if tls is given")
-        self._tls = (tls or ssl.create_default_context()) if url.startswith("https:") else None
+        self._url = f"{check_url(url)}/v{_VERSION}/namespaces/{namespace}/sandboxes"
+        self._headers = check_headers(headers or {})
+        self._tls = tls_for(url, tls)
+        self._capabilities = Capabilities(Support.TOO_OLD)
         self.scope = f"http:{namespace}"
 
-    async def create(self, sandbox_id: str, identity: str) -> Instance:
-        body = json.dumps({"identity": identity}).encode()
+    async def negotiate(self) -> Capabilities:
+        features = (await self._answer("GET", f"/{_UNUSED_ID}", "sandbox")).get("capabilities")
+        features = features if isinstance(features, dict) else {}
+        support = Support.SUPPORTED if features.get("spec") is True else Support.TOO_OLD
+        version_text(features.get("contract"))
+        self._capabilities = Capabilities(support, features.get("contract"), features)
+        return self._capabilities
+
+    async def create(
+        self,
+        sandbox_id: str,
+        identity: str,
+        *,
+        user: str = "",
+        thread: str | None = None,
+        spec: Spec = Spec(),
+    ) -> Instance:
+        fields: dict[str, Any] = {"identity": identity}
+        if self._capabilities.support is Support.SUPPORTED:
+            fields.update(user=user, thread=thread, spec=spec.as_dict(), spec_digest=spec.digest)
+            fields["contract"] = self._capabilities.contract
+        body = json.dumps(fields).encode()
         return self._parse(await self._ask("PUT", f"/{sandbox_id}", "sandbox", body), sandbox_id)
 
     async def find(self, sandbox_id: str) -> Instance | None:
@@ -76,6 +96,9 @@ class HttpBackend:
             raise BackendError("the provisioner still has this incarnation")
 
     async def _ask(self, method: str, path: str, field: str, body: bytes = b"") -> Any:
+        return (await self._answer(method, path, field, body))[field]
+
+    async def _answer(self, method: str, path: str, field: str, body: bytes = b"") -> Any:
         url = self._url + path
         try:
             status, data = await http_client.request(method, url, body, self._headers, self._tls)
@@ -84,7 +107,8 @@ class HttpBackend:
         try:
             answer = json.loads(data)
             if (status, answer["version"], answer["namespace"]) == (200, _VERSION, self._namespace):
-                return answer[field]
+                if field in answer:
+                    return answer
         except (ValueError, KeyError, TypeError):
             pass
         raise BackendError(
@@ -96,6 +120,7 @@ class HttpBackend:
         try:
             if sandbox_id not in (None, fields["id"]):
                 raise ValueError(f"asked for {sandbox_id}")
+            is_current = self._capabilities.support is Support.SUPPORTED
             return Instance(
                 self.scope,
                 fields["id"],
@@ -103,17 +128,34 @@ class HttpBackend:
                 fields.get("identity"),
                 fields.get("url"),
                 fields["health"],
+                # Without a digest, it was made before its provisioner took specifications.
+                fields.get("spec_digest") or (Spec().digest if is_current else None),
+                fields.get("has_mounts") is True,
             )
         except (ValueError, KeyError, TypeError) as error:
             raise BackendError(f"unverifiable sandbox ({error!r}): {fields!r:.200}") from error
 
 
-def _check_url(url: str) -> str:
+def check_headers(headers: Mapping[str, str]) -> dict[str, str]:
+    for name, value in headers.items():
+        if not re.fullmatch(r"[A-Za-z0-9_-]+: [ -~]*", f"{name}: {value}"):
+            raise invalid("headers", name, "must be printable ASCII")
+    return {"Content-Type": "application/json", **headers}
+
+
+def tls_for(url: str, tls: ssl.SSLContext | None) -> ssl.SSLContext | None:
+    if tls is not None and not url.startswith("https:"):
+        raise invalid("url", url, "must begin with https:// if tls is given")
+    return (tls or ssl.create_default_context()) if url.startswith("https:") else None
+
+
+def check_url(url: str) -> str:
+    """Returns the URL without a slash at its end."""
     try:
         if isinstance(url, str) and re.fullmatch(r"https?://[!-~]+", url):
             parts = urlsplit(url)
             if parts.hostname and parts.port != 0 and not re.search("[@?#]", url):
-                return url
+                return url.rstrip("/")
     except ValueError:
         pass
     raise invalid("url", url, "must be http[s]://HOST[:PORT][/PATH]")

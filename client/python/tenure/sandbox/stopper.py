@@ -1,9 +1,11 @@
-"""The only place that stops a sandbox. Three steps come before the backend is called:
+"""The only place that stops a sandbox. Four steps come before the backend is called:
 
 1. A local reservation keeps out this gateway's acquires, which the cluster cannot tell from its
    reaper: both are one owner.
 2. The teardown marker keeps out the other gateways, and is refreshed until the stop has ended.
-3. A *stop record* names the incarnation. A marker ends when its gateway dies, stalls or gives up,
+3. Under the marker, the turns of the other gateways are read; see ``turn.py``. If there is one, the
+   marker ends without a stop, and the gateway of that turn claims the lease.
+4. A *stop record* names the incarnation. A marker ends when its gateway dies, stalls or gives up,
    but the engine may carry out the stop later. The record outlives it, and the next owner of the
    lease replaces a recorded incarnation instead of using it. The marker is checked after the record
    is written, so either the next owner sees the record or the stop is never sent.
@@ -18,11 +20,13 @@ import logging
 from typing import Callable
 
 from tenure import TenureError, aio
-from tenure.sandbox.backend import Backend, Instance
+from tenure.sandbox.backend import NO_INCARNATION, BoundedBackend, Health, Instance
 from tenure.sandbox.config import DAY_MS
+from tenure.sandbox.errors import BackendError
+from tenure.sandbox.health import RECORD_OWNER, ready_key
 from tenure.sandbox.registry import Entry, Registry
+from tenure.sandbox.turn import has_turns_elsewhere
 
-_RECORD_OWNER = "tenure.sandbox"  # shared, so that any gateway that finishes a stop can release it
 _log = logging.getLogger("tenure.sandbox")
 
 
@@ -30,18 +34,21 @@ class Stopper:
     """Stops sandboxes, and knows which ones any gateway has begun to stop."""
 
     def __init__(
-        self, client: aio.Client, registry: Registry, backend: Backend, ttl_ms: int
+        self, client: aio.Client, registry: Registry, backend: BoundedBackend, ttl_ms: int
     ) -> None:
         self._client = client
         self._registry = registry
         self._backend = backend
         self._ttl_ms = ttl_ms
 
-    async def stop(self, entry: Entry, is_due: Callable[[Entry], bool]) -> bool:
+    async def stop(
+        self, entry: Entry, is_due: Callable[[Entry], bool], force: bool = False
+    ) -> bool:
         """Stops the entry's incarnation if ``is_due`` says so at the moment of the reservation.
 
-        False: it is not due, not ours or being stopped already. After an error the sandbox is an
-        orphan, which a later reconciliation adopts.
+        False: it is not due, not ours, being stopped already, or in a turn on another gateway.
+        Such a turn does not protect a dead sandbox, nor against ``force``. After an error the
+        sandbox is an orphan, which a later reconciliation adopts.
         """
         registry, sandbox_id = self._registry, entry.instance.id
         reservation = await registry.keeper.reserve(
@@ -53,9 +60,17 @@ class Stopper:
             registry.stopping.add(sandbox_id)
             try:
                 async with await reservation.promote(ttl_ms=self._ttl_ms) as teardown:
-                    return teardown.ok and await self._stop_under(teardown, entry)
+                    if not teardown.ok:
+                        return False
+                    is_forced = force or entry.instance.health is Health.DEAD
+                    if not is_forced and await self.has_turns_elsewhere(sandbox_id):
+                        _log.info("leaving sandbox %s to a turn on another gateway", sandbox_id)
+                        await registry.end_turns(entry)
+                        registry.forget(entry)
+                        return False
+                    return await self._stop_under(teardown, entry)
             finally:
-                registry.forget(entry)
+                registry.abandon(entry)
                 registry.stopping.discard(sandbox_id)
 
     async def try_stop(self, entry: Entry, is_due: Callable[[Entry], bool]) -> bool:
@@ -66,6 +81,15 @@ class Stopper:
             _log.warning("sandbox %s is left for adoption: %s", entry.instance.id, error)
             return False
 
+    async def has_turns_elsewhere(self, sandbox_id: str) -> bool:
+        return await has_turns_elsewhere(self._client, sandbox_id)
+
+    async def clear_stale_record(self, created: Instance) -> None:
+        """Without incarnations, the record of a sandbox that is gone also names its successor."""
+        if created.incarnation != NO_INCARNATION:
+            raise BackendError(f"the backend has used the incarnation {created.incarnation} twice")
+        await self._release_records(created)
+
     async def recorded(self, sandbox_id: str) -> set[str]:
         """The incarnations that must not be used. Call it with the lease and before ``find``: a
         record is released as soon as its incarnation is gone."""
@@ -75,14 +99,19 @@ class Stopper:
     async def _stop_under(self, teardown: aio.Teardown, entry: Entry) -> bool:
         await self._registry.end_turns(entry)
         key = _record_key(entry.instance)
-        record = await self._client.claim(key, ttl_ms=DAY_MS, destroy=True, owner=_RECORD_OWNER)
+        record = await self._client.claim(key, ttl_ms=DAY_MS, destroy=True, owner=RECORD_OWNER)
         if not (record.ok and teardown.holds()):
             return False
         await self._backend.stop(entry.instance)
         _log.info("stopped sandbox %s", entry.instance.id)
+        self._registry.forget(entry)
         with contextlib.suppress(TenureError):  # a leftover record is harmless, and expires
-            await self._client.release(key, owner=_RECORD_OWNER)
+            await self._release_records(entry.instance)
         return True
+
+    async def _release_records(self, instance: Instance) -> None:
+        keys = [_record_key(instance), ready_key(instance)]
+        await self._client.release_many(keys, owner=RECORD_OWNER)
 
 
 def _record_key(instance: Instance) -> str:

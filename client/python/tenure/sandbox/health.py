@@ -1,0 +1,75 @@
+"""Judges whether a sandbox lives. One failed check, probe or list is never a death.
+
+A sandbox is dead only if the backend says so, and gone only if the backend says so twice. One that
+was ready once lives as long as it answers HTTP at all. So that every gateway knows this, the first
+one that sees it ready writes the *ready record* ``ready/ID/INCARNATION``.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+
+from tenure import aio, now_ns
+from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
+from tenure.sandbox.config import DAY_MS
+from tenure.sandbox.errors import BackendError
+from tenure.sandbox.registry import Entry, Registry
+
+RECORD_OWNER = "tenure.sandbox"  # shared, so that any gateway can release a record
+_log = logging.getLogger("tenure.sandbox")
+
+
+class HealthChecker:
+    """Call its methods with the id locked."""
+
+    def __init__(self, client: aio.Client, registry: Registry, backend: BoundedBackend) -> None:
+        self._client = client
+        self._registry = registry
+        self._backend = backend
+
+    async def check(self, sandbox_id: str, began_ns: int) -> Instance | None:
+        """The check before a turn. A check that ended after ``began_ns`` is not repeated, so the
+        acquires that queued behind it share its result."""
+        entry, queue = self._registry.entries.get(sandbox_id), self._registry.queues[sandbox_id]
+        fallback = None
+        if entry is not None and entry.is_verified and entry.instance.health is Health.READY:
+            fallback = entry.instance
+        if queue.checked_ns >= began_ns:
+            if fallback is not None:
+                return fallback
+            if queue.error is not None:
+                raise queue.error
+        queue.error = None
+        try:
+            return await self.find(sandbox_id, CHECK_TIMEOUT_MS if fallback else None)
+        except BackendError as error:
+            if fallback is None:
+                queue.error = error
+                raise
+            _log.warning("reusing sandbox %s without a health check: %s", sandbox_id, error)
+            return fallback
+        finally:
+            queue.checked_ns = now_ns()
+
+    async def find(self, sandbox_id: str, timeout_ms: int | None = None) -> Instance | None:
+        entry = self._registry.entries.get(sandbox_id)
+        found = await self._backend.find(sandbox_id, timeout_ms)
+        if found is None and entry is not None:
+            found = await self._backend.find(sandbox_id, timeout_ms)
+        if found is not None and found.health is Health.STARTING and found.is_answering:
+            is_known = entry is not None and entry.is_verified and entry.is_for(found)
+            if is_known or await self._client.owner(ready_key(found)) is not None:
+                return replace(found, health=Health.READY)
+        return found
+
+    async def record_ready(self, entry: Entry) -> None:
+        """Costs one write in the life of a sandbox, and none for a backend without a probe."""
+        key = ready_key(entry.instance)
+        if entry.instance.is_answering and not entry.is_verified:
+            if await self._client.owner(key) is None:
+                await self._client.claim(key, ttl_ms=DAY_MS, owner=RECORD_OWNER)
+
+
+def ready_key(instance: Instance) -> str:
+    return f"ready/{instance.id}/{instance.incarnation}"
