@@ -36,6 +36,7 @@ tenure_library(raft-fsck SOURCES
 tenure_library(raft-disk SOURCES
     disk/disk.c
     disk/disk_files.c
+    disk/disk_owner.c
     disk/disk_prune.c
     disk/disk_retry.c
     disk/disk_snapshot.c

@@ -6,6 +6,7 @@
  *   <dir>/incomplete, <dir>/contradicted   marks of the log, as a rule absent
  *   <dir>/reserve    space to give back when the disk is full, so that releases go on
  *   <dir>/raft/      libraft's own files
+ *   <dir>/owner-*, <dir>/raft/owner-*   which node wrote raft/ (disk_owner.c)
  *
  * Life: disk_open() locks; identity is loaded or stored; disk_verify() looks the log over;
  * disk_start() gives the raft_io for the guard; after raft_close() disk_close(). The kernel lock
@@ -103,9 +104,13 @@ NODISCARD enum status disk_identity_store(struct disk *disk, const struct disk_i
                                           struct disk_detail *out_detail);
 
 /* fsck() on the log, with the stored watermark in place of options->watermark. Before
- * disk_start(). Marks the log as incomplete before it cuts anything. */
+ * disk_start(). Marks the log as incomplete before it cuts anything. Once the identity is known,
+ * files that another node wrote are STATUS_CORRUPT. */
 NODISCARD enum status disk_verify(struct disk *disk, const struct fsck_options *options,
                                   struct disk_state *out_state, struct disk_detail *out_detail);
+
+/* Records that raft/ is this node's. After disk_verify(), with an identity. STATUS_IO. */
+NODISCARD enum status disk_owner_record(struct disk *disk, struct disk_detail *out_detail);
 
 /* Up to which index the file says that the log is durable and committed. */
 uint64_t disk_watermark(const struct disk *disk);

@@ -27,6 +27,7 @@
 #define WATERMARK_MAGIC       0x4B4D5754u /* "TWMK" */
 #define WATERMARK_VERSION     2u
 #define WATERMARK_SLOT_LEN    40u
+#define WATERMARK_TAG_AT      36u   /* disk_owner_tag(); earlier releases write 0 and ignore it */
 #define WATERMARK_SLOT_STEP   4096u /* each slot in a block of its own */
 #define IDENTITY_TEXT_LEN_MAX 512u
 
@@ -250,8 +251,13 @@ enum status disk_identity_load(struct disk *disk, struct disk_identity *out_iden
     ssize_t len = read_start(fd, text, sizeof(text) - 1);
     enum status status = len < 0 ? disk_failed(out_detail, "read", "identity") : STATUS_OK;
     (void)close(fd);
-    return status != STATUS_OK ? status
-                               : identity_decode(text, (size_t)len, out_identity, out_detail);
+    if (status == STATUS_OK) {
+        status = identity_decode(text, (size_t)len, out_identity, out_detail);
+    }
+    if (status == STATUS_OK) {
+        disk->owner = *out_identity;
+    }
+    return status;
 }
 
 enum status disk_identity_store(struct disk *disk, const struct disk_identity *identity,
@@ -274,6 +280,10 @@ enum status disk_identity_store(struct disk *disk, const struct disk_identity *i
     }
     if (renameat(disk->dir_fd, "identity.new", disk->dir_fd, "identity") != 0) {
         return disk_failed(out_detail, "rename", "identity");
+    }
+    disk->owner.cluster = identity->cluster;
+    if (!disk->started) { /* afterwards the id stays, and the pool reads it */
+        disk->owner.node_id = identity->node_id;
     }
     if (fsync(disk->dir_fd) != 0) {
         (void)disk_failed(out_detail, "sync", disk->dir);
@@ -342,6 +352,7 @@ int disk_watermark_write(struct disk *disk)
     uint64_t sequence = disk->watermark_sequence + 1;
     uint8_t slot[WATERMARK_SLOT_LEN];
     watermark_encode(sequence, watermark, slot);
+    bytes_store_u32(slot + WATERMARK_TAG_AT, disk_owner_tag(disk));
     return write_synced(disk->watermark_fd, slot, sizeof(slot),
                         (off_t)(sequence % 2 * WATERMARK_SLOT_STEP));
 }
@@ -377,6 +388,7 @@ static enum status watermark_load(struct disk *disk, struct disk_detail *detail)
                      bytes_load_u32(slot + 4), WATERMARK_VERSION);
             return STATUS_INCOMPATIBLE;
         }
+        disk->watermark_tags[idx] = bytes_load_u32(slot + WATERMARK_TAG_AT);
         if (bytes_load_u64(slot + 8) > disk->watermark_sequence) {
             disk->watermark_sequence = bytes_load_u64(slot + 8);
             disk->watermark = (struct watermark){.index = bytes_load_u64(slot + 16),
@@ -556,7 +568,8 @@ enum status disk_verify(struct disk *disk, const struct fsck_options *options,
     own.segment_len = SEGMENT_LEN;
     own.before_loss = on_loss;
     own.loss_ctx = disk;
-    return fsck(path, &own, out_state, out_detail);
+    enum status status = disk_owner_check(disk, out_detail);
+    return status == STATUS_OK ? fsck(path, &own, out_state, out_detail) : status;
 }
 
 /* --- failure ---------------------------------------------------------------------------------- */

@@ -41,6 +41,8 @@ struct disk {
     int dir_fd;
     int lock_fd;
     int watermark_fd;
+    struct disk_identity owner; /* as loaded or stored; its node id is 0 before that */
+    uint32_t watermark_tags[2]; /* of the valid slots, as found at the start; 0: none */
 
     struct watermark watermark;  /* as stored */
     uint64_t watermark_sequence; /* of the slot written last */
@@ -170,5 +172,13 @@ int disk_write_all(int fd, const void *bytes, size_t len, off_t offset);
 
 /* Close what disk_open() has opened; the lock goes with it. */
 void disk_free(struct disk *disk);
+
+/* --- disk_owner.c */
+
+/* What this node writes into each slot of the watermark; 0 while it has no identity. */
+uint32_t disk_owner_tag(const struct disk *disk);
+
+/* STATUS_CORRUPT if another node wrote raft/ or the watermark. Writes nothing. */
+NODISCARD enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_detail);
 
 #endif

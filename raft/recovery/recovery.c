@@ -517,7 +517,14 @@ static enum status take_over(struct shelf *shelf, const char *dir, const char *b
             (void)!move(beside, "identity", dir, "identity", &ignored);
         }
     }
-    return status == STATUS_OK ? disk_identity_store(shelf->disk, identity, shelf->detail) : status;
+    if (status == STATUS_OK) {
+        status = disk_identity_store(shelf->disk, identity, shelf->detail);
+    }
+    if (status == STATUS_OK) {
+        struct disk_detail ignored; /* the recovery is done, and the next start repeats this */
+        (void)!disk_owner_record(shelf->disk, &ignored);
+    }
+    return status;
 }
 
 static enum status recover(struct shelf *shelf, const char *dir,

@@ -476,6 +476,9 @@ static enum status start_disk(struct replica *replica, bool *bootstrap, struct r
         status = birth_prepare(replica, &state, &detail);
     }
     if (status == STATUS_OK) {
+        status = disk_owner_record(replica->disk, &detail);
+    }
+    if (status == STATUS_OK) {
         if (founder(&replica->identity) && state.term == 0 && state.last_index == 0) {
             *bootstrap = true;
         }
