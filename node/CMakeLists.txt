@@ -123,7 +123,9 @@ tenure_library(node-formation SOURCES
     cluster/formation/charter.c
     cluster/formation/formation.c
     cluster/formation/founding.c
+    cluster/formation/member_claims.c
     cluster/formation/muster.c
+    cluster/formation/rival_check.c
     cluster/formation/roll_call.c
     cluster/formation/succession.c
     LIBS node-trust

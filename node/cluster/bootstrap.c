@@ -24,6 +24,7 @@ struct bootstrap {
     struct context *context;
     struct keyring *keyring;
     struct seeds *seeds;
+    struct member_claims *claims;
     struct list callers; /* of struct founder */
     uint32_t caller_count;
     bool under_way;
@@ -34,11 +35,12 @@ static enum status found(struct bootstrap *bootstrap, const struct proto_request
 static void answer_all(struct bootstrap *bootstrap, enum status status);
 
 struct bootstrap *bootstrap_create(struct context *context, struct keyring *keyring,
-                                   struct seeds *seeds)
+                                   struct seeds *seeds, struct member_claims *claims)
 {
     struct bootstrap *bootstrap = malloc(sizeof *bootstrap);
     CHECK(bootstrap != NULL);
-    *bootstrap = (struct bootstrap){.context = context, .keyring = keyring, .seeds = seeds};
+    *bootstrap = (struct bootstrap){
+        .context = context, .keyring = keyring, .seeds = seeds, .claims = claims};
     list_init(&bootstrap->callers);
     return bootstrap;
 }
@@ -87,6 +89,11 @@ static enum status found(struct bootstrap *bootstrap, const struct proto_request
     if (bootstrap->context->config.join_count > 0 || seeds_token(bootstrap->seeds) != NULL ||
         seeds_awaits_token(bootstrap->seeds)) {
         *out_detail = "this node was told to join a cluster (--join)";
+        return STATUS_HINDERED;
+    }
+    const char *claimed = member_claims_why_claimed(bootstrap->claims);
+    if (claimed != NULL) {
+        *out_detail = claimed;
         return STATUS_HINDERED;
     }
     uint64_t floor = request->has_token_floor ? request->token_floor : token_floor_now();

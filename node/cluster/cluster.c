@@ -41,10 +41,15 @@ struct cluster *cluster_create(struct context *context)
                                     cluster->join);
     cluster->admission = admission_create(context, cluster->book, cluster->roster, cluster->keyring,
                                           cluster->rotation);
-    cluster->bootstrap = bootstrap_create(context, cluster->keyring, cluster->seeds);
+    cluster->claims = member_claims_create(context, cluster->roster);
+    cluster->bootstrap =
+        bootstrap_create(context, cluster->keyring, cluster->seeds, cluster->claims);
     if (context->config.bootstrap_expect > 0) {
         cluster->formation =
-            formation_create(context, cluster->book, cluster->keyring, on_entered, cluster);
+            formation_create(context, cluster->book, cluster->keyring, cluster->claims,
+                             (struct formation_callback){on_entered, cluster});
+        cluster->rival_check =
+            rival_check_create(context, cluster->roster, formation_secret(cluster->formation));
         cluster->succession = succession_create(context, cluster->roster, cluster->discovery);
     }
     cluster->generation = generation_create(context, cluster->roster, cluster->seeds);
@@ -59,9 +64,11 @@ void cluster_destroy(struct cluster *cluster)
     generation_destroy(cluster->generation);
     if (cluster->formation != NULL) {
         succession_destroy(cluster->succession);
+        rival_check_destroy(cluster->rival_check);
         formation_destroy(cluster->formation);
     }
     bootstrap_destroy(cluster->bootstrap);
+    member_claims_destroy(cluster->claims);
     admission_destroy(cluster->admission);
     rejoin_destroy(cluster->rejoin);
     join_destroy(cluster->join);
@@ -121,11 +128,24 @@ void cluster_start(struct cluster *cluster)
     loop_timer_set(cluster->context->tick, loop_now_ns(cluster->context->loop));
 }
 
+const char *cluster_conflict(const struct cluster *cluster)
+{
+    const char *rival =
+        cluster->rival_check != NULL ? rival_check_conflict(cluster->rival_check) : NULL;
+    return rival != NULL ? rival : member_claims_conflict(cluster->claims);
+}
+
+const char *cluster_why_fenced(const struct cluster *cluster)
+{
+    return cluster->rival_check != NULL ? rival_check_why_fenced(cluster->rival_check) : NULL;
+}
+
 void cluster_abort(struct cluster *cluster)
 {
     CHECK(cluster->context->phase == NODE_PHASE_CLOSING);
     if (cluster->formation != NULL) {
         formation_abort(cluster->formation);
+        rival_check_abort(cluster->rival_check);
     }
     bootstrap_abort(cluster->bootstrap);
     admission_abort(cluster->admission);
@@ -180,6 +200,9 @@ void cluster_on_view(struct cluster *cluster)
     }
     context->view = view;
     dispatch_on_view(context->dispatch);
+    if (cluster->rival_check != NULL) {
+        rival_check_update(cluster->rival_check);
+    }
     discovery_update_format(cluster->discovery);
     if (view.leader && context->phase != NODE_PHASE_CLOSING) {
         roster_announce(
@@ -398,6 +421,26 @@ static void on_yield(void *ctx, const char *address, const char *why)
     twin_guard_on_yield(cluster->twin_guard, address, why);
 }
 
+static bool claims_peer(void *ctx, uint64_t peer_id)
+{
+    const struct cluster *cluster = ctx;
+    return member_claims_covers(cluster->claims, peer_id);
+}
+
+static void on_claimed(void *ctx, const uint8_t cluster_id[CLUSTER_ID_LEN], const char *host)
+{
+    struct cluster *cluster = ctx;
+    if (cluster->context->phase == NODE_PHASE_RUNNING) {
+        member_claims_on_claimed(cluster->claims, cluster_id, host);
+    }
+}
+
+static void on_other_cluster(void *ctx, const char *address)
+{
+    struct cluster *cluster = ctx;
+    member_claims_on_other_cluster(cluster->claims, address);
+}
+
 struct link_callbacks cluster_link_callbacks(struct cluster *cluster)
 {
     return (struct link_callbacks){
@@ -414,5 +457,8 @@ struct link_callbacks cluster_link_callbacks(struct cluster *cluster)
         .on_refused = on_link_refused,
         .on_twin = on_twin,
         .on_yield = on_yield,
+        .claims_peer = claims_peer,
+        .on_claimed = on_claimed,
+        .on_other_cluster = on_other_cluster,
     };
 }

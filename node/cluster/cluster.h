@@ -10,6 +10,7 @@
 #include "node/cluster/admission.h"
 #include "node/cluster/bootstrap.h"
 #include "node/cluster/formation/formation.h"
+#include "node/cluster/formation/rival_check.h"
 #include "node/cluster/formation/succession.h"
 #include "node/cluster/generation.h"
 #include "node/cluster/rejoin.h"
@@ -31,8 +32,10 @@ struct cluster {
     struct join *join;
     struct rejoin *rejoin;
     struct admission *admission;
+    struct member_claims *claims;
     struct bootstrap *bootstrap;
-    struct formation *formation; /* NULL without --bootstrap-expect, as is the next */
+    struct formation *formation; /* NULL without --bootstrap-expect, as are the next two */
+    struct rival_check *rival_check;
     struct succession *succession;
     struct generation *generation;
     struct twin_guard *twin_guard;
@@ -74,6 +77,12 @@ void cluster_turn(struct cluster *cluster);
 
 /* The context's tick has fired; schedules the next. Does nothing unless the node is running. */
 void cluster_tick(struct cluster *cluster, uint64_t now_ns);
+
+/* A sentence while this node sees a second cluster that may grant the same keys; else NULL. */
+const char *cluster_conflict(const struct cluster *cluster);
+
+/* Why this node grants nothing although Raft would allow it; else NULL. */
+const char *cluster_why_fenced(const struct cluster *cluster);
 
 /* The phase is CLOSING: ends pending requests, while their callers can still be answered. */
 void cluster_abort(struct cluster *cluster);

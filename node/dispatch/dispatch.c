@@ -93,6 +93,11 @@ void dispatch_set_format(struct dispatch *dispatch, uint32_t format)
     view_set_format(dispatch->view, format);
 }
 
+void dispatch_set_fence(struct dispatch *dispatch, enum status fence)
+{
+    proposer_set_fence(dispatch->proposer, fence);
+}
+
 enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
@@ -106,7 +111,8 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
     case REPLICA_STATE_CLOSED:
         return STATUS_CLOSING;
     }
-    if (!consistency_is_ok(dispatch->consistency)) {
+    if (!consistency_is_ok(dispatch->consistency) ||
+        proposer_fence(dispatch->proposer) == STATUS_QUARANTINED) {
         return STATUS_QUARANTINED;
     }
     if (op_format(&call->request->op) > view_command_format(dispatch->view)) {
@@ -396,7 +402,8 @@ void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_vi
                                             &out_view->leader_serving);
     out_view->ready = leadership_ready(view_leadership(dispatch->view), view_now_ns(dispatch->view),
                                        &out_view->ready_checked_ns) &&
-                      consistency_is_ok(dispatch->consistency);
+                      consistency_is_ok(dispatch->consistency) &&
+                      proposer_fence(dispatch->proposer) == STATUS_OK;
     out_view->format = view_format(dispatch->view);
     out_view->spare = role_notice_is_spare(dispatch->notice);
     out_view->removed = role_notice_is_removed(dispatch->notice);

@@ -39,6 +39,11 @@ struct dispatch *dispatch_create(const struct dispatch_config *config);
  * to be of this release. */
 void dispatch_set_format(struct dispatch *dispatch, uint32_t format);
 
+/* Keeps this node from proposing commands, its own and forwarded ones, and from being ready.
+ * With NOT_SERVING calls wait; with QUARANTINED they are refused at once; OK ends the fence.
+ * Elections, replication and reconfiguration go on. */
+void dispatch_set_fence(struct dispatch *dispatch, enum status fence);
+
 /* Take a call. Refused at once (no on_done): OVERLOADED, CLOSING, UNINITIALISED, INCOMPATIBLE for
  * an operation that some member does not know, HINDERED for one of the Redis port while a member
  * has not reported its format, and QUARANTINED while the state here can't be believed. */

@@ -24,6 +24,7 @@ struct proposer {
     uint32_t proposals; /* with the replica */
     uint64_t forward_number;
     struct buf command;
+    enum status fence;
 };
 
 static enum status propose_bytes(struct proposer *proposer, struct slice command,
@@ -55,6 +56,17 @@ void proposer_destroy(struct proposer *proposer)
     }
     buf_deinit(&proposer->command);
     free(proposer);
+}
+
+void proposer_set_fence(struct proposer *proposer, enum status fence)
+{
+    CHECK(fence == STATUS_OK || fence == STATUS_NOT_SERVING || fence == STATUS_QUARANTINED);
+    proposer->fence = fence;
+}
+
+enum status proposer_fence(const struct proposer *proposer)
+{
+    return proposer->fence;
 }
 
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect)
@@ -189,7 +201,10 @@ void proposer_receive_reply(struct proposer *proposer, struct slice payload)
 static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal)
 {
-    enum status st = replica_propose(proposer->deps.replica, command, &proposal->replica);
+    enum status st = proposer->fence;
+    if (st == STATUS_OK) {
+        st = replica_propose(proposer->deps.replica, command, &proposal->replica);
+    }
     if (st == STATUS_OK) {
         proposer->proposals++;
     } else {

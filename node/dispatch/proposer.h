@@ -17,6 +17,10 @@ struct proposer *proposer_create(const struct dispatch_deps *deps, uint64_t forw
 /* Close the replica first, so that no proposal is pending. */
 void proposer_destroy(struct proposer *proposer);
 
+/* Unless it is OK, every command is refused with this status: see dispatch_set_fence(). */
+void proposer_set_fence(struct proposer *proposer, enum status fence);
+enum status proposer_fence(const struct proposer *proposer);
+
 /* The router's PROPOSE and FORWARD effects. */
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect);
 void proposer_forward(struct proposer *proposer, const struct router_effect *effect);

@@ -427,6 +427,7 @@ static void add_health(const struct status_sources *sources, const struct replic
     struct census census;
     take_census(sources, view, &census);
     const char *unsound = why_not_sound(verdict_of(sources));
+    unsound = unsound != NULL ? unsound : cluster_why_fenced(sources->cluster);
     const char *outside = why_outside(sources);
     bool waits = view->state == REPLICA_STATE_EMPTY && outside != NULL;
     struct diagnosis diagnosis = unsound != NULL ? (struct diagnosis){"local", unsound}

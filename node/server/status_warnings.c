@@ -36,6 +36,7 @@ static bool detect_disk_full(const struct status_sources *sources, char out_what
 static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_two_clusters(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_snapshot_damaged(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_snapshot_rejected(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_follower_stranded(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -46,9 +47,15 @@ static bool detect_replica_problem(const struct status_sources *sources,
                                    enum replica_problem problem, char out_what[WHAT_LEN]);
 
 static const struct warning warnings[] = {
+    WARNING("two_clusters", detect_two_clusters,
+            "Two clusters can grant the same key. Compare `tenure cluster members` on both, and "
+            "choose one. Stop the nodes of the other, empty their data directories, and let them "
+            "join the one that stays. See troubleshooting.md, \"Two clusters\"."),
     WARNING("bootstrap_waiting", detect_bootstrap_waiting,
             "Start every node of --join, each with the same list and the same secret. If they had "
-            "a cluster and most of its disks are lost, recover it on a node that has its data."),
+            "a cluster and most of its disks are lost, recover it on a node that has its data. If "
+            "a cluster calls this node, start it with that cluster's join token in place of "
+            "--bootstrap-expect: see replacing-a-node.md."),
     WARNING("twin", detect_twin,
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
@@ -144,6 +151,15 @@ static bool detect_log_incomplete(const struct status_sources *sources, char out
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     return twin_guard_describe(sources->cluster->twin_guard, out_what, WHAT_LEN);
+}
+
+static bool detect_two_clusters(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const char *conflict = cluster_conflict(sources->cluster);
+    if (conflict != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "%.500s.", conflict);
+    }
+    return conflict != NULL;
 }
 
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN])

@@ -276,7 +276,14 @@ class Disorder:
                     self.kills += 1
                     return
                 self.ask(node)
+            if self.is_listening():
+                end_s = time.monotonic() + seconds
             time.sleep(0.01)
+
+    def is_listening(self):
+        """An empty node listens for 2 s before its first step; the kills are for the steps."""
+        return any("listening" in (node.status() or {}).get("reason", "")
+                   for node in self.cluster.up())
 
     def ask(self, node):
         with contextlib.suppress(ApiError), node.api(2.0) as api:

@@ -2,18 +2,21 @@
 # hand.
 add_library(sim-nodes STATIC
     sim.c sim_accidents.c sim_check.c sim_clients.c sim_faults.c sim_history.c sim_logs.c
-    sim_members.c sim_network.c sim_redis.c
+    sim_formation.c sim_members.c sim_network.c sim_redis.c sim_split_check.c
     sim_snapshot_damage.c sim_tls.c sim_twin.c sim_waits.c sim_watch.c
     $<TARGET_OBJECTS:sim-glue>)
 target_link_libraries(sim-nodes PUBLIC node-server raft-bench tenure-client)
 
 # What keeps a node among others is the product's, once more, on the simulator's seams.
 set(node ${PROJECT_SOURCE_DIR}/node)
-add_library(sim-glue OBJECT sim_glue.c sim_machine.c sim_seams.c sim_trust.c
+add_library(sim-glue OBJECT sim_glue.c sim_inquiry.c sim_machine.c sim_seams.c sim_trust.c
     ${node}/net/gossip/gossip.c ${node}/cluster/base/address_book.c ${node}/cluster/base/context.c
     ${node}/cluster/base/discovery.c ${node}/cluster/base/roster.c ${node}/cluster/trust/keyring.c
     ${node}/cluster/trust/rotation.c ${node}/cluster/trust/trust_sync.c ${node}/cluster/admission.c
     ${node}/cluster/bootstrap.c ${node}/cluster/cluster.c ${node}/cluster/generation.c
+    ${node}/cluster/formation/formation.c ${node}/cluster/formation/founding.c
+    ${node}/cluster/formation/member_claims.c ${node}/cluster/formation/rival_check.c
+    ${node}/cluster/formation/roll_call.c ${node}/cluster/formation/succession.c
     ${node}/cluster/join.c ${node}/cluster/rejoin.c
     ${node}/cluster/seeds.c ${node}/cluster/twin_guard.c)
 target_compile_options(sim-glue PRIVATE

@@ -20,6 +20,7 @@ struct options {
     uint64_t seeds;        /* this many, from config.seed on */
     uint64_t minutes;      /* or as many as fit into that; 0: no limit */
     const char *histories; /* folder for them; NULL: none are written */
+    bool formation;        /* runs of sim_formation.h */
     bool twice;            /* each seed again: the same hash or it is a failure */
     bool quiet;            /* a line for failures and for the sum only */
 };
@@ -52,7 +53,7 @@ int main(int argc, char **argv)
                       "usage: sim [--seed S] [--seeds N | --minutes N] [--seconds N] "
                       "[--nodes N] [--clients N] [--waiting N] [--keys N] [--think MS] [--faults] "
                       "[--orders] [--accidents all|NAME] [--histories FOLDER] [--twice] [--trace] "
-                      "[--quiet]\n");
+                      "[--quiet] [--formation]\n");
         return 2;
     }
     struct sums sums = {0};
@@ -96,6 +97,8 @@ static bool parse(int argc, char **argv, struct options *out_options)
             out_options->config.faults = true;
         } else if (strcmp(name, "--orders") == 0) {
             out_options->config.orders = true;
+        } else if (strcmp(name, "--formation") == 0) {
+            out_options->formation = true;
         } else if (strcmp(name, "--quiet") == 0) {
             out_options->quiet = true;
         } else if (i + 1 == argc) {
@@ -165,6 +168,21 @@ static bool sealed_by_seed(uint64_t seed)
     return (seed + seed / 16) % 2 == 1;
 }
 
+/* Lists of one, three and five, with and without machines that join by token. */
+static struct sim_config formation_by_seed(const struct sim_config *given)
+{
+    static const unsigned shapes[][3] = {{3, 3, 3}, {1, 3, 3}, {3, 3, 3},
+                                         {5, 5, 5}, {3, 5, 3}, {1, 2, 1}};
+    const unsigned *shape = shapes[given->seed % (sizeof shapes / sizeof shapes[0])];
+    return (struct sim_config){.seed = given->seed,
+                               .listed = shape[0],
+                               .nodes = shape[1],
+                               .voters = shape[2],
+                               .keys = 1,
+                               .sealed = true,
+                               .trace = given->trace};
+}
+
 static bool run(const struct options *options, uint64_t seed, struct sums *sums, uint64_t *out_hash)
 {
     struct sim_config config = options->config;
@@ -179,6 +197,9 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     config.voters = voters_by_seed(seed);
     config.sealed = sealed_by_seed(seed);
     config.replace_after_ms = REPLACE_AFTER_MS;
+    if (options->formation) {
+        config = formation_by_seed(&config);
+    }
     char path[PATH_LEN] = "";
     if (options->histories != NULL) {
         (void)snprintf(path, sizeof path, "%s/sim-%" PRIu64 ".jsonl", options->histories, seed);
@@ -201,7 +222,10 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     if (!options->quiet || !well) {
         show(sim, &report, simulated_s, core_s);
     }
-    if (!well) {
+    if (!well && options->formation) {
+        (void)printf("%s\nagain: sim --formation --seed %" PRIu64 "\n", sim->failure, seed);
+        show_nodes(sim);
+    } else if (!well) {
         (void)printf("%s\nagain: tests/sim/run --seed %" PRIu64 " --seconds %" PRIu64
                      " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s\n",
                      sim->failure, seed, options->seconds, config.nodes, config.clients,

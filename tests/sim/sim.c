@@ -12,9 +12,12 @@
 #include "tests/sim/sim_check.h"
 #include "tests/sim/sim_clients.h"
 #include "tests/sim/sim_faults.h"
+#include "tests/sim/sim_formation.h"
 #include "tests/sim/sim_glue.h"
+#include "tests/sim/sim_inquiry.h"
 #include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_split_check.h"
 #include "tests/sim/sim_tls.h"
 #include "tests/sim/sim_trust.h"
 #include "tests/sim/sim_twin.h"
@@ -218,7 +221,9 @@ static void turn(struct sim_node *node)
     uint64_t now_ns = sim_local_ns(node);
     dispatch_turn(node->dispatch, now_ns);
     replica_view(node->replica, &node->view);
-    sim_check_view(node->sim, node->idx, &node->view);
+    if (node->sim->split_check == NULL) {
+        sim_check_view(node->sim, node->idx, &node->view);
+    }
     sim_glue_turned(node);
     if (!sim_keeps_log(node)) { /* be it for this turn alone */
         node->tableless_ns = node->sim->clock.now_ns;
@@ -357,7 +362,9 @@ static void on_applied(void *ctx, uint64_t index, const struct changes *changes)
                      (unsigned long long)index, (unsigned long long)node->applied);
         }
         node->applied = index;
-        sim_check_applied(node->sim, node->idx, index, changes);
+        if (node->sim->split_check == NULL) {
+            sim_check_applied(node->sim, node->idx, index, changes);
+        }
     }
 }
 
@@ -486,6 +493,7 @@ void sim_lose_disk(struct sim_node *node)
     sim_seams_wipe(node);
     disk_create(node);
     node->node_id = 0;
+    node->identity = (struct cluster_identity){0};
 }
 
 void sim_copy_machine(struct sim_node *original)
@@ -521,6 +529,9 @@ static void on_stopped(void *arg)
 static void forget(struct sim_node *node)
 {
     struct sim *sim = node->sim;
+    if (sim->split_check != NULL) {
+        sim_split_check_died(node);
+    }
     sim_members_died(node);
     sim_trust_died(node);
     sim_watch_node_dies(sim, node->idx);
@@ -684,12 +695,20 @@ struct sim *sim_create(const struct sim_config *config)
     sim_clients_create(sim);
     sim_waits_create(sim);
     sim_watch_create(sim);
-    form(sim);
+    if (config->listed > 0) {
+        sim_split_check_create(sim);
+    } else {
+        form(sim);
+    }
     return sim;
 }
 
 void sim_run(struct sim *sim, uint64_t seconds)
 {
+    if (sim->config.listed > 0) {
+        sim_formation_run(sim);
+        return;
+    }
     sim->loaded = true;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         sim_clients_begin(sim, i);
@@ -830,6 +849,9 @@ void sim_destroy(struct sim *sim)
         }
         sim_seams_wipe(&sim->nodes[i]);
     }
+    sim_inquiry_destroy_all(sim);
+    sim_seams_free_timers(sim);
+    sim_split_check_destroy(sim);
     sim_network_deinit(sim);
     sim_tls_destroy(sim);
     sim_trust_destroy(sim);
@@ -848,8 +870,10 @@ void sim_steps(struct sim *sim, uint64_t ms)
         uint64_t look_ns = min_u64(sim->clock.now_ns + LOOK_MS * SIM_MS, end_ns);
         while (sim->failure[0] == '\0' && fake_clock_step(&sim->clock, look_ns)) {
         }
-        sim_faults_look(sim);
-        sim_trust_look(sim);
+        if (sim->split_check == NULL) { /* these two assume a single cluster */
+            sim_faults_look(sim);
+            sim_trust_look(sim);
+        }
     }
 }
 

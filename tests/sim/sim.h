@@ -16,6 +16,9 @@
  *   sim_accidents.c  what happens to disks behind the back of their nodes
  *   sim_logs.c     of those: logs that are damaged, or put back to older copies
  *   sim_twin.c     a copy of a node's disk that runs beside it
+ *   sim_formation.c  runs with --bootstrap-expect, and emptied, restored and foreign disks
+ *   sim_inquiry.c  what the nodes of such a run say to each other without a link
+ *   sim_split_check.c  the oracle of such a run: two clusters never both grant
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/lease/held_lease)
@@ -44,6 +47,8 @@
 #define SIM_FAILURE_LEN 512u
 
 struct cluster;
+struct inquiry;
+struct loop_timer;
 struct atomic_file;
 struct tls;
 struct uv_udp_s;
@@ -53,6 +58,7 @@ struct sim_client;
 struct sim_check;
 struct sim_faults;
 struct sim_redis;
+struct sim_split_check;
 struct sim_tls;
 struct sim_trust;
 struct sim_twin;
@@ -62,6 +68,7 @@ struct sim_watcher;
 struct sim_config {
     uint64_t seed;
     unsigned nodes;            /* 1..7 */
+    unsigned listed;           /* --bootstrap-expect; not 0: a run of sim_formation.h */
     unsigned voters;           /* that the cluster is designed for; 0: the default, 3 */
     unsigned clients;          /* of each node */
     unsigned waiting;          /* and so many more, who wait for keys */
@@ -118,7 +125,8 @@ struct sim_node {
     struct buf question;      /* of a newcomer, to whom it greets */
     unsigned moves;           /* how often its machine got another address */
     char address[32];
-    bool seeks; /* it dials members by their names */
+    bool seeks;   /* it dials members by their names */
+    bool offline; /* it stands for a tool that writes its disk, and has no options */
 };
 
 /* What the steps of an accident of sim_logs.c hand on. Sets of nodes have a bit for each. */
@@ -136,6 +144,10 @@ struct sim {
     struct rng rng;
     struct sim_node nodes[SIM_NODES_MAX];
     struct sim_network network;
+    struct inquiry *inquiries;           /* owned: the newest of a list */
+    struct loop_timer *dead_timers;      /* likewise */
+    struct sim_split_check *split_check; /* owned; only with `listed`, in place of `check` */
+
     struct sim_tls *tls;        /* owned */
     struct sim_trust *trust;    /* owned */
     struct sim_faults *faults;  /* owned */

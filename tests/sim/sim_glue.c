@@ -62,7 +62,8 @@ void sim_glue_open(struct sim_node *sim_node)
 static void configure(struct config *config, struct sim_node *sim_node)
 {
     const struct sim *sim = sim_node->sim;
-    bool joins = sim_node->node_id == 0 && sim->founded;
+    bool listed = sim_node->idx < sim->config.listed;
+    bool joins = sim_node->node_id == 0 && sim->founded && !listed;
     config->tls = sim->config.sealed;
     config->join_count = sim_node->node_id != 0 || (joins && !config->tls) ? 1 : 0;
     (void)snprintf(config->name, sizeof config->name, "gateway-%u", sim_node->idx);
@@ -71,6 +72,14 @@ static void configure(struct config *config, struct sim_node *sim_node)
     if (joins && config->tls) {
         (void)snprintf(config->join_file, sizeof config->join_file, "%.64s%s", config->data,
                        SIM_SEAMS_TOKEN);
+    }
+    if (listed && !sim_node->offline) {
+        config->join_count = sim->config.listed;
+        config->bootstrap_expect = sim->config.listed;
+        (void)snprintf(config->advertise, sizeof config->advertise, "%s", sim_node->address);
+        for (unsigned i = 0; i < config->join_count; i++) {
+            (void)snprintf(config->join[i], sizeof config->join[i], "%s", sim->nodes[i].address);
+        }
     }
 }
 

@@ -39,6 +39,9 @@ bool sim_glue_is_member(const struct sim_node *node);
 
 void sim_seams_directory(struct sim_node *node, char *out_path, size_t len);
 
+/* When no event is left. */
+void sim_seams_free_timers(struct sim *sim);
+
 /* The disk is lost. */
 void sim_seams_wipe(struct sim_node *node);
 

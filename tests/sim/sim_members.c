@@ -44,6 +44,11 @@ void sim_members_design(struct sim_node *node)
                .settings = {.replace_after_ms = node->sim->config.replace_after_ms},
                .settings_given = 1u << idx},
     };
+    if (node->sim->config.listed > 0) { /* --bootstrap-expect has set the number of voters */
+        CHECK(settings_find(slice_text("voters_wanted"), &idx));
+        design->request.op.settings = (struct settings){.voters_wanted = node->sim->config.voters};
+        design->request.op.settings_given = 1u << idx;
+    }
     uint64_t now_ns = sim_local_ns(node);
     design->call = (struct dispatch_call){
         .request = &design->request,

@@ -6,13 +6,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "fsm/base/check.h"
 #include "node/net/tls/session.h"
 #include "node/os/close_on_fork.h"
+#include "node/os/wall_clock.h"
 #include "node/cluster/cluster.h"
 #include "tests/sim/sim_glue.h"
+#include "tests/sim/sim_inquiry.h"
 #include "tests/sim/sim_trust.h"
 #include "tests/sim/sim_twin.h"
 
@@ -26,6 +29,7 @@ enum file_kind {
     FILE_KIND_PEERS,
     FILE_KIND_MEMBER,
     FILE_KIND_CREDENTIALS,
+    FILE_KIND_CHARTER,
     FILE_COUNT,
 };
 
@@ -40,6 +44,7 @@ struct atomic_file {
 };
 
 struct loop_timer {
+    struct loop_timer *older; /* in the list of destroyed timers */
     struct sim_node *node;
     void (*cb)(void *ctx, uint64_t now_ns);
     void *ctx;
@@ -60,6 +65,11 @@ static struct sim_node *node_of(const void *seam)
 uint64_t loop_now_ns(const struct loop *loop)
 {
     return sim_local_ns(node_of(loop));
+}
+
+uint64_t token_floor_now(void)
+{
+    return node_wall_known_s() * 1000 * 1024;
 }
 
 /* The simulator tells the dispatcher itself when a paused node continues. */
@@ -107,7 +117,7 @@ void loop_timer_set(struct loop_timer *timer, uint64_t at_ns)
     }
 }
 
-/* Events that are on their way count no more, or end with the process: timers live as long. */
+/* Only the timer's latest event counts. */
 static void on_due(void *arg)
 {
     struct loop_timer *timer = arg;
@@ -125,9 +135,21 @@ static void on_due(void *arg)
     timer->cb(timer->ctx, now_ns);
 }
 
+/* An event of the timer may still be on its way, so its memory stays until the run ends. */
 void loop_timer_destroy(struct loop_timer *timer)
 {
-    free(timer);
+    timer->at_ns = UINT64_MAX;
+    timer->older = timer->node->sim->dead_timers;
+    timer->node->sim->dead_timers = timer;
+}
+
+void sim_seams_free_timers(struct sim *sim)
+{
+    while (sim->dead_timers != NULL) {
+        struct loop_timer *timer = sim->dead_timers;
+        sim->dead_timers = timer->older;
+        free(timer);
+    }
 }
 
 void log_write(struct log *log, enum log_level level, const char *event,
@@ -246,7 +268,23 @@ void links_ask_to_join(struct links *links, struct slice payload)
 
 void links_answer(struct links *links, uint64_t guest, struct slice payload)
 {
-    sim_network_answer(node_of(links), guest, payload);
+    if (guest >= SIM_INQUIRY_GUEST_MIN) {
+        sim_inquiry_answer(node_of(links), guest, payload);
+    } else {
+        sim_network_answer(node_of(links), guest, payload);
+    }
+}
+
+void links_set_secret(struct links *links, const struct tls_secret *secret)
+{
+    (void)links;
+    (void)secret;
+}
+
+bool links_guest_has_secret(const struct links *links, uint64_t guest)
+{
+    (void)links;
+    return guest >= SIM_INQUIRY_GUEST_MIN;
 }
 
 void link_stats(const struct links *links, struct link_stats *out_stats)
@@ -294,7 +332,7 @@ static struct sim_node *owner_of(const char *path)
 
 static struct atomic_file *file_at(const char *path)
 {
-    static const char *const names[FILE_COUNT] = {"/peers", "/member", "/credentials"};
+    static const char *const names[FILE_COUNT] = {"/peers", "/member", "/credentials", "/charter"};
     const char *name = strrchr(path, '/');
     unsigned kind = 0;
     while (name != NULL && kind < FILE_COUNT && strcmp(name, names[kind]) != 0) {
@@ -349,6 +387,14 @@ static void put(struct atomic_file *file, struct slice bytes)
 int atomic_file_replace(const char *path, struct slice bytes)
 {
     put(file_at(path), bytes);
+    return 0;
+}
+
+int unlink(const char *name)
+{
+    struct atomic_file *file = file_at(name);
+    buf_clear(&file->bytes);
+    file->there = false;
     return 0;
 }
 

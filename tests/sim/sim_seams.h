@@ -14,6 +14,10 @@
 #define node_wall_known_s sim_node_wall_known_s
 #define node_wall_s       sim_node_wall_s
 
+/* --- defined by sim_inquiry.c */
+#define inquiry_close sim_inquiry_close
+#define inquiry_open  sim_inquiry_open
+
 /* --- defined by sim_seams.c */
 #define link_stats                 sim_link_stats
 #define links_add_peer             sim_links_add_peer
@@ -22,11 +26,13 @@
 #define links_answer               sim_links_answer
 #define links_ask_to_join          sim_links_ask_to_join
 #define links_clear_seeds          sim_links_clear_seeds
+#define links_guest_has_secret     sim_links_guest_has_secret
 #define links_peer_address         sim_links_peer_address
 #define links_peer_one_way         sim_links_peer_one_way
 #define links_peer_sealed          sim_links_peer_sealed
 #define links_peer_up              sim_links_peer_up
 #define links_remove_peer          sim_links_remove_peer
+#define links_set_secret           sim_links_set_secret
 #define links_set_self             sim_links_set_self
 #define links_set_tls              sim_links_set_tls
 #define links_transport            sim_links_transport
@@ -45,6 +51,8 @@
 #define atomic_file_read           sim_atomic_file_read
 #define atomic_file_replace        sim_atomic_file_replace
 #define atomic_file_write          sim_atomic_file_write
+#define token_floor_now            sim_token_floor_now
+#define unlink                     sim_unlink
 #define uv_udp_bind                sim_uv_udp_bind
 #define uv_udp_init                sim_uv_udp_init
 #define uv_udp_recv_start          sim_uv_udp_recv_start

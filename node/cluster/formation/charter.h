@@ -17,6 +17,10 @@
 
 #define CHARTER_LEN_MAX 81920u /* of any of these; that of a JOIN_REPLY */
 
+/* The `list` of a member that asks only which cluster a node is in. It needs no request, and the
+ * answer is OTHER_LIST with the identity. Earlier releases do not answer it. */
+#define CHARTER_LIST_NONE 0u
+
 struct charter_seat {
     uint64_t id;
     char name[MEMBER_NAME_LEN_MAX + 1];       /* may be empty, as the next */

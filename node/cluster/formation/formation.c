@@ -22,13 +22,15 @@
 #define REPEAT_NS (60 * NS_PER_S)   /* between two lines that say the same */
 #define WHY_LEN   480u
 
+#define WHY_LISTENING "listening for a cluster that has this node as a member"
+
 struct formation {
     struct context *context;
     struct keyring *keyring;
     struct founding *founding;
     struct roll_call *roll_call; /* NULL unless this node is empty and running */
-    void (*on_entered)(void *ctx);
-    void *ctx;
+    struct member_claims *claims;
+    struct formation_callback callback;
     struct tls_secret secret;
     uint64_t list;       /* hash of --join, in any order */
     uint64_t node_id;    /* while empty */
@@ -50,6 +52,7 @@ static void report_as_member(struct formation *formation, struct slice request, 
                              struct charter_report *report, struct buf out_texts[2]);
 static void on_round(void *ctx);
 static void gather(const struct formation *formation, struct round *out_round);
+static const char *why_not_found(struct formation *formation, struct muster_step step);
 static bool has_namesakes(const struct round *round);
 static const char *take_step(struct formation *formation, const struct round *round,
                              struct muster_step step);
@@ -61,16 +64,16 @@ static const char *answer_text(enum muster_answer answer);
 static bool set_why(struct formation *formation, const char *why);
 
 struct formation *formation_create(struct context *context, struct address_book *book,
-                                   struct keyring *keyring, void (*on_entered)(void *ctx),
-                                   void *ctx)
+                                   struct keyring *keyring, struct member_claims *claims,
+                                   struct formation_callback callback)
 {
     struct formation *formation = malloc(sizeof *formation);
     CHECK(formation != NULL && context->config.bootstrap_expect == context->config.join_count);
     *formation = (struct formation){.context = context,
                                     .keyring = keyring,
                                     .founding = founding_create(context, book, keyring),
-                                    .on_entered = on_entered,
-                                    .ctx = ctx,
+                                    .claims = claims,
+                                    .callback = callback,
                                     .why = "waiting for the nodes of --join to answer"};
     buf_init(&formation->question, LINK_FRAME_HELLO_LEN_MAX);
     for (unsigned i = 0; i < context->config.join_count; i++) {
@@ -86,6 +89,11 @@ void formation_destroy(struct formation *formation)
     buf_deinit(&formation->question);
     explicit_bzero(&formation->secret, sizeof formation->secret);
     free(formation);
+}
+
+const struct tls_secret *formation_secret(const struct formation *formation)
+{
+    return &formation->secret;
 }
 
 enum status formation_check(struct formation *formation, char *out_why, size_t why_len)
@@ -175,7 +183,8 @@ void formation_on_inquiry(struct formation *formation, uint64_t guest, struct sl
     if (context->phase != NODE_PHASE_RUNNING || context->failed ||
         (!empty && view.state != REPLICA_STATE_RUNNING) ||
         charter_question_decode(payload, &question) != STATUS_OK ||
-        certificate_node_id(question.request, &asker_id) != STATUS_OK) {
+        (question.list != CHARTER_LIST_NONE &&
+         certificate_node_id(question.request, &asker_id) != STATUS_OK)) {
         links_answer(context->links, guest, (struct slice){0});
         return;
     }
@@ -185,10 +194,12 @@ void formation_on_inquiry(struct formation *formation, uint64_t guest, struct sl
     struct buf texts[2];
     buf_init(&texts[0], CREDENTIALS_TEXT_LEN_MAX);
     buf_init(&texts[1], CERTIFICATE_TEXT_LEN_MAX);
-    if (question.list != formation->list) {
+    if (!empty) {
+        report.charter.identity = view.identity;
+    }
+    if (question.list != formation->list || question.list == CHARTER_LIST_NONE) {
         report.answer = MUSTER_ANSWER_OTHER_LIST;
     } else if (!empty) {
-        report.charter.identity = view.identity;
         report_as_member(formation, question.request, asker_id, &report, texts);
     } else if (muster_pledge_names(&pledge, asker_id)) {
         report.charter = *founding_charter(formation->founding);
@@ -264,12 +275,12 @@ static void on_round(void *ctx)
     gather(formation, &round);
     struct muster_step step = muster_next(&round.muster);
     char why[WHY_LEN] = "waiting for the other nodes to store the cluster's id";
-    const char *failure = NULL;
+    const char *failure = why_not_found(formation, step);
     if (has_namesakes(&round)) {
         failure = "waiting for different names: two nodes of --join have the same --name";
     } else if (step.action == MUSTER_ACTION_WAIT) {
         explain(&context->config, &round.muster, step, why);
-    } else {
+    } else if (failure == NULL) {
         failure = take_step(formation, &round, step);
     }
     if (context->phase != NODE_PHASE_RUNNING || context->failed) {
@@ -279,7 +290,7 @@ static void on_round(void *ctx)
     replica_view(context->replica, &view);
     if (view.state != REPLICA_STATE_EMPTY) {
         formation_abort(formation);
-        formation->on_entered(formation->ctx);
+        formation->callback.on_entered(formation->callback.ctx);
         return;
     }
     bool stuck = set_why(formation, failure != NULL ? failure : why);
@@ -308,6 +319,21 @@ static void gather(const struct formation *formation, struct round *out_round)
         seen->pledge = charter_pledge(&report->charter);
         memcpy(seen->cluster_id, report->charter.identity.id, CLUSTER_ID_LEN);
     }
+}
+
+/* Why a step towards a new cluster has to wait, or NULL. Members that are not on the list answer no
+ * question, so they make themselves known by claims. A node that has pledged has listened for these
+ * before. Joining a cluster that exists never waits. */
+static const char *why_not_found(struct formation *formation, struct muster_step step)
+{
+    bool listened =
+        member_claims_listen(formation->claims) || founding_charter(formation->founding)->count > 0;
+    if (step.action == MUSTER_ACTION_RESUME || step.action == MUSTER_ACTION_JOIN ||
+        (step.action == MUSTER_ACTION_WAIT && step.hindrance != MUSTER_HINDRANCE_UNPLEDGED)) {
+        return NULL;
+    }
+    const char *claimed = member_claims_why_claimed(formation->claims);
+    return claimed != NULL || listened ? claimed : WHY_LISTENING;
 }
 
 /* Among nodes that would found a cluster: one of the two would stop, and the other take it for its
@@ -458,6 +484,9 @@ static bool set_why(struct formation *formation, const char *why)
         (void)snprintf(formation->why, sizeof formation->why, "%s", why);
         formation->since_ns = now_ns;
         formation->log_at_ns = now_ns + STUCK_NS;
+    }
+    if (strcmp(why, WHY_LISTENING) == 0) {
+        return false; /* every bootstrap does that, and it ends by itself */
     }
     if (now_ns >= formation->log_at_ns) {
         formation->log_at_ns = now_ns + REPEAT_NS;

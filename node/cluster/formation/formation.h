@@ -4,15 +4,24 @@
 #ifndef NODE_CLUSTER_FORMATION_FORMATION_H_
 #define NODE_CLUSTER_FORMATION_FORMATION_H_
 
+#include "node/cluster/formation/member_claims.h"
 #include "node/cluster/trust/keyring.h"
 
 struct formation;
 
 /* `on_entered`: this node has got a cluster's identity and a certificate. */
+struct formation_callback {
+    void (*on_entered)(void *ctx);
+    void *ctx;
+};
+
 struct formation *formation_create(struct context *context, struct address_book *book,
-                                   struct keyring *keyring, void (*on_entered)(void *ctx),
-                                   void *ctx);
+                                   struct keyring *keyring, struct member_claims *claims,
+                                   struct formation_callback callback);
 void formation_destroy(struct formation *formation);
+
+/* Lends the secret for the formation's life; formation_check() fills it in. */
+const struct tls_secret *formation_secret(const struct formation *formation);
 
 /* Reads the secret, and writes nothing. On failure INVALID, with a sentence. */
 NODISCARD enum status formation_check(struct formation *formation, char *out_why, size_t why_len);

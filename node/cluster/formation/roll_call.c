@@ -17,6 +17,7 @@ struct listing {
     struct resolver *resolver;                /* NULL: it is an address */
     struct address found[RESOLVER_FOUND_MAX]; /* by the last look-up */
     unsigned found_count;
+    bool looked_up;          /* a lookup has ended, with or without addresses */
     struct address address;  /* that was asked last */
     struct inquiry *inquiry; /* NULL: none is under way */
     enum muster_answer failure;
@@ -30,6 +31,7 @@ struct roll_call {
     void *ctx;
     struct loop_timer *timer; /* for the beginning of a round, then for its end */
     bool asking;
+    bool lacked_lookup;
     struct buf question;
     struct listing entries[MUSTER_SEATS_MAX];
     unsigned count;
@@ -86,6 +88,11 @@ bool roll_call_is_self(const struct roll_call *roll_call, unsigned idx)
     return strcmp(config->join[idx], config->advertise) == 0;
 }
 
+bool roll_call_lacked_lookup(const struct roll_call *roll_call)
+{
+    return roll_call->lacked_lookup;
+}
+
 enum muster_answer roll_call_answer(const struct roll_call *roll_call, unsigned idx,
                                     struct charter_report *out_report)
 {
@@ -121,6 +128,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     roll_call->asking = !roll_call->asking;
     if (roll_call->asking) {
         loop_timer_set(roll_call->timer, now_ns + ROUND_NS);
+        roll_call->lacked_lookup = false;
         for (unsigned i = 0; i < roll_call->count; i++) {
             ask(roll_call, i);
         }
@@ -147,6 +155,7 @@ static void ask(struct roll_call *roll_call, unsigned idx)
     }
     if (entry->found_count == 0) {
         entry->failure = MUSTER_ANSWER_UNRESOLVED;
+        roll_call->lacked_lookup = roll_call->lacked_lookup || !entry->looked_up;
         return;
     }
     entry->failure = MUSTER_ANSWER_SILENT;
@@ -202,6 +211,7 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
         entry->found[i] = found[i];
     }
     entry->found_count = count;
+    entry->looked_up = true;
 }
 
 static void hang_up(struct listing *entry)

@@ -20,6 +20,9 @@ void roll_call_begin(struct roll_call *roll_call, struct slice question, uint64_
 
 bool roll_call_is_self(const struct roll_call *roll_call, unsigned idx);
 
+/* True if the last round began before the first lookup of some name had ended. */
+bool roll_call_lacked_lookup(const struct roll_call *roll_call);
+
 /* What entry `idx` answered in the last round; the report borrows until the next one begins. Below
  * WAITING there is none. */
 enum muster_answer roll_call_answer(const struct roll_call *roll_call, unsigned idx,

@@ -74,6 +74,23 @@ bool channel_proves_secret(const struct channel *channel)
     return channel->session != NULL && tls_session_proves_secret(channel->session);
 }
 
+void channel_claim(struct channel *channel, const uint8_t cluster_id[CLUSTER_ID_LEN])
+{
+    if (channel->session != NULL) {
+        tls_session_claim(channel->session, cluster_id);
+    }
+}
+
+bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUSTER_ID_LEN])
+{
+    return channel->session != NULL && tls_session_claimed(channel->session, out_cluster_id);
+}
+
+bool channel_met_other_cluster(const struct channel *channel)
+{
+    return channel->session != NULL && tls_session_met_other_cluster(channel->session);
+}
+
 bool channel_is_sealed(const struct channel *channel)
 {
     return channel->session != NULL;

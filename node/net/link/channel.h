@@ -30,6 +30,12 @@ void channel_allow_clear(struct channel *channel);
 void channel_use_secret(struct channel *channel, const struct tls_secret *secret);
 bool channel_proves_secret(const struct channel *channel);
 
+/* As tls_session_claim(), tls_session_claimed() and tls_session_met_other_cluster(). In plaintext
+ * the first does nothing and the others are false. */
+void channel_claim(struct channel *channel, const uint8_t cluster_id[CLUSTER_ID_LEN]);
+bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUSTER_ID_LEN]);
+bool channel_met_other_cluster(const struct channel *channel);
+
 /* Whether what comes over it was sealed; known with the first bytes. */
 bool channel_is_sealed(const struct channel *channel);
 

@@ -150,9 +150,16 @@ static void on_connection(uv_stream_t *server, int st)
         drop_oldest_stranger(links);
     }
     bool room = find_descriptor(links, "", false);
-    struct tls *tls = links->tls != NULL ? links->tls : links->secret_tls;
+    bool anonymous = links->sealed && links->tls == NULL;
+    if (anonymous && links->anonymous_tls == NULL) {
+        links->anonymous_tls = tls_create_anonymous();
+    }
+    struct tls *tls = anonymous ? links->anonymous_tls : links->tls;
     struct link *link = create_link(links, LINK_STATE_EXPECTING, tls);
-    if (links->secret_tls != NULL) {
+    if (anonymous) {
+        channel_allow_clear(link->channel); /* link_greet() reads the claim, and refuses */
+    }
+    if (links->has_secret) {
         channel_use_secret(link->channel, &links->secret);
     }
     list_append(&links->strangers, &link->stranger);
@@ -247,6 +254,12 @@ void links_dial(struct links *links, struct link_target *target, uint64_t now_ns
     link->target = target;
     link->probes = target->up != NULL;
     link->asks = link->probes || link_is_twin_probe(link) || (target->once && !target->wanted);
+    link->claims = !link->probes && !link_is_twin_probe(link) &&
+                   links->callbacks.claims_peer != NULL &&
+                   links->callbacks.claims_peer(links->callbacks.ctx, target->id);
+    if (link->claims) {
+        channel_claim(link->channel, links->self.identity.id);
+    }
     link->address = target->address;
     link->deadline_ns = now_ns + DIAL_NS;
     link->connect.data = link;

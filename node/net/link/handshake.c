@@ -43,6 +43,8 @@ static bool stays(const struct link *link, const struct link *other, uint64_t pe
 static void go_up(struct link *link, const struct link_greeting *greeting);
 static void send_greeting(struct link *link, enum frame_type type);
 static void tell_refused(struct link *link, const char *address, const char *why);
+static void report_claim(const struct link *link, const uint8_t cluster_id[CLUSTER_ID_LEN]);
+static void report_other_cluster(const struct link *link);
 
 void link_send_hello(struct link *link)
 {
@@ -88,12 +90,18 @@ void link_greet(struct link *link, const struct link_frame *frame)
     bool hello = link->state == LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_HELLO;
     bool welcome = link->state == LINK_STATE_GREETING && frame->type == FRAME_TYPE_WELCOME;
     struct link_greeting greeting;
-    if (link->state != LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_REFUSED) {
+    bool fits = (hello || welcome) && link->guest == 0 &&
+                link_frame_read_greeting(frame->payload, &greeting) == STATUS_OK;
+    if (fits && hello && greeting.claims) {
+        report_claim(link, greeting.identity.id);
+    }
+    if (link->links->sealed && !channel_is_sealed(link->channel)) {
+        link_refuse(link, LINK_REFUSAL_TLS, ONLY_SEALED);
+    } else if (link->state != LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_REFUSED) {
         take_refused(link, frame->payload);
     } else if (frame->type == FRAME_TYPE_JOIN || frame->type == FRAME_TYPE_JOIN_REPLY) {
         take_join(link, frame);
-    } else if ((!hello && !welcome) || link->guest != 0 ||
-               link_frame_read_greeting(frame->payload, &greeting) != STATUS_OK) {
+    } else if (!fits) {
         link->links->stats.malformed++;
         link_close(link, true);
     } else if (hello) {
@@ -129,6 +137,12 @@ void link_end(struct link *link, enum status status)
 {
     struct links *links = link->links;
     bool greeted = link->state != LINK_STATE_GREETING && link->state != LINK_STATE_EXPECTING;
+    uint8_t cluster_id[CLUSTER_ID_LEN];
+    if (link->state == LINK_STATE_EXPECTING && channel_claimed(link->channel, cluster_id)) {
+        report_claim(link, cluster_id);
+    } else if (link->state == LINK_STATE_GREETING && channel_met_other_cluster(link->channel)) {
+        report_other_cluster(link);
+    }
     if (greeted || status == STATUS_OK || status == STATUS_IO) {
         link_close(link, false);
         return;
@@ -305,6 +319,9 @@ static void take_refused(struct link *link, struct slice payload)
     }
     if (link_take_twin_refusal(link, &refused)) {
         return;
+    }
+    if (refused.code == LINK_REFUSAL_CLUSTER) {
+        report_other_cluster(link);
     }
     bool duplicate = refused.code == LINK_REFUSAL_DUPLICATE;
     char text[ADDRESS_TEXT_LEN] = "";
@@ -540,6 +557,7 @@ static void send_greeting(struct link *link, enum frame_type type)
     };
     if (!link->asks) {
         greeting.identity = links->self.identity;
+        greeting.claims = link->claims && !channel_is_sealed(link->channel);
     }
     const char *address = links->self.address[0] != '\0' ? links->self.address : links->address;
     size_t len = strnlen(address, LINK_FRAME_ADDRESS_LEN_MAX);
@@ -559,4 +577,26 @@ static void tell_refused(struct link *link, const char *address, const char *why
     }
     links->stats.refused++;
     links->callbacks.on_refused(links->callbacks.ctx, address, why, link->dialled);
+}
+
+static void report_claim(const struct link *link, const uint8_t cluster_id[CLUSTER_ID_LEN])
+{
+    const struct link_callbacks *callbacks = &link->links->callbacks;
+    char host[ADDRESS_TEXT_LEN];
+    link_text_remote(link, host);
+    char *port = strrchr(host, ':');
+    if (port != NULL) {
+        *port = '\0'; /* the kernel chose it for this connection */
+    }
+    if (callbacks->on_claimed != NULL) {
+        callbacks->on_claimed(callbacks->ctx, cluster_id, host);
+    }
+}
+
+static void report_other_cluster(const struct link *link)
+{
+    const struct link_callbacks *callbacks = &link->links->callbacks;
+    if (link->claims && link->target != NULL) {
+        callbacks->on_other_cluster(callbacks->ctx, link->target->text);
+    }
 }

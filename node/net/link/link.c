@@ -114,7 +114,7 @@ void links_finish_close(struct links *links)
     void *ctx = links->closed_ctx;
     link_targets_deinit(&links->targets);
     tls_destroy(links->tls);
-    tls_destroy(links->secret_tls);
+    tls_destroy(links->anonymous_tls);
     explicit_bzero(&links->secret, sizeof links->secret);
     conn_pool_deinit(&links->pool);
     buf_deinit(&links->scratch);

@@ -119,7 +119,8 @@ void link_frame_greet(enum frame_type type, const struct link_greeting *greeting
     size_t address_len = strlen(greeting->address);
     CHECK(address_len <= LINK_FRAME_ADDRESS_LEN_MAX);
     size_t len = MAGIC_LEN + 2 + 2 + CLUSTER_ID_LEN + 8 + 8 + 8 + 8 + 1 + address_len;
-    link_frame_head(type, len + (greeting->has_uptime ? 8 : 0), out);
+    CHECK(greeting->has_uptime || !greeting->claims);
+    link_frame_head(type, len + (greeting->has_uptime ? 8 : 0) + (greeting->claims ? 1 : 0), out);
     buf_append(out, MAGIC, MAGIC_LEN);
     buf_append_u16(out, greeting->version_min);
     buf_append_u16(out, greeting->version_max);
@@ -132,6 +133,9 @@ void link_frame_greet(enum frame_type type, const struct link_greeting *greeting
     buf_append(out, greeting->address, address_len);
     if (greeting->has_uptime) {
         buf_append_u64(out, greeting->uptime_ns);
+    }
+    if (greeting->claims) {
+        buf_append_u8(out, 1);
     }
 }
 
@@ -159,6 +163,7 @@ enum status link_frame_read_greeting(struct slice payload, struct link_greeting 
     }
     greeting.has_uptime = cursor.len >= 8;
     greeting.uptime_ns = take_number(&cursor, 8);
+    greeting.claims = greeting.has_uptime && take_number(&cursor, 1) == 1;
     *out_greeting = greeting;
     return STATUS_OK;
 }

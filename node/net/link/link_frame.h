@@ -5,7 +5,8 @@
  *            "TNRL", u16 lowest and u16 highest protocol version, 16 bytes cluster id, u64
  *            generation, u64 generation's random part, u64 node id, u64 instance, u8 length and
  *            bytes of the address where the sender is reached; then, but for the first release,
- *            u64 nanoseconds for which the sender has run
+ *            u64 nanoseconds for which the sender has run; then, only in a HELLO that claims its
+ *            receiver (claims_peer in links.h), u8 1
  *   REFUSED  "TNRL", u8 code, u16 length and bytes of a sentence
  *   PING, REST
  *            nothing
@@ -65,6 +66,7 @@ struct link_greeting {
     char address[LINK_FRAME_ADDRESS_LEN_MAX + 1];
     bool has_uptime;
     uint64_t uptime_ns; /* 0 where there is none */
+    bool claims;        /* only with an uptime */
 };
 
 /* Append a whole frame; `type` is HELLO or WELCOME. */

@@ -48,6 +48,7 @@ struct link {
     bool dialled;               /* by us */
     bool probes;                /* only whether the peer lives there */
     bool asks;                  /* who is there, as a probe does */
+    bool claims;                /* see claims_peer in links.h */
     struct address address;     /* that we dialled */
     struct link_target *target; /* borrowed; whom we dialled, or, while UP, the peer */
     struct list link;           /* in links->all */
@@ -81,7 +82,8 @@ struct links {
     bool server_open;
     bool sealed;
     struct tls *tls; /* owned; NULL: in clear, or there is nothing to prove ourselves with yet */
-    struct tls *secret_tls; /* owned; stands in for that on accepted links; NULL: no secret */
+    struct tls *anonymous_tls; /* owned; stands in for that on accepted links; NULL: not yet made */
+    bool has_secret;
     struct tls_secret secret;
     bool anywhere; /* addresses need not be of loopback */
     bool rests;    /* this node */

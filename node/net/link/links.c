@@ -114,8 +114,8 @@ void links_set_tls(struct links *links, struct tls *tls)
 
 void links_set_secret(struct links *links, const struct tls_secret *secret)
 {
-    CHECK(links->sealed && links->secret_tls == NULL);
-    links->secret_tls = tls_create_anonymous();
+    CHECK(links->sealed && !links->has_secret);
+    links->has_secret = true;
     links->secret = *secret;
 }
 

@@ -82,6 +82,18 @@ struct link_callbacks {
     /* This process is the later of two with one node id: the owner stops at the end of this turn.
      * `address` is that of the last links_probe_twin(), or ""; `why` is a sentence. */
     void (*on_yield)(void *ctx, const char *address, const char *why);
+
+    /* True if a dial to that peer (0: to a seed) is to tell whoever answers that this cluster
+     * expects a member there. The claim travels before any authentication. May be NULL. */
+    bool (*claims_peer)(void *ctx, uint64_t peer_id);
+
+    /* A caller at that host, which may be "", has made such a claim. Nothing proves it. May be
+     * NULL. */
+    void (*on_claimed)(void *ctx, const uint8_t cluster_id[CLUSTER_ID_LEN], const char *host);
+
+    /* A dial with a claim was answered for another cluster. Nothing proves that either. Needed
+     * only with claims_peer. */
+    void (*on_other_cluster)(void *ctx, const char *address);
 };
 
 struct link_config {
@@ -106,7 +118,7 @@ NODISCARD enum status links_open(struct loop *loop, const struct link_config *co
 void links_set_self(struct links *links, const struct link_self *self);
 
 /* What sealed links prove themselves with, and whom they believe, from now on; takes it. Links that
- * are up stay so. Before the first one a sealed node dials nobody and hears nobody who dials. */
+ * are up stay so. Before the first one a sealed node dials nobody, and hears only claims. */
 void links_set_tls(struct links *links, struct tls *tls);
 
 /* Sealed links also hear strangers that have this secret (inquiry.h), even before links_set_tls().

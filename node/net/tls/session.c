@@ -32,6 +32,10 @@
 /* The server name by which a joining node asks for a certificate that the anchor has signed. */
 #define ANCHOR_NAME "anchor.tenure.invalid"
 
+/* The server name of a claim is the cluster's id in hexadecimal, and then this. */
+#define CLAIM_SUFFIX ".member.tenure.invalid"
+#define CLAIM_ID_LEN (2 * (size_t)CLUSTER_ID_LEN)
+
 struct tls {
     SSL_CTX *context;
     BIO_METHOD *stream;
@@ -60,6 +64,7 @@ struct tls_session {
     struct certificate_why why;
     struct tls_secret secret;
     bool secret_offered; /* by either end */
+    bool met_other_cluster;
 };
 
 /* What a ServerHello that asks for another greeting has in the place of random bytes, the first of
@@ -146,6 +151,15 @@ static int on_choose_certificate(SSL *ssl, void *ctx)
     const char *name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
     bool asked = name != NULL && strcmp(name, ANCHOR_NAME) == 0;
     return asked ? SSL_use_certificate(ssl, tls->anchored) : 1;
+}
+
+/* Without a certificate or such a callback, OpenSSL gives up before it has read the server name. */
+static int on_server_name(SSL *ssl, int *out_alert, void *ctx) /* NOLINT: OpenSSL's prototype */
+{
+    (void)ssl;
+    (void)out_alert;
+    (void)ctx;
+    return SSL_TLSEXT_ERR_NOACK;
 }
 
 static void set_time(const struct tls *tls, X509_STORE_CTX *store)
@@ -239,6 +253,7 @@ static int verify(X509_STORE_CTX *store, void *ctx)
     bool foreign = node && memcmp(about.cluster_id, tls->cluster_id, CLUSTER_ID_LEN) != 0;
     if (foreign) { /* says more than that its authority is unknown */
         say_foreign(session, &about);
+        session->met_other_cluster = true;
     } else if (good != 1) {
         certificate_say(&session->why, refusal_of(tls, X509_STORE_CTX_get_error(store)));
     } else if (!node) {
@@ -463,6 +478,9 @@ struct tls *tls_create(const struct tls_options *options, struct certificate_why
         SSL_CTX_set_cert_verify_callback(tls->context, verify, tls);
         why = anonymous ? NULL : add_own(tls->context, options, own);
     }
+    if (why == NULL && anonymous) {
+        CHECK(SSL_CTX_set_tlsext_servername_callback(tls->context, on_server_name) == 1);
+    }
     if (why == NULL && !anonymous && options->anchor_secret != NULL) {
         tls->anchored = anchor_sign(options->anchor_secret, sk_X509_value(own, 0));
     }
@@ -644,6 +662,35 @@ void tls_session_use_secret(struct tls_session *session, const struct tls_secret
 bool tls_session_proves_secret(const struct tls_session *session)
 {
     return session->ready && session->secret_offered && SSL_session_reused(session->ssl) == 1;
+}
+
+void tls_session_claim(struct tls_session *session, const uint8_t cluster_id[CLUSTER_ID_LEN])
+{
+    char name[CLAIM_ID_LEN + sizeof CLAIM_SUFFIX];
+    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
+        (void)snprintf(name + 2 * idx, 3, "%02x", cluster_id[idx]);
+    }
+    memcpy(name + CLAIM_ID_LEN, CLAIM_SUFFIX, sizeof CLAIM_SUFFIX);
+    CHECK(SSL_set_tlsext_host_name(session->ssl, name) == 1);
+}
+
+bool tls_session_claimed(const struct tls_session *session, uint8_t out_cluster_id[CLUSTER_ID_LEN])
+{
+    const char *name = SSL_get_servername(session->ssl, TLSEXT_NAMETYPE_host_name);
+    if (name == NULL || strspn(name, "0123456789abcdef") != CLAIM_ID_LEN ||
+        strcmp(name + CLAIM_ID_LEN, CLAIM_SUFFIX) != 0) {
+        return false;
+    }
+    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
+        out_cluster_id[idx] = (uint8_t)(OPENSSL_hexchar2int((uint8_t)name[2 * idx]) * 16 +
+                                        OPENSSL_hexchar2int((uint8_t)name[2 * idx + 1]));
+    }
+    return true;
+}
+
+bool tls_session_met_other_cluster(const struct tls_session *session)
+{
+    return session->met_other_cluster;
 }
 
 static void refuse(struct tls_session *session, enum status status, const char *why)

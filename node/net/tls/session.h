@@ -87,6 +87,16 @@ void tls_session_use_secret(struct tls_session *session, const struct tls_secret
 /* The other end has proved that it has the secret. */
 bool tls_session_proves_secret(const struct tls_session *session);
 
+/* Before the first bytes of the end that dialled: tells the other end that this cluster expects a
+ * member there. The claim is the server name, so it is in plaintext and proves nothing. */
+void tls_session_claim(struct tls_session *session, const uint8_t cluster_id[CLUSTER_ID_LEN]);
+
+/* True if the end that dialled has made a claim; also after the handshake has failed. */
+bool tls_session_claimed(const struct tls_session *session, uint8_t out_cluster_id[CLUSTER_ID_LEN]);
+
+/* True if the handshake failed because the other end's certificate names another cluster. */
+bool tls_session_met_other_cluster(const struct tls_session *session);
+
 /* The first bytes of the end that dialled. Where there are none, the first tls_session_receive()
  * says why. */
 void tls_session_begin(struct tls_session *session, struct buf *out);

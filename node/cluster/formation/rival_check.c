@@ -1,0 +1,179 @@
+/* See the header. */
+#include "node/cluster/formation/rival_check.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/cluster/formation/roll_call.h"
+
+#define TEXT_LEN 480u
+#define PAUSE_NS (500 * NS_PER_MS) /* between two rounds */
+#define SOON_NS  (50 * NS_PER_MS)  /* likewise, while a first name lookup is under way */
+
+/* A name server that hangs delays the first grant after a start by this much. */
+#define LOOKUP_NS_MAX (2 * NS_PER_S)
+
+/* One round counts for no more silence than this, since the process may have been paused. */
+#define SILENCE_STEP_NS_MAX (1 * NS_PER_S)
+
+struct rival_check {
+    struct context *context;
+    struct roster *roster;
+    const struct tls_secret *secret;
+    struct roll_call *roll_call; /* NULL unless the cluster has a single voter */
+    struct buf question;
+    bool has_asked;    /* a round with every name looked up has ended, or none was needed */
+    uint64_t round_ns; /* when the last round ended, or the first began */
+    uint64_t begun_ns;
+    uint64_t rival_left_ns[MUSTER_SEATS_MAX]; /* for each address of the list; 0: no rival */
+    enum status fence;
+    char conflict[TEXT_LEN]; /* empty: no rival */
+};
+
+static unsigned count_members_of_single_voter(const struct rival_check *check);
+static void begin_rounds(struct rival_check *check);
+static void on_round(void *ctx);
+static void describe_rival(struct rival_check *check, unsigned idx);
+
+struct rival_check *rival_check_create(struct context *context, struct roster *roster,
+                                       const struct tls_secret *secret)
+{
+    struct rival_check *check = malloc(sizeof *check);
+    CHECK(check != NULL);
+    *check = (struct rival_check){.context = context, .roster = roster, .secret = secret};
+    buf_init(&check->question, TEXT_LEN);
+    charter_question_encode(&(struct charter_question){.list = CHARTER_LIST_NONE},
+                            &check->question);
+    return check;
+}
+
+void rival_check_destroy(struct rival_check *check)
+{
+    CHECK(check->roll_call == NULL);
+    buf_deinit(&check->question);
+    free(check);
+}
+
+void rival_check_update(struct rival_check *check)
+{
+    struct context *context = check->context;
+    if (context->phase == NODE_PHASE_CLOSING || context->failed) {
+        return;
+    }
+    unsigned listed = context->config.join_count;
+    unsigned members = listed > 1 ? count_members_of_single_voter(check) : 0;
+    if (members == 0) {
+        rival_check_abort(check);
+        memset(check->rival_left_ns, 0, sizeof check->rival_left_ns);
+        check->has_asked = true;
+    } else if (check->roll_call == NULL) {
+        begin_rounds(check);
+    }
+    unsigned rivals = 0;
+    unsigned first = 0;
+    for (unsigned i = listed; i-- > 0;) {
+        if (check->rival_left_ns[i] > 0) {
+            rivals++;
+            first = i;
+        }
+    }
+    /* Members that are not on the list cannot stand in for an address that a rival has. */
+    bool majority = 2 * min_u64(members, listed - rivals) > listed;
+    enum status fence = rivals > 0 && !majority ? STATUS_QUARANTINED
+                        : check->has_asked      ? STATUS_OK
+                                                : STATUS_NOT_SERVING;
+    bool was_fenced = check->fence == STATUS_QUARANTINED;
+    check->fence = fence;
+    check->conflict[0] = '\0';
+    if (rivals > 0) {
+        describe_rival(check, first);
+    }
+    if (fence == STATUS_QUARANTINED && !was_fenced) {
+        LOG_EVENT(context->log, LOG_LEVEL_ERROR, "two_clusters", log_text("why", check->conflict));
+    } else if (fence != STATUS_QUARANTINED && was_fenced) {
+        log_event(context->log, LOG_LEVEL_INFO, "granting_resumed");
+    }
+    dispatch_set_fence(context->dispatch, fence);
+}
+
+/* The members that are not ephemeral, if exactly one of them votes; else 0. */
+static unsigned count_members_of_single_voter(const struct rival_check *check)
+{
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = roster_configuration(check->roster, members);
+    unsigned voters = 0;
+    unsigned lasting = 0;
+    for (unsigned i = 0; i < count; i++) {
+        voters += members[i].role == REPLICA_MEMBER_ROLE_VOTER ? 1 : 0;
+        lasting += node_id_is_ephemeral(members[i].id) ? 0 : 1;
+    }
+    return voters == 1 ? lasting : 0;
+}
+
+static void begin_rounds(struct rival_check *check)
+{
+    check->begun_ns = loop_now_ns(check->context->loop);
+    check->round_ns = check->begun_ns;
+    check->roll_call = roll_call_create(check->context, check->secret, on_round, check);
+    roll_call_begin(check->roll_call, buf_slice(&check->question), check->begun_ns);
+}
+
+static void on_round(void *ctx)
+{
+    struct rival_check *check = ctx;
+    struct context *context = check->context;
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    uint64_t now_ns = loop_now_ns(context->loop);
+    uint64_t step_ns = min_u64(now_ns - check->round_ns, SILENCE_STEP_NS_MAX);
+    check->round_ns = now_ns;
+    for (unsigned i = 0; i < context->config.join_count; i++) {
+        struct charter_report report = {0};
+        uint64_t *left_ns = &check->rival_left_ns[i];
+        if (roll_call_answer(check->roll_call, i, &report) != MUSTER_ANSWER_OTHER_LIST) {
+            *left_ns = sub_or_zero_u64(*left_ns, step_ns);
+            continue;
+        }
+        const struct cluster_identity *theirs = &report.charter.identity;
+        bool rival =
+            theirs->generation != 0 && memcmp(theirs->id, view.identity.id, CLUSTER_ID_LEN) != 0;
+        *left_ns = rival ? RIVAL_CHECK_MEMORY_NS : 0;
+    }
+    check->has_asked = check->has_asked || !roll_call_lacked_lookup(check->roll_call) ||
+                       now_ns - check->begun_ns >= LOOKUP_NS_MAX;
+    roll_call_begin(check->roll_call, buf_slice(&check->question),
+                    now_ns + (check->has_asked ? PAUSE_NS : SOON_NS));
+    rival_check_update(check);
+}
+
+static void describe_rival(struct rival_check *check, unsigned idx)
+{
+    const char *effect = check->fence == STATUS_QUARANTINED
+                             ? ". This cluster has no majority of --join, and grants nothing"
+                             : "";
+    (void)snprintf(check->conflict, sizeof check->conflict,
+                   "Another cluster answers at %.260s with this node's bootstrap secret, as when a "
+                   "snapshot is restored on more than one node%s",
+                   check->context->config.join[idx], effect);
+}
+
+const char *rival_check_conflict(const struct rival_check *check)
+{
+    return check->conflict[0] != '\0' ? check->conflict : NULL;
+}
+
+const char *rival_check_why_fenced(const struct rival_check *check)
+{
+    return check->fence == STATUS_QUARANTINED ? "another cluster answers at an address of --join"
+           : check->fence == STATUS_OK        ? NULL
+                                              : "asking the nodes of --join for another cluster";
+}
+
+void rival_check_abort(struct rival_check *check)
+{
+    if (check->roll_call != NULL) {
+        roll_call_close(check->roll_call);
+        check->roll_call = NULL;
+    }
+}

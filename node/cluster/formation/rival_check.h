@@ -1,0 +1,42 @@
+/* Stops a cluster with a single voter from granting beside a *rival*: another cluster at an address
+ * of --join that has the same bootstrap secret.
+ *
+ * A restore makes a cluster with one voter, so restoring on several nodes makes several clusters.
+ * While its cluster has a single voter, a node asks the listed nodes for their cluster's id. If a
+ * rival answers and this cluster's members, up or down, are no majority of the list, the node
+ * fences its dispatcher. Two majorities of one list cannot exist, and one wrong node cannot stop
+ * the others. A fenced cluster still admits nodes, which is one way to become the majority.
+ *
+ * After a start the node grants nothing before its first round has ended. Only answers under the
+ * secret count. */
+#ifndef NODE_CLUSTER_FORMATION_RIVAL_CHECK_H_
+#define NODE_CLUSTER_FORMATION_RIVAL_CHECK_H_
+
+#include "fsm/base/units.h"
+#include "node/cluster/base/roster.h"
+#include "node/net/tls/session.h"
+
+/* A rival that falls silent still counts this long, so that its restart opens no gap. */
+#define RIVAL_CHECK_MEMORY_NS (5 * NS_PER_S)
+
+struct rival_check;
+
+/* Borrows the secret. */
+struct rival_check *rival_check_create(struct context *context, struct roster *roster,
+                                       const struct tls_secret *secret);
+void rival_check_destroy(struct rival_check *check);
+
+/* Begins or ends the rounds, and sets the fence. Call it whenever the members may have changed, and
+ * first before the dispatcher takes a call. */
+void rival_check_update(struct rival_check *check);
+
+/* A sentence while a rival answers; else NULL. */
+const char *rival_check_conflict(const struct rival_check *check);
+
+/* Why this node grants nothing; NULL if it is not fenced. */
+const char *rival_check_why_fenced(const struct rival_check *check);
+
+/* Stops asking; before rival_check_destroy(), while the loop still runs. */
+void rival_check_abort(struct rival_check *check);
+
+#endif

@@ -1,0 +1,234 @@
+"""Emptied, restored and foreign disks never make a second cluster that grants unnoticed."""
+import glob
+import os
+import shutil
+import subprocess
+
+from api import ApiError
+from harness import Cluster, check, wait_until
+from test_ephemeral import Sidecar, invite
+from test_formation import (LEASE, OPTIONS, configure, empty, expect_held, expect_waiting,
+                            make_secret, take, voters, wait_formed)
+
+CALLS = "as one of its members"
+
+
+def status_of(node, field):
+    return (node.status() or {}).get(field)
+
+
+def expect_reported(cluster, node, words):
+    wait_until(lambda: words in (status_of(node, "warning_two_clusters") or ""),
+               f"node {node.number} reports: {words}")
+    code, out, _ = cluster.cli(node, "doctor")
+    check(code == 1 and "two_clusters" in out, f"doctor on node {node.number}: {out}")
+
+
+def expect_fenced(cluster, node):
+    expect_reported(cluster, node, "grants nothing")
+    check(not node.is_ready(), f"node {node.number} is ready")
+    try:
+        with node.api() as api:
+            outcome = api.take("fenced", **LEASE)
+    except ApiError as error:
+        check(error.code == "UNAVAILABLE", f"{error}")
+    else:
+        check(False, f"node {node.number} grants: {outcome}")
+
+
+def grow_from_one(cluster):
+    """The first node forms a cluster alone; the others join by token, and all three vote."""
+    first, *others = cluster.nodes[:3]
+    configure(first, [first], make_secret(cluster))
+    first.start()
+    wait_formed([first])
+    token = cluster.entrance(first, uses=2)
+    for node in others:
+        node.start(join=token)
+    code, _, err = cluster.cli(first, "cluster", "set", "voters", "3")
+    check(code == 0, f"cluster set: {err}")
+    return wait_formed([first, *others])
+
+
+def case_emptied_founder(_rounds):
+    """It waits while a voter calls it, with or without a leader, and can join by token."""
+    with Cluster(3, options=OPTIONS, ready=False) as cluster:
+        first, second, third = cluster.nodes
+        cluster_id = grow_from_one(cluster)
+        token = take(second, "box")
+        third.kill()
+        empty(first)
+        first.start()
+        expect_waiting(cluster, first, cluster_id, CALLS)
+        cluster.restart(third)
+        expect_waiting(cluster, first, cluster_id, CALLS)
+        first.kill()
+        first.options = []
+        first.start(join=cluster.entrance(second))
+        cluster.wait_ready([first])
+        expect_held(first, "box", token)
+
+
+def case_emptied_founder_unheard(_rounds):
+    """While all members are down it bootstraps. Later both clusters report it, and both serve."""
+    with Cluster(3, options=OPTIONS, ready=False) as cluster:
+        first, *others = cluster.nodes
+        cluster_id = grow_from_one(cluster)
+        for node in others:
+            node.kill()
+        empty(first)
+        first.start()
+        check(wait_formed([first]) != cluster_id, "it has its old cluster")
+        for node in others:
+            node.start()
+        expect_reported(cluster, first, cluster_id)
+        for node in others:
+            expect_reported(cluster, node, first.address)
+        take(first, "claims prove nothing, and so stop nothing")
+        take(others[0], "nor does a foreign certificate")
+
+
+def case_emptied_beside_sidecar(_rounds):
+    """A sidecar that outlives its only voter does not keep that from forming a new cluster."""
+    with voters(1) as cluster:
+        first = cluster.nodes[0]
+        first.start()
+        cluster_id = wait_formed([first])
+        Sidecar(cluster, invite(cluster, first)).join()
+        empty(first)
+        first.start()
+        check(wait_formed([first]) != cluster_id, "it has its old cluster")
+        check(not status_of(first, "warning_two_clusters"), "a sidecar counts as a cluster")
+
+
+def case_emptied_init(_rounds):
+    """`cluster init` on an emptied member is refused, with TLS and in plaintext. So is a bootstrap
+    with TLS beside members that still use plaintext."""
+    for tls in (True, False):
+        with Cluster(3, options=OPTIONS, tls=tls) as cluster:
+            first = cluster.nodes[0]
+            empty(first)
+            first.start()
+            wait_until(lambda node=first: "event=claimed" in node.tail(), "a member calls")
+            code, out, err = cluster.cli(first, "cluster", "init")
+            check(code != 0 and CALLS in " ".join(err.split()), f"exit {code}: {out}{err}")
+            if not tls:
+                first.kill()
+                cluster.options = OPTIONS
+                configure(first, [first], make_secret(cluster))
+                first.start()
+                expect_waiting(cluster, first, CALLS)
+
+
+def restore_on(cluster, nodes):
+    """Forms the cluster, saves a snapshot, and restores it on these nodes, which stay down."""
+    for node in cluster.nodes:
+        node.start()
+    wait_formed(cluster.nodes)
+    take(cluster.nodes[0], "box")
+    path = os.path.join(cluster.folder, "snapshot")
+    code, _, err = cluster.cli(cluster.nodes[0], "snapshot", "save", path)
+    check(code == 0, f"snapshot save: {err}")
+    for node in nodes:
+        empty(node)
+        code, _, err = cluster.cli(node, "snapshot", "restore", path, "--data", node.data)
+        check(code == 0, f"snapshot restore: {err}")
+
+
+def case_restored_everywhere(_rounds):
+    """None of three restored nodes grants; with two of them emptied the third goes on."""
+    with voters() as cluster:
+        first, *others = cluster.nodes
+        for node in cluster.nodes:
+            node.advertised = f"localhost:{node.port}"
+        for node in cluster.nodes:
+            configure(node, cluster.nodes, node.options[-1])
+        restore_on(cluster, cluster.nodes)
+        cluster.restart(first)
+        kept = status_of(first, "cluster_id")
+        for node in others:
+            node.start()
+            wait_until(node.status, "it answers")
+            check(not node.is_ready(), "it is ready before it has asked the others")
+        for node in cluster.nodes:
+            expect_fenced(cluster, node)
+        for node in others:
+            empty(node)
+        for node in others:
+            node.start()
+        check(wait_formed(cluster.nodes) == kept, "another cluster")
+        take(first, "again")
+
+
+def case_restored_on_one(_rounds):
+    """One wrong node stops itself, and not the other two."""
+    with voters() as cluster:
+        first, *others = cluster.nodes
+        restore_on(cluster, [first])
+        first.start()
+        expect_fenced(cluster, first)
+        for node in others:
+            expect_reported(cluster, node, first.address)
+            take(node, f"key-{node.number}")
+
+
+def case_restored_on_two(_rounds):
+    """The empty third node joins neither; once it has joined one, the other cannot stop that."""
+    with voters() as cluster:
+        first, second, third = cluster.nodes
+        restore_on(cluster, [first, second])
+        empty(third)
+        for node in (first, second):
+            node.start()
+        for node in (first, second):
+            expect_fenced(cluster, node)
+        third.start()
+        expect_waiting(cluster, third, "waiting for one cluster")
+        second.kill()
+        cluster.wait_ready([first, third])
+        second.start()
+        expect_fenced(cluster, second)
+        expect_reported(cluster, first, second.address)
+        take(first, "with a majority of the list")
+
+
+def copy_files(source, target, patterns):
+    for pattern in patterns:
+        paths = glob.glob(pattern, root_dir=source)
+        check(paths, f"{source} has no {pattern}")
+        for path in paths:
+            shutil.copy(os.path.join(source, path), os.path.join(target, path))
+
+
+def case_foreign_files(_rounds):
+    """A log or a watermark of another node is refused; the node's own files still open."""
+    with Cluster(3, options=OPTIONS) as cluster:
+        node, neighbour, _ = cluster.nodes
+        token = take(node, "box")
+        for one in (node, neighbour):
+            expect_held(one, "box", token)
+        for one in (node, neighbour):
+            check(one.stop() == 0, "it stops in order")
+        own = node.data + ".own"
+        shutil.copytree(node.data, own)
+        for replaces, patterns in ((True, ["raft/*", "watermark"]), (True, ["raft/*"]),
+                                   (False, ["raft/*"]), (False, ["watermark"]),
+                                   (False, ["raft/0*", "watermark"]),
+                                   (True, ["raft/0*", "raft/metadata*"])):
+            if replaces:
+                shutil.rmtree(os.path.join(node.data, "raft"))
+                os.mkdir(os.path.join(node.data, "raft"))
+            copy_files(neighbour.data, node.data, patterns)
+            node.start()
+            try:
+                code = node.process.wait(20)
+            except subprocess.TimeoutExpired:
+                code = None
+            check(code == 3 and "another node" in node.tail(1), f"{patterns}: exit {code}")
+            node.end()
+            shutil.rmtree(node.data)
+            shutil.copytree(own, node.data)
+        for path in glob.glob(f"{node.data}/**/owner-*", recursive=True):
+            os.remove(path)  # as an earlier release leaves the directory
+        cluster.restart(node)
+        expect_held(node, "box", token)
