@@ -82,6 +82,7 @@ tenure_program(tenure SOURCES
     cli/commands/snapshot.c
     cli/commands/status.c
     cli/terminal.c
+    cli/wait_notice.c
     cli/commands/watch.c
     LIBS tenure-client tenure-findings PkgConfig::JANSSON
 )

@@ -13,6 +13,7 @@ static void print_commands(FILE *out, const struct command *group);
 static void print_options(FILE *out, const struct command *command);
 static void print_lines(FILE *out, const char *text);
 static const char *closest_command(const struct command *group, const char *typed);
+static void consider_command(struct suggestion *suggestion, const char *word, const char *name);
 
 void help_print(FILE *out, const struct command *command)
 {
@@ -116,9 +117,11 @@ static const char *closest_command(const struct command *group, const char *type
 {
     /* What other tools call it. */
     static const char *const synonyms[][2] = {
-        {"lock", "hold"}, {"unlock", "release"},       {"acquire", "claim"},
-        {"get", "owner"}, {"health", "doctor"},        {"join", "cluster invite"},
-        {"ls", "list"},   {"backup", "snapshot save"}, {"version", "--version"},
+        {"lock", "hold"},     {"unlock", "release"},       {"acquire", "claim"},
+        {"get", "owner"},     {"health", "doctor"},        {"join", "cluster invite"},
+        {"ls", "list"},       {"backup", "snapshot save"}, {"version", "--version"},
+        {"leader", "status"}, {"info", "status"},          {"leases", "list"},
+        {"nodes", "members"}, {"peers", "members"},        {"replicas", "members"},
     };
     if (group != NULL && strcmp(group->name, "snapshot") == 0 && strcmp(typed, "status") == 0) {
         return "snapshot inspect";
@@ -127,15 +130,42 @@ static const char *closest_command(const struct command *group, const char *type
     for (const struct command *row = command_table; row->name != NULL; row++) {
         const char *word = command_word_in(row, group);
         if (word != NULL) {
-            suggestion_consider(&suggestion, word, row->name);
+            consider_command(&suggestion, word, row->name);
         }
     }
     for (const struct command *row = command_table; row->name != NULL; row++) {
         const char *blank = strchr(row->name, ' ');
-        suggestion_consider(&suggestion, blank != NULL ? blank + 1 : row->name, row->name);
+        consider_command(&suggestion, blank != NULL ? blank + 1 : row->name, row->name);
     }
     for (size_t i = 0; i < sizeof synonyms / sizeof synonyms[0]; i++) {
-        suggestion_consider(&suggestion, synonyms[i][0], synonyms[i][1]);
+        consider_command(&suggestion, synonyms[i][0], synonyms[i][1]);
     }
     return suggestion.best;
+}
+
+static void consider_command(struct suggestion *suggestion, const char *word, const char *name)
+{
+    /* These end leases, or change members, keys or data. */
+    static const char *const destroying[] = {
+        "take",
+        "release",
+        "release-all",
+        "teardown",
+        "purge",
+        "cluster leave",
+        "cluster remove",
+        "cluster replace",
+        "cluster revoke",
+        "cluster recover",
+        "cluster rotate-keys",
+        "cluster rotate-authority",
+        "snapshot restore",
+    };
+    for (size_t i = 0; i < sizeof destroying / sizeof destroying[0]; i++) {
+        if (strcmp(name, destroying[i]) == 0) {
+            suggestion_consider_strictly(suggestion, word, name);
+            return;
+        }
+    }
+    suggestion_consider(suggestion, word, name);
 }

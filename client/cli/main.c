@@ -16,6 +16,7 @@
 
 #include "client/cli/help.h"
 #include "client/cli/run_child.h"
+#include "client/cli/wait_notice.h"
 
 #define OWN_CODE 120
 
@@ -168,6 +169,9 @@ static enum exit_code run(const struct command *command, struct cli *cli, int ar
     } else if (cli->options.help) {
         help_print(stdout, command);
     } else {
+        if (cli->options.from_stdin && isatty(STDIN_FILENO)) {
+            wait_notice_print("keys, one on each line; Ctrl-D ends the list");
+        }
         code = cli->options.from_stdin ? keys_read_stdin(cli) : EXIT_CODE_DONE;
         code = code == EXIT_CODE_DONE ? run_with_client(command, cli) : code;
     }
@@ -192,7 +196,11 @@ static enum exit_code run_with_client(const struct command *command, struct cli 
     if (tenure_client_create(&options, &cli->client, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
+    if ((command->groups & (OPTION_GROUP_DATA | OPTION_GROUP_OFFLINE)) == 0) {
+        wait_notice_start(cli);
+    }
     enum exit_code code = command->run(cli);
+    wait_notice_cancel();
     tenure_client_destroy(cli->client);
     /* Only a warning: scripts depend on the output and the exit code of such a call. */
     bool needs_owner = (command->groups & OPTION_GROUP_HOLDER) != 0 && !cli->options.reestablish;

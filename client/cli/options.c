@@ -249,7 +249,13 @@ static bool refuse_unknown(const struct reader *reader, const char *text)
     (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(text, "="), text);
     struct suggestion suggestion = {.typed = name};
     for (const struct option *row = option_table; row->name != NULL; row++) {
-        if (row->groups == 0 || (row->groups & reader->groups) != 0) {
+        if (row->groups != 0 && (row->groups & reader->groups) == 0) {
+            continue;
+        }
+        if (strcmp(row->name, "--force") == 0 || strcmp(row->name, "--destroy") == 0 ||
+            strcmp(row->name, "--stop") == 0 || strncmp(row->name, "--yes", 5) == 0) {
+            suggestion_consider_strictly(&suggestion, row->name, row->name);
+        } else {
             suggestion_consider(&suggestion, row->name, row->name);
         }
     }

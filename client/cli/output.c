@@ -3,6 +3,9 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#include "client/cli/wait_notice.h"
 
 /* Readers that hold numbers as doubles, such as jq and JavaScript, round larger ones. */
 #define JSON_EXACT_MAX (1ull << 53)
@@ -23,6 +26,7 @@ static void print_quoted(FILE *out, const unsigned char *bytes, size_t len);
 static void print_escaped(FILE *out, const void *bytes, size_t len, bool doubled);
 static unsigned decode(const unsigned char *bytes, size_t len, uint32_t *out_code);
 static bool dangerous(uint32_t code);
+static bool is_invisible_on(FILE *out, uint32_t code);
 static int on_json(const char *text, size_t len, void *ctx);
 
 void print_text(FILE *out, const char *text)
@@ -407,6 +411,7 @@ static bool reads_as_field(const char *key)
 
 static void print_quoted(FILE *out, const unsigned char *bytes, size_t len)
 {
+    wait_notice_cancel();
     fputc('"', out);
     for (size_t i = 0; i < len; i++) {
         if (bytes[i] == '"' || bytes[i] == '\\') {
@@ -425,6 +430,7 @@ static void print_quoted(FILE *out, const unsigned char *bytes, size_t len)
 static void print_escaped(FILE *out, const void *bytes, size_t len, bool doubled)
 {
     const unsigned char *base = bytes;
+    wait_notice_cancel();
     for (size_t at = 0; at < len;) {
         uint32_t code = 0;
         unsigned size = decode(base + at, len - at, &code);
@@ -435,7 +441,7 @@ static void print_escaped(FILE *out, const void *bytes, size_t len, bool doubled
         }
         if (code == '\\' && doubled) {
             fputs("\\\\", out);
-        } else if (!dangerous(code)) {
+        } else if (!dangerous(code) && !is_invisible_on(out, code)) {
             (void)fwrite(base + at, 1, size, out);
         } else if (code < 0x80) {
             fprintf(out, "\\x%02x", (unsigned)code);
@@ -480,9 +486,29 @@ static bool dangerous(uint32_t code)
            (code >= 0xfff9 && code <= 0xfffb) || (code >= 0xe0000 && code <= 0xe007f);
 }
 
+/* True for Unicode's Default_Ignorable_Code_Point, if the output goes to a terminal. A stream in
+ * memory holds text for standard output. */
+static bool is_invisible_on(FILE *out, uint32_t code)
+{
+    static const uint32_t ranges[][2] = {
+        {0x00ad, 0x00ad},   {0x034f, 0x034f}, {0x061c, 0x061c},   {0x115f, 0x1160},
+        {0x17b4, 0x17b5},   {0x180b, 0x180f}, {0x200b, 0x200f},   {0x202a, 0x202e},
+        {0x2060, 0x206f},   {0x3164, 0x3164}, {0xfe00, 0xfe0f},   {0xfeff, 0xfeff},
+        {0xffa0, 0xffa0},   {0xfff0, 0xfff8}, {0x1bca0, 0x1bca3}, {0x1d173, 0x1d17a},
+        {0xe0000, 0xe0fff},
+    };
+    for (size_t i = 0; i < sizeof ranges / sizeof ranges[0] && code >= ranges[i][0]; i++) {
+        if (code <= ranges[i][1]) {
+            return isatty(fileno(out) < 0 ? STDOUT_FILENO : fileno(out));
+        }
+    }
+    return false;
+}
+
 /* DEL is ASCII and would be printed as it is. It can only stand inside a text. */
 static int on_json(const char *text, size_t len, void *ctx)
 {
+    wait_notice_cancel();
     for (size_t at = 0; at < len;) {
         const char *del = memchr(text + at, 0x7f, len - at);
         size_t plain = del == NULL ? len - at : (size_t)(del - (text + at));

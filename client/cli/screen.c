@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include <wchar.h>
 
+#include "client/cli/wait_notice.h"
 #include "fsm/base/units.h"
 
 #define LINE_WIDTH  80
@@ -33,6 +34,7 @@ struct table {
 };
 
 static void add_cell(struct table *table, enum colour colour, const void *bytes, size_t len);
+static void append_cell(struct table *table, enum colour colour, char *text);
 static size_t width_on_screen(const struct table *table, const char *text);
 static void print_row(const struct table *table, const struct cell *cells);
 static void *allocated(void *memory);
@@ -97,6 +99,7 @@ bool screen_confirm(const char *question)
 
 void screen_progress(const char *what, uint64_t done_len, uint64_t total_len)
 {
+    wait_notice_cancel();
     if (isatty(STDERR_FILENO) && total_len > 0) {
         fprintf(stderr, "\r%s: %3" PRIu64 "%% of %.1f MiB", what, done_len * 100 / total_len,
                 (double)total_len / (double)MIB);
@@ -139,6 +142,11 @@ void table_add_number(struct table *table, uint64_t number)
     table_add(table, COLOUR_NONE, digits);
 }
 
+void table_add_words(struct table *table, const char *words)
+{
+    append_cell(table, COLOUR_NONE, allocated(strdup(words)));
+}
+
 void table_end_row(struct table *table)
 {
     while (table->cell_count % table->column_count != 0) {
@@ -179,16 +187,22 @@ void table_destroy(struct table *table)
 
 static void add_cell(struct table *table, enum colour colour, const void *bytes, size_t len)
 {
-    if (table->cell_count == table->cell_cap) {
-        table->cell_cap = 2 * table->cell_cap + COLUMNS_MAX;
-        table->cells = allocated(reallocarray(table->cells, table->cell_cap, sizeof *table->cells));
-    }
     char *text = NULL;
     size_t text_len = 0;
     FILE *memory = allocated(open_memstream(&text, &text_len));
     print_name_bytes(memory, bytes, len);
     (void)fclose(memory);
-    size_t width = width_on_screen(table, allocated(text));
+    append_cell(table, colour, allocated(text));
+}
+
+/* Takes the text. */
+static void append_cell(struct table *table, enum colour colour, char *text)
+{
+    if (table->cell_count == table->cell_cap) {
+        table->cell_cap = 2 * table->cell_cap + COLUMNS_MAX;
+        table->cells = allocated(reallocarray(table->cells, table->cell_cap, sizeof *table->cells));
+    }
+    size_t width = width_on_screen(table, text);
     size_t column = table->cell_count % table->column_count;
     table->cells[table->cell_count++] = (struct cell){text, width, colour};
     if (width > table->widths[column]) {

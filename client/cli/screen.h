@@ -43,6 +43,9 @@ void table_add(struct table *table, enum colour colour, const char *text);
 void table_add_bytes(struct table *table, const void *bytes, size_t len);
 void table_add_number(struct table *table, uint64_t number);
 
+/* Adds the program's own words, which are not put in quotes for having blanks. */
+void table_add_words(struct table *table, const char *words);
+
 /* Leaves the remaining cells of this row empty. */
 void table_end_row(struct table *table);
 

@@ -30,6 +30,25 @@ void suggestion_consider(struct suggestion *suggestion, const char *word, const 
     }
 }
 
+void suggestion_consider_strictly(struct suggestion *suggestion, const char *word, const char *name)
+{
+    const char *typed = suggestion->typed + strspn(suggestion->typed, "-");
+    const char *rest = word + strspn(word, "-");
+    size_t same = 0;
+    while (typed[same] != '\0' && typed[same] == rest[same]) {
+        same++;
+    }
+    typed += same;
+    rest += same;
+    bool both_go_on = typed[0] != '\0' && rest[0] != '\0';
+    bool lacks_letter = both_go_on && same > 0 && strcmp(typed, rest + 1) == 0;
+    bool is_swapped = both_go_on && typed[0] == rest[1] && typed[1] == rest[0] &&
+                      strcmp(typed + 2, rest + 2) == 0;
+    if (strcmp(typed, rest) == 0 || lacks_letter || is_swapped) {
+        suggestion_consider(suggestion, word, name);
+    }
+}
+
 static size_t edit_distance(const char *a, const char *b)
 {
     size_t a_len = strlen(a);

@@ -14,4 +14,10 @@ struct suggestion {
 /* Makes `name` the best if `word` is close to what was typed, and closer than all before it. */
 void suggestion_consider(struct suggestion *suggestion, const char *word, const char *name);
 
+/* The same for a word that destroys something. It is close only if it was typed exactly, with two
+ * neighbours swapped, or without one inner letter. Other edits often give a word with a meaning of
+ * its own: "leader" and "lease" are not "leave". */
+void suggestion_consider_strictly(struct suggestion *suggestion, const char *word,
+                                  const char *name);
+
 #endif

@@ -28,6 +28,7 @@ SETTLE_S = 4  # before a report is recorded: roles are assigned, and dead member
 REPORT = re.compile(r"tenure (cluster members|status|doctor)\b")
 # The page says to repeat it while it exits with 3, which means that nothing was done.
 REMOVAL = "tenure cluster remove "
+WAIT_NOTICE = "tenure: waiting for "  # whether it appears depends on the machine's speed
 JOIN_TOKEN = re.compile(r"tenure-join-1-[\w-]{12,}")
 VARYING = re.compile(r"tenure-join-1-\S+|\b[0-9a-f-]{16,}\b|(\d[\d.,]*(ms|[smhd])?)+\b")
 
@@ -99,7 +100,8 @@ class Shell:
         text, code, _ = data.decode().split("\0")
         text = text.replace(self.folder, "/src/tenure")
         text = text.replace(f"={socket.gethostname()}:", "=myhost:")
-        return int(code), [line.rstrip() for line in text.splitlines()]
+        return int(code), [line.rstrip() for line in text.splitlines()
+                           if not line.startswith(WAIT_NOTICE)]
 
     def close(self):
         os.killpg(self.process.pid, signal.SIGKILL)

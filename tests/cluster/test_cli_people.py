@@ -22,7 +22,9 @@ def at_terminal(cluster, node, *words, typed="", **variables):
             while part := os.read(ours, 65536):
                 shown += part
     os.close(ours)
-    return process.returncode, shown.decode().replace("\r\n", "\n")
+    # Whether a command says that it waits depends on the machine's speed.
+    text = re.sub(r"tenure: waiting for .*\n", "", shown.decode().replace("\r\n", "\n"))
+    return process.returncode, text
 
 
 def expect(result, code, pattern):
@@ -54,11 +56,12 @@ def case_cli_terminal(_rounds):
                                     ({"NO_COLOR": "", "TERM": "dumb"}, False)):
             check(("\x1b" in show("status", **variables)[1]) == coloured, f"colour: {variables}")
 
-        expect(show("purge", "--dry-run"), 0, r"\Awould_end=2\n\Z")
+        expect(show("purge", "--dry-run"), 0, r"\AWould end 2 leases in the namespace default\.\n\Z")
+        expect(cluster.cli(node, "purge", "--dry-run"), 0, r"\Awould_end=2\n\Z")
         for answer in ("\n", "n\n", "yy\n", "\x04"):
             expect(show("purge", typed=answer), 1, r"namespace default \(2 now\)\? \[y/N\]")
-        expect(show("purge", typed="y\n"), 0, "ended=2")
-        expect(show("purge", "--yes"), 0, r"\Aended=0\n\Z")
+        expect(show("purge", typed="y\n"), 0, "Ended 2 leases")
+        expect(show("purge", "--yes"), 0, r"\AEnded 0 leases")
         expect(cluster.cli(node, "purge"), 0, r"\Aended=0\n\Z")
         expect(cluster.cli(node, "cluster", "init"), 0, r"077; tenure cluster invite --uses 2 ")
         _, token, hint = cluster.cli(node, "cluster", "invite")

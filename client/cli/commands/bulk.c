@@ -121,6 +121,11 @@ static enum exit_code show_count(const struct cli *cli, const char *label,
         json_set(object, "count", json_number(reply->count));
         json_set_position(object, reply);
         json_print(object);
+    } else if (screen_is_used(cli)) {
+        printf("%s %llu lease%s in the namespace ", cli->options.dry_run ? "Would end" : "Ended",
+               (unsigned long long)reply->count, reply->count == 1 ? "" : "s");
+        print_text(stdout, cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT);
+        puts(".");
     } else {
         printf("%s=%llu\n", label, (unsigned long long)reply->count);
     }

@@ -4,9 +4,11 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "client/cli/commands/members.h"
 #include "client/cli/screen.h"
+#include "client/cli/wait_notice.h"
 
 #define ID_LEN      16u /* hex digits, as members shows them */
 #define COLUMNS_MAX 32u /* of a table */
@@ -21,7 +23,10 @@ typedef enum tenure_error cluster_call(struct tenure_client *client,
                                        struct tenure_failure *out_failure);
 
 static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, size_t ids_max);
+static enum exit_code init_cluster(const struct cli *cli, const struct tenure_cluster_call *call);
 static void print_next_after_init(const struct cli *cli);
+static void put_names(const struct tenure_reply *members, const char *text, char *out, size_t len);
+static const char *name_of(const struct tenure_reply *members, const char *id);
 static char *read_text(const char *path);
 static void show_table(const struct tenure_reply *reply);
 static void print_cell(FILE *out, const struct tenure_field *field);
@@ -35,8 +40,6 @@ enum exit_code command_cluster_init(struct cli *cli)
         .has_token_floor = options->has_token_floor,
         .token_floor = options->token_floor,
     };
-    struct tenure_reply *reply = NULL;
-    struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
@@ -52,20 +55,40 @@ enum exit_code command_cluster_init(struct cli *cli)
         free(cert);
         return code;
     }
-    if (tenure_cluster_init(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        code = report_failure(cli, &failure);
-    } else {
-        show_fields(cli, reply);
-        tenure_reply_free(reply);
-        print_next_after_init(cli);
-        code = EXIT_CODE_DONE;
-    }
+    code = init_cluster(cli, &call);
     if (key != NULL) {
         explicit_bzero(key, strlen(key));
     }
     free(cert);
     free(key);
     return code;
+}
+
+static enum exit_code init_cluster(const struct cli *cli, const struct tenure_cluster_call *call)
+{
+    struct tenure_reply *before = NULL;
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    if ((screen_is_used(cli) &&
+         tenure_status(cli->client, NULL, &before, &failure) != TENURE_ERROR_NONE) ||
+        tenure_cluster_init(cli->client, call, &reply, &failure) != TENURE_ERROR_NONE) {
+        tenure_reply_free(before);
+        return report_failure(cli, &failure);
+    }
+    if (before == NULL) {
+        show_fields(cli, reply);
+    } else {
+        const char *name = reply_text(before, "name");
+        bool is_new = reply_text(before, "cluster_id")[0] == '\0';
+        print_name(stdout, name[0] != '\0' ? name : "This node");
+        fputs(is_new ? " has created the cluster " : " already belongs to the cluster ", stdout);
+        print_text(stdout, reply_text(reply, "cluster_id"));
+        puts(is_new ? ", and is its first voter." : "; nothing was changed.");
+    }
+    tenure_reply_free(before);
+    tenure_reply_free(reply);
+    print_next_after_init(cli);
+    return EXIT_CODE_DONE;
 }
 
 static void print_next_after_init(const struct cli *cli)
@@ -99,6 +122,9 @@ static char *read_text(const char *path)
 {
     char *text = calloc(1, PEM_LEN_MAX + 2);
     FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+    if (file == stdin && isatty(STDIN_FILENO)) {
+        wait_notice_print("PEM text; Ctrl-D ends it");
+    }
     size_t len = text == NULL || file == NULL ? 0 : fread(text, 1, PEM_LEN_MAX + 1, file);
     const char *why = file == NULL || ferror(file) != 0 ? strerror(errno)
                       : len == 0                        ? "is empty"
@@ -163,17 +189,60 @@ static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, 
     if (code != EXIT_CODE_DONE) {
         return code;
     }
-    if (ask(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+    /* Read first, since a removed member has no name any more. */
+    struct tenure_reply *members = NULL;
+    if (screen_is_used(cli) &&
+        tenure_members(cli->client, NULL, &members, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    if (screen_is_used(cli)) {
-        print_text(stdout, reply_text(reply, "text"));
+    char text[sizeof failure.message];
+    if (ask(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+        if (members != NULL) {
+            put_names(members, failure.message, text, sizeof text);
+            memcpy(failure.message, text, strlen(text) + 1);
+        }
+        code = report_failure(cli, &failure);
+    } else if (members != NULL) {
+        put_names(members, reply_text(reply, "text"), text, sizeof text);
+        print_text(stdout, text);
         fputc('\n', stdout);
     } else {
         show_fields(cli, reply);
     }
+    tenure_reply_free(members);
     tenure_reply_free(reply);
-    return EXIT_CODE_DONE;
+    return code;
+}
+
+/* Copies a sentence of the leader, with names in place of the members' ids. */
+static void put_names(const struct tenure_reply *members, const char *text, char *out, size_t len)
+{
+    size_t used = 0;
+    out[0] = '\0';
+    while (*text != '\0' && used < len) {
+        size_t word_len = max_u64(strspn(text, "0123456789abcdef"), 1);
+        const char *name = word_len == ID_LEN ? name_of(members, text) : NULL;
+        int added = name != NULL ? snprintf(out + used, len - used, "%s", name)
+                                 : snprintf(out + used, len - used, "%.*s", (int)word_len, text);
+        used += (size_t)added;
+        text += word_len;
+    }
+}
+
+/* NULL unless the member with that id has a name that no other member has. */
+static const char *name_of(const struct tenure_reply *members, const char *id)
+{
+    const char *name = "";
+    size_t count = 0;
+    for (size_t i = 0; i < reply_row_count(members); i++) {
+        struct tenure_reply row = reply_row(members, i);
+        name = strncmp(reply_text(&row, "id"), id, ID_LEN) == 0 ? reply_text(&row, "name") : name;
+    }
+    for (size_t i = 0; i < reply_row_count(members); i++) {
+        struct tenure_reply row = reply_row(members, i);
+        count += strcmp(reply_text(&row, "name"), name) == 0 ? 1 : 0;
+    }
+    return name[0] != '\0' && count == 1 ? name : NULL;
 }
 
 void show_rows(const struct cli *cli, const char *name, const struct tenure_reply *reply)

@@ -24,6 +24,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/cli/screen.h"
+
 #define NODES_MAX      15u
 #define SOCKET_LEN_MAX 107u
 #define DIR_DEFAULT    "tenure-dev"
@@ -94,6 +96,7 @@ static bool write_line(const char *path, const char *line);
 static void show_log(const struct node *node);
 static void step_wait(void);
 static void show(const struct cli *cli, const struct dev *dev);
+static void print_export(const char *socket);
 
 enum exit_code command_cluster_dev(struct cli *cli)
 {
@@ -687,4 +690,22 @@ static void show(const struct cli *cli, const struct dev *dev)
         print_text(stderr, dev->nodes[0].redis);
         fputs("/0\n", stderr);
     }
+    if (screen_is_used(cli)) {
+        print_export(dev->nodes[0].socket);
+    }
+}
+
+/* The line can be pasted into a shell, whatever the path contains. */
+static void print_export(const char *socket)
+{
+    fputs("The cluster is ready. To use it from this shell:\n  export TENURE_SOCKET='", stdout);
+    for (const char *at = socket; *at != '\0';) {
+        size_t len = strcspn(at, "'\\");
+        print_bytes(stdout, at, len);
+        at += len;
+        if (*at != '\0') {
+            printf("'\\%c'", *at++);
+        }
+    }
+    puts("'");
 }

@@ -2,6 +2,9 @@
 #include "client/cli/cli.h"
 
 #include <string.h>
+#include <time.h>
+
+#include "client/cli/screen.h"
 
 /* Members of other machines would not find it, but on each there is somebody at this address. */
 static bool is_reached_here_only(struct cli *cli)
@@ -77,6 +80,31 @@ enum exit_code command_cluster_invite(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
+static void print_invites(const struct tenure_reply *invites)
+{
+    static const char *const headings[] = {"ID", "ADMITS", "EXPIRES", NULL};
+    if (reply_row_count(invites) == 0) {
+        puts("There are no invitations.");
+    }
+    struct table *table = table_create(headings);
+    for (size_t i = 0; i < reply_row_count(invites); i++) {
+        struct tenure_reply row = reply_row(invites, i);
+        char admits[48] = "ephemeral nodes";
+        char expires[48] = "never";
+        time_t until = (time_t)reply_number(&row, "until_s");
+        struct tm local;
+        if (reply_number(&row, "ephemeral") == 0 && localtime_r(&until, &local) != NULL) {
+            unsigned long long uses = reply_number(&row, "uses");
+            (void)snprintf(admits, sizeof admits, "%llu node%s", uses, uses == 1 ? "" : "s");
+            (void)strftime(expires, sizeof expires, "%F %T %Z", &local);
+        }
+        table_add(table, COLOUR_NONE, reply_text(&row, "invite_id"));
+        table_add_words(table, admits);
+        table_add_words(table, expires);
+    }
+    table_destroy(table);
+}
+
 enum exit_code command_cluster_invites(struct cli *cli)
 {
     struct tenure_reply *reply = NULL;
@@ -87,7 +115,11 @@ enum exit_code command_cluster_invites(struct cli *cli)
     if (tenure_cluster_invites(cli->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    show_rows(cli, "invites", reply);
+    if (screen_is_used(cli)) {
+        print_invites(reply);
+    } else {
+        show_rows(cli, "invites", reply);
+    }
     tenure_reply_free(reply);
     return EXIT_CODE_DONE;
 }
@@ -120,8 +152,8 @@ enum exit_code command_cluster_revoke(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* Two calls that differ in nothing but their name. */
-static enum exit_code rotate(struct cli *cli,
+/* `done` is what a terminal shows afterwards. */
+static enum exit_code rotate(struct cli *cli, const char *done,
                              enum tenure_error (*call)(struct tenure_client *client,
                                                        const struct tenure_cluster_call *call,
                                                        struct tenure_reply **out_reply,
@@ -135,17 +167,23 @@ static enum exit_code rotate(struct cli *cli,
     if (call(cli->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    show_fields(cli, reply);
+    if (screen_is_used(cli)) {
+        puts(done);
+    } else {
+        show_fields(cli, reply);
+    }
     tenure_reply_free(reply);
     return EXIT_CODE_DONE;
 }
 
 enum exit_code command_cluster_rotate_keys(struct cli *cli)
 {
-    return rotate(cli, tenure_cluster_rotate_keys);
+    return rotate(cli, "Replaced the gossip key. Every running member has the new one.",
+                  tenure_cluster_rotate_keys);
 }
 
 enum exit_code command_cluster_rotate_authority(struct cli *cli)
 {
-    return rotate(cli, tenure_cluster_rotate_authority);
+    return rotate(cli, "Replaced the CA. Every member has a certificate from the new one.",
+                  tenure_cluster_rotate_authority);
 }

@@ -70,7 +70,13 @@ enum exit_code command_cluster_set(struct cli *cli)
         fields[i].name = settings[i].name;
         fields[i].number = settings[i].value;
     }
-    show_fields(cli, &(struct tenure_reply){.fields = fields, .field_count = call.setting_count});
+    const struct tenure_reply changed = {.fields = fields, .field_count = call.setting_count};
+    if (screen_is_used(cli)) {
+        puts("The cluster now has these settings:");
+        print_settings(&changed);
+    } else {
+        show_fields(cli, &changed);
+    }
     return EXIT_CODE_DONE;
 }
 

@@ -84,6 +84,13 @@ static enum exit_code fetch(struct saving *saving)
 
 static void print_summary(const struct saving *saving, FILE *out)
 {
+    if (screen_is_used(saving->cli)) {
+        fputs("Saved the snapshot as ", out);
+        print_name(out, saving->path);
+        fprintf(out, ": %llu bytes, up to log index %llu.\n", (unsigned long long)saving->len,
+                (unsigned long long)saving->index);
+        return;
+    }
     if (!saving->cli->options.json) {
         print_key(out, saving->path);
         fprintf(out, " bytes=%llu index=%llu\n", (unsigned long long)saving->len,

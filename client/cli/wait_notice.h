@@ -1,0 +1,18 @@
+/* Tells a person what a silent command is waiting for. Nothing is printed unless standard error is
+ * a terminal. Every notice is one line that begins with "tenure: waiting ". */
+#ifndef CLIENT_CLI_WAIT_NOTICE_H_
+#define CLIENT_CLI_WAIT_NOTICE_H_
+
+#include "client/cli/cli.h"
+
+/* Prints a notice in one second, unless the command has printed something or ended by then. It
+ * names the socket if no node listens there. Call it at most once. */
+void wait_notice_start(const struct cli *cli);
+
+/* The command has printed something, so the pending notice is not needed. */
+void wait_notice_cancel(void);
+
+/* Prints a notice now. `what` continues "waiting for". */
+void wait_notice_print(const char *what);
+
+#endif
