@@ -16,7 +16,9 @@
 #include "node/api/listener.h"
 #include "node/os/close_on_fork.h"
 
-#define CONNECTION_MEMORY_LEN (16u * KIB) /* for the headers of a request and of its reply */
+/* libmicrohttpd reads into one half. The other holds a copy of the cookies, about 64 bytes for each
+ * field, and the headers of the reply. */
+#define CONNECTION_MEMORY_LEN (4u * HTTP_HEAD_LEN_MAX)
 #define ROUTES_NS_PER_TURN    (NS_PER_MS / 2)
 
 _Static_assert(HTTP_WHY_LEN >= PASSWORD_WHY_LEN, "the sentence about a password file fits");

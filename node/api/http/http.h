@@ -24,6 +24,8 @@
 
 #define HTTP_CONNECTIONS_MAX 1100u
 #define HTTP_REQUEST_MS      10000u /* to send a request, to be answered, and to read the reply */
+#define HTTP_HEAD_LEN_MAX    16384u /* the request line and the headers */
+#define HTTP_FIELDS_MAX      200u   /* headers, cookies and query parameters together */
 #define HTTP_STREAMS_MAX     32u
 #define HTTP_BODY_LEN_MAX    (4u * 1024u * 1024u) /* of a reply */
 #define HTTP_BACKLOG_LEN_MAX (1024u * 1024u)      /* of a stream: written and not yet sent */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/socket.h>
 
 #include "node/api/http/http_internal.h"
@@ -13,11 +14,24 @@
 #define BODIES_LEN_MAX (4 * (size_t)HTTP_BODY_LEN_MAX)
 #define LINE_LEN       512u
 
+/* What the headers of a request contain. */
+struct header_scan {
+    unsigned host_count;
+    const char *mistake; /* NULL: none */
+};
+
 static void open_connection(struct http *http, struct MHD_Connection *connection,
                             void **socket_ctx);
 static void close_connection(struct http_request *request);
 static struct http_request *request_of(struct MHD_Connection *connection);
-static void check_head(struct http_request *request, const char *method);
+static bool is_head_too_large(const struct http_request *request);
+static void refuse_large_head(struct http_request *request);
+static const char *path_of_target(const char *target, struct slice *out_authority);
+static void check_head(struct http_request *request, const char *method, const char *version);
+static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char *name,
+                                 const char *value);
+static bool is_host(struct slice text);
+static struct slice without_trailing_blanks(const char *value);
 static const struct http_route *find_route(const struct http *http, const char *path);
 static void end_request(struct http_request *request);
 static bool passes_guard(struct http_request *request);
@@ -89,7 +103,6 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
                                   /* NOLINTNEXTLINE(readability-non-const-parameter) */
                                   size_t *upload_len, void **request_ctx)
 {
-    (void)version;
     (void)upload;
     (void)upload_len;
     struct http *http = ctx;
@@ -100,8 +113,12 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
     if (*request_ctx == NULL) {
         *request_ctx = request;
         http->stats.requests++;
-        request->route = find_route(http, path);
-        check_head(request, method);
+        if (is_head_too_large(request)) {
+            refuse_large_head(request);
+            return MHD_NO;
+        }
+        request->route = find_route(http, path_of_target(path, &request->authority));
+        check_head(request, method, version);
     } else if (request->state == REQUEST_STATE_READING) {
         request_enter(request, REQUEST_STATE_QUEUED);
         list_append(&http->queue, &request->queue_link);
@@ -267,20 +284,103 @@ static struct http_request *request_of(struct MHD_Connection *connection)
     return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
 }
 
-/* A reply at this point makes libmicrohttpd close the connection without reading a body. */
-static void check_head(struct http_request *request, const char *method)
+static bool is_head_too_large(const struct http_request *request)
 {
-    const char *len = http_header(request, "Content-Length");
-    bool has_body =
-        (len != NULL && strcmp(len, "0") != 0) || http_header(request, "Transfer-Encoding") != NULL;
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(request->connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+    int field_count = MHD_get_connection_values(
+        request->connection, MHD_HEADER_KIND | MHD_COOKIE_KIND | MHD_GET_ARGUMENT_KIND, NULL, NULL);
+    return info->header_size > HTTP_HEAD_LEN_MAX || field_count > (int)HTTP_FIELDS_MAX;
+}
+
+/* The reply goes straight to the socket. libmicrohttpd builds a reply in the memory that the
+ * request has left over, and closes the connection in silence if that is too little. */
+static void refuse_large_head(struct http_request *request)
+{
+    static const char reply[] = "HTTP/1.1 431 Request Header Fields Too Large\r\n"
+                                "Connection: close\r\nContent-Length: 0\r\n\r\n";
+    (void)send(request->fd, reply, sizeof reply - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+}
+
+/* A server must accept a target in absolute form, whose authority then replaces the Host header
+ * (RFC 9112, 3.2.2). */
+static const char *path_of_target(const char *target, struct slice *out_authority)
+{
+    *out_authority = (struct slice){0};
+    if (strncasecmp(target, "http://", 7) != 0 && strncasecmp(target, "https://", 8) != 0) {
+        return target;
+    }
+    const char *authority = strchr(target, '/') + 2;
+    const char *path = strchrnul(authority, '/');
+    *out_authority = slice_from(authority, (size_t)(path - authority));
+    return path[0] == '\0' ? "/" : path;
+}
+
+/* A reply at this point makes libmicrohttpd close the connection without reading a body. */
+static void check_head(struct http_request *request, const char *method, const char *version)
+{
+    struct header_scan scan = {0};
+    (void)MHD_get_connection_values(request->connection, MHD_HEADER_KIND, on_header, &scan);
+    /* RFC 9112, 3.2 requires a Host everywhere, but health checks of load balancers often lack it.
+     */
+    bool needs_host = strcmp(version, MHD_HTTP_VERSION_1_0) != 0 &&
+                      (request->route == NULL || !request->route->is_public);
+    if (scan.host_count > 1 || (scan.host_count == 0 && needs_host)) {
+        scan.mistake = "A request must have one Host header.";
+    } else if (request->authority.base != NULL &&
+               (request->authority.len == 0 || !is_host(request->authority))) {
+        scan.mistake = "The host in the request's target is malformed.";
+    }
     request->is_head = strcmp(method, "HEAD") == 0;
     if (!request->is_head && strcmp(method, "GET") != 0) {
         request_enter(request, REQUEST_STATE_ROUTED);
         http_reply_text(request, MHD_HTTP_METHOD_NOT_ALLOWED, "Only GET and HEAD are allowed.");
-    } else if (has_body) {
+    } else if (scan.mistake != NULL) {
         request_enter(request, REQUEST_STATE_ROUTED);
-        http_reply_text(request, MHD_HTTP_BAD_REQUEST, "A request must not have a body.");
+        http_reply_text(request, MHD_HTTP_BAD_REQUEST, scan.mistake);
     }
+}
+
+static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char *name,
+                                 const char *value)
+{
+    (void)kind;
+    struct header_scan *scan = ctx;
+    struct slice text = without_trailing_blanks(value);
+    bool is_host_header = strcasecmp(name, "Host") == 0;
+    scan->host_count += is_host_header ? 1 : 0;
+    if (name[0] == '\0' || strpbrk(name, " \t\r") != NULL || strchr(value, '\r') != NULL) {
+        scan->mistake = "A header is malformed."; /* RFC 9112, 2.2 and 5.1 */
+    } else if (is_host_header && !is_host(text)) {
+        scan->mistake = "The Host header is malformed.";
+    } else if (strcasecmp(name, "Transfer-Encoding") == 0 ||
+               (strcasecmp(name, "Content-Length") == 0 &&
+                (text.len == 0 || strspn(value, "0") != text.len))) {
+        scan->mistake = "A request must not have a body.";
+    }
+    return MHD_YES;
+}
+
+/* True if the text has only the characters of a host and a port (RFC 3986, 3.2.2). */
+static bool is_host(struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.base[i] <= ' ' || text.base[i] > '~' ||
+            strchr("\"#/<>?@\\^`{|}", text.base[i]) != NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* libmicrohttpd leaves them on a header's value, of which they are no part (RFC 9112, 5.1). */
+static struct slice without_trailing_blanks(const char *value)
+{
+    size_t len = strlen(value);
+    while (len > 0 && (value[len - 1] == ' ' || value[len - 1] == '\t')) {
+        len--;
+    }
+    return slice_from(value, len);
 }
 
 static const struct http_route *find_route(const struct http *http, const char *path)
@@ -302,8 +402,9 @@ static void end_request(struct http_request *request)
 /* Answers those that do not. */
 static bool passes_guard(struct http_request *request)
 {
-    switch (guard_judge(&request->http->guard, header_or_empty(request, "Host"),
-                        header_or_empty(request, "Authorization"))) {
+    struct slice host =
+        request->authority.len > 0 ? request->authority : header_or_empty(request, "Host");
+    switch (guard_judge(&request->http->guard, host, header_or_empty(request, "Authorization"))) {
     case GUARD_VERDICT_ALLOWED:
         return true;
     case GUARD_VERDICT_FOREIGN_HOST:
@@ -328,7 +429,7 @@ static bool passes_guard(struct http_request *request)
 static struct slice header_or_empty(const struct http_request *request, const char *name)
 {
     const char *value = http_header(request, name);
-    return slice_text(value != NULL ? value : "");
+    return without_trailing_blanks(value != NULL ? value : "");
 }
 
 /* Drops those that have left their replies unread for longest. */
