@@ -1,8 +1,9 @@
 // The live stream: changes of leases as the node sends them, and changes of the cluster as the
 // overviews show them. Each group keeps its own newest rows, so a flood in one evicts no other.
-import { $, clockTime, exact, html, isPressed, name, plural, rounded, route, setPressed, setText }
+import { $, clockTime, exact, html, isPressed, name, plural, rounded, setPressed, setText }
   from "./common.js";
 import { nameOf } from "./cluster.js";
+import { listen } from "./stream.js";
 
 const ROWS_MAX = 100; // of a group
 
@@ -29,7 +30,6 @@ const WORDS = {
 };
 
 let lastOverview = null;
-let source = null;
 let wasLive = false;
 let liveState = ["idle", "Connecting"];
 let held = []; // rows that came during a pause: [group, row]
@@ -110,20 +110,6 @@ function onState({ live, why }) {
   setLive(live ? "good" : "warn", live ? "Live" : `Waiting: ${why}`);
 }
 
-// Called after each poll, which is also what opens a broken stream again.
-export function setStreamWanted(wanted) {
-  if (!wanted) {
-    source?.close();
-    source = null;
-    setLive("bad", "Disconnected");
-  } else if (!source) {
-    source = new EventSource(route("api/events"));
-    source.addEventListener("changes", (event) => onChanges(JSON.parse(event.data)));
-    source.addEventListener("state", (event) => onState(JSON.parse(event.data)));
-    source.addEventListener("error", () => setStreamWanted(false));
-  }
-}
-
 // Sidecars come and go all the time; the picture shows those.
 export function noteClusterChanges(now) {
   const before = lastOverview;
@@ -171,6 +157,8 @@ for (const [groupName, group] of Object.entries(groups)) {
     $("groups").append(chip);
   }
 }
+
+listen({ changes: onChanges, state: onState, closed: () => setLive("bad", "Disconnected") });
 
 $("pause").addEventListener("click", () => {
   setPressed($("pause"), !isPressed($("pause")));

@@ -1,15 +1,16 @@
 // Asks the node for its overview twice a second, and hands it to the parts of the page.
-import { $, ask, duration, html, isPressed, route, setChildren, setPressed, setText, sleep }
-  from "./common.js";
-import { noteClusterChanges, setStreamWanted } from "./activity.js";
+import { $, ask, duration, html, isPressed, route, setChildren, setPressed, setText, sleep,
+  visible } from "./common.js";
+import { noteClusterChanges } from "./activity.js";
 import { showCluster } from "./cluster.js";
-import { showHealth, showUnreachable } from "./health.js";
+import { showHealth, showResting, showUnreachable } from "./health.js";
 import { refreshLeases } from "./leases.js";
 import { addSample } from "./plots.js";
+import { setStreamWanted } from "./stream.js";
 
 const POLL_MS = 500;
 
-// A forgotten tab must not keep the node busy, nor one of the browser's six connections to it.
+// A forgotten tab must not keep the node busy.
 const HIDDEN_MS_MAX = 120000;
 
 function setUpTheme() {
@@ -43,7 +44,7 @@ function setUpTheme() {
 function showIdentity({ status }) {
   const fact = (label, value) => value && html("span", {}, `${label} `, html("b", {}, value));
   setChildren($("identity"), fact("cluster", status.cluster_id.slice(0, 8)),
-    fact("seen from", status.name || status.address));
+    fact("seen from", visible(status.name || status.address)));
   setText($("about"), [
     `Tenure ${status.version}`,
     status.address,
@@ -59,18 +60,22 @@ async function poll() {
   let version = null;
   let heardAt = null;
   let seenAt = Date.now();
+  const rest = () => {
+    showResting(heardAt);
+    setStreamWanted(false);
+  };
+  document.addEventListener("freeze", rest); // the browser stops the timers of this tab
   for (;; await sleep(POLL_MS)) {
     seenAt = document.hidden ? seenAt : Date.now();
     if (Date.now() - seenAt > HIDDEN_MS_MAX) {
-      setStreamWanted(false);
+      rest();
       continue;
     }
     let overview;
     try {
       overview = await ask(route("api/overview"));
     } catch (error) {
-      document.body.classList.add("stale");
-      showUnreachable(error.message, heardAt);
+      showUnreachable(error, heardAt);
       setStreamWanted(false);
       continue;
     }

@@ -49,7 +49,7 @@ export const setPressed = (button, pressed) => button.setAttribute("aria-pressed
 
 // Characters that are invisible or reorder their neighbours could make one name look like another.
 export function visible(text) {
-  return text.replace(/[^\P{Cc}\n\t]|[\p{Cf}\p{Zl}\p{Zp}]/gu,
+  return text.replace(/[^\P{Cc}\n\t]|[\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u2800]/gu,
     (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 }
 
@@ -97,7 +97,7 @@ export function route(path, query = {}) {
 
 const ANSWER_MS = 3000;
 
-// Throws an Error with a few words on why there is no answer.
+// Throws an Error with a few words on why there is no answer. Its cause is the HTTP status, if any.
 export async function ask(url) {
   let response;
   let body;
@@ -108,7 +108,8 @@ export async function ask(url) {
     throw new Error("the node does not answer");
   }
   if (!response.ok) {
-    throw new Error(body.trim().slice(0, 300).replace(/\.$/, "") || `status ${response.status}`);
+    throw new Error(body.trim().slice(0, 300).replace(/\.$/, "") || `status ${response.status}`,
+      { cause: response.status });
   }
   return JSON.parse(body);
 }

@@ -1,11 +1,11 @@
 // The verdict at the top. The node judges; this only words its status and lists its findings.
-import { $, clockTime, html, plural, setChildren, setText } from "./common.js";
+import { $, clockTime, html, plural, setChildren, setText, visible } from "./common.js";
 import { nameOf } from "./cluster.js";
 
 function show(tone, verdict, summary) {
   $("health").dataset.tone = tone;
   setText($("verdict"), verdict);
-  setText($("summary"), summary);
+  setText($("summary"), visible(summary));
   document.title = `${verdict} · Tenure`;
 }
 
@@ -35,7 +35,7 @@ function describe({ status, members }) {
 
 // Commands stand between backticks.
 function prose(text) {
-  return text.split("`").map((part, index) => (index % 2 ? html("code", {}, part) : part));
+  return visible(text).split("`").map((part, index) => (index % 2 ? html("code", {}, part) : part));
 }
 
 function findingItem(finding, status) {
@@ -45,7 +45,7 @@ function findingItem(finding, status) {
   return html("li", { "data-tone": finding.problem ? "warn" : "idle" },
     html("p", { class: "what" }, ...prose(finding.what)),
     html("p", { class: "advice" }, ...prose(finding.advice)),
-    html("p", { class: "source" }, finding.name, hasValue && `${field}: ${value}`));
+    html("p", { class: "source" }, finding.name, hasValue && `${field}: ${visible(String(value))}`));
 }
 
 export function showHealth(overview) {
@@ -61,9 +61,21 @@ export function showHealth(overview) {
   setChildren($("findings"), ...findings.map((finding) => findingItem(finding, status)));
 }
 
-export function showUnreachable(why, heardAt) {
+// Withdraws the verdict and the findings, which may no longer be true.
+function showUnknown(tone, verdict, why, heardAt) {
   const since = heardAt ? ` What you see below is from ${clockTime(heardAt)}.` : "";
-  show("bad", "Node unreachable", `${why[0].toUpperCase()}${why.slice(1)}. The rest of the ` +
-    `cluster may be serving.${since} This page reconnects by itself.`);
+  document.body.classList.add("stale");
+  show(tone, verdict, `${why}${since} This page reconnects by itself.`);
   setChildren($("findings"));
+}
+
+export function showUnreachable({ message, cause }, heardAt) {
+  const verdict = [401, 403].includes(cause) ? "Access refused" : "Node unreachable";
+  showUnknown("bad", verdict,
+    `${message[0].toUpperCase()}${message.slice(1)}. The rest of the cluster may be serving.`,
+    heardAt);
+}
+
+export function showResting(heardAt) {
+  showUnknown("idle", "Not updating", "A tab in the background stops asking the node.", heardAt);
 }
