@@ -24,15 +24,21 @@ foreach(row IN LISTS rows)
     if(count STREQUAL "-")
         continue()
     endif()
-    add_test(NAME ${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/run ${case} ${count})
+    # These only compute. They yield to the cases with real nodes, which lose a leader when they are
+    # starved, and so they get four times as long before they count as hung.
+    set(prefix)
+    if(folder MATCHES "^(lint|sim|gossip|model|raft|bench)$")
+        set(prefix nice)
+        math(EXPR seconds "4 * ${seconds}")
+    endif()
+    add_test(NAME ${name}
+        COMMAND ${prefix} ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/run ${case} ${count})
     set_tests_properties(${name} PROPERTIES LABELS ${folder} TIMEOUT ${seconds}
         PROCESSORS ${cores} SKIP_RETURN_CODE 77
+        COST ${seconds} # the longest first, or it would run alone at the end
         ENVIRONMENT "TENURE_BUILD=${PROJECT_BINARY_DIR}")
-    if(TENURE_QUICK) # the longest first, or it would run alone at the end
-        set_tests_properties(${name} PROPERTIES COST ${seconds})
-    endif()
-    if(case STREQUAL "compose") # which has fixed names and addresses
-        set_tests_properties(${name} PROPERTIES RESOURCE_LOCK docker-compose.yml)
+    if(name MATCHES "^(container/|chaos/|kubernetes/pods)") # they share an image and fixed names
+        set_tests_properties(${name} PROPERTIES RESOURCE_LOCK image)
     endif()
 endforeach()
 

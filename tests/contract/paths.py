@@ -163,12 +163,21 @@ class Socket:
     def wait(self, wait_ms):
         time.sleep(wait_ms / 1000)
 
+    def call(self, method, **names):
+        """Asks again after UNAVAILABLE, as the contract tells every client: nothing was done."""
+        end_s = time.monotonic() + 20
+        while (reply := self.api.call(method, **names)).error and time.monotonic() < end_s:
+            if reply.error.code != "UNAVAILABLE":
+                break
+            time.sleep(0.01)
+        return reply
+
     def do(self, op, ns, owner, key, **parameters):
         method, flags = OPERATIONS[op]
         names = {"ns": ns, "owner": owner, **parameters, **{flag: True for flag in flags}}
         if method != "renew_all":
             names["key"] = key
-        reply = self.api.call(method, **names)
+        reply = self.call(method, **names)
         if reply.error:
             return self.parse_error(reply.error)
         if method == "renew_all":
@@ -185,7 +194,7 @@ class Socket:
 
     def many(self, method, owner, keys, **parameters):
         """The reply to one request with several keys, as it came, or what was INVALID."""
-        reply = self.api.call(method, ns=b"default", owner=owner, keys=keys, **parameters)
+        reply = self.call(method, ns=b"default", owner=owner, keys=keys, **parameters)
         if reply.error:
             error = self.parse_error(reply.error)
             return {name: error[name] for name in ("error", "field", "rule")}
@@ -198,7 +207,7 @@ class Socket:
                 "rule": names.get("rule"), "text": error.text}
 
     def owner(self, ns, key):
-        lease = self.api.result("owner", ns=ns, key=key)["leases"][0]
+        lease = self.api.retry(lambda: self.api.result("owner", ns=ns, key=key))["leases"][0]
         if lease is None:
             return None
         return {"owner": as_bytes(lease["owner"]), "state": lease["state"],
