@@ -141,6 +141,7 @@ static void handle(struct event *event)
 {
     struct sim_node *node = event->node;
     node->sim->events++;
+    sim_machine_run_on(node->idx);
     switch (event->kind) {
     case EVENT_RUN:
     case EVENT_DISK:
@@ -416,6 +417,7 @@ static void boot(struct sim_node *node)
     struct sim *sim = node->sim;
     CHECK(node->replica == NULL);
     sim_faults_disk_normal(node);
+    sim_machine_run_on(node->idx);
     node->incarnation++;
     node->turn_scheduled = false;
     node->timer_ns = UINT64_MAX;

@@ -15,6 +15,7 @@
  *   sim_faults.c   what goes wrong, by the seed, and its healing
  *   sim_accidents.c  what happens to disks behind the back of their nodes
  *   sim_logs.c     of those: logs that are damaged, or put back to older copies
+ *   sim_dates.c    wall clocks that are wrong for a while
  *   sim_twin.c     a copy of a node's disk that runs beside it
  *   sim_formation.c  runs with --bootstrap-expect, and emptied, restored and foreign disks
  *   sim_inquiry.c  what the nodes of such a run say to each other without a link

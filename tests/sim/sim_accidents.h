@@ -1,4 +1,4 @@
-/* Accidents: what happens to a disk behind the back of its node.
+/* Accidents: what happens to a disk or a clock behind the back of its node.
  *
  * An accident is a short script of steps in virtual time. One runs at a time, so that the damage
  * stays on a minority, while the faults of sim_faults.h go on around it: each step looks anew at

@@ -14,11 +14,13 @@
 #include "node/os/wall_clock.h"
 #include "tests/sim/sim.h"
 
-#define WALL_START_S 1800000000u /* some day in 2027 */
+#define BUILD_S 1700000000u /* the product knows that an earlier date is wrong */
 
 static struct {
     struct rng rng;
     const struct sim *sim;
+    unsigned idx; /* of the node that runs */
+    int64_t errors_s[SIM_NODES_MAX];
 } machine;
 
 static void draw(void *out, size_t len)
@@ -78,11 +80,26 @@ void sim_machine_begin(const struct sim *sim)
         .buf = draw,
     };
     machine.sim = sim;
+    machine.idx = 0;
+    memset(machine.errors_s, 0, sizeof machine.errors_s);
     rng_init(&machine.rng, 0);
     CHECK(RAND_set_rand_method(&for_openssl) == 1);
     CHECK(randombytes_set_implementation(&for_sodium) == 0);
     warm_up();
     rng_init(&machine.rng, ~sim->config.seed);
+}
+
+void sim_machine_run_on(unsigned idx)
+{
+    CHECK(idx < SIM_NODES_MAX);
+    machine.idx = idx;
+}
+
+bool sim_machine_set_date(unsigned idx, int64_t error_s)
+{
+    bool changed = machine.errors_s[idx] != error_s;
+    machine.errors_s[idx] = error_s;
+    return changed;
 }
 
 ssize_t getrandom(void *out, size_t len, unsigned flags)
@@ -92,13 +109,13 @@ ssize_t getrandom(void *out, size_t len, unsigned flags)
     return (ssize_t)len;
 }
 
-/* All machines show the same. */
 int clock_gettime(clockid_t clock, struct timespec *out_time)
 {
     (void)clock;
     uint64_t now_ns = machine.sim->clock.now_ns;
     *out_time = (struct timespec){
-        .tv_sec = (time_t)(WALL_START_S + machine.sim->asleep_s + now_ns / NS_PER_S),
+        .tv_sec = (time_t)(SIM_MACHINE_START_S + machine.sim->asleep_s + now_ns / NS_PER_S) +
+                  machine.errors_s[machine.idx],
         .tv_nsec = (long)(now_ns % NS_PER_S),
     };
     return 0;
@@ -113,5 +130,5 @@ uint64_t node_wall_s(void)
 
 uint64_t node_wall_known_s(void)
 {
-    return node_wall_s();
+    return node_wall_s() < BUILD_S ? 0 : node_wall_s();
 }

@@ -9,6 +9,7 @@
 #include "node/net/tls/session.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_glue.h"
+#include "tests/sim/sim_machine.h"
 
 #define SAID_LEN_MAX (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
 
@@ -63,7 +64,8 @@ bool sim_tls_speaks(const struct sim_node *node)
 }
 
 /* Each in turn, until nobody has anything to say. NULL, or why one of them has ended it. */
-static const char *greet(struct tls_session *dialling, struct tls_session *dialled)
+static const char *greet(struct tls_session *dialling, struct tls_session *dialled,
+                         const unsigned machines[2])
 {
     struct tls_session *ends[] = {dialling, dialled};
     struct buf said[2];
@@ -74,6 +76,7 @@ static const char *greet(struct tls_session *dialling, struct tls_session *diall
     const char *why = NULL;
     tls_session_begin(dialling, &said[0]);
     for (unsigned i = 0; said[i].len > 0; i = 1 - i) {
+        sim_machine_run_on(machines[1 - i]);
         enum status st =
             tls_session_receive(ends[1 - i], buf_slice(&said[i]), &plain, &said[1 - i]);
         buf_clear(&said[i]);
@@ -97,7 +100,7 @@ bool sim_tls_greet(struct sim_node *dialled, struct sim_node *by, unsigned link)
     struct tls_session *ours = tls_session_create(by->tls, true);
     connection->ends[dialled->idx > by->idx] = theirs;
     connection->ends[dialled->idx < by->idx] = ours;
-    const char *why = greet(ours, theirs);
+    const char *why = greet(ours, theirs, (unsigned[]){by->idx, dialled->idx});
     /* As node/net/link/handshake.c has it: who says who it is has to prove it. */
     if (why == NULL && (tls_session_peer_id(ours) != dialled->node_id ||
                         tls_session_peer_id(theirs) != by->node_id)) {
@@ -115,7 +118,8 @@ bool sim_tls_admits(const struct sim_node *node, struct tls *stranger)
 {
     struct tls_session *ours = tls_session_create(node->tls, false);
     struct tls_session *theirs = tls_session_create(stranger, true);
-    bool admitted = greet(theirs, ours) == NULL && tls_session_peer_id(ours) != 0;
+    bool admitted = greet(theirs, ours, (unsigned[]){node->idx, node->idx}) == NULL &&
+                    tls_session_peer_id(ours) != 0;
     tls_session_destroy(ours);
     tls_session_destroy(theirs);
     return admitted;

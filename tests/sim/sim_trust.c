@@ -7,8 +7,10 @@
 #include "node/cluster/cluster.h"
 #include "node/net/tls/session.h"
 #include "node/os/wall_clock.h"
+#include "tests/sim/sim_dates.h"
 #include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_glue.h"
+#include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_tls.h"
 
@@ -49,7 +51,8 @@ static void steal(struct sim_node *node);
 static void on_rotated(void *call, enum status status, const char *detail);
 static bool is_settled(const struct sim_node *node, const struct sim_node *leader);
 static void remove_gone(struct sim_node *leader);
-static bool counts(const struct credentials *papers, const struct credentials *own);
+static bool counts(const struct credentials *papers, const struct sim_node *node);
+static bool is_in_date(const struct credentials *papers, const struct sim_node *node);
 static void expect(struct sim_node *node, const struct credentials *papers, bool admitted);
 static uint64_t on_time(void *ctx);
 
@@ -59,6 +62,7 @@ void sim_trust_create(struct sim *sim)
     CHECK(sim->trust != NULL);
     buf_init(&sim->trust->token, JOIN_TOKEN_TEXT_LEN_MAX);
     credentials_init(&sim->trust->stolen);
+    sim_dates_before_bootstrap(sim);
 }
 
 void sim_trust_destroy(struct sim *sim)
@@ -71,6 +75,11 @@ void sim_trust_destroy(struct sim *sim)
 struct slice sim_trust_token(const struct sim *sim)
 {
     return buf_slice(&sim->trust->token);
+}
+
+void sim_trust_drop_token(struct sim *sim)
+{
+    buf_clear(&sim->trust->token);
 }
 
 void sim_trust_look(struct sim *sim)
@@ -103,6 +112,7 @@ static void invite(struct sim_node *node)
     invitation->sim = node->sim;
     invitation->node = node;
     buf_init(&invitation->token, JOIN_TOKEN_TEXT_LEN_MAX);
+    sim_machine_run_on(node->idx);
     const char *detail = "";
     CHECK(seeds_issue_token(node->self->seeds, false, invitation->hash, &invitation->token,
                             &detail) == STATUS_OK);
@@ -176,8 +186,12 @@ void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
     const struct credentials *theirs = keyring_credentials(by->self->keyring);
     bool removed = sim->trust->member_ids[node->idx] == node->node_id &&
                    !roster_is_member(by->self->roster, node->node_id);
-    if (removed && own->trust_version < theirs->trust_version &&
-        !slice_equal(buf_slice(&own->authorities), buf_slice(&theirs->authorities))) {
+    bool missed_rotation =
+        own->trust_version < theirs->trust_version &&
+        !slice_equal(buf_slice(&own->authorities), buf_slice(&theirs->authorities));
+    bool outside = !roster_is_member(by->self->roster, node->node_id) &&
+                   (removed || !sim_glue_is_member(node));
+    if ((removed && missed_rotation) || (outside && !is_in_date(own, by))) {
         sim_note(sim, "shut_out", node->idx, node->node_id);
         sim_kill(node);
         sim_lose_disk(node);
@@ -334,20 +348,31 @@ void sim_trust_check(struct sim *sim)
         expect(node, keyring_credentials(other->self->keyring), true);
         expect(node, &forged, false);
         if (stolen->certificate.len > 0) {
-            expect(node, stolen, counts(stolen, keyring_credentials(node->self->keyring)));
+            expect(node, stolen, counts(stolen, node));
         }
     }
     credentials_deinit(&forged);
 }
 
-/* Its authority has not changed since, and it has not ended. */
-static bool counts(const struct credentials *papers, const struct credentials *own)
+/* Its authority has not changed since, and it is a member's or in date. */
+static bool counts(const struct credentials *papers, const struct sim_node *node)
 {
+    const struct credentials *own = keyring_credentials(node->self->keyring);
     struct slice text = buf_slice(&papers->certificate);
     struct certificate_about about;
     CHECK(certificate_read(text, &about) == STATUS_OK);
     return certificate_is_signed_by(text, buf_slice(&own->authorities)) &&
-           node_wall_s() < about.until_s;
+           (roster_has_role(node->self->roster, about.node_id) || is_in_date(papers, node));
+}
+
+/* By the time that this node goes by. */
+static bool is_in_date(const struct credentials *papers, const struct sim_node *node)
+{
+    struct certificate_about about;
+    sim_machine_run_on(node->idx);
+    uint64_t now_s = keyring_now_s(node->self->keyring);
+    return certificate_read(buf_slice(&papers->certificate), &about) != STATUS_OK ||
+           (about.from_s <= now_s && now_s < about.until_s);
 }
 
 /* It believes whomever it meets. */
@@ -378,5 +403,5 @@ static void expect(struct sim_node *node, const struct credentials *papers, bool
 static uint64_t on_time(void *ctx)
 {
     (void)ctx;
-    return node_wall_s();
+    return 0; /* the node's own certificate may be due for renewal */
 }

@@ -19,12 +19,16 @@ void sim_trust_look(struct sim *sim);
 /* What is in the file with the token; empty: it is not there. */
 struct slice sim_trust_token(const struct sim *sim);
 
+/* The date has changed, so the invitation may have expired: the next look has another one made. */
+void sim_trust_drop_token(struct sim *sim);
+
 /* A newcomer has met a member that its token does not vouch for: it takes another one. */
 void sim_trust_doubt(struct sim_node *newcomer);
 
 /* A handshake of the two has failed. A node that was removed before the authority changed can't be
  * told so, since it believes nobody: people do what its log says, and empty its directory. For a
- * member, or a newcomer that never was one, they do nothing: to shut those out is a fault. */
+ * member, or a newcomer that never was one, they do nothing: to shut those out is a fault. The
+ * exception is a node that is no member and whose certificate is out of date. */
 void sim_trust_refused(struct sim_node *node, const struct sim_node *by);
 
 /* Somebody there wants another gossip key, or another authority. False: it can't be asked. */

@@ -43,6 +43,7 @@ static void settle(struct keyring *keyring);
 static bool take_trust(struct keyring *keyring, const struct replica_view *view,
                        struct slice trust);
 static uint64_t on_time(void *ctx);
+static bool is_known_member(void *ctx, uint64_t node_id);
 static uint64_t time_s(const struct keyring *keyring);
 static void watch_clock(struct keyring *keyring);
 static bool is_valid(const struct keyring *keyring, uint64_t now_s);
@@ -241,6 +242,7 @@ static struct tls *make_tls(struct keyring *keyring, struct certificate_why *out
         .certificate = buf_slice(&keyring->credentials.certificate),
         .authorities = buf_slice(&keyring->credentials.authorities),
         .now_s = on_time,
+        .is_member = is_known_member,
         .now_ctx = keyring, /* which the links don't outlive */
     };
     memcpy(options.cluster_id, view.identity.id, CLUSTER_ID_LEN);
@@ -394,7 +396,25 @@ static uint64_t on_time(void *ctx)
     return time_s(ctx);
 }
 
-/* Seconds since 1970; 0: not known. */
+/* A spare knows no roles until it reaches the leader, and goes by its file of peers meanwhile. */
+static bool is_known_member(void *ctx, uint64_t node_id)
+{
+    const struct keyring *keyring = ctx;
+    struct members_seat members[MEMBERS_SEATS_MAX];
+    struct members_view view = {0};
+    if (discovery_gossip(keyring->discovery) != NULL) {
+        discovery_members(keyring->discovery, members, &view);
+    }
+    for (unsigned i = 0; i < view.seat_count; i++) {
+        if (members[i].id == node_id) {
+            return true;
+        }
+    }
+    return view.seat_count == 0 && peer_table_find(keyring->peers, node_id) != NULL;
+}
+
+/* Seconds since 1970; 0: not known. Only linked peers count, because a peer that is gone cannot
+ * report that its clock was corrected. */
 static uint64_t time_s(const struct keyring *keyring)
 {
     uint64_t clocks_s[MAJORITY_CLOCK_CLOCKS_MAX] = {node_wall_s()};
@@ -402,7 +422,8 @@ static uint64_t time_s(const struct keyring *keyring)
     unsigned count = 1;
     for (uint32_t i = 0; i < keyring->peers->count && count < MAJORITY_CLOCK_CLOCKS_MAX; i++) {
         if (keyring->peers->items[i].wall_at_0_s != 0 &&
-            !node_id_is_ephemeral(keyring->peers->items[i].id)) {
+            !node_id_is_ephemeral(keyring->peers->items[i].id) &&
+            links_peer_up(keyring->context->links, keyring->peers->items[i].id)) {
             clocks_s[count++] = keyring->peers->items[i].wall_at_0_s + up_s;
         }
     }

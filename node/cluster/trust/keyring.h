@@ -69,7 +69,7 @@ bool keyring_receive(struct keyring *keyring, const struct replica_view *view,
 /* On the leader, after it changed the credentials: saves and uses them, and sends them to all. */
 void keyring_spread(struct keyring *keyring, const struct replica_view *view);
 
-/* Certificates are checked by the wall clock of most peers heard since the start. That time is
+/* Certificates are dated and checked by the wall clock of most linked peers. That time is
  * unknown without a majority, just after this node's clock has jumped, and while a starting node
  * is alone with a clock by which its certificate is invalid. Always true without TLS. */
 bool keyring_knows_time(const struct keyring *keyring);

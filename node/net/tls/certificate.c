@@ -19,6 +19,9 @@
 #define SERIAL_LEN        16u
 #define SECURITY_BITS_MIN 112 /* of a key that is signed: RSA 2048 and above */
 
+#define CA_TITLE     "Tenure cluster " /* and the cluster's id: the name of a generated CA */
+#define CA_TITLE_LEN (sizeof CA_TITLE - 1 + (size_t)2 * CLUSTER_ID_LEN)
+
 void certificate_say(struct certificate_why *out_why, const char *text)
 {
     (void)snprintf(out_why->text, sizeof out_why->text, "%s", text);
@@ -171,12 +174,29 @@ static bool read_time(const ASN1_TIME *time, uint64_t *out_s)
     return true;
 }
 
+/* True for a self-issued certificate with a name as certificate_found() writes it. */
+static bool is_generated_ca(X509 *certificate)
+{
+    char title[CA_TITLE_LEN + 2] = "";
+    const X509_NAME *subject = X509_get_subject_name(certificate);
+    int len = X509_NAME_get_text_by_NID(subject, NID_commonName, title, sizeof title);
+    return len == (int)CA_TITLE_LEN && strncmp(title, CA_TITLE, sizeof CA_TITLE - 1) == 0 &&
+           title[sizeof CA_TITLE - 1 + strspn(title + sizeof CA_TITLE - 1, "0123456789abcdef")] ==
+               '\0' &&
+           X509_NAME_cmp(subject, X509_get_issuer_name(certificate)) == 0;
+}
+
 bool certificate_describe(X509 *certificate, struct certificate_about *out_about)
 {
     *out_about = (struct certificate_about){.authority = X509_check_ca(certificate) == 1};
     bool good = read_time(X509_get0_notBefore(certificate), &out_about->from_s) &&
                 read_time(X509_get0_notAfter(certificate), &out_about->until_s) &&
                 (out_about->authority || read_names(certificate, out_about));
+    if (out_about->authority && is_generated_ca(certificate)) {
+        out_about->generated = true;
+        out_about->from_s = 0;
+        out_about->until_s = UINT64_MAX;
+    }
     ERR_clear_error();
     return good;
 }
@@ -283,7 +303,7 @@ enum status certificate_found(struct slice key, const uint8_t cluster_id[CLUSTER
     char title[64];
     char name[NAME_LEN + 1];
     write_name(cluster_id, 0, name);
-    (void)snprintf(title, sizeof title, "Tenure cluster %.32s", name + 9);
+    (void)snprintf(title, sizeof title, CA_TITLE "%.32s", name + 9);
     X509 *certificate = new_certificate(pair, title, NULL, now_s - CERTIFICATE_SKEW_S,
                                         now_s + CERTIFICATE_AUTHORITY_LIFE_S);
     add_extension(certificate, certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
@@ -396,10 +416,10 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
         write_name(subject->cluster_id, subject->node_id, name);
         const char *title =
             node_id_is_ephemeral(subject->node_id) ? "Tenure ephemeral node" : "Tenure node";
-        X509 *certificate =
-            new_certificate(public_key, title, X509_get_subject_name(authority),
-                            max_u64(signer->now_s - CERTIFICATE_SKEW_S, about.from_s),
-                            min_u64(signer->now_s + CERTIFICATE_LIFE_S, about.until_s));
+        uint64_t from_s = sub_or_zero_u64(signer->now_s, CERTIFICATE_SKEW_S);
+        X509 *certificate = new_certificate(
+            public_key, title, X509_get_subject_name(authority), max_u64(from_s, about.from_s),
+            min_u64(signer->now_s + CERTIFICATE_LIFE_S, about.until_s));
         add_name(certificate, name);
         add_extension(certificate, authority, NID_basic_constraints, "critical,CA:FALSE");
         add_extension(certificate, authority, NID_key_usage, "critical,digitalSignature");
@@ -466,7 +486,8 @@ bool certificate_has_key(struct slice text, struct slice key_text)
     return fits;
 }
 
+/* A certificate that was signed long before its CA became valid ends before it begins. */
 uint64_t certificate_renewal_s(const struct certificate_about *about)
 {
-    return about->from_s + (about->until_s - about->from_s) / 3 * 2;
+    return about->from_s + sub_or_zero_u64(about->until_s, about->from_s) / 3 * 2;
 }

@@ -22,8 +22,11 @@
 #define CERTIFICATE_TEXT_LEN_MAX    8192u /* also of several behind each other */
 #define CERTIFICATE_FINGERPRINT_LEN 32u
 
+#define CERTIFICATE_LIFE_S (30ull * 24 * 3600)
+
+/* What a CA that the cluster generates says of itself. Nodes ignore its dates: the clock may have
+ * been wrong when it was made, and nothing renews a CA. The dates of an operator's CA count. */
 #define CERTIFICATE_AUTHORITY_LIFE_S (3650ull * 24 * 3600)
-#define CERTIFICATE_LIFE_S           (30ull * 24 * 3600)
 
 /* A certificate begins this long before it is made: clocks of other machines may be behind the one
  * that signs, by hours where somebody took the local time for the world's. Nobody gains by it,
@@ -37,6 +40,7 @@ struct certificate_why {
 
 struct certificate_about {
     bool authority; /* it may sign others; the ids are zero where nobody named it */
+    bool generated; /* a CA of certificate_found(): valid from 0 until UINT64_MAX */
     uint8_t cluster_id[CLUSTER_ID_LEN];
     uint64_t node_id;
     uint64_t from_s;

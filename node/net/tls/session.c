@@ -46,6 +46,7 @@ struct tls {
     uint8_t anchor[ANCHOR_LEN];
     X509 *anchored; /* owned: this node's certificate as the anchor signed it, or NULL */
     uint64_t (*now_s)(void *ctx);
+    bool (*is_member)(void *ctx, uint64_t node_id);
     void *now_ctx;
     unsigned users; /* its owner, and each session */
 };
@@ -162,12 +163,30 @@ static int on_server_name(SSL *ssl, int *out_alert, void *ctx) /* NOLINT: OpenSS
     return SSL_TLSEXT_ERR_NOACK;
 }
 
-static void set_time(const struct tls *tls, X509_STORE_CTX *store)
+/* OpenSSL reports each certificate and each error here. The dates of a generated CA do not count
+ * (certificate.h). */
+static int on_verify_step(int good, X509_STORE_CTX *store)
 {
+    int error = X509_STORE_CTX_get_error(store);
+    struct certificate_about about;
+    if (good == 0 &&
+        (error == X509_V_ERR_CERT_NOT_YET_VALID || error == X509_V_ERR_CERT_HAS_EXPIRED) &&
+        certificate_describe(X509_STORE_CTX_get_current_cert(store), &about) && about.generated) {
+        X509_STORE_CTX_set_error(store, X509_V_OK);
+        return 1;
+    }
+    return good;
+}
+
+/* `node_id` is what the certificate claims, or 0; the signatures are checked afterwards. */
+static void set_time(const struct tls *tls, X509_STORE_CTX *store, uint64_t node_id)
+{
+    X509_STORE_CTX_set_verify_cb(store, on_verify_step);
     if (tls->now_s == NULL) {
         return;
     }
-    uint64_t now_s = tls->now_s(tls->now_ctx);
+    bool member = node_id != 0 && tls->is_member != NULL && tls->is_member(tls->now_ctx, node_id);
+    uint64_t now_s = member ? 0 : tls->now_s(tls->now_ctx);
     if (now_s == 0) {
         X509_STORE_CTX_set_flags(store, X509_V_FLAG_NO_CHECK_TIME);
     } else {
@@ -243,13 +262,12 @@ static int verify(X509_STORE_CTX *store, void *ctx)
         X509_STORE_CTX_set_error(store, X509_V_ERR_APPLICATION_VERIFICATION);
         return 0;
     }
-    set_time(tls, store);
+    struct certificate_about about;
+    bool node = certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
+    set_time(tls, store, node ? about.node_id : 0);
     int good = tls->has_anchor        ? verify_by_anchor(tls, store)
                : tls->has_fingerprint ? verify_by_fingerprint(tls, store)
                                       : X509_verify_cert(store);
-    struct certificate_about about;
-    bool node =
-        certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
     bool foreign = node && memcmp(about.cluster_id, tls->cluster_id, CLUSTER_ID_LEN) != 0;
     if (foreign) { /* says more than that its authority is unknown */
         say_foreign(session, &about);
@@ -349,6 +367,7 @@ static struct tls *new_tls(const struct tls_options *options)
     tls->stream = new_stream_method();
     memcpy(tls->cluster_id, options->cluster_id, CLUSTER_ID_LEN);
     tls->now_s = options->now_s;
+    tls->is_member = options->is_member;
     tls->now_ctx = options->now_ctx;
     tls->has_fingerprint = options->fingerprint != NULL;
     if (tls->has_fingerprint) {

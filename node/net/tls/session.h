@@ -40,7 +40,12 @@ struct tls_options {
     /* The time by which the other end's certificate is judged, in seconds since 1970; 0: not known,
      * so that it may be of any time. Without a function the machine's wall clock counts. */
     uint64_t (*now_s)(void *ctx);
-    void *now_ctx;
+
+    /* True if that node belongs to the cluster now. No date in its chain counts then: a clock may
+     * have been wrong when it was signed, and a member needs a link to get a new certificate. Dates
+     * are there to end the access of nodes that were removed. May be NULL. */
+    bool (*is_member)(void *ctx, uint64_t node_id);
+    void *now_ctx; /* for both */
 };
 
 /* A secret has two keys. `key` comes from its file's bytes, and is the only one that 0.2.0 knows.

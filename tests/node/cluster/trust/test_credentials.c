@@ -295,7 +295,17 @@ static void test_credentials__the_last_certificate_of_an_authority_is_not_renewe
     (void)state;
     struct credentials member;
     struct certificate_about authority;
-    found(&member);
+    struct papers above;
+    struct papers below;
+    people_found_two(&above, &below); /* only the dates of an operator's CA count */
+    struct certificate_subject self = node_of(5);
+    struct certificate_signer signer = {buf_slice(&above.key), buf_slice(&above.certificate),
+                                        people_now_s()};
+    struct certificate_why why;
+    credentials_init(&member);
+    assert_int_equal(credentials_found_by(&member, &self, &signer, &why), STATUS_OK);
+    people_free(&above);
+    people_free(&below);
     assert_int_equal(certificate_read(buf_slice(&member.authorities), &authority), STATUS_OK);
     uint64_t now_s = authority.until_s - 3600;
     assert_true(credentials_is_due(&member, now_s));

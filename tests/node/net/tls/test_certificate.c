@@ -37,11 +37,45 @@ static void test_certificate__names_cluster_and_node(void **state)
     people_free(&authority);
 }
 
-/* No node outlives its authority: the chain would break without a word. */
-static void test_certificate__ends_with_its_authority(void **state)
+static struct papers operators_ca(void)
+{
+    struct papers above;
+    struct papers below;
+    people_found_two(&above, &below);
+    people_free(&below);
+    return above;
+}
+
+/* The clock may have been wrong by any amount when the CA was made. */
+static void test_certificate__a_generated_authority_signs_at_any_date(void **state)
 {
     (void)state;
     struct papers authority = people_found(people_cluster);
+    const uint64_t dates_s[] = {5, people_now_s() - 365 * DAY_S,
+                                people_now_s() + 2 * CERTIFICATE_AUTHORITY_LIFE_S};
+    for (size_t i = 0; i < sizeof dates_s / sizeof dates_s[0]; i++) {
+        struct papers node = people_admit(&authority, people_cluster, 5, dates_s[i]);
+        struct certificate_about about;
+        assert_int_equal(certificate_read(buf_slice(&node.certificate), &about), STATUS_OK);
+        assert_int_equal(about.from_s, i == 0 ? 0 : dates_s[i] - CERTIFICATE_SKEW_S);
+        assert_int_equal(about.until_s, dates_s[i] + CERTIFICATE_LIFE_S);
+        people_free(&node);
+    }
+    people_free(&authority);
+}
+
+static void test_certificate__one_that_ends_before_it_begins_is_due_when_it_begins(void **state)
+{
+    (void)state;
+    const struct certificate_about about = {.from_s = 2000, .until_s = 1000};
+    assert_int_equal(certificate_renewal_s(&about), 2000);
+}
+
+/* No node outlives an operator's CA. */
+static void test_certificate__ends_with_its_authority(void **state)
+{
+    (void)state;
+    struct papers authority = operators_ca();
     uint64_t end_s = people_now_s() + CERTIFICATE_AUTHORITY_LIFE_S;
     struct papers node = people_admit(&authority, people_cluster, 5, end_s - 10 * DAY_S);
     struct certificate_about about;
@@ -67,7 +101,7 @@ static void expect_unsigned(const struct certificate_signer *signer, struct slic
 static void test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key(void **state)
 {
     (void)state;
-    struct papers authority = people_found(people_cluster);
+    struct papers authority = operators_ca();
     struct papers other = people_found(people_cluster);
     uint64_t now_s = people_now_s();
     struct papers node = people_admit(&authority, people_cluster, 6, now_s);
@@ -184,6 +218,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_certificate__names_cluster_and_node),
+        cmocka_unit_test(test_certificate__a_generated_authority_signs_at_any_date),
+        cmocka_unit_test(test_certificate__one_that_ends_before_it_begins_is_due_when_it_begins),
         cmocka_unit_test(test_certificate__ends_with_its_authority),
         cmocka_unit_test(test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key),
         cmocka_unit_test(test_certificate__has_exactly_one_name),
