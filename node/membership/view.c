@@ -4,12 +4,15 @@
 #include <stdlib.h>
 
 #include "fsm/fsm.h"
+#include "node/net/gossip/swim.h"
 #include "node/net/peer_frame.h"
 
 struct view {
     uint64_t now_ns;
     bool stale;
     uint32_t format;
+    const struct swim *swim; /* borrowed; NULL: no gossip */
+    bool keeps_log;
     struct replica_view replica;
     struct route route;
     struct leadership leadership;
@@ -79,6 +82,7 @@ void view_load_replica(struct view *view, bool spare)
         .leader_id = told->leader_id,
     };
     leadership_set_replica(&view->leadership, &replica);
+    view->keeps_log = replica.has_table;
 }
 
 bool view_update_route(struct view *view, bool consistent)
@@ -117,15 +121,24 @@ uint32_t view_format(const struct view *view)
     return view->format;
 }
 
-/* No member has to report that it knows the format which the state has already: else a voter that
- * is down and was never heard of would stop the Redis port. */
+void view_set_gossip(struct view *view, const struct swim *swim)
+{
+    view->swim = swim;
+}
+
+/* A member that cannot read the state's format is out already, so refusing commands of that format
+ * would protect nobody. A node without the log does not know the state's format: it forwards
+ * whatever the leader can decode, and the leader decides. */
 uint32_t view_command_format(const struct view *view)
 {
-    if (view->format != 0) {
-        return view->format;
+    if (!view->keeps_log) {
+        const struct swim_member *leader =
+            view->swim != NULL ? swim_find(view->swim, view->route.peer_id) : NULL;
+        bool reported = leader != NULL && leader->about.format_max != 0;
+        return reported ? leader->about.format_max : FORMAT_VERSION;
     }
     const struct fsm *fsm = replica_fsm(view->config.replica);
-    return fsm != NULL ? fsm_format(fsm) : FORMAT_FIRST;
+    return (uint32_t)max_u64(view->format, fsm != NULL ? fsm_format(fsm) : FORMAT_FIRST);
 }
 
 void view_send_leader(struct view *view, uint64_t peer_id)

@@ -54,7 +54,12 @@ struct leadership *view_leadership(struct view *view);
 void view_set_format(struct view *view, uint32_t format);
 uint32_t view_format(const struct view *view);
 
-/* The newest format that a command may need now: that of the state while view_format() is 0. */
+/* Borrows `swim` until the next call; NULL: there is no gossip. */
+struct swim;
+void view_set_gossip(struct view *view, const struct swim *swim);
+
+/* The newest format that this node accepts in a command: view_format() or the format that the state
+ * has reached, whichever is newer. On a node without the log, the newest that the leader knows. */
 uint32_t view_command_format(const struct view *view);
 
 /* Sends the peer a LEADER frame, unless no leader is known or the peer is the leader. */
