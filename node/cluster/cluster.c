@@ -12,6 +12,7 @@
 static void on_part_closed(void *ctx);
 static void on_moved(void *ctx);
 static bool wants_seeds(void *ctx);
+static void on_listed(void *ctx, bool listed);
 static void on_entered(void *ctx);
 
 /* --- life */
@@ -22,7 +23,7 @@ struct cluster *cluster_create(struct context *context)
     struct cluster *cluster = calloc(1, sizeof *cluster);
     CHECK(cluster != NULL);
     struct dns_callbacks callbacks = {
-        .ctx = cluster, .on_moved = on_moved, .wants_seeds = wants_seeds};
+        .ctx = cluster, .on_moved = on_moved, .wants_seeds = wants_seeds, .on_listed = on_listed};
     cluster->context = context;
     cluster->book = address_book_create(context);
     cluster->roster = roster_create(context, cluster->book);
@@ -50,8 +51,8 @@ struct cluster *cluster_create(struct context *context)
                              (struct formation_callback){on_entered, cluster});
         cluster->rival_check =
             rival_check_create(context, cluster->roster, formation_secret(cluster->formation));
-        cluster->succession = succession_create(context, cluster->roster, cluster->discovery);
     }
+    cluster->succession = succession_create(context, cluster->roster, cluster->discovery);
     cluster->generation = generation_create(context, cluster->roster, cluster->seeds);
     cluster->twin_guard = twin_guard_create(context, cluster->book, cluster->keyring);
     return cluster;
@@ -62,8 +63,8 @@ void cluster_destroy(struct cluster *cluster)
     CHECK(cluster->parts_open == 0);
     twin_guard_destroy(cluster->twin_guard);
     generation_destroy(cluster->generation);
+    succession_destroy(cluster->succession);
     if (cluster->formation != NULL) {
-        succession_destroy(cluster->succession);
         rival_check_destroy(cluster->rival_check);
         formation_destroy(cluster->formation);
     }
@@ -215,6 +216,7 @@ void cluster_turn(struct cluster *cluster)
     bootstrap_turn(cluster->bootstrap);
     rejoin_turn(cluster->rejoin);
     roster_turn(cluster->roster);
+    succession_turn(cluster->succession);
 }
 
 void cluster_tick(struct cluster *cluster, uint64_t now_ns)
@@ -237,7 +239,7 @@ void cluster_tick(struct cluster *cluster, uint64_t now_ns)
     }
     trust_sync_tick(cluster->trust_sync);
     discovery_resend(cluster->discovery, now_ns);
-    if (join_poll_token(cluster->join)) {
+    if (join_poll_token(cluster->join) || join_refresh_token(cluster->join)) {
         dns_refresh(cluster->dns);
     }
     seeds_tick(cluster->seeds);
@@ -268,6 +270,12 @@ static bool wants_seeds(void *ctx)
 {
     const struct cluster *cluster = ctx;
     return !seeds_awaits_token(cluster->seeds);
+}
+
+static void on_listed(void *ctx, bool listed)
+{
+    struct cluster *cluster = ctx;
+    discovery_set_listed(cluster->discovery, listed);
 }
 
 /* --- callback of the formation */

@@ -34,7 +34,7 @@ struct cluster {
     struct admission *admission;
     struct member_claims *claims;
     struct bootstrap *bootstrap;
-    struct formation *formation; /* NULL without --bootstrap-expect, as are the next two */
+    struct formation *formation; /* NULL without --bootstrap-expect, as is the next */
     struct rival_check *rival_check;
     struct succession *succession;
     struct generation *generation;

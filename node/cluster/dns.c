@@ -4,7 +4,8 @@
  * looked up anew each time: in rounds, one name after the other, half a second apart, for as long
  * as this node's own name leads nowhere or no leader is known. A cluster that has a leader needs
  * no other names: its members tell each other where they are. Each goes on looking its own one up,
- * since a name server may say for a while where it was before.
+ * since a name server may say for a while where it was before. For the same reason a node with
+ * --bootstrap-expect keeps resolving its list, ever more rarely, to know whether it is on it.
  *
  * This node speaks with others only once it can say where it is reached. Where its own name can't
  * be looked up that is where it was last: a name server that is down must not keep a cluster from
@@ -35,6 +36,7 @@
 struct host_name {
     struct endpoint endpoint;
     uint64_t said_ns; /* when the log last said that it does not resolve; 0: never */
+    bool is_self;     /* it led to this node's address when it last resolved */
 };
 
 struct dns {
@@ -49,6 +51,8 @@ struct dns {
     unsigned next;     /* in the round that is under way */
     bool found_itself; /* at the last look-up of its own name */
     uint64_t moved_ns; /* when the advertised address last changed */
+    bool listed_as_given; /* a seed is this node's address or advertised name */
+    uint64_t list_due_ns; /* when the seeds are resolved next although a leader is known */
 };
 
 static bool lacks_ipv6(void);
@@ -57,6 +61,8 @@ static void wake(struct dns *dns, uint64_t at_ns);
 static void on_timer(void *ctx, uint64_t now_ns);
 static void go_on(struct dns *dns);
 static bool seeks_leader(const struct dns *dns);
+static bool has_list(const struct dns *dns);
+static void report_listed(const struct dns *dns);
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why);
 static void try_all(struct dns *dns, struct host_name *name, const struct address *found,
                     unsigned count);
@@ -134,11 +140,19 @@ bool dns_has_own_name(const struct dns *dns)
 void dns_add_seed(struct dns *dns, const char *text)
 {
     struct endpoint endpoint;
-    if (strcmp(text, links_address(dns->context->links)) == 0 ||
+    bool parsed = endpoint_parse(slice_text(text), &endpoint) == STATUS_OK;
+    char canonical[ADDRESS_TEXT_LEN];
+    bool literal = parsed && endpoint.name[0] == '\0';
+    if (literal) {
+        address_format(&endpoint.address, canonical);
+    }
+    if (strcmp(literal ? canonical : text, links_address(dns->context->links)) == 0 ||
         strcmp(text, dns->context->config.advertise) == 0) {
+        dns->listed_as_given = true;
+        report_listed(dns);
         return;
     }
-    if (endpoint_parse(slice_text(text), &endpoint) != STATUS_OK || endpoint.name[0] == '\0') {
+    if (!parsed || literal) {
         links_add_seed(dns->context->links, text); /* which says what it can't use */
         return;
     }
@@ -190,12 +204,23 @@ static void go_on(struct dns *dns)
 {
     uint64_t now_ns = loop_now_ns(dns->context->loop);
     bool seeks = seeks_leader(dns);
+    bool checks_list = has_list(dns) && !dns->listed_as_given && dns->count > OWN + 1;
+    bool list_due = checks_list && now_ns >= dns->list_due_ns;
     if (dns->next == OWN && !dns_has_own_name(dns)) {
         dns->next++;
     }
-    if (dns->next < dns->count && (dns->next == OWN || seeks)) {
+    if (dns->next < dns->count && (dns->next == OWN || seeks || list_due)) {
         resolver_look_up(dns->resolver, &dns->items[dns->next].endpoint);
-    } else if ((seeks && dns->count > OWN + 1) || (dns_has_own_name(dns) && !dns->found_itself)) {
+        return;
+    }
+    if (list_due) {
+        uint64_t running_ns = now_ns - dns->context->start_ns;
+        dns->list_due_ns = now_ns + min_u64(AGAIN_NS + running_ns / 2, CHECK_NS);
+    }
+    if (checks_list) {
+        wake(dns, dns->list_due_ns);
+    }
+    if ((seeks && dns->count > OWN + 1) || (dns_has_own_name(dns) && !dns->found_itself)) {
         wake(dns, now_ns + AGAIN_NS);
     } else if (dns_has_own_name(dns)) {
         uint64_t settled_ns = dns->moved_ns + SETTLES_NS;
@@ -210,6 +235,20 @@ static bool seeks_leader(const struct dns *dns)
     return known.leader_id == 0 && dns->callbacks.wants_seeds(dns->callbacks.ctx);
 }
 
+static bool has_list(const struct dns *dns)
+{
+    return dns->context->config.bootstrap_expect > 0;
+}
+
+static void report_listed(const struct dns *dns)
+{
+    bool listed = dns->listed_as_given;
+    for (unsigned idx = OWN + 1; idx < dns->count; idx++) {
+        listed = listed || dns->items[idx].is_self;
+    }
+    dns->callbacks.on_listed(dns->callbacks.ctx, listed && has_list(dns));
+}
+
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why)
 {
     struct dns *dns = ctx;
@@ -218,13 +257,14 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
     if (dns->context->phase != NODE_PHASE_RUNNING || dns->context->failed) {
         return; /* whoever stops needs nobody any more */
     }
-    if (count == 0) {
+    if (count == 0 && (dns->next == OWN || seeks_leader(dns))) {
         complain(dns, name, why);
     }
     if (dns->next == OWN) {
         find_itself(dns, found, count);
-    } else {
+    } else if (count > 0) {
         try_all(dns, name, found, count);
+        report_listed(dns);
     }
     dns->next++;
     go_on(dns);
@@ -233,11 +273,13 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
 static void try_all(struct dns *dns, struct host_name *name, const struct address *found,
                     unsigned count)
 {
+    name->is_self = false;
     for (unsigned i = 0; i < count; i++) {
         char text[ADDRESS_TEXT_LEN];
         address_format(&found[i], text);
-        if (strcmp(text, links_address(dns->context->links)) != 0 &&
-            !links_try_seed(dns->context->links, text)) {
+        if (strcmp(text, links_address(dns->context->links)) == 0) {
+            name->is_self = true;
+        } else if (seeks_leader(dns) && !links_try_seed(dns->context->links, text)) {
             complain(dns, name, "it is not on loopback: needs TLS, or insecure_network");
         }
     }

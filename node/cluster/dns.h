@@ -1,5 +1,6 @@
 /* Resolves host names in the background: this node's own, to know the address that it advertises,
- * and those of seeds, for as long as no leader is known. */
+ * and those of seeds, for as long as no leader is known. With --bootstrap-expect it also finds out
+ * whether this node is one of the listed ones. */
 #ifndef NODE_CLUSTER_DNS_H_
 #define NODE_CLUSTER_DNS_H_
 
@@ -9,6 +10,8 @@ struct dns_callbacks {
     void *ctx;
     void (*on_moved)(void *ctx);    /* the links advertise another address now */
     bool (*wants_seeds)(void *ctx); /* false while dialling a seed would be of no use */
+    /* With --bootstrap-expect: whether an address of --join leads to this node. May repeat. */
+    void (*on_listed)(void *ctx, bool listed);
 };
 
 struct dns;

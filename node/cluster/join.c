@@ -65,9 +65,12 @@ struct join {
     struct credentials *credentials; /* the keyring's */
     uint64_t denied_ns;              /* when a leader first refused the token; 0: none has */
     uint64_t unanswered_ns;          /* when to log next that no seed answers; 0: not set yet */
+    uint64_t answered_ns;            /* see join_answered_ns() */
     bool unanswered;                 /* that was logged, and none has answered since */
     struct refusal outbound;         /* of a link that this node dialled: shown in its status */
     struct refusal inbound;          /* of one that it accepted: only logged */
+    uint64_t certificate_ns;         /* when a dialled link last failed over a certificate */
+    char certificate_why[PEER_ADDRESS_LEN_MAX + LINK_FRAME_WHY_LEN_MAX + 2];
 };
 
 static enum status stay(struct join *join, const struct replica_view *view, char *out_why,
@@ -201,6 +204,45 @@ bool join_poll_token(struct join *join)
     return false;
 }
 
+/* A process serves one cluster only: its clients' watches and request numbers belong to it. */
+bool join_refresh_token(struct join *join)
+{
+    struct context *context = join->context;
+    struct replica_view view;
+    struct dispatch_view known;
+    replica_view(context->replica, &view);
+    dispatch_view(context->dispatch, &known);
+    bool empty = view.state == REPLICA_STATE_EMPTY;
+    bool lost = context->config.ephemeral && !links_peer_up(context->links, known.leader_id);
+    if ((!empty && !lost) || !seeds_reread_token(join->seeds)) {
+        return false;
+    }
+    if (!empty &&
+        memcmp(view.identity.id, seeds_token(join->seeds)->cluster_id, CLUSTER_ID_LEN) != 0) {
+        LOG_EVENT(context->log, LOG_LEVEL_ERROR, "cluster_lost",
+                  log_text("why", "the join token is now for another cluster: this node exits, "
+                                  "and joins that cluster when it is started again"));
+        context_stop(context, NODE_EXIT_FAILED);
+        return false;
+    }
+    LOG_EVENT(context->log, LOG_LEVEL_INFO, "join_token_changed",
+              log_text("path", context->config.join_file));
+    if (empty || keyring_lacks_certificate(join->keyring)) {
+        join_restart(join);
+    }
+    return true;
+}
+
+bool join_can_refresh_token(const struct join *join)
+{
+    return seeds_can_reread_token(join->seeds);
+}
+
+uint64_t join_answered_ns(const struct join *join)
+{
+    return join->answered_ns;
+}
+
 /* A member that was told to join: done long ago, unless it is another cluster's member. */
 static enum status stay(struct join *join, const struct replica_view *view, char *out_why,
                         size_t why_len)
@@ -310,7 +352,8 @@ void join_on_reply(struct join *join, const char *address, struct slice payload)
 {
     struct context *context = join->context;
     join->unanswered = false;
-    join->unanswered_ns = loop_now_ns(context->loop) + UNANSWERED_NS;
+    join->answered_ns = loop_now_ns(context->loop);
+    join->unanswered_ns = join->answered_ns + UNANSWERED_NS;
     struct frame_join_reply reply;
     struct replica_view view;
     replica_view(context->replica, &view);
@@ -453,8 +496,13 @@ void join_on_link_refused(struct join *join, const char *address, const char *wh
     struct refusal *refusal = dialled ? &join->outbound : &join->inbound;
     struct replica_view view;
     replica_view(join->context->replica, &view);
+    uint64_t now_ns = loop_now_ns(join->context->loop);
+    if (dialled && strstr(why, "certificate") != NULL) {
+        (void)snprintf(join->certificate_why, sizeof join->certificate_why, "%s: %s", address, why);
+        join->certificate_ns = now_ns;
+    }
     if ((view.state == REPLICA_STATE_EMPTY || join->context->config.ephemeral) &&
-        !is_news(refusal, why, loop_now_ns(join->context->loop))) {
+        !is_news(refusal, why, now_ns)) {
         return;
     }
     LOG_EVENT(join->context->log, LOG_LEVEL_WARN, "link_refused", log_text("address", address),
@@ -472,6 +520,15 @@ const char *join_why_refused(const struct join *join)
     bool lately =
         refusal->at_ns != 0 && loop_now_ns(join->context->loop) - refusal->at_ns < REFUSAL_NS;
     return lately ? refusal->why : NULL;
+}
+
+const char *join_why_certificate_refused(const struct join *join)
+{
+    struct dispatch_view known;
+    dispatch_view(join->context->dispatch, &known);
+    bool lately = join->certificate_ns != 0 &&
+                  loop_now_ns(join->context->loop) - join->certificate_ns < REFUSAL_NS;
+    return lately && known.leader_id == 0 ? join->certificate_why : NULL;
 }
 
 void join_request_admission(struct join *join)

@@ -28,6 +28,15 @@ void join_restart(struct join *join);
 /* With each tick: looks for an awaited token. True when it has just been accepted. */
 bool join_poll_token(struct join *join);
 
+/* With each tick: a node that is joining, or an ephemeral one that reaches no leader, reads its
+ * token file again. It uses a new token from then on. If that token is for another cluster than the
+ * one it was in, it stops with NODE_EXIT_FAILED. True when there are new seeds to resolve. */
+bool join_refresh_token(struct join *join);
+bool join_can_refresh_token(const struct join *join);
+
+/* When a member last answered this node's JOIN; 0: none has. */
+uint64_t join_answered_ns(const struct join *join);
+
 /* With each tick: logs once a minute that no seed answers. */
 void join_tick(struct join *join, uint64_t now_ns);
 
@@ -47,5 +56,9 @@ bool join_is_unanswered(const struct join *join);
 
 /* Why a seed refused this node in the last ten seconds, or why its token is unusable; else NULL. */
 const char *join_why_refused(const struct join *join);
+
+/* While this node knows no leader: the address and the reason of a link that it dialled in the last
+ * ten seconds, and that failed over either end's certificate; else NULL. */
+const char *join_why_certificate_refused(const struct join *join);
 
 #endif

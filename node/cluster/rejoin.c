@@ -10,6 +10,9 @@
 /* Refusals without a leader that last so long are not those of a node that is starting. */
 #define REFUSED_NS (2 * NS_PER_S)
 
+/* After refusals for this long, without a word from a member, the cluster counts as gone. */
+#define GONE_NS (10 * NS_PER_S)
+
 struct rejoin {
     struct context *context;
     struct roster *roster;
@@ -18,8 +21,11 @@ struct rejoin {
     struct join *join;
     uint64_t first_refused_ns; /* since the leader was last linked; 0: never */
     uint64_t last_refused_ns;
+    uint64_t alone_since_ns; /* the first refusal since a member was last heard; 0: none */
+    uint64_t alone_until_ns; /* the last one */
 };
 
+static bool is_cluster_gone(struct rejoin *rejoin);
 static const char *why_lost(struct rejoin *rejoin);
 
 struct rejoin *rejoin_create(struct context *context, struct roster *roster,
@@ -55,12 +61,23 @@ void rejoin_on_refused(struct rejoin *rejoin, const char *address)
     if (rejoin->first_refused_ns == 0) {
         rejoin->first_refused_ns = rejoin->last_refused_ns;
     }
+    rejoin->alone_until_ns = rejoin->last_refused_ns;
+    if (rejoin->alone_since_ns == 0) {
+        rejoin->alone_since_ns = rejoin->alone_until_ns;
+    }
 }
 
 void rejoin_turn(struct rejoin *rejoin)
 {
     struct context *context = rejoin->context;
     if (!context->config.ephemeral || context->phase != NODE_PHASE_RUNNING) {
+        return;
+    }
+    if (is_cluster_gone(rejoin) && !join_can_refresh_token(rejoin->join)) {
+        LOG_EVENT(context->log, LOG_LEVEL_ERROR, "cluster_lost",
+                  log_text("why", "no member answers, and other nodes refuse this one: start it "
+                                  "again, with a new join token if the cluster was rebuilt"));
+        context_stop(context, NODE_EXIT_FAILED);
         return;
     }
     const char *why = why_lost(rejoin);
@@ -79,6 +96,23 @@ void rejoin_turn(struct rejoin *rejoin)
     join_restart(rejoin->join);
     dispatch_begin_anew(context->dispatch); /* behind the last word of the old links */
     context_wake(context);
+}
+
+/* A node that has never been in a cluster keeps waiting, or it would exit after each start. */
+static bool is_cluster_gone(struct rejoin *rejoin)
+{
+    if (rejoin->alone_since_ns == 0) {
+        return false;
+    }
+    bool heard = rejoin->context->view.state != REPLICA_STATE_RUNNING ||
+                 join_answered_ns(rejoin->join) >= rejoin->alone_since_ns;
+    const struct gossip *gossip = discovery_gossip(rejoin->discovery);
+    for (uint32_t i = 0; gossip != NULL && i < swim_count(gossip_swim(gossip)); i++) {
+        uint64_t id = swim_at(gossip_swim(gossip), i)->id;
+        heard = heard || (!node_id_is_ephemeral(id) && links_peer_up(rejoin->context->links, id));
+    }
+    rejoin->alone_since_ns = heard ? 0 : rejoin->alone_since_ns;
+    return !heard && rejoin->alone_until_ns - rejoin->alone_since_ns >= GONE_NS;
 }
 
 /* NULL: this node can go on as it is. */

@@ -1,6 +1,9 @@
 /* An ephemeral node that has lost its seat, or whose certificate counts no more, joins again under
  * a new id. Only its identity among peers changes: clients stay connected, and requests under way
- * keep their numbers. On other nodes this does nothing. */
+ * keep their numbers.
+ *
+ * If only strangers answer where its cluster was, and it has no token file to read again, it exits:
+ * its supervisor may have a newer token. On other nodes this does nothing. */
 #ifndef NODE_CLUSTER_REJOIN_H_
 #define NODE_CLUSTER_REJOIN_H_
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
@@ -88,6 +89,33 @@ enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
     credentials_wipe(&file);
     config_secret_deinit(&secret);
     return st;
+}
+
+bool seeds_can_reread_token(const struct seeds *seeds)
+{
+    const struct config *config = &seeds->context->config;
+    struct stat file;
+    return seeds->has_token && config->join_token[0] == '\0' &&
+           stat(config->join_file, &file) == 0 && S_ISREG(file.st_mode);
+}
+
+bool seeds_reread_token(struct seeds *seeds)
+{
+    if (!seeds_can_reread_token(seeds)) {
+        return false;
+    }
+    struct join_token old = seeds->token;
+    char why[sizeof(struct certificate_why)];
+    seeds->has_token = false;
+    bool changed = seeds_read_token(seeds, why, sizeof why) == STATUS_OK && seeds->has_token &&
+                   seeds->token.ephemeral == old.ephemeral &&
+                   memcmp(seeds->token.secret, old.secret, sizeof old.secret) != 0;
+    if (!changed) {
+        seeds->token = old;
+        seeds->has_token = true;
+    }
+    explicit_bzero(&old, sizeof old);
+    return changed;
 }
 
 const struct join_token *seeds_token(const struct seeds *seeds)

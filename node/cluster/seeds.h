@@ -17,6 +17,13 @@ void seeds_destroy(struct seeds *seeds);
  * is none; on failure, a sentence. */
 NODISCARD enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len);
 
+/* True if the token came from a regular file; a pipe can be read only once. */
+bool seeds_can_reread_token(const struct seeds *seeds);
+
+/* Reads that file again. True if it holds another token of the same kind, which then replaces the
+ * old one; anything else in it is ignored. */
+bool seeds_reread_token(struct seeds *seeds);
+
 /* A secret; NULL if there is none. After dropping it the file can be read again. */
 const struct join_token *seeds_token(const struct seeds *seeds);
 void seeds_drop_token(struct seeds *seeds);

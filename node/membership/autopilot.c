@@ -18,7 +18,7 @@
  * one of them fails. */
 #define HEIR_NS (2000u * NS_PER_MS)
 
-/* The same of a leader that is isolated: those who reach it are served while it leads. */
+/* The same for a leader that may keep its vote, such as an isolated one: it serves meanwhile. */
 #define HEIR_ISOLATED_NS (20ull * NS_PER_S)
 
 /* Who did not catch up within this is not waited for. */
@@ -78,6 +78,7 @@ void autopilot_destroy(struct autopilot *autopilot)
 void autopilot_set_gossip(struct autopilot *autopilot, const struct swim *swim)
 {
     autopilot->swim = swim;
+    view_set_gossip(autopilot->view, swim);
     autopilot->look_at_ns = 0;
 }
 
@@ -191,8 +192,9 @@ static void look(struct autopilot *autopilot)
     if (heir_id != 0 && view_now_ns(autopilot->view) >= autopilot->heir_at_ns &&
         view_transfer_leadership(autopilot->view, heir_id) == STATUS_OK) {
         autopilot->heirs++;
+        bool urgent = !view.isolated && !roles_leader_makes_way(&view);
         autopilot->heir_at_ns =
-            view_now_ns(autopilot->view) + (view.isolated ? HEIR_ISOLATED_NS : HEIR_NS);
+            view_now_ns(autopilot->view) + (urgent ? HEIR_NS : HEIR_ISOLATED_NS);
         autopilot->look_at_ns = UINT64_MAX;
         return;
     }

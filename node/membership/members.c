@@ -154,6 +154,7 @@ void members_for_roles(struct members *members, const struct members_view *view,
             .role = seat->role,
             .zone = known != NULL ? zone_of(view, known->about.zone) : 0,
             .may_vote = may_vote(view, seat, known),
+            .listed = known != NULL && known->about.listed,
             .there = seat->link_up,
             .isolated = isolated,
             .one_way = seat->one_way,
@@ -162,7 +163,8 @@ void members_for_roles(struct members *members, const struct members_view *view,
         };
         bool well = roles_well(&out_members[i]);
         out_members[i].ill_since_ns = ill_since_ns(note, well, view->now_ns);
-        out_members[i].shaky = well && view->now_ns - note->since_ns < MEMBERS_HEALED_NS;
+        uint64_t steady_ns = out_members[i].listed ? MEMBERS_LISTED_WELL_NS : MEMBERS_HEALED_NS;
+        out_members[i].shaky = well && view->now_ns - note->since_ns < steady_ns;
     }
 }
 

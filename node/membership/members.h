@@ -30,6 +30,12 @@
  * replaced, and not one that stumbles now and then. */
 #define MEMBERS_HEALED_NS 10000000000ull
 
+/* A listed member takes a vote back from a healthy voter once it has been well for this long. That
+ * is less than a move between zones waits for, because the other voter is often about to be
+ * stopped.
+ */
+#define MEMBERS_LISTED_WELL_NS 3000000000ull
+
 /* A place in the configuration. */
 struct members_seat {
     uint64_t id;

@@ -8,8 +8,10 @@
 
 struct census {
     bool leaves; /* the leader itself */
+    bool listed_may_come; /* a listed member has no vote, and could have one soon */
     unsigned voters;
     unsigned voters_well;
+    unsigned voters_unlisted;
     unsigned voters_up;                   /* that a majority can be made of now */
     unsigned failing;                     /* voters that should be replaced */
     unsigned standbys;                    /* that are of use, now or soon */
@@ -146,10 +148,28 @@ bool roles_may_inherit(const struct roles_view *view, const struct roles_member 
            roles_well(member);
 }
 
+bool roles_leader_makes_way(const struct roles_view *view)
+{
+    unsigned listed_voters = 0;
+    bool successor = false;
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *member = &view->members[i];
+        bool fit = member->listed && member->may_vote && roles_well(member);
+        bool self = member->id == view->self_id;
+        if (self ? member->listed : member->role == ROLE_VOTER && !fit) {
+            return false;
+        }
+        listed_voters += member->role == ROLE_VOTER && fit ? 1 : 0;
+        successor = successor || (member->role == ROLE_STANDBY && fit && !member->shaky);
+    }
+    return listed_voters >= view->voters_wanted ||
+           (successor && listed_voters + 1 == view->voters_wanted);
+}
+
 uint64_t roles_heir(const struct roles_view *view, uint32_t attempt)
 {
     uint32_t heirs = 0;
-    bool leaves = view->isolated;
+    bool leaves = view->isolated || roles_leader_makes_way(view);
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
         heirs += roles_may_inherit(view, member) ? 1 : 0;
@@ -224,7 +244,16 @@ static bool spreads(const struct roles_view *view, const struct census *census,
                     const struct roles_member *member)
 {
     return member != NULL && census->worst != NULL && census->voters_well == census->voters &&
+           (member->listed || !census->worst->listed) &&
            neighbours(view, census->worst) > neighbours(view, member);
+}
+
+/* Whether that member is listed and can take the vote of a voter that is not. A sole voter promotes
+ * it in order to have a voter to hand over to. */
+static bool takes_vote_back(const struct census *census, const struct roles_member *member)
+{
+    bool unlisted = census->worst != NULL ? !census->worst->listed : census->voters_unlisted > 0;
+    return member != NULL && member->listed && unlisted && census->voters_well == census->voters;
 }
 
 static struct roles_step step_odd(const struct roles *roles, const struct roles_view *view,
@@ -233,8 +262,11 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
     if (census->voters > view->voters_wanted && may_demote(census, census->worst)) {
         return demote(census->worst);
     }
-    bool replaces = census->failing > 0 || census->leaves ||
-                    (spreads(view, census, census->candidate) && !census->candidate->shaky);
+    bool improves =
+        spreads(view, census, census->candidate) ||
+        (takes_vote_back(census, census->candidate) && census->voters == view->voters_wanted);
+    bool replaces =
+        census->failing > 0 || census->leaves || (improves && !census->candidate->shaky);
     bool wanted = replaces || census->voters < view->voters_wanted;
     if (wanted && may_promote(census) && census->candidates >= (replaces ? 1u : 2u) &&
         view->now_ns >= roles->pause_until_ns) {
@@ -247,11 +279,14 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
     return step_standbys(view, census);
 }
 
-/* As many standbys as wished, or as voters are missing. */
+/* As many standbys as wished, or as voters are missing. A listed member that is to get its vote
+ * back has to be a standby first. */
 static unsigned standbys_needed(const struct roles_view *view, const struct census *census)
 {
     unsigned voting = census->voters - census->failing;
     unsigned missing = voting < view->voters_wanted ? view->voters_wanted - voting : 0;
+    bool returning = census->listed_may_come && census->voters_unlisted > 0;
+    missing = missing == 0 && returning ? 1 : missing;
     return missing > view->standbys_wanted ? missing : view->standbys_wanted;
 }
 
@@ -263,6 +298,10 @@ static struct roles_step step_standbys(const struct roles_view *view, const stru
     }
     bool better = spreads(view, census, census->spare) && census->surplus != NULL &&
                   neighbours(view, census->surplus) > neighbours(view, census->spare);
+    if (census->spare != NULL && census->surplus != NULL &&
+        census->spare->listed != census->surplus->listed) {
+        better = census->spare->listed && !is_astray(census->spare);
+    }
     if (census->spare != NULL &&
         (census->standbys < needed || (better && census->standbys == needed))) {
         return make(census->spare, ROLE_STANDBY);
@@ -276,7 +315,7 @@ static struct roles_step step_standbys(const struct roles_view *view, const stru
 /* --- counting --------------------------------------------------------------------------------- */
 
 /* Whether the one should go before the other: astray, gone or unwilling, then ill, or was lately,
- * then crowded. */
+ * then not listed, then crowded. */
 static bool is_worse(const struct roles_view *view, const struct roles_member *one,
                      const struct roles_member *other)
 {
@@ -291,6 +330,9 @@ static bool is_worse(const struct roles_view *view, const struct roles_member *o
     }
     if (sickly(view, one) != sickly(view, other)) {
         return sickly(view, one);
+    }
+    if (one->listed != other->listed) {
+        return other->listed;
     }
     unsigned beside_one = neighbours(view, one);
     unsigned beside_other = neighbours(view, other);
@@ -308,7 +350,9 @@ static void take_worse(const struct roles_view *view, const struct roles_member 
 static void take_better(const struct roles_view *view, const struct roles_member *member,
                         const struct roles_member **best)
 {
-    if (*best == NULL || is_worse(view, *best, member)) {
+    bool by_list = *best != NULL && (*best)->listed != member->listed && !is_astray(*best) &&
+                   !is_astray(member);
+    if (*best == NULL || (by_list ? member->listed : is_worse(view, *best, member))) {
         *best = member;
     }
 }
@@ -318,6 +362,7 @@ static void count_voter(const struct roles_view *view, const struct roles_member
 {
     out->voters++;
     out->voters_well += roles_well(member) ? 1 : 0;
+    out->voters_unlisted += member->listed ? 0 : 1;
     out->voters_up += roles_keeps_up(member) ? 1 : 0;
     if (member->id == view->self_id) {
         out->leaves = !member->may_vote;
@@ -328,6 +373,18 @@ static void count_voter(const struct roles_view *view, const struct roles_member
     if (!member->may_vote) {
         take_worse(view, member, &out->leaver);
     }
+}
+
+/* True if standby `one` should become a spare before `other`. */
+static bool is_needed_less(const struct roles_view *view, const struct roles_member *one,
+                           const struct roles_member *other)
+{
+    if (one->listed != other->listed) {
+        return other->listed;
+    }
+    unsigned beside_one = neighbours(view, one);
+    unsigned beside_other = neighbours(view, other);
+    return beside_one != beside_other ? beside_one > beside_other : is_worse(view, one, other);
 }
 
 static void count_standby(const struct roles *roles, const struct roles_view *view,
@@ -342,10 +399,7 @@ static void count_standby(const struct roles *roles, const struct roles_view *vi
         return; /* it may still catch up, but nobody waits for it */
     }
     out->standbys++;
-    unsigned beside = neighbours(view, member);
-    unsigned beside_surplus = out->surplus == NULL ? 0 : neighbours(view, out->surplus);
-    if (out->surplus == NULL || beside > beside_surplus ||
-        (beside == beside_surplus && is_worse(view, member, out->surplus))) {
+    if (out->surplus == NULL || is_needed_less(view, member, out->surplus)) {
         out->surplus = member;
     }
     if (roles_well(member) && !passed(roles, view, member->id)) {
@@ -360,6 +414,7 @@ static void take_census(const struct roles *roles, const struct roles_view *view
     *out = (struct census){0};
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
+        out->listed_may_come |= member->listed && roles_may_come(view, member);
         if (member->role == ROLE_VOTER) {
             count_voter(view, member, out);
         } else if (member->role == ROLE_STANDBY) {

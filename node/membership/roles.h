@@ -21,6 +21,8 @@
  *     has one keeps it. It stands by only where too few others can.
  *   - Voters are spread over zones: what fails together should not be a majority. Whoever would
  *     come for that alone has been well for a while: one that crashes all the time came and went.
+ *   - Votes belong to the members that --bootstrap-expect lists, whatever their zones. Another
+ *     member may take over for one that is gone, and gives the vote back when it returns.
  *   - A member that may not vote, because it was told so or wants to leave, is replaced like one
  *     that is gone; where nobody can take its place it goes all the same while the others have a
  *     majority. A leader sees to it that there is another voter, and hands over to it.
@@ -57,6 +59,7 @@ struct roles_member {
     enum role role;
     uint32_t zone;         /* equal ones can fail together; 0: not known, alone */
     bool may_vote;         /* false: started so, or leaving */
+    bool listed;           /* the list of --bootstrap-expect names it */
     bool there;            /* the leader reaches it */
     bool isolated;         /* most others don't */
     bool one_way;          /* there, but not found by the leader where it says it is */
@@ -109,9 +112,13 @@ struct roles_step roles_next(struct roles *roles, const struct roles_view *view)
 /* Whether that member could take leadership over now. */
 bool roles_may_inherit(const struct roles_view *view, const struct roles_member *member);
 
-/* Who is to lead in the place of a leader that may not vote, or that most members can't ask; 0:
- * nobody can, or it may go on. Another one at each attempt: a voter with a full disk may pass for
- * well, and never takes over. */
+/* True if the leader is the last voter that is not listed, and a listed member is ready to take its
+ * vote. The leader has to hand over first, since it cannot demote itself. */
+bool roles_leader_makes_way(const struct roles_view *view);
+
+/* Who is to lead in the place of a leader that may not vote, that most members can't ask, or that
+ * makes way; 0: nobody can, or it may go on. Another one at each attempt: a voter with a full disk
+ * may pass for well, and never takes over. */
 uint64_t roles_heir(const struct roles_view *view, uint32_t attempt);
 
 /* When to ask again though nothing happens, later than now; UINT64_MAX: never. */

@@ -450,6 +450,8 @@ static void add_health(const struct status_sources *sources, const struct replic
     }
     fields_add_bool(out, "live", true);
     fields_add_bool(out, "ready", is_ready(sources));
+    fields_add_bool(out, "ready_voter",
+                    is_ready(sources) && succession_is_complete(sources->cluster->succession));
     fields_add_bool(out, "read", reason == NULL || (reads && unsound == NULL));
     fields_add_bool(out, "write", reason == NULL);
     /* Who is not let in may be served all the same, by the leader. */

@@ -32,6 +32,9 @@ struct warning {
     }
 
 static bool detect_bootstrap_waiting(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_certificate_refused(const struct status_sources *sources,
+                                       char out_what[WHAT_LEN]);
+static bool detect_voters_fewer(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -56,6 +59,13 @@ static const struct warning warnings[] = {
             "a cluster and most of its disks are lost, recover it on a node that has its data. If "
             "a cluster calls this node, start it with that cluster's join token in place of "
             "--bootstrap-expect: see replacing-a-node.md."),
+    WARNING("certificate_refused", detect_certificate_refused,
+            "The network works. Check the date on both hosts. If the cluster was rebuilt, or has "
+            "removed this node, join with a new token and an empty data directory; an ephemeral "
+            "node needs only the token."),
+    WARNING("voters_fewer", detect_voters_fewer,
+            "That option sets the number of voters only for a new cluster. Run the command above, "
+            "or shorten --bootstrap-expect and --join."),
     WARNING("twin", detect_twin,
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
@@ -123,6 +133,35 @@ static bool detect_bootstrap_waiting(const struct status_sources *sources, char 
         (void)snprintf(out_what, WHAT_LEN, "No cluster yet: %.480s.", why);
     }
     return why != NULL;
+}
+
+static bool detect_certificate_refused(const struct status_sources *sources,
+                                       char out_what[WHAT_LEN])
+{
+    const char *why = join_why_certificate_refused(sources->cluster->join);
+    if (why != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "The TLS handshake fails with %.460s.", why);
+    }
+    return why != NULL;
+}
+
+/* More voters than the list has are no mistake: others may have joined with tokens. Only a node
+ * that is caught up with the log knows the present setting. */
+static bool detect_voters_fewer(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const struct fsm *fsm = replica_fsm(sources->context->replica);
+    struct dispatch_view known;
+    dispatch_view(sources->context->dispatch, &known);
+    if (fsm == NULL || !fsm_born(fsm) || known.spare || !known.ready) {
+        return false;
+    }
+    unsigned listed = (unsigned)sources->context->config.bootstrap_expect;
+    unsigned wanted = (unsigned)fsm_settings(fsm)->voters_wanted;
+    (void)snprintf(out_what, WHAT_LEN,
+                   "--bootstrap-expect is %u, but the cluster's setting `voters` is %u. `tenure "
+                   "cluster set voters %u` raises it.",
+                   listed, wanted, listed);
+    return wanted < listed;
 }
 
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN])

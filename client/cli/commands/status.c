@@ -55,5 +55,7 @@ static bool asked_to_be(const struct cli *cli, const struct tenure_reply *reply)
     const struct tenure_field *role = reply_field(reply, "role");
     bool is_ready = ready != NULL && ready->is_flag && ready->number != 0;
     bool is_voter = role != NULL && role->text != NULL && strcmp(role->text, "voter") == 0;
+    const struct tenure_field *settled = reply_field(reply, "ready_voter"); /* since 0.3.0 */
+    is_voter = is_voter && (settled == NULL || settled->number != 0);
     return is_ready && (!cli->options.voter || is_voter);
 }

@@ -52,8 +52,9 @@ static const char *why_not_ready(const struct fields *status, const struct http_
         (is_asked(request, "write") && field_of(status, "write")->number == 0)) {
         return field_text(status, "reason");
     }
-    if (is_asked(request, "voter") && strcmp(field_text(status, "role"), "voter") != 0) {
-        return "this node is not a voter";
+    if (is_asked(request, "voter") && field_of(status, "ready_voter")->number == 0) {
+        bool votes = strcmp(field_text(status, "role"), "voter") == 0;
+        return votes ? "the change of voters is not complete yet" : "this node is not a voter";
     }
     return NULL;
 }

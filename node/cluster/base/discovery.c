@@ -54,6 +54,7 @@ struct discovery {
     struct peer_table *peers; /* the address book's */
     struct gossip *gossip;    /* NULL: closed */
     bool begun;
+    bool listed;
     struct seal_key keys[SEAL_KEYS_MAX];
     unsigned key_count; /* 0: the cluster has no secret */
     uint64_t trust_version;
@@ -173,6 +174,16 @@ void discovery_begin(struct discovery *discovery)
     dispatch_set_gossip(discovery->context->dispatch, gossip_swim(discovery->gossip));
 }
 
+void discovery_set_listed(struct discovery *discovery, bool listed)
+{
+    bool changed = discovery->listed != listed;
+    discovery->listed = listed;
+    if (changed && discovery->begun) {
+        discovery_begin(discovery);
+        discovery_exchange_all(discovery);
+    }
+}
+
 void discovery_reset(struct discovery *discovery)
 {
     if (discovery->begun) {
@@ -243,6 +254,7 @@ static void describe_self(const struct discovery *discovery, struct member_about
         .format_max = FORMAT_VERSION,
         .wish = context->config.no_vote || context->config.ephemeral ? MEMBER_WISH_NO_VOTE
                                                                      : MEMBER_WISH_ANY,
+        .listed = discovery->listed,
     };
     memcpy(out_about->zone, context->config.zone, sizeof out_about->zone);
     (void)snprintf(out_about->address, sizeof out_about->address, "%s", address);

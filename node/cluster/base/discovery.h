@@ -26,6 +26,9 @@ void discovery_close(struct discovery *discovery, void (*cb)(void *ctx), void *c
 /* Starts gossip once this node is in a cluster. Later calls update its identity and address. */
 void discovery_begin(struct discovery *discovery);
 
+/* Tells all members whether the list of --bootstrap-expect names this node (roles.h). */
+void discovery_set_listed(struct discovery *discovery, bool listed);
+
 /* NULL unless gossip has begun. */
 struct gossip *discovery_gossip(const struct discovery *discovery);
 

@@ -12,9 +12,10 @@ struct succession {
     struct roster *roster;
     struct discovery *discovery;
     uint64_t ordered_id; /* whose removal is under way; 0: nobody's */
+    bool complete;
 };
 
-static uint64_t find_predecessor(const struct succession *succession);
+static uint64_t find_predecessor(const struct succession *succession, enum role role_min);
 static bool is_predecessor(const struct context *context, const struct member_about *about);
 static void on_done(void *call, enum status status, const char *text);
 
@@ -37,7 +38,8 @@ bool succession_tick(struct succession *succession, uint64_t now_ns)
     if (succession->ordered_id != 0) {
         return true;
     }
-    struct order order = {.kind = ORDER_KIND_REMOVE, .id = find_predecessor(succession)};
+    struct order order = {.kind = ORDER_KIND_REMOVE,
+                          .id = find_predecessor(succession, ROLE_SPARE)};
     if (order.id != 0 && roster_reconfigure(succession->roster, &order, now_ns + ORDER_NS, on_done,
                                             succession) == STATUS_OK) {
         succession->ordered_id = order.id;
@@ -45,8 +47,40 @@ bool succession_tick(struct succession *succession, uint64_t now_ns)
     return order.id != 0;
 }
 
-/* 0: there is none, or this node has no seat itself yet. */
-static uint64_t find_predecessor(const struct succession *succession)
+/* The leader promotes before it demotes (roles.h), so an even number of voters means that a
+ * replacement is half done. That also covers a predecessor with another name. */
+void succession_turn(struct succession *succession)
+{
+    const struct context *context = succession->context;
+    if (succession->complete && context->view.role == REPLICA_MEMBER_ROLE_VOTER) {
+        return;
+    }
+    struct replica_view view;
+    replica_view(context->replica, &view);
+    succession->complete = false;
+    if (view.role != REPLICA_MEMBER_ROLE_VOTER || view.changing) {
+        return;
+    }
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = roster_configuration(succession->roster, members);
+    unsigned voters = 0;
+    for (unsigned i = 0; i < count; i++) {
+        voters += members[i].role == REPLICA_MEMBER_ROLE_VOTER ? 1 : 0;
+    }
+    struct dispatch_view known;
+    dispatch_view(context->dispatch, &known);
+    succession->complete =
+        known.ready && voters % 2 == 1 &&
+        (context->config.bootstrap_expect == 0 || find_predecessor(succession, ROLE_VOTER) == 0);
+}
+
+bool succession_is_complete(const struct succession *succession)
+{
+    return succession->complete;
+}
+
+/* A predecessor with at least that role. 0: there is none, or this node is no member itself yet. */
+static uint64_t find_predecessor(const struct succession *succession, enum role role_min)
 {
     if (discovery_gossip(succession->discovery) == NULL) {
         return 0;
@@ -60,7 +94,7 @@ static uint64_t find_predecessor(const struct succession *succession)
         const struct swim_member *member = swim_find(view.swim, seats[i].id);
         if (seats[i].id == view.self_id) {
             seated = true;
-        } else if (!seats[i].link_up && member != NULL &&
+        } else if (!seats[i].link_up && seats[i].role >= role_min && member != NULL &&
                    is_predecessor(succession->context, &member->about)) {
             found_id = seats[i].id;
         }

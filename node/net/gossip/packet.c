@@ -17,7 +17,8 @@ void packet_write(const struct packet *packet, struct buf *out)
 
 static void write_about(const struct member_about *about, struct buf *out)
 {
-    mp_write_array(out, ABOUT_FIELDS + (about->isolated ? 1 : 0));
+    uint32_t flag_count = about->listed ? 2 : about->isolated ? 1 : 0;
+    mp_write_array(out, ABOUT_FIELDS + flag_count);
     mp_write_bin(out, slice_text(about->address));
     mp_write_bin(out, slice_text(about->name));
     mp_write_bin(out, slice_text(about->version));
@@ -25,7 +26,10 @@ static void write_about(const struct member_about *about, struct buf *out)
     mp_write_u64(out, (uint64_t)about->wish);
     mp_write_u64(out, about->format_min);
     mp_write_u64(out, about->format_max);
-    if (about->isolated) {
+    if (flag_count > 0) {
+        mp_write_u64(out, about->isolated ? 1 : 0);
+    }
+    if (about->listed) {
         mp_write_u64(out, 1);
     }
 }
@@ -78,7 +82,8 @@ static void read_about(struct mp_reader *reader, struct member_about *out_about)
     out_about->format_min = (uint16_t)mp_read_u64_within(reader, 0, UINT16_MAX);
     out_about->format_max = (uint16_t)mp_read_u64_within(reader, out_about->format_min, UINT16_MAX);
     out_about->isolated = count > ABOUT_FIELDS && mp_read_u64_within(reader, 0, 1) == 1;
-    for (uint32_t more = ABOUT_FIELDS + 1; more < count && !reader->failed; more++) {
+    out_about->listed = count > ABOUT_FIELDS + 1 && mp_read_u64(reader) == 1;
+    for (uint32_t more = ABOUT_FIELDS + 2; more < count && !reader->failed; more++) {
         (void)mp_read_u64(reader);
     }
     if (count < ABOUT_FIELDS || out_about->address[0] == '\0') {

@@ -4,9 +4,10 @@
  *            that it fits one datagram of 1,400 bytes when it is sealed
  *   table    rumours up to the end: all that a node knows, sent over a peer link
  *   rumour   [state, member, incarnation, by, age in seconds, about]
- *   about    [address, name, version, zone, wish, lowest and highest format], and 1 where it is
- *            isolated; nil where nothing new is said of the member itself. Later versions may add
- *            numbers, which older ones do not pass on
+ *   about    [address, name, version, zone, wish, lowest and highest format, isolated, listed];
+ *            the last two are 0 or 1, and zeros at the end are left out. Nil where nothing new is
+ *            said of the member itself. Later versions may add numbers, which older ones do not
+ *            pass on
  *
  * MessagePack as written by fsm/base/mp_codec.h. Decoding trusts nothing: a rumour that could not
  * have been made fails the whole packet. */
@@ -56,6 +57,7 @@ struct member_about {
     uint16_t format_min; /* formats of entries, snapshots and frames that it understands */
     uint16_t format_max;
     bool isolated; /* it reaches fewer than half of the others itself */
+    bool listed;   /* it runs with --bootstrap-expect, and its own --join list names it */
 };
 
 struct rumour {

@@ -2,7 +2,7 @@
  *
  *     V voter   S standby   s standby whose log is behind   o spare
  *     - gone for long   ~ gone a moment ago   ! behind for long   x may not vote   @N in zone N
- *     / isolated for long
+ *     / isolated for long   L listed by --bootstrap-expect
  *     ? well since a moment ago, and ill for long before
  *     < there, but not found by the leader, since a moment ago   << for long
  *
@@ -46,6 +46,8 @@ static struct roles_member parse_member(const char **text)
         } else if (*end == '<') {
             member.ill_since_ns = NOW_NS - (member.one_way ? 61 : 1) * SECOND_NS;
             member.one_way = true;
+        } else if (*end == 'L') {
+            member.listed = true;
         } else if (*end == 'x') {
             member.may_vote = false;
         } else {
@@ -96,6 +98,50 @@ static void expect(unsigned voters_wanted, const char *picture, const char *expe
     struct roles roles = {0};
     view.voters_wanted = voters_wanted;
     expect_step(&roles, &view, picture, expected);
+}
+
+static void test_roles__votes_return_to_listed_members(void **state)
+{
+    (void)state;
+    expect(3, "1VL 2V 3V 4SL 5SL", "4V");
+    expect(3, "1VL 2V 3VL 4VL 5S", "2S");
+    expect(3, "1VL 2V 3VL 4S 5SL", "5V");
+    expect(3, "1VL 2V 3VL 4S 5SL?", "");
+    expect(3, "1VL 2V 3VL~ 4S 5SL", ""); /* not while a voter is missed */
+    expect(3, "1VL 2V 3VL 4S 5S 6o 7oL", "7S");
+    expect(3, "1VL 2V 3VL 4S 5S 7SL?", "5o");
+    expect(3, "1VL 2VL 3VL- 4S 5S", "4V");      /* others still take over */
+    expect(3, "1VL@1 2VL@1 3VL@2 4S@3 5S", ""); /* but not for the sake of zones */
+    expect(1, "1V 2SL", "2V");
+    expect(1, "1VL 2S", "");
+
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1VL 2V 3VL 4o 5oL", members);
+    view.standbys_wanted = 0;
+    expect_step(&(struct roles){0}, &view, "without standbys", "5S");
+    view = parse("1VL 2VL 3VL 4S", members);
+    view.standbys_wanted = 0;
+    expect_step(&(struct roles){0}, &view, "afterwards", "4o");
+}
+
+static void test_roles__a_leader_that_is_not_listed_goes_last(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *picture;
+        unsigned voters_wanted;
+        uint64_t heir_id;
+    } cases[] = {
+        {"1V 2VL 3VL 4SL", 3, 2},    {"1V 2VL 3VL 4SL?", 3, 0}, {"1V 2VL 3VL 4S", 3, 0},
+        {"1V 2VL 3V 4SL", 3, 0},     {"1V 2VL 3VL~ 4SL", 3, 0}, {"1VL 2VL 3VL 4SL", 3, 0},
+        {"1V 2VL 3VL 4SL 5S", 5, 0}, {"1V 2VL", 1, 2},          {"1V 2V 3V 4S", 3, 0},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct roles_member members[MEMBERS_MAX];
+        struct roles_view view = parse(cases[i].picture, members);
+        view.voters_wanted = cases[i].voters_wanted;
+        assert_int_equal(roles_heir(&view, 0), cases[i].heir_id);
+    }
 }
 
 static void test_roles__a_cluster_grows_by_pairs(void **state)
@@ -597,6 +643,8 @@ int main(void)
         cmocka_unit_test(test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not),
         cmocka_unit_test(test_roles__a_smaller_design_takes_away_who_is_missed_least),
         cmocka_unit_test(test_roles__voters_are_spread_over_zones),
+        cmocka_unit_test(test_roles__votes_return_to_listed_members),
+        cmocka_unit_test(test_roles__a_leader_that_is_not_listed_goes_last),
         cmocka_unit_test(test_roles__any_luck_ends_well),
         cmocka_unit_test(test_roles__the_dead_are_replaced_by_whoever_is_left),
     };
