@@ -227,6 +227,8 @@ static void add_traffic_metrics(const struct status_sources *sources, struct fie
     link_stats(sources->context->links, &links);
     struct log_stats log;
     log_stats(sources->context->log, &log);
+    bool has_certificate = keyring_credentials(sources->cluster->keyring)->certificate.len > 0;
+    uint64_t certificate_left_s = keyring_certificate_left_s(sources->cluster->keyring);
     const struct metric_row rows[] = {
         {"tenure_api_connections", api.connections},
         {"tenure_api_connections_accepted_total", api.connections_accepted},
@@ -244,7 +246,8 @@ static void add_traffic_metrics(const struct status_sources *sources, struct fie
         {"tenure_link_frames_dropped_total", links.dropped},
         {"tenure_link_sent_bytes_total", links.bytes_sent},
         {"tenure_link_received_bytes_total", links.bytes_received},
-        {"tenure_certificate_left_seconds", keyring_certificate_left_s(sources->cluster->keyring)},
+        {"tenure_certificate_left_seconds", certificate_left_s},
+        {"tenure_certificate_expired", has_certificate && certificate_left_s == 0 ? 1 : 0},
         {"tenure_log_lines_total", log.lines},
         {"tenure_log_lines_suppressed_total", log.suppressed},
         {"tenure_log_lines_dropped_total", log.dropped},
