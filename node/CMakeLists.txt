@@ -10,6 +10,7 @@ tenure_library(node-os SOURCES
     os/json_text.c
     os/log.c
     os/loop.c
+    os/nonlocal_bind.c
     os/process.c
     os/resolver.c
     os/wall_clock.c
@@ -70,6 +71,7 @@ tenure_library(node-link SOURCES
 )
 tenure_library(node-config SOURCES
     config/config.c
+    config/config_ports.c
     config/config_scan.c
     config/config_text.c
     config/config_value.c

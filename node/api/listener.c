@@ -9,6 +9,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "node/os/nonlocal_bind.h"
+
 /* Bounds what the kernel keeps for a client that does not read. Connections inherit it. */
 #define SEND_BUFFER_LEN (128 * 1024)
 
@@ -53,6 +55,7 @@ static bool listen_at(int fd, struct address *address, int backlog)
         name.v4 = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons(address->port)};
         memcpy(&name.v4.sin_addr, address->ip, sizeof name.v4.sin_addr);
     }
+    nonlocal_bind_allow(fd);
     if (!set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1) ||
         !set_option(fd, SOL_SOCKET, SO_SNDBUF, SEND_BUFFER_LEN) ||
         (address->v6 && !set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0)) ||

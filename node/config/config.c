@@ -16,6 +16,7 @@
 #include "fsm/base/suggest.h"
 #include "fsm/base/units.h"
 #include "fsm/base/violation.h"
+#include "node/config/config_ports.h"
 #include "node/config/config_scan.h"
 #include "node/config/config_text.h"
 #include "node/config/config_value.h"
@@ -36,8 +37,8 @@ _Static_assert(CONFIG_ENDPOINT_LEN_MAX == ENDPOINT_TEXT_LEN_MAX, "a name can be 
 #define AT(member) offsetof(struct config, member)
 
 static const struct spec specs[] = {
-    {"data", KIND_PATH, AT(data), 1, CONFIG_PATH_LEN_MAX,
-     "must be a path of 1..1023 bytes without control characters", "DIR",
+    {"data", KIND_PATH, AT(data), 1, CONFIG_DATA_LEN_MAX,
+     "must be a path of 1..888 bytes without control characters", "DIR",
      "Directory for the node's identity, log, snapshots and credentials. It belongs to this one "
      "node: never copy it to start another."},
     {"socket", KIND_PATH, AT(socket), 1, CONFIG_SOCKET_LEN_MAX,
@@ -348,6 +349,9 @@ enum status node_config_validate(struct config *config, struct config_error *out
     }
     choose_listen(config);
     enum status st = validate_listen(config, out_error);
+    if (st == STATUS_OK) {
+        st = config_ports_validate(config, out_error);
+    }
     if (st == STATUS_OK && config->advertise[0] != '\0') {
         st = validate_reachable(config, "advertise", config->advertise, out_error);
     }

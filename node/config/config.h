@@ -19,6 +19,9 @@
 #include "fsm/base/status.h"
 
 #define CONFIG_PATH_LEN_MAX 1023u
+/* libraft's paths have at most 1,024 bytes, of which it keeps 131 for a file's name, and its
+ * directory is DATA/raft. */
+#define CONFIG_DATA_LEN_MAX   888u
 #define CONFIG_SOCKET_LEN_MAX 107u /* sun_path less its NUL */
 #define CONFIG_ADDRESS_LEN_MAX 63u
 #define CONFIG_ENDPOINT_LEN_MAX 259u /* that of node/os/endpoint.h */

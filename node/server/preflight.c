@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/os/address.h"
+#include "node/os/nonlocal_bind.h"
 
 #define PATH_LEN     (CONFIG_PATH_LEN_MAX + 16u)
 #define RESOLVED_LEN (PATH_MAX + PATH_LEN)
@@ -145,6 +145,17 @@ bool preflight_check_config(const struct config *config, struct log *log)
     if (why != NULL) {
         LOG_EVENT(log, LOG_LEVEL_ERROR, "path_refused", log_text("why", why));
         return false;
+    }
+    const char *const options[][2] = {
+        {"listen", config->listen}, {"http", config->http}, {"redis", config->redis}};
+    for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
+        struct address address;
+        if (address_parse(slice_text(options[i][1]), &address) == STATUS_OK &&
+            nonlocal_bind_is_needed(&address)) {
+            LOG_EVENT(log, LOG_LEVEL_WARN, "address_not_up", log_text(options[i][0], options[i][1]),
+                      log_text("why", "this host does not have that address; the node is "
+                                      "reachable there once it does"));
+        }
     }
     return true;
 }

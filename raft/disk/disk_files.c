@@ -12,11 +12,13 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fs.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -484,6 +486,22 @@ static int make_dir(const char *dir)
     return code;
 }
 
+/* On btrfs even overwriting a file needs free space, unless the file is NOCOW (`chattr +C`). New
+ * files inherit that flag from their directory. Other file systems refuse it, and need none. */
+static void disable_copy_on_write(int parent_fd, const char *name)
+{
+    int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return;
+    }
+    unsigned flags = 0;
+    if (ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 && (flags & FS_NOCOW_FL) == 0) {
+        flags = (flags & ~(unsigned)(FS_COMPR_FL | FS_NOCOMP_FL)) | FS_NOCOW_FL;
+        (void)ioctl(fd, FS_IOC_SETFLAGS, &flags);
+    }
+    (void)close(fd);
+}
+
 int disk_lock_fd(const struct disk *disk)
 {
     return disk->lock_fd;
@@ -513,6 +531,8 @@ static enum status disk_open_dir(struct disk *disk, struct disk_detail *detail)
     if (disk->dir_fd < 0) {
         return disk_failed(detail, "open", disk->dir);
     }
+    disable_copy_on_write(disk->dir_fd, ".");
+    disable_copy_on_write(disk->dir_fd, "raft");
     enum status status = lock_take(disk, detail);
     if (status != STATUS_OK) {
         return status;

@@ -189,6 +189,16 @@ def check_new_host_joins(machine):
     machine.wait_for("tenure renew box --owner gateway")
 
 
+def check_restore(machine):
+    """As docs/backup.md has it for the package, from a file that only root can read."""
+    machine.wait_for("tenure snapshot save /root/tenure.snap")
+    machine.sh(f"""cd /root
+        systemctl stop tenured; mv /var/lib/tenure /var/lib/tenure.old
+        install -d -o tenure -g tenure -m 700 /var/lib/tenure; tenure snapshot restore tenure.snap
+        sed -i 's/^join_file/# join_file/' {CONFIG}; systemctl start tenured""")
+    machine.wait_for("tenure renew box --owner gateway --ttl 1h --reestablish")
+
+
 def play(suite):
     image = f"debian:{suite}-slim"
     if subprocess.run(["sh", "-c", "docker info"], capture_output=True, check=False).returncode:
@@ -207,5 +217,6 @@ def play(suite):
         check_restarts(machine, token)
         check_purge_unmasks(machine)
         check_new_host_joins(machine)
+        check_restore(machine)
         version = machine.sh("systemctl --version").split()[1]
     return f"passed, also under systemd {version}; lintian says: {findings or 'nothing'}"

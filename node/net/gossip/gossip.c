@@ -12,6 +12,7 @@
 
 #include "node/os/address.h"
 #include "node/os/close_on_fork.h"
+#include "node/os/nonlocal_bind.h"
 
 #define DATAGRAM_LEN_MAX (PACKET_LEN_MAX + SEAL_OVERHEAD)
 
@@ -95,6 +96,9 @@ static enum status open_socket(struct gossip *gossip, const char *listen, char *
     gossip->dual_stack = name.ss_family == AF_INET6 && IN6_IS_ADDR_UNSPECIFIED(&v6->sin6_addr);
     int code = gossip->dual_stack ? open_dual_stack(&gossip->socket) : 0;
     if (code == 0) {
+        code = uv_udp_bind(&gossip->socket, (const struct sockaddr *)&name, 0);
+    }
+    if (nonlocal_bind_allow_retry((const uv_handle_t *)&gossip->socket, code)) {
         code = uv_udp_bind(&gossip->socket, (const struct sockaddr *)&name, 0);
     }
     if (code == 0) {

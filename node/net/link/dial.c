@@ -11,6 +11,7 @@
 #include "fsm/base/units.h"
 #include "node/net/link/link_internal.h"
 #include "node/os/close_on_fork.h"
+#include "node/os/nonlocal_bind.h"
 
 #define WHY_LEN 256u
 #define DIAL_NS (500 * NS_PER_MS)     /* to be connected */
@@ -73,6 +74,9 @@ enum status links_bind_server(struct links *links, const struct address *address
     char text[ADDRESS_TEXT_LEN];
     address_format(address, text);
     int st = uv_tcp_bind(&links->server, (const struct sockaddr *)&name, 0);
+    if (nonlocal_bind_allow_retry((const uv_handle_t *)&links->server, st)) {
+        st = uv_tcp_bind(&links->server, (const struct sockaddr *)&name, 0);
+    }
     if (st == 0) {
         st = uv_listen((uv_stream_t *)&links->server, 128, on_connection);
     }

@@ -241,9 +241,9 @@ static void test_config__texts_at_both_sides_of_their_lengths(void **state)
     assert_int_equal(strlen(config.socket), 107);
     (void)snprintf(text, sizeof text, "socket = \"%.108s\"", path);
     refuses_at(text, "t.conf:1: socket: \"pppp");
-    (void)snprintf(text, sizeof text, "data = \"%.1023s\"", path);
+    (void)snprintf(text, sizeof text, "data = \"%.888s\"", path);
     accepts(text);
-    (void)snprintf(text, sizeof text, "data = \"%.1024s\"", path);
+    (void)snprintf(text, sizeof text, "data = \"%.889s\"", path);
     refuses_at(text, "t.conf:1: data: \"pppp");
     (void)snprintf(text, sizeof text, "name = \"%.64s\"", path);
     accepts(text);

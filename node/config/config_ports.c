@@ -1,0 +1,50 @@
+/* This follows Linux: [::] takes a port on all addresses, and 0.0.0.0 on all of IPv4. */
+#include "node/config/config_ports.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "node/os/address.h"
+
+/* Returns false if the text is empty, is a path or leaves the port to the kernel. An IPv4 address
+ * that is mapped into IPv6 becomes that IPv4 address. */
+static bool parse_fixed_port(const char *text, struct address *out_address)
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    struct address address;
+    if (address_parse(slice_text(text), &address) != STATUS_OK || address.port == 0) {
+        return false;
+    }
+    *out_address = address;
+    if (address.v6 && memcmp(address.ip, mapped, sizeof mapped) == 0) {
+        *out_address = (struct address){.port = address.port};
+        memcpy(out_address->ip, address.ip + sizeof mapped, sizeof address.ip - sizeof mapped);
+    }
+    return true;
+}
+
+static bool covers(const struct address *wide, const struct address *other)
+{
+    return address_equal(wide, other) ||
+           (wide->port == other->port && address_is_any(wide) && (wide->v6 || !other->v6));
+}
+
+enum status config_ports_validate(const struct config *config, struct config_error *out_error)
+{
+    const char *const names[] = {"listen", "http", "redis"};
+    const char *const texts[] = {config->listen, config->http, config->redis};
+    for (size_t i = 1; i < sizeof texts / sizeof texts[0]; i++) {
+        for (size_t k = 0; k < i; k++) {
+            struct address later;
+            struct address earlier;
+            if (parse_fixed_port(texts[i], &later) && parse_fixed_port(texts[k], &earlier) &&
+                (covers(&later, &earlier) || covers(&earlier, &later))) {
+                (void)snprintf(out_error->text, sizeof out_error->text,
+                               "%s: %s: needs a port of its own: %s is %s", names[i], texts[i],
+                               names[k], texts[k]);
+                return STATUS_INVALID;
+            }
+        }
+    }
+    return STATUS_OK;
+}

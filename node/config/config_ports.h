@@ -1,0 +1,13 @@
+/* The rule that the TCP ports of one node differ. Pure.
+ *
+ * A trial bind cannot show it: each port alone is free, and while the node runs all are in use. */
+#ifndef NODE_CONFIG_CONFIG_PORTS_H_
+#define NODE_CONFIG_CONFIG_PORTS_H_
+
+#include "node/config/config.h"
+
+/* Returns STATUS_INVALID if two of listen, http and redis could not be bound together. */
+NODISCARD enum status config_ports_validate(const struct config *config,
+                                            struct config_error *out_error);
+
+#endif
