@@ -14,6 +14,7 @@
 #define GRACE_MS_MAX      600000u            /* the longest that tombstones are kept, by default */
 #define WARNING_PREFIX    "warning_"
 #define FIELD_NAME_LEN    128u
+#define WHAT_LEN          1024u
 
 enum sign {
     SIGN_NO,
@@ -82,6 +83,7 @@ static const struct rule {
 
 static bool applies(const struct rule *rule, const struct tenure_reply *reply);
 static void report_warning(struct findings_report *report, const struct tenure_field *field);
+static void report_rule(struct findings_report *report, const struct rule *rule);
 
 unsigned findings_examine(const struct tenure_reply *status, finding_cb cb, void *ctx)
 {
@@ -96,9 +98,7 @@ unsigned findings_examine(const struct tenure_reply *status, finding_cb cb, void
     for (size_t i = 0; i < RULE_COUNT; i++) {
         const struct rule *rule = &rules[i];
         if (applies(rule, status)) {
-            const char *shown = rule->shown != NULL ? rule->shown : rule->field;
-            findings_add(&report, &(struct finding){rule->name, rule->problem, rule->what,
-                                                    rule->advice, findings_field(status, shown)});
+            report_rule(&report, rule);
         }
     }
     return report.problems;
@@ -145,4 +145,18 @@ static void report_warning(struct findings_report *report, const struct tenure_f
     findings_add(report, &(struct finding){name, true, field->text,
                                            advice[0] != '\0' ? advice : "Read the node's log.",
                                            NULL});
+}
+
+/* The node may list the members that a rule concerns in the field `names_RULE`. */
+static void report_rule(struct findings_report *report, const struct rule *rule)
+{
+    char field[FIELD_NAME_LEN];
+    (void)snprintf(field, sizeof field, "names_%s", rule->name);
+    const char *names = findings_text(report->status, field);
+    char what[WHAT_LEN];
+    (void)snprintf(what, sizeof what, "%s This concerns: %s.", rule->what, names);
+    const char *shown = rule->shown != NULL ? rule->shown : rule->field;
+    findings_add(report,
+                 &(struct finding){rule->name, rule->problem, names[0] != '\0' ? what : rule->what,
+                                   rule->advice, findings_field(report->status, shown)});
 }

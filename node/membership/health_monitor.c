@@ -118,7 +118,7 @@ void health_monitor_summary(const struct health_monitor *monitor,
     const struct frame_health *leader = health_report_of(monitor->health, out_health->leader_id);
     if (leader != NULL) {
         out_health->commit_stalled = leader->stalled;
-        out_health->leader_reports = true;
+        out_health->leader_reports = leader->voters_wanted > 0; /* it counts once it serves */
         out_health->voters_missing = leader->voters_missing;
         out_health->voters_wanted = leader->voters_wanted;
     }

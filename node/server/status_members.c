@@ -57,6 +57,7 @@ static void roll_call(const struct status_sources *sources, struct roll *out_rol
 static bool is_only_rumoured(const struct swim_member *known);
 static void add_causes(const struct status_sources *sources, const struct roll *roll,
                        struct fields *out);
+static void add_names(const char *field, const char *names, struct fields *out);
 static enum cause cause_of(const struct roll *roll, const struct members_row *row,
                            const struct dispatch_health *health);
 static bool is_self_one_way(const struct members_row *row, const struct dispatch_health *health);
@@ -66,6 +67,7 @@ static void add_member(const struct status_sources *sources, const struct roll *
 static const char *reach_name(enum members_reach reach);
 static unsigned count_of(const struct roll *roll, enum members_reach reach);
 static uint64_t wall_differs_ms(const struct status_sources *sources);
+static uint64_t wall_offset_ms(const struct status_sources *sources, uint64_t id);
 static bool has_old_keys(const struct status_sources *sources, const struct roll *roll,
                          const struct members_row *row);
 static void name_old_keys(const struct status_sources *sources, const struct roll *roll,
@@ -184,6 +186,7 @@ static void add_causes(const struct status_sources *sources, const struct roll *
     dispatch_health(sources->context->dispatch, &health);
     char names[CAUSE_NONE + 1][NAMES_LEN] = {""};
     char unanswered[NAMES_LEN] = "";
+    char wall_clocks[NAMES_LEN] = "";
     unsigned incomplete = 0;
     for (unsigned i = 0; i < roll->count; i++) {
         const struct members_row *row = &roll->rows[i];
@@ -193,16 +196,23 @@ static void add_causes(const struct status_sources *sources, const struct roll *
         if (is_self_one_way(row, &health)) {
             append_name(unanswered, row);
         }
-    }
-    for (unsigned cause = 0; cause < CAUSE_NONE; cause++) {
-        if (names[cause][0] != '\0') {
-            fields_add_text(out, cause_fields[cause], names[cause]);
+        if (wall_offset_ms(sources, row->id) > WALL_DIFFERS_MS) {
+            append_name(wall_clocks, row);
         }
     }
-    if (unanswered[0] != '\0') {
-        fields_add_text(out, "names_cannot_connect", unanswered);
+    for (unsigned cause = 0; cause < CAUSE_NONE; cause++) {
+        add_names(cause_fields[cause], names[cause], out);
     }
+    add_names("names_cannot_connect", unanswered, out);
+    add_names("names_wall_clocks", wall_clocks, out);
     fields_add_u64(out, "voters_incomplete", incomplete);
+}
+
+static void add_names(const char *field, const char *names, struct fields *out)
+{
+    if (names[0] != '\0') {
+        fields_add_text(out, field, names);
+    }
 }
 
 static enum cause cause_of(const struct roll *roll, const struct members_row *row,
@@ -332,12 +342,19 @@ static uint64_t wall_differs_ms(const struct status_sources *sources)
     uint64_t most_ms = 0;
     const struct peer_table *peers = address_book_peers(sources->cluster->book);
     for (uint32_t i = 0; i < peers->count; i++) {
-        const struct peer *peer = &peers->items[i];
-        uint64_t ms =
-            (uint64_t)(peer->wall_ahead_ms < 0 ? -peer->wall_ahead_ms : peer->wall_ahead_ms);
-        most_ms = links_peer_up(sources->context->links, peer->id) && ms > most_ms ? ms : most_ms;
+        most_ms = max_u64(most_ms, wall_offset_ms(sources, peers->items[i].id));
     }
     return most_ms;
+}
+
+/* How far that node's wall clock is from this one's; 0 without a link to it. */
+static uint64_t wall_offset_ms(const struct status_sources *sources, uint64_t id)
+{
+    const struct peer *peer = peer_table_find(address_book_peers(sources->cluster->book), id);
+    if (peer == NULL || !links_peer_up(sources->context->links, id)) {
+        return 0;
+    }
+    return (uint64_t)(peer->wall_ahead_ms < 0 ? -peer->wall_ahead_ms : peer->wall_ahead_ms);
 }
 
 /* The cluster's keys have a version, see credentials.h: the highest that anybody has. */

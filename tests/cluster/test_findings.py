@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 
+from clocks import give_clocks
 from harness import Cluster, check, free_port, wait_until
 from test_ephemeral import Sidecar, invite
 from test_gossip import metric
@@ -87,6 +88,15 @@ def case_wrong_advertise(_rounds):
         for node in (sidecar, cluster.nodes[0]):
             advice = wait_for_problems(cluster, node, ("one_way", "lost"))
             check("--advertise" in advice["one_way"], f"{advice}")
+
+
+def case_wrong_date_named(_rounds):
+    """The finding about wall clocks names the member whose clock differs."""
+    cluster = named_cluster()
+    clocks = give_clocks(cluster)
+    clocks[2].set(600)
+    with cluster:
+        wait_for_problems(cluster, cluster.nodes[0], ("wall_clocks", "concerns: node3."))
 
 
 def case_old_gossip(_rounds):
