@@ -37,6 +37,7 @@ tenure_library(raft-disk SOURCES
     disk/disk.c
     disk/disk_files.c
     disk/disk_owner.c
+    disk/disk_pace.c
     disk/disk_prune.c
     disk/disk_retry.c
     disk/disk_snapshot.c

@@ -15,6 +15,9 @@
     "compare the hosts' dates. If that does not help, replace the refused node: see "              \
     "replacing-a-node.md."
 
+/* Without gossip from the member, what answers may also be another node at its address. */
+#define ADVICE_ANSWERS "A process answers and refuses: first fix the cause that it states."
+
 struct paragraph {
     char text[PARAGRAPH_LEN];
 };
@@ -208,6 +211,9 @@ static void report_outage(struct findings_report *report, const struct outage *o
     if (udp_only && has_text(status, "link_refusal")) {
         add_sentence(&advice, "Do not recover the cluster. " ADVICE_REFUSED);
     } else {
+        if (outage->leaderless && has_text(status, "link_refusal")) {
+            add_sentence(&advice, ADVICE_ANSWERS);
+        }
         add_sentence(&advice, "%s%s", udp_only ? "Let TCP through on the nodes' port. " : "",
                      outage->advice);
     }
@@ -268,8 +274,10 @@ static void report_degraded(struct findings_report *report)
     struct paragraph what = {""};
     struct paragraph advice = {""};
     describe_unreachable(status, &what);
-    bool down = has_text(status, "names_voters_down");
-    if (down) {
+    if (has_text(status, "link_refusal")) {
+        add_sentence(&advice, ADVICE_ANSWERS);
+    }
+    if (has_text(status, "names_voters_down")) {
         add_sentence(&advice,
                      "Start %s, or repair the network. If a voter will not come back, add a node "
                      "with `tenure cluster invite`, then run `tenure cluster remove NAME`.",

@@ -58,6 +58,8 @@ static bool is_only_rumoured(const struct swim_member *known);
 static void add_causes(const struct status_sources *sources, const struct roll *roll,
                        struct fields *out);
 static void add_names(const char *field, const char *names, struct fields *out);
+static void add_refusal(const struct status_sources *sources, const struct roll *roll,
+                        struct fields *out);
 static enum cause cause_of(const struct roll *roll, const struct members_row *row,
                            const struct dispatch_health *health);
 static bool is_self_one_way(const struct members_row *row, const struct dispatch_health *health);
@@ -97,6 +99,7 @@ void status_add_members(const struct status_sources *sources, struct fields *out
     fields_add_u64(out, "members_tcp_only", count_of(&roll, MEMBERS_REACH_TCP_ONLY));
     fields_add_u64(out, "members_udp_only", count_of(&roll, MEMBERS_REACH_UDP_ONLY));
     add_causes(sources, &roll, out);
+    add_refusal(sources, &roll, out);
     fields_add_text(out, "name_shared", name_conflict_find(roll.rows, roll.count));
     fields_add_u64(out, "wall_clocks_differ_ms", differs_ms);
     fields_add_bool(out, "wall_clocks_agree", differs_ms <= WALL_DIFFERS_MS);
@@ -212,6 +215,29 @@ static void add_names(const char *field, const char *names, struct fields *out)
 {
     if (names[0] != '\0') {
         fields_add_text(out, field, names);
+    }
+}
+
+/* Quotes one refused connection, if possible to a member that gossip shows to be alive. */
+static void add_refusal(const struct status_sources *sources, const struct roll *roll,
+                        struct fields *out)
+{
+    const struct links *links = sources->context->links;
+    const struct members_row *refused = NULL;
+    for (unsigned i = 0; i < roll->count; i++) {
+        const struct members_row *row = &roll->rows[i];
+        if (row->seated && links_peer_refusal(links, row->id) != NULL &&
+            (refused == NULL || row->reach == MEMBERS_REACH_UDP_ONLY)) {
+            refused = row;
+        }
+    }
+    if (refused != NULL) {
+        char name[NAMES_LEN] = "";
+        char text[NAMES_LEN];
+        append_name(name, refused);
+        (void)snprintf(text, sizeof text, "The connection to %.64s is refused: %.400s.", name,
+                       links_peer_refusal(links, refused->id));
+        fields_add_text(out, "link_refusal", text);
     }
 }
 

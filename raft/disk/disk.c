@@ -149,6 +149,7 @@ static void on_trace(struct raft_tracer *tracer, int type, const void *info)
         disk->log_last_ns = uv_hrtime() - disk->log_submitted_ns;
         disk->log_max_ns = max_u64(disk->log_max_ns, disk->log_last_ns);
         histogram_add(&disk->log_writes, disk->log_last_ns);
+        disk_pace_note_write(disk->pace, disk->log_last_ns);
         disk->log_submitted_ns = uv_hrtime();
         disk->log_ticket = disk->log_in_flight > 0 ? ++disk->ticket : 0;
     } else if (type == RAFT_TRACER_DIAGNOSTIC) {
@@ -252,12 +253,12 @@ static void job_done_watermark(struct disk *disk)
     }
 }
 
-static void job_done_reserve(struct disk *disk)
+static void job_done_task(struct disk *disk, enum disk_task task)
 {
     if (disk->job_error != 0) {
-        disk_retries_fail(disk->retries, DISK_TASK_RESERVE, strerror(disk->job_error));
+        disk_retries_fail(disk->retries, task, strerror(disk->job_error));
     } else {
-        disk_retries_succeed(disk->retries, DISK_TASK_RESERVE);
+        disk_retries_succeed(disk->retries, task);
     }
 }
 
@@ -274,11 +275,12 @@ static void on_work_done(uv_work_t *work, int status)
         job_done_watermark(disk);
         break;
     case JOB_SPACE:
+        job_done_task(disk, DISK_TASK_SPACE);
         disk->space_known = disk->job_error == 0;
         disk->free_len = disk->job_free_len;
         break;
     case JOB_RESERVE_MAKE:
-        job_done_reserve(disk);
+        job_done_task(disk, DISK_TASK_RESERVE);
         disk->reserve_present = disk->job_error == 0;
         if (disk->reserve_present && disk->reserve_given) {
             disk->reserve_given = false;
@@ -286,7 +288,7 @@ static void on_work_done(uv_work_t *work, int status)
         }
         break;
     case JOB_RESERVE_FREE:
-        job_done_reserve(disk);
+        job_done_task(disk, DISK_TASK_RESERVE);
         disk->reserve_present = disk->job_error != 0;
         disk->reserve_given = !disk->reserve_present;
         if (disk->reserve_given) {
@@ -351,12 +353,35 @@ static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool append_
     return JOB_NONE;
 }
 
+/* Call it before new work is started, so that each piece of work is timed from its own start. Work
+ * that waits for room, or fails and is retried, has a warning of its own. */
+static void time_work(struct disk *disk, uint64_t now_ns, bool append_waits)
+{
+    const bool busy[DISK_WORK_COUNT] = {
+        [DISK_WORK_SEGMENT] = append_waits && disk->log_ticket == 0 && !disk_low(disk),
+        [DISK_WORK_SNAPSHOT_STORE] =
+            disk->put_outer != NULL && disk_task_failure(disk, DISK_TASK_SNAPSHOT) == NULL,
+        [DISK_WORK_SNAPSHOT_READ] = disk->snapshot_read != NULL,
+        [DISK_WORK_TRUNCATE] = disk->cutting,
+        [DISK_WORK_UPKEEP] = disk->job != JOB_NONE,
+        [DISK_WORK_SCAN] = disk_watch_scanning(disk->watch),
+    };
+    if (disk_pace_tick(disk->pace, now_ns, busy)) {
+        const char *problem = disk_pace_problem(disk->pace);
+        struct disk_detail line;
+        disk_say(&line, "the disk is %s%s", problem != NULL ? "slow: " : "no longer slow",
+                 problem != NULL ? problem : "");
+        disk_report(disk, line.text);
+    }
+}
+
 void disk_tick(struct disk *disk, uint64_t now_ns, bool append_waits)
 {
     if (!disk->started || disk->closing) {
         return;
     }
     atomic_store(&disk->runs, true);
+    time_work(disk, now_ns, append_waits);
     disk_watch_tick(disk->watch, now_ns);
     if (disk->behind_since_ns == 0 && watermark_behind(disk)) {
         disk->behind_since_ns = now_ns;
@@ -405,6 +430,16 @@ bool disk_low(const struct disk *disk)
 {
     return disk->reserve_given || (disk->io.capacity < CAPACITY_LOW_KIB &&
                                    disk->space_looked_ns != 0 && disk->free_len < SPACE_LOW_LEN);
+}
+
+bool disk_slow(const struct disk *disk)
+{
+    return disk->started && disk_pace_is_slow(disk->pace);
+}
+
+const char *disk_slow_work(const struct disk *disk)
+{
+    return disk->started ? disk_pace_problem(disk->pace) : NULL;
 }
 
 bool disk_has_reserve(const struct disk *disk)
@@ -536,6 +571,7 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
     disk_cut_init(disk);
     disk_snapshot_init(disk);
     disk->retries = disk_retries_create(&disk->options);
+    disk->pace = disk_pace_create();
     atomic_store(&disk->segment_closed, true); /* libraft closes those that it finds open */
     disk->started = true;
     *out_io = &disk->io;
@@ -572,6 +608,7 @@ static void on_async_closed(uv_handle_t *handle)
     uv_mutex_destroy(&disk->failure_mutex);
     disk_watch_destroy(disk->watch);
     disk_retries_destroy(disk->retries);
+    disk_pace_destroy(disk->pace);
     disk_free(disk);
     if (cb != NULL) {
         cb(ctx);

@@ -76,6 +76,8 @@ enum disk_task {
     DISK_TASK_SEGMENT,  /* creating the next one */
     DISK_TASK_PRUNE,    /* removing what a snapshot has made obsolete */
     DISK_TASK_RESERVE,  /* creating or removing the reserve */
+    DISK_TASK_SPACE,    /* asking how much space is free */
+    DISK_TASK_SCAN,     /* listing the files for disk_watch.h */
     DISK_TASK_COUNT,
 };
 
@@ -155,6 +157,11 @@ const struct histogram *disk_write_histogram(const struct disk *disk);
 /* The disk is full, or nearly: the reserve was given back and is not there again yet, or libraft
  * has less than 8 MiB of prepared segments and no room for more. */
 bool disk_low(const struct disk *disk);
+
+/* Whether writes to the log are slow; and a sentence about that, or about other work that hangs,
+ * else NULL. See disk_pace.h. */
+bool disk_slow(const struct disk *disk);
+const char *disk_slow_work(const struct disk *disk);
 
 /* The reserve is there, so the disk had room to spare when it was looked at last. */
 bool disk_has_reserve(const struct disk *disk);

@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "raft/disk/disk.h"
+#include "raft/disk/disk_pace.h"
 #include "raft/disk/disk_retry.h"
 #include "raft/disk/disk_watch.h"
 #include "raft/fsck/disk_error.h"
@@ -97,6 +98,7 @@ struct disk {
     void (*close_after_read)(struct raft_io *io, raft_io_close_cb cb);
     struct disk_retries *retries;
     struct disk_watch *watch;
+    struct disk_pace *pace;
 
     bool cutting; /* the log; the pool has it */
     void (*raft_close)(struct raft_io *io, raft_io_close_cb cb);
@@ -113,7 +115,7 @@ struct disk {
     uint64_t ticket;     /* drawn last */
     uint64_t log_ticket; /* libraft's write in flight, or 0 */
     unsigned log_in_flight;
-    uint64_t log_submitted_ns; /* of the one in flight; these four are for metrics alone */
+    uint64_t log_submitted_ns; /* of the one in flight; these four are for metrics and the pace */
     uint64_t log_last_ns;
     uint64_t log_max_ns;
     struct histogram log_writes;

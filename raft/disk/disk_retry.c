@@ -16,6 +16,8 @@ static const char *const task_names[DISK_TASK_COUNT] = {
     [DISK_TASK_SEGMENT] = "creating a log segment",
     [DISK_TASK_PRUNE] = "removing old files",
     [DISK_TASK_RESERVE] = "managing the reserve file",
+    [DISK_TASK_SPACE] = "measuring the free space",
+    [DISK_TASK_SCAN] = "checking the files",
 };
 
 static void log_line(const struct disk_retries *retries, const struct disk_detail *line);

@@ -43,6 +43,8 @@ struct scan {
     uint64_t written_counter; /* of an open segment that is known to have entries; 0: none */
     unsigned log_misses;      /* scans in a row that did not find the whole log */
     unsigned snapshot_misses;
+    unsigned list_failures; /* likewise, that could not list raft/; the last one says why: */
+    struct disk_detail list_failure;
     struct file_lens lens;      /* of the last scan */
     struct file_lens lens_next; /* of this one */
     struct disk_detail loss; /* empty: none */
@@ -135,9 +137,10 @@ static void on_scan_work(uv_work_t *work)
     }
     char path[PATH_LEN_MAX + 8];
     disk_raft_path(watch->disk, path);
-    struct disk_detail ignored;
-    struct check listing = {.detail = &ignored, .dir = watch->raft_fd};
-    if (check_list_dir(&listing, path) == STATUS_OK) {
+    struct check listing = {.detail = &watch->scan.list_failure, .dir = watch->raft_fd};
+    bool listed = check_list_dir(&listing, path) == STATUS_OK;
+    watch->scan.list_failures = listed ? 0 : watch->scan.list_failures + 1;
+    if (listed) {
         scan_log(watch, &listing);
     }
     check_deinit(&listing);
@@ -154,6 +157,11 @@ static void on_scan_done(uv_work_t *work, int status)
     if (watch->scan.snapshot_misses >= SCANS_TO_CONFIRM) {
         watch->scan.snapshot_misses = 0;
         watch->disk->snapshot_loss = "its file is missing or truncated";
+    }
+    if (watch->scan.list_failures >= SCANS_TO_CONFIRM) {
+        disk_retries_fail(watch->disk->retries, DISK_TASK_SCAN, watch->scan.list_failure.text);
+    } else if (watch->scan.list_failures == 0) {
+        disk_retries_succeed(watch->disk->retries, DISK_TASK_SCAN);
     }
     watch->disk->on_pool_done(watch->disk);
 }

@@ -9,7 +9,8 @@
  * contents are not noticed.
  *
  * It scans in libuv's pool, beside the disk's other jobs: a disk that hangs stops neither the loop
- * nor them. An error that does not prove a loss, such as EMFILE, is left to the next scan. */
+ * nor them. An error that does not prove a loss, such as EMFILE, is left to the next scan, and
+ * reported if it repeats. */
 #ifndef RAFT_DISK_DISK_WATCH_H_
 #define RAFT_DISK_DISK_WATCH_H_
 

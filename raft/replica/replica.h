@@ -95,8 +95,9 @@ enum replica_problem {
     REPLICA_PROBLEM_SNAPSHOT_DAMAGED,  /* the one on this disk was, within the last hour */
     REPLICA_PROBLEM_SNAPSHOT_REJECTED, /* the leader sends a damaged one */
     REPLICA_PROBLEM_FOLLOWER_STRANDED, /* this leader can't bring a follower up to date */
-    REPLICA_PROBLEM_SNAPSHOT_FAILING,  /* none can be stored; these two are the disk's */
+    REPLICA_PROBLEM_SNAPSHOT_FAILING,  /* none can be stored; these three are the disk's */
     REPLICA_PROBLEM_DISK_RETRYING,     /* other work on the data directory keeps failing */
+    REPLICA_PROBLEM_DISK_SLOW,         /* writes to the log are slow, or other work hangs */
 };
 
 struct replica_stats {

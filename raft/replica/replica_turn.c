@@ -279,6 +279,7 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
     out_view->stored_index = raft->last_stored;
     out_view->last_term = guard_log_term(replica->guard);
     out_view->disk_low = replica->disk != NULL && disk_low(replica->disk);
+    out_view->disk_slow = replica->disk != NULL && disk_slow(replica->disk);
     out_view->append_refused = replica->disk_full;
     out_view->disk_full = out_view->disk_low || out_view->append_refused;
     out_view->log_incomplete = log_audit_incomplete(replica->audit);
@@ -328,6 +329,9 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
 
 const char *replica_problem(const struct replica *replica, enum replica_problem problem)
 {
+    if (problem == REPLICA_PROBLEM_DISK_SLOW) {
+        return replica->disk != NULL ? disk_slow_work(replica->disk) : NULL;
+    }
     return replica_snapshots_problem(replica->snapshots, problem);
 }
 

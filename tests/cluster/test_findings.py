@@ -7,10 +7,12 @@ import socket
 import subprocess
 
 from clocks import give_clocks
+from credentials_file import credentials_of, replace_credential
 from harness import Cluster, check, free_port, wait_until
 from test_ephemeral import Sidecar, invite
 from test_gossip import metric
 from test_lost_entries import expect_all, grant, open_segment, write_at
+from test_sealing import rotate, signs
 
 
 def named_cluster(count=3):
@@ -97,6 +99,57 @@ def case_wrong_date_named(_rounds):
     clocks[2].set(600)
     with cluster:
         wait_for_problems(cluster, cluster.nodes[0], ("wall_clocks", "concerns: node3."))
+
+
+def case_slow_leader(_rounds):
+    """A leader whose log writes take 0.7 s hands over, and every node's doctor names its disk."""
+    with named_cluster() as cluster:
+        slow, *others = cluster.nodes
+        switch = os.path.join(slow.folder, "slow")
+        check(slow.stop() == 0, "it stops")
+        slow.start(traps={"TRAP_FAULT": "stall/log@1+", "TRAP_SWITCH": switch,
+                          "TRAP_STALL_MS": "700"})
+        cluster.wait_ready()
+        grant(slow, "box", 1)  # a live lease makes four entries a second
+        wait_until(lambda: cluster.leader() is slow or
+                   cluster.cli(slow, "cluster", "transfer", name_of(slow))[0] == 0, "it leads")
+        with open(switch, "wb"):
+            wait_until(lambda: "this node's disk is slow" in slow.tail(100), "it hands over", 60)
+            wait_until(lambda: cluster.leader() is not slow, "another voter leads")
+            wait_for_problems(cluster, slow, ("disk_slow", name_of(slow), slow.data))
+            for node in others:
+                wait_for_problems(cluster, node, ("disk_slow", name_of(slow)))
+        os.unlink(switch)
+        for node in cluster.nodes:
+            wait_for_problems(cluster, node)
+
+
+def case_hanging_snapshot(_rounds):
+    """A snapshot whose write never returns is reported, though the log is written as usual."""
+    with Cluster(1, options=["--reserve", "1MiB", "--snapshot-entries", "300"]) as cluster:
+        node = cluster.nodes[0]
+        fifo = os.path.join(node.data, "raft", "tmp-snapshot")
+        os.mkfifo(fifo)  # opening it for writing waits for a reader
+        grant(node, "box", 400)
+        wait_until(lambda: "storing a snapshot" in node.status().get("warning_disk_slow", ""),
+                   "the warning", 120, pause_s=0.2)
+        check("the disk is slow: storing a snapshot" in node.tail(), node.tail())
+
+
+def case_refused_certificate(_rounds):
+    """A voter has a certificate of the old CA: doctor quotes the refusal on both sides."""
+    with named_cluster() as cluster:
+        refused = cluster.followers()[0]
+        wait_until(lambda: signs(refused), "it has the CA's key")
+        old = credentials_of(refused)
+        rotate(cluster, refused, "rotate-authority")
+        check(refused.stop() == 0, "it stops")
+        for part in ("authorities", "authority-key", "certificate"):
+            replace_credential(refused, part, old[part])
+        refused.start()
+        for node, name in ((cluster.leader(), "no_connections"), (refused, "no_writes")):
+            advice = wait_for_problems(cluster, node, (name, "is refused: ", "TCP connection"))
+            check("do not change the firewall" in advice[name], f"{advice}")
 
 
 def case_old_gossip(_rounds):

@@ -61,7 +61,7 @@ def case_slow_disk_not_ready(rounds):
                 said = metrics(cluster, slow)
                 check(said["tenure_ready"] == 0 and said["tenure_lag_ms"] > 500 and
                       said["tenure_lag_entries"] > 0 and said["tenure_degraded"] == 1, f"{said}")
-                wait_for_doctor(cluster, slow, "behind", "behind")
+                wait_for_doctor(cluster, slow, "behind", "disk_slow")
                 leader = cluster.leader()
                 code, out, err = cluster.cli(leader, "cluster", "transfer",
                                              slow.status()["node_id"])

@@ -576,6 +576,13 @@ static void tell_refused(struct link *link, const char *address, const char *why
         return;
     }
     links->stats.refused++;
+    for (unsigned i = 0; link->dialled && i < links->targets.peer_count; i++) {
+        struct link_target *target = links->targets.peers[i]; /* the link has lost its own */
+        if (address_equal(&target->address, &link->address)) {
+            target->refused_ns = loop_now_ns(links->loop);
+            (void)snprintf(target->refusal, sizeof target->refusal, "%s", why);
+        }
+    }
     links->callbacks.on_refused(links->callbacks.ctx, address, why, link->dialled);
 }
 

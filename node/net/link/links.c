@@ -238,6 +238,17 @@ bool links_peer_stopped(const struct links *links, uint64_t peer_id)
            loop_now_ns(links->loop) - target->port_closed_ns < LINK_DEAD_NS;
 }
 
+const char *links_peer_refusal(const struct links *links, uint64_t peer_id)
+{
+    /* A refused dial is repeated each second, but a reset may cut off the reason for some. */
+    const uint64_t remembered_ns = 10 * NS_PER_S;
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    bool refused = target != NULL && target->up == NULL &&
+                   target->refused_ns > target->port_closed_ns &&
+                   loop_now_ns(links->loop) - target->refused_ns < remembered_ns;
+    return refused ? target->refusal : NULL;
+}
+
 bool links_peer_one_way(const struct links *links, uint64_t peer_id)
 {
     const struct link_target *target = link_targets_find(&links->targets, peer_id);

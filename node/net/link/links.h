@@ -175,6 +175,10 @@ bool links_peer_up(const struct links *links, uint64_t peer_id);
  * last link did not fall silent first, as it does behind a firewall that rejects packets. */
 bool links_peer_stopped(const struct links *links, uint64_t peer_id);
 
+/* Why either end refuses the dials to that peer, or NULL if it has a link or none was refused
+ * lately. Borrowed until the loop runs again. */
+const char *links_peer_refusal(const struct links *links, uint64_t peer_id);
+
 /* True while there is a link to the peer and it is not found where it says it is. */
 bool links_peer_one_way(const struct links *links, uint64_t peer_id);
 

@@ -10,6 +10,7 @@
 #include "node/os/address.h"
 
 #define LINK_SEEDS_MAX 16u
+#define LINK_REFUSAL_LEN 256u
 #define LINK_TARGETS_MAX 1024u
 
 /* A link that can't be had is dialled again after 25..50 ms, doubling up to 200..400 ms; so with a
@@ -34,6 +35,8 @@ struct link_target {
     bool wanted;       /* one of these, which was asked who it is: no link leads there yet */
     bool fell_silent;  /* its last link ended in silence, not by a close */
     uint64_t port_closed_ns; /* when its host last refused a connection; 0: not since a link */
+    uint64_t refused_ns;     /* when a dial last ended in a refusal, for the reason below */
+    char refusal[LINK_REFUSAL_LEN];
     struct link *dial; /* borrowed; NULL: none in progress */
     struct link *up;   /* borrowed; NULL: not up */
 };

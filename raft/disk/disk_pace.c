@@ -1,0 +1,94 @@
+/* A slow write raises a score and a quick one lowers it. The disk becomes slow at the top of the
+ * range and recovers at its bottom, so that the verdict does not flap. */
+#include "raft/disk/disk_pace.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "fsm/base/check.h"
+
+#define SCORE_PER_SLOW_WRITE 2u /* a quick one takes 1 off: every other write slow is too many */
+#define SCORE_MAX            6u
+#define PROBLEM_LEN          96u
+
+/* The most that one tick counts. The work stood still with a process that was paused. */
+#define STEP_NS_MAX (500 * NS_PER_MS)
+
+struct disk_pace {
+    unsigned score;
+    bool writes_slow;
+    uint64_t slow_write_ns; /* the duration of the last slow one */
+    uint64_t unwritten_ns;  /* since the last write ended */
+    uint64_t busy_ns[DISK_WORK_COUNT];
+    uint64_t tick_ns;
+    char problem[PROBLEM_LEN]; /* empty: none */
+};
+
+static const char *const work_names[DISK_WORK_COUNT] = {
+    [DISK_WORK_SEGMENT] = "waiting for a log segment",
+    [DISK_WORK_SNAPSHOT_STORE] = "storing a snapshot",
+    [DISK_WORK_SNAPSHOT_READ] = "reading a snapshot",
+    [DISK_WORK_TRUNCATE] = "truncating the log",
+    [DISK_WORK_UPKEEP] = "managing the reserve or removing old files",
+    [DISK_WORK_SCAN] = "checking the files",
+};
+
+struct disk_pace *disk_pace_create(void)
+{
+    struct disk_pace *pace = calloc(1, sizeof *pace);
+    CHECK(pace != NULL);
+    return pace;
+}
+
+void disk_pace_destroy(struct disk_pace *pace)
+{
+    free(pace);
+}
+
+void disk_pace_note_write(struct disk_pace *pace, uint64_t took_ns)
+{
+    if (took_ns >= DISK_PACE_SLOW_NS) {
+        pace->score = (unsigned)min_u64(pace->score + SCORE_PER_SLOW_WRITE, SCORE_MAX);
+        pace->slow_write_ns = took_ns;
+    } else if (pace->score > 0) {
+        pace->score--;
+    }
+    pace->unwritten_ns = 0;
+    pace->busy_ns[DISK_WORK_SEGMENT] = 0;
+}
+
+bool disk_pace_tick(struct disk_pace *pace, uint64_t now_ns, const bool busy[DISK_WORK_COUNT])
+{
+    uint64_t step_ns = min_u64(sub_or_zero_u64(now_ns, pace->tick_ns), STEP_NS_MAX);
+    pace->tick_ns = now_ns;
+    pace->unwritten_ns += step_ns;
+    if (pace->unwritten_ns >= DISK_PACE_FORGET_NS) {
+        pace->score = 0;
+    }
+    pace->writes_slow = pace->score == SCORE_MAX || (pace->writes_slow && pace->score > 0);
+    bool had_problem = disk_pace_problem(pace) != NULL;
+    pace->problem[0] = '\0';
+    for (unsigned work = 0; work < DISK_WORK_COUNT; work++) {
+        pace->busy_ns[work] = busy[work] ? pace->busy_ns[work] + step_ns : 0;
+        if (pace->busy_ns[work] >= DISK_PACE_HANG_NS) {
+            (void)snprintf(pace->problem, sizeof pace->problem, "%s has taken %" PRIu64 " s so far",
+                           work_names[work], (uint64_t)(pace->busy_ns[work] / NS_PER_S));
+        }
+    }
+    if (pace->writes_slow) {
+        (void)snprintf(pace->problem, sizeof pace->problem, "writes to the log take %" PRIu64 " ms",
+                       ns_to_ms_floor(pace->slow_write_ns));
+    }
+    return had_problem != (disk_pace_problem(pace) != NULL);
+}
+
+bool disk_pace_is_slow(const struct disk_pace *pace)
+{
+    return pace->writes_slow || pace->busy_ns[DISK_WORK_SEGMENT] >= DISK_PACE_HANG_NS;
+}
+
+const char *disk_pace_problem(const struct disk_pace *pace)
+{
+    return pace->problem[0] != '\0' ? pace->problem : NULL;
+}

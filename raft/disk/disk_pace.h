@@ -1,0 +1,47 @@
+/* Judges whether the disk does its work in time, for work that is slow or hangs without an error.
+ *
+ * The watchdog ends a node whose write to the log takes 2 s. Below that, a disk is *slow* while
+ * its writes keep taking as long as an election timeout; a single such write may be a pause of the
+ * process. Other work has no watchdog, and is reported once it has lasted DISK_PACE_HANG_NS.
+ *
+ * Pure: the disk passes in durations and the time of each tick. */
+#ifndef RAFT_DISK_DISK_PACE_H_
+#define RAFT_DISK_DISK_PACE_H_
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "fsm/base/units.h"
+
+#define DISK_PACE_SLOW_NS   (500 * NS_PER_MS)
+#define DISK_PACE_HANG_NS   (10 * NS_PER_S)
+#define DISK_PACE_FORGET_NS (10 * NS_PER_S) /* without a write; then nothing is known any more */
+
+enum disk_work {
+    DISK_WORK_SEGMENT, /* entries wait, and no write to the log is under way */
+    DISK_WORK_SNAPSHOT_STORE,
+    DISK_WORK_SNAPSHOT_READ,
+    DISK_WORK_TRUNCATE,
+    DISK_WORK_UPKEEP, /* the reserve, the free space, and the removal of old files */
+    DISK_WORK_SCAN,
+    DISK_WORK_COUNT,
+};
+
+struct disk_pace;
+
+struct disk_pace *disk_pace_create(void);
+void disk_pace_destroy(struct disk_pace *pace);
+
+/* A write to the log has ended, and took so long. */
+void disk_pace_note_write(struct disk_pace *pace, uint64_t took_ns);
+
+/* At each tick, with the work that is under way. True if a problem has begun or ended. */
+bool disk_pace_tick(struct disk_pace *pace, uint64_t now_ns, const bool busy[DISK_WORK_COUNT]);
+
+/* True while entries reach the log too late for this node to lead. */
+bool disk_pace_is_slow(const struct disk_pace *pace);
+
+/* A sentence while the disk is slow or other work hangs, else NULL. Valid until the next tick. */
+const char *disk_pace_problem(const struct disk_pace *pace);
+
+#endif
