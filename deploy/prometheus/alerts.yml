@@ -19,6 +19,20 @@ groups:
         annotations:
           summary: No node is ready, so no lease can be granted or renewed.
 
+      # Followers stay ready while nothing commits, so only the leader shows this. A leader that is
+      # not scraped proves nothing, unless a disk is full.
+      - alert: TenureWritesFail
+        expr: >-
+          max by (cluster) (tenure_is_leader * tenure_ready) == 0
+          and (max by (cluster) (tenure_is_leader) == 1
+          or max by (cluster) (tenure_warning_disk_full) == 1)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The leader cannot commit, so no lease can be granted or renewed. Check whether the
+            voters' disks are full or hang.
+
       - alert: TenureNoLeader
         expr: tenure_has_leader == 0
         for: 30s
@@ -55,8 +69,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.warning }}."
 
+      # Each election raises the term. The cluster's highest term counts, because that of a new or
+      # returning node jumps without an election.
       - alert: TenureFrequentElections
-        expr: max by (cluster) (changes(tenure_raft_term[15m])) > 4
+        expr: >-
+          max by (cluster) (tenure_raft_term)
+          - min_over_time((max by (cluster) (tenure_raft_term) > 0)[15m:15s]) > 4
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} elections in 15 minutes. Check the network and the disks."
@@ -71,17 +89,21 @@ groups:
             {{ $value | humanizeDuration }}. A node whose write hangs for 2 s stops.
 
       - alert: TenureSlowRequests
-        expr: histogram_quantile(0.99, rate(tenure_request_duration_seconds_bucket[5m])) > 0.5
+        expr: >-
+          histogram_quantile(0.99, rate(tenure_request_duration_seconds_bucket[5m])) > 0.5
+          or histogram_quantile(0.99, rate(tenure_redis_command_duration_seconds_bucket[5m])) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: >-
             One in 100 calls on {{ $labels.instance }} takes over {{ $value | humanizeDuration }}.
 
+      # The failures are those of all ports. A node without the Redis port lacks its counter.
       - alert: TenureCallsFail
         expr: >-
           (rate(tenure_calls_unavailable_total[5m]) + rate(tenure_calls_unknown_total[5m]))
-          / rate(tenure_calls_total[5m]) > 0.05
+          / (rate(tenure_calls_total[5m]) + rate(tenure_redis_commands_total[5m])
+          or rate(tenure_calls_total[5m])) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -96,11 +118,22 @@ groups:
         annotations:
           summary: "The table holds {{ $value | humanizePercentage }} of leases_max."
 
+      # The time left is 0 both after the expiry and on a node without a certificate.
       - alert: TenureCertificateExpires
-        expr: 0 < tenure_certificate_left_seconds < 7 * 86400
+        expr: >-
+          tenure_certificate_left_seconds < 7 * 86400
+          and (max_over_time(tenure_certificate_left_seconds[1d]) > 0
+          or tenure_certificate_expired == 1)
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: >-
             The certificate of {{ $labels.instance }} was not renewed, and expires in
             {{ $value | humanizeDuration }}.
+
+      - alert: TenureCertificateExpired
+        expr: tenure_certificate_expired == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has expired."

@@ -45,6 +45,7 @@ void redis_port_add_metrics(const struct resp *resp, struct fields *out)
     fields_add_u64(out, "tenure_redis_commands_total", stats->commands);
     fields_add_u64(out, "tenure_redis_errors_total", stats->errors);
     fields_add_u64(out, "tenure_redis_auth_failures_total", stats->auth_failures);
+    fields_add_histogram(out, "tenure_redis_command_duration_seconds", &stats->durations);
 }
 
 static struct slice on_peek(void *ctx, struct slice ns, struct slice key)

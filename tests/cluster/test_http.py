@@ -14,6 +14,7 @@ import time
 from harness import Cluster, check, check_time, free_port, wait_until
 
 HTTP = ["--http", "127.0.0.1:0"]
+ALL_PORTS = [*HTTP, "--redis", "127.0.0.1:0"]
 DEPLOY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "deploy")
 CONFIG = 2
 SLOW_CONNECTIONS = 1000
@@ -80,18 +81,24 @@ def expect_shipped_names(samples):
 
 def case_metrics(_rounds):
     """/metrics counts what happened, describes each metric, and shows no name of a client."""
-    with Cluster(1, options=HTTP) as cluster:
+    with Cluster(1, options=ALL_PORTS) as cluster:
         node = cluster.nodes[0]
         with node.api() as api:
             for number in range(5):
                 api.take(f"secret{number}", owner="secret", ns="secret", ttl_ms=600000)
             api.claim("secret0", owner="secret", ns="secret", ttl_ms=600000, destroy=True)
             api.call("take", key="secret0", owner="b", ns="secret", ttl_ms=1000, wait_ms=20)
+        host, port = node.status()["redis_address"].split(":")
+        with socket.create_connection((host, int(port)), 30) as redis:
+            redis.sendall(b"GET secret\r\n")
+            redis.recv(256)
         pages = [get(address_of(node), path)[1] for path in ("/metrics", "/readyz", "/livez")]
         check("secret" not in "".join(pages), "a key, owner or namespace is shown")
         samples = samples_of(pages[0])
         wanted = {'tenure_leases{state="own"}': 4, 'tenure_leases{state="del"}': 1,
-                  "tenure_request_duration_seconds_count": 6, "tenure_is_leader": 1}
+                  "tenure_request_duration_seconds_count": 6, "tenure_is_leader": 1,
+                  "tenure_redis_command_duration_seconds_count": 1,
+                  "tenure_certificate_expired": 0}
         check(wanted.items() <= samples.items(), f"{wanted}: {[samples.get(n) for n in wanted]}")
         for kind in "request", "commit", "disk_sync":
             count, total_s = (samples[f"tenure_{kind}_duration_seconds_{part}"]

@@ -8,7 +8,8 @@ import time
 import urllib.parse
 
 from harness import Cluster, Skip, check, free_port, wait_until
-from test_http import DEPLOY, HTTP, address_of, get
+from test_full_disk import full, switch_of, write_much
+from test_http import ALL_PORTS, DEPLOY, address_of, get
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SERVERS = os.path.join(HERE, "..", "..", "build", "servers", "usr", "bin")
@@ -33,11 +34,15 @@ def promtool(*arguments, text=None):
 
 
 def case_promtool(_rounds):
-    """promtool accepts the metrics, the configuration and the rules, and each rule can fire."""
+    """promtool accepts the metrics, the configuration and the rules, and each rule is tested."""
     promtool("check", "rules", os.path.join(DEPLOY, "prometheus", "alerts.yml"))
     promtool("check", "config", os.path.join(DEPLOY, "prometheus", "prometheus.yml"))
     promtool("test", "rules", os.path.join(HERE, "alerts_test.yml"))
-    with Cluster(1, options=HTTP) as cluster:
+    with open(os.path.join(HERE, "alerts_test.yml"), encoding="utf-8") as file:
+        cases = file.read()
+    for rule in re.findall(r"alert: (\w+)", shipped("prometheus/alerts.yml")):
+        check(f"{rule} fires" in cases and f"{rule} is silent" in cases, f"{rule} lacks a case")
+    with Cluster(1, options=ALL_PORTS) as cluster:
         promtool("check", "metrics", text=get(address_of(cluster.nodes[0]), "/metrics")[1])
 
 
@@ -87,7 +92,7 @@ def case_prometheus(rounds):
 
     One round shortens the intervals and waiting times; more play the files as they are, once.
     """
-    with Cluster(3, options=HTTP) as cluster, prometheus(cluster, rounds == 1) as query:
+    with Cluster(3, options=ALL_PORTS) as cluster, prometheus(cluster, rounds == 1) as query:
         with cluster.leader().api() as api:
             api.take("box", owner="a", ttl_ms=600000)
         wait_until(lambda: len(query("tenure_ready == 1")) == 3, "three nodes are scraped", 60, 0.2)
@@ -105,3 +110,18 @@ def case_prometheus(rounds):
         check([alert["metric"]["instance"] for alert in firing] == [instance], f"firing: {firing}")
         check(query('ALERTS{alertname="TenureDegraded"}'), "the others report the missing voter")
         return f"TenureNodeDown fired {took_s:.1f} s after the kill"
+
+
+def case_prometheus_full_disks(_rounds):
+    """A critical alert fires while all disks are full, and ends when there is room."""
+    with Cluster(3, options=ALL_PORTS) as cluster:
+        for node in cluster.nodes:
+            check(node.stop() == 0, "the node stops")
+            node.start(traps={"TRAP_FAULT": "enospc/room@1+", "TRAP_SWITCH": switch_of(node)})
+            cluster.wait_ready()
+        with prometheus(cluster, True) as query:
+            alert = 'ALERTS{alertname="TenureWritesFail",alertstate="firing",severity="critical"}'
+            with full(*cluster.nodes):
+                wait_until(lambda: write_much(cluster.nodes[0]), "writes fail", 120)
+                wait_until(lambda: query(alert), "TenureWritesFail fires", 120, 0.2)
+            wait_until(lambda: not query(alert), "TenureWritesFail ends", 120, 0.2)

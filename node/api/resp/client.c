@@ -55,6 +55,7 @@ struct client {
     size_t input_cap;    /* as it is counted */
     uint64_t received_len;
     uint64_t accepted_ns;
+    uint64_t submitted_ns; /* of `call` */
     uint64_t command_count; /* of the session, when it was seen last */
     uint64_t incomplete_ns; /* since when the next command has been so; 0: it is not */
     uint64_t unread_ns;     /* since when no reply was taken; 0: none waits */
@@ -294,6 +295,7 @@ static enum status submit_request(struct client *client, uint64_t now_ns)
     if (client->session.deadline_ns <= now_ns) {
         return STATUS_DEADLINE;
     }
+    client->submitted_ns = now_ns;
     client->call = (struct dispatch_call){
         .request = request,
         .deadline_ns = client->session.deadline_ns,
@@ -308,6 +310,7 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     struct client *client = call->ctx;
     const struct resp_config *config = client->clients->config;
     uint64_t now_ns = loop_now_ns(config->loop);
+    histogram_add(&client->clients->shared->stats.durations, now_ns - client->submitted_ns);
     resp_session_answer(&client->session, reply);
     dispatch_delivered(config->dispatch, call, true, now_ns);
     advance(client);

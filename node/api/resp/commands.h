@@ -3,6 +3,7 @@
 #ifndef NODE_API_RESP_COMMANDS_H_
 #define NODE_API_RESP_COMMANDS_H_
 
+#include "fsm/base/histogram.h"
 #include "node/api/resp/scripts.h"
 #include "node/config/password.h"
 
@@ -14,6 +15,7 @@ struct resp_stats {
     uint64_t commands;
     uint64_t errors; /* replies */
     uint64_t auth_failures;
+    struct histogram durations; /* from a request to the dispatcher until its answer */
 };
 
 /* What the connections of a port share. */

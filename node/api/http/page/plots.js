@@ -79,7 +79,11 @@ const PLOTS = [
     isOn: ({ status }) => Boolean(status.redis_address),
     measure: (now, recent) => [rate(recent.at(-1), now, "tenure_redis_commands_total")],
     headline: perSecond,
-    remark: (_, now) => plural(now.metrics.tenure_redis_connections, "connection"),
+    remark: (_, now) => {
+      const p99 = quantile(recent[0] ?? now, now, "tenure_redis_command_duration_seconds", 0.99);
+      const connections = plural(now.metrics.tenure_redis_connections, "connection");
+      return p99 === null ? connections : `${connections}, p99 ${timeText(p99)}`;
+    },
   },
 ];
 
