@@ -191,8 +191,8 @@ def check_new_host_joins(machine):
 
 def check_restore(machine):
     """As docs/backup.md has it for the package, from a file that only root can read."""
-    machine.wait_for("tenure snapshot save /root/tenure.snap")
-    machine.sh(f"""cd /root
+    machine.wait_for("cd; tenure snapshot save tenure.snap")
+    machine.sh(f"""cd
         systemctl stop tenured; mv /var/lib/tenure /var/lib/tenure.old
         install -d -o tenure -g tenure -m 700 /var/lib/tenure; tenure snapshot restore tenure.snap
         sed -i 's/^join_file/# join_file/' {CONFIG}; systemctl start tenured""")
