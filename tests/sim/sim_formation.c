@@ -49,7 +49,11 @@ static unsigned first_machines(unsigned count)
 void sim_formation_run(struct sim *sim)
 {
     unsigned listed = first_machines(sim->config.listed);
-    enum accident accident = (enum accident)rng_below(&sim->rng, sim->config.listed > 1 ? 3 : 1);
+    /* main.c gives six seeds in a row six shapes of cluster, so 24 seeds have every pair. */
+    static const enum accident turns[] = {ACCIDENT_RESTORED, ACCIDENT_EMPTIED, ACCIDENT_RESTORED,
+                                          ACCIDENT_FOREIGN};
+    enum accident accident =
+        sim->config.listed > 1 ? turns[sim->config.seed / 6 % 4] : ACCIDENT_EMPTIED;
     struct sim_node *victim = &sim->nodes[rng_below(&sim->rng, sim->config.listed)];
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         sim_seams_address(&sim->nodes[i]);
