@@ -56,6 +56,7 @@ def case_cli_waiting(_rounds):
         tenure = [cluster.program("tenure"), "--socket", node.socket_path]
         cluster.cli(node, "take", "k", "--owner", "a", "--ttl", "1h")
         expect_notice([*tenure, "claim", "k", "--wait", "1m"], "the key")
+        expect_notice([*tenure, "hold", "k", "--", "true"], "the key to become free")
         expect_notice([*tenure, "watch"], "changes")
         expect_notice([*tenure, "owner", "--stdin"], "keys")
         check(cluster.cli(node, "claim", "k", "--wait", "1.5s")[2] == "", "a notice in a pipe")

@@ -15,6 +15,7 @@
 
 #include "client/cli/acquire_lock.h"
 #include "client/cli/run_child.h"
+#include "client/cli/wait_notice.h"
 
 #define ASK_MS_MIN     10u /* where the holder's time is over, and its lease not gone yet */
 #define ASK_MS_MAX     100u
@@ -183,6 +184,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
 static bool obtain(struct held *held, enum exit_code *out_code)
 {
     uint64_t end_ns = wait_end_ns(held);
+    bool failed_before = false;
     for (bool again = false;; again = true) {
         uint64_t asked_ns = tenure_now_ns();
         struct answer answer = ask(held, again, end_ns);
@@ -190,6 +192,11 @@ static bool obtain(struct held *held, enum exit_code *out_code)
         /* Without --wait a node that was never there is an error, not a reason to wait for ever. */
         bool gives_up = failed && !again && !held->cli->options.has_wait;
         bool last = !answer.busy || gives_up || tenure_now_ns() >= end_ns;
+        if (!last && (!again || failed != failed_before)) {
+            wait_notice_print(failed ? "the cluster to answer; Ctrl-C gives up"
+                                     : "the key to become free; Ctrl-C gives up");
+        }
+        failed_before = failed;
         bool queued = held->queues;
         held->queues = !failed && held->lock == NULL;
         bool at_once = last || (held->queues && !queued);
