@@ -36,6 +36,7 @@ static bool detect_certificate_refused(const struct status_sources *sources,
                                        char out_what[WHAT_LEN]);
 static bool detect_voters_fewer(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_disk_slow(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -76,6 +77,9 @@ static const struct warning warnings[] = {
     WARNING("disk_full", detect_disk_full,
             "Make room on that file system, but delete nothing in the data directory. The node "
             "continues by itself."),
+    WARNING("disk_slow", detect_disk_slow,
+            "Take other load off that disk and read the kernel log, or replace the node. A leader "
+            "with slow writes hands over by itself, if another voter is fit to lead."),
     WARNING("log_incomplete", detect_log_incomplete,
             "Start every voter that is down: the most complete log wins, and refills this one. "
             "Recover the cluster only if the disk of such a voter is lost."),
@@ -171,6 +175,17 @@ static bool detect_disk_full(const struct status_sources *sources, char out_what
     (void)snprintf(out_what, WHAT_LEN, "There is no room for the log in %.400s.",
                    sources->context->config.data);
     return view.disk_low;
+}
+
+static bool detect_disk_slow(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const struct context *context = sources->context;
+    const char *text = replica_problem(context->replica, REPLICA_PROBLEM_DISK_SLOW);
+    if (text != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "The disk of %.64s with %.300s is slow: %.100s.",
+                       context->config.name, context->config.data, text);
+    }
+    return text != NULL;
 }
 
 /* A spare is sent no entries, and is refilled before it is given a vote. */
