@@ -16,12 +16,14 @@ from __future__ import annotations
 
 from tenure.client import Client
 from tenure.derived import DerivedId, derive_id
+from tenure.duration import Duration
 from tenure.errors import (
     DeniedError,
     IncompatibleError,
     InternalError,
     InvalidError,
     LockLostError,
+    LockNotHeldError,
     LockTimeoutError,
     TenureError,
     UnavailableError,
@@ -66,6 +68,7 @@ __all__ = [
     "DeniedError",
     "Departure",
     "DerivedId",
+    "Duration",
     "Event",
     "EventKind",
     "Fields",
@@ -81,6 +84,7 @@ __all__ = [
     "Lock",
     "LockLease",
     "LockLostError",
+    "LockNotHeldError",
     "LockTimeoutError",
     "Outcome",
     "Outcomes",

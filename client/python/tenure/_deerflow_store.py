@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import logging
 import math
+from datetime import timedelta
 from typing import TYPE_CHECKING, NoReturn
 
 from tenure.client import Client
+from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError
 from tenure.process import now_ns
 from tenure.results import Kind, Outcome
@@ -68,7 +70,7 @@ def _invalid(field: str, value: object, rule: str) -> InvalidError:
     )
 
 
-def ttl_ms_of(ttl_seconds: float) -> int:
+def ttl_ms_of(ttl_seconds: float | timedelta) -> int:
     """Milliseconds of a TTL as DeerFlow configures it, cut to whole ones as its own stores do.
 
     Raises:
@@ -76,6 +78,8 @@ def ttl_ms_of(ttl_seconds: float) -> int:
             that starts and then fails every take.
     """
     rule = f"must be a finite number of seconds in {TTL_MS_MIN / 1000}..{TTL_MS_MAX // 1000}"
+    if isinstance(ttl_seconds, timedelta):
+        ttl_seconds = ttl_seconds.total_seconds()
     if isinstance(ttl_seconds, bool) or not isinstance(ttl_seconds, (int, float)):
         raise _invalid("ttl_seconds", ttl_seconds, rule)
     if abs(ttl_seconds) > TTL_MS_MAX or not math.isfinite(ttl_seconds):
@@ -115,10 +119,11 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         *,
         owner_id: str,
         socket_path: str,
-        ttl_seconds: float,
+        ttl_seconds: float | timedelta,
         namespace: str = "default",
-        deadline_ms: int = CALL_MS_MAX,
+        deadline_ms: Duration = CALL_MS_MAX,
     ) -> None:
+        deadline_ms = to_ms(deadline_ms)
         if isinstance(deadline_ms, bool) or not isinstance(deadline_ms, int) or not (
             CALL_MS_MIN <= deadline_ms <= CALL_MS_MAX
         ):

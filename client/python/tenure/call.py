@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+from dataclasses import replace
 from typing import Callable, Generic, TypeVar
 
 from tenure.connection import Connection
@@ -28,11 +29,20 @@ from tenure.protocol import (
 from tenure.reader import BrokenReply, Reader
 from tenure.results import Item, Kind, Outcome
 from tenure.rules import U32_MAX
-from tenure.session import ANSWER_GRACE_NS, NS_PER_MS, Action, Event, Session
+from tenure.session import ANSWER_GRACE_NS, NS_PER_MS, Action, Event, Session, not_submitted
+from tenure.slots import Lane
 
 _OVERRUN_NS_MAX = 100 * NS_PER_MS  # by which a call may end after its deadline
 _RELEASE_NS_MIN = 40 * NS_PER_MS
 _RELEASE_NS_MAX = 1000 * NS_PER_MS
+
+# A waiter that has no slot asks for its key after a pause, which grows with the number of such
+# waiters so that together they make 500 calls a second at most.
+_POLL_NS_MIN = 100 * NS_PER_MS
+_POLL_NS_PER_WAITER = 2 * NS_PER_MS
+
+_ACQUIRING = frozenset(("take", "claim"))
+_RENEWING = frozenset(("renew", "heartbeat", "renew_all", "release", "release_all"))
 
 PROBE_NUMBER = U32_MAX
 """No call has it: for what is asked beside one."""
@@ -77,7 +87,7 @@ class Call(Generic[_Answer]):
         that an answer cannot be dropped on its way to the caller of the client.
         """
         try:
-            error = await self._converse()
+            error = await (self._wait_for_key() if self._request.wait_ms else self._queue())
             if error is not None:
                 raise error
             if self._result is None:
@@ -92,10 +102,44 @@ class Call(Generic[_Answer]):
         """As ``run`` where nobody wants to know how it ended: raises only what a signal handler
         raises."""
         try:
-            await self._converse()
+            await self._queue()
         except BaseException:
             await self._abandon()
             raise
+
+    async def _queue(self) -> TenureError | None:
+        """Makes the call when its lane has a slot."""
+        lane = Lane.RENEW if self._request.method in _RENEWING else Lane.CALL
+        with self._pool.slot(lane) as slot:
+            if not slot.is_granted and not await slot.wait(self._deadline_ns):
+                return not_submitted()
+            return await self._converse()
+
+    async def _wait_for_key(self) -> TenureError | None:
+        """Waits at the node when there is a slot for that, and polls until then: the waiters that
+        have the slots may be after other keys, and may never leave."""
+        with self._pool.slot(Lane.WAIT) as slot:
+            if slot.is_granted:
+                return await self._converse()
+            wait_ns = (self._request.wait_ms or 0) * NS_PER_MS
+            # The last poll needs time for its answer.
+            end_ns = min(now_ns() + wait_ns, self._deadline_ns - _POLL_NS_MIN)
+            while not slot.is_granted and now_ns() < end_ns:
+                with self._pool.slot(Lane.POLL) as poll:
+                    if await poll.wait(end_ns) and not slot.is_granted:
+                        self._restart(None)
+                        error = await self._converse()
+                        if error is not None or _has_grant(self._result):
+                            return error
+                pause_ns = max(_POLL_NS_MIN, slot.queue_length * _POLL_NS_PER_WAITER)
+                await slot.wait(min(now_ns() + pause_ns, end_ns))
+            self._restart(max((end_ns - now_ns()) // NS_PER_MS, 0))
+            return await (self._converse() if slot.is_granted else self._queue())
+
+    def _restart(self, wait_ms: int | None) -> None:
+        request = replace(self._request, wait_ms=wait_ms)
+        self._message = encode_request(request, self._number, self._deadline_ns)
+        self._session = Session(self._deadline_ns, request.read_only)
 
     async def _converse(self) -> TenureError | None:
         session = self._session
@@ -111,9 +155,10 @@ class Call(Generic[_Answer]):
                 await self._pool.runtime.sleep_until(session.wait_until_ns)
                 event, error = Event.WAITED, None
             action = session.step(event, error, now_ns())
+        has_grant = self._request.method in _ACQUIRING and _has_grant(self._result)
         connection, self._connection = self._connection, None
         if connection is not None:
-            self._pool.give(connection)
+            self._pool.give(connection, has_grant)
         return session.error
 
     def _connect(self) -> tuple[Event, TenureError | None]:
@@ -229,6 +274,13 @@ class Call(Generic[_Answer]):
 
 def _ignore(result: Result) -> None:
     """Of a release that nobody waits for."""
+
+
+def _has_grant(result: Result | None) -> bool:
+    for one in result if isinstance(result, tuple) else ():
+        if isinstance(one, Outcome) and one.kind is Kind.GRANTED:
+            return True
+    return False
 
 
 def _new_grants(result: Result | None) -> tuple[Item, ...]:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Callable
 
 from tenure import rules
 from tenure.blocking import blocking, blocking_iterator
 from tenure.core.client import SOCKET_DEFAULT, BaseClient, Keys
 from tenure.core.lock import LockOwners
-from tenure.lock import Lock
+from tenure.duration import Duration
+from tenure.lock import Lock, LockLease
 from tenure.process import GeneratedOwner
 from tenure.shutdown import Stop
 from tenure.teardown import Teardown
@@ -55,7 +56,7 @@ class Client:
         *,
         namespace: str = rules.NAMESPACE_DEFAULT,
         owner: str | None = None,
-        deadline_ms: int = 5000,
+        deadline_ms: Duration = 5000,
         connections_idle_max: int = 32,
     ) -> None:
         self._core = _Core(
@@ -107,21 +108,24 @@ class Client:
         self,
         key: str,
         *,
-        ttl_ms: int,
-        wait_ms: int | None = None,
+        ttl_ms: Duration,
+        wait_ms: Duration | None = None,
         meta: bytes | None = None,
         namespace: str | None = None,
+        on_lost: Callable[[LockLease], object] | None = None,
     ) -> Lock:
-        lock = self._core.lock(key, ttl_ms=ttl_ms, wait_ms=wait_ms, meta=meta, namespace=namespace)
+        lock = self._core.lock(
+            key, ttl_ms=ttl_ms, wait_ms=wait_ms, meta=meta, namespace=namespace, on_lost=on_lost
+        )
         return Lock(lock)
 
     def teardown(
         self,
         key: str,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Teardown:
         claim = self._core.teardown(
             key, ttl_ms=ttl_ms, namespace=namespace, deadline_ms=deadline_ms
@@ -137,7 +141,7 @@ class Client:
         owner: str | None = None,
         resume: bytes | None = None,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Watch:
         watch = self._core.watch(
             prefix=prefix, owner=owner, resume=resume, namespace=namespace, deadline_ms=deadline_ms
@@ -149,7 +153,7 @@ class Client:
         keeper: Keeper | None = None,
         *,
         stop: Stop | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> int:
         if keeper is not None and not hasattr(keeper, "_core"):
             raise rules.wrong_type("keeper", keeper, "tenure.Keeper")

@@ -35,6 +35,9 @@ _NO_DESCRIPTOR = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENO
 _sockets: set[weakref.ref[socket.socket]] = set()
 """Of all connections of this process, and a few that were closed."""
 
+connection_count = _sockets.__len__
+"""About how many connections this process has open, over all clients."""
+
 
 def _drop_copies() -> None:
     """In a child that was forked: a request that waits at the node would wait on when its process

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import dataclass
-from typing import Callable
+from typing import Callable, Hashable
 
 from tenure import rules
 from tenure.errors import InvalidError
@@ -11,6 +12,7 @@ from tenure.holding import NEVER_NS
 from tenure.runtime import Latch, Mailbox, Runtime
 
 RULE_OPEN = "must be open"
+RULE_LOOP = "belongs to another event loop"
 
 Step = Callable[[], object]
 """Returns False where it has to wait for others; then it has done nothing, and is tried again."""
@@ -23,6 +25,7 @@ class _Asked:
     step: Step
     done: Latch
     is_awaited: bool
+    group: Hashable = None
     is_given_up: bool = False
     error: Exception | None = None
 
@@ -35,13 +38,21 @@ class Desk:
         self._look = look
         self._inbox: Mailbox[_Asked] = runtime.mailbox()
         self._waiting: list[_Asked] = []
+        self._groups: dict[Hashable, deque[_Asked]] = {}  # Steps behind one that is waiting.
         self._is_stopping = False
+        self._thread: object = None
         self.ended = runtime.latch()
 
     @property
     def is_closed(self) -> bool:
         """Nobody does steps any more: the worker has ended, or is another process's."""
-        return self.ended.is_open or not self.ended.is_ours
+        return self.ended.is_open or not self.ended.is_ours or self.ended.is_stranded
+
+    def check_loop(self) -> None:
+        """Raises InvalidError if the worker is open on another event loop than the caller's."""
+        if not self.is_closed and not self.ended.is_in_reach:
+            message = f"the keeper {RULE_LOOP}; make a Keeper in each loop"
+            raise rules.misused("keeper", "", RULE_LOOP, message)
 
     def start(self) -> None:
         """Starts the worker."""
@@ -59,17 +70,24 @@ class Desk:
         """As ``do``, and waits for it. Where the worker has ended nobody wants to know."""
         told = _Asked(step, self._runtime.latch(), is_awaited=False)
         self._inbox.put(told)
-        if not self.is_closed:
+        if not self.is_closed and self.ended.is_in_reach and not self._is_interrupted():
             await told.done.wait()
 
-    async def ask(self, step: Step, until_ns: int = NEVER_NS) -> bool:
+    async def ask(self, step: Step, until_ns: int = NEVER_NS, group: Hashable = None) -> bool:
         """Waits until it is done. False: it was not until then, or only just.
 
         Raises what the step raises, and InvalidError where the worker has ended, or a signal
         handler or the like has forked. Whoever is interrupted, or told False, has to undo the step
         by another one.
+
+        Steps of one ``group`` wait for the same thing, so only the oldest is tried. Otherwise a
+        crowd on one key would cost quadratic time, and hold up the renewals.
         """
-        asked = _Asked(step, self._runtime.latch(), is_awaited=True)
+        self.check_loop()
+        if self._is_interrupted():
+            message = "the garbage collector called the keeper on the keeper's own thread"
+            raise rules.misused("keeper", "", "must not be called by a finalizer", message)
+        asked = _Asked(step, self._runtime.latch(), is_awaited=True, group=group)
         try:
             self._inbox.put(asked)
             is_done = not self.is_closed and await asked.done.wait(until_ns)
@@ -81,19 +99,36 @@ class Desk:
             raise _closed()
         return is_done
 
+    def _is_interrupted(self) -> bool:
+        """The caller is a finalizer on the worker's own thread, so it must not wait for a step."""
+        return self._runtime.is_in_worker() and self._thread is self._runtime.current()
+
     async def _run(self) -> None:
+        self._thread = self._runtime.current()
         while not self._is_stopping:
             asked = await self._inbox.get(self._look())
             if asked is not None:
-                self._waiting.append(asked)
+                self._add(asked)
                 self._work()
+
+    def _add(self, asked: _Asked) -> None:
+        if asked.group in self._groups:
+            self._groups[asked.group].append(asked)
+            return
+        self._waiting.append(asked)
+        if asked.group is not None:
+            self._groups[asked.group] = deque()
 
     def _work(self) -> None:
         """All that can be done: what one step has done another one may have waited for."""
-        count = -1
-        while len(self._waiting) != count:
-            count = len(self._waiting)
-            self._waiting = [asked for asked in self._waiting if not self._try(asked)]
+        while done := [asked for asked in self._waiting if self._try(asked)]:
+            finished = set(done)
+            self._waiting = [asked for asked in self._waiting if asked not in finished]
+            for asked in done:
+                if behind := self._groups.get(asked.group):
+                    self._waiting.append(behind.popleft())
+                else:
+                    self._groups.pop(asked.group, None)
 
     def _try(self, asked: _Asked) -> bool:
         if asked.is_given_up:
@@ -111,11 +146,15 @@ class Desk:
     def _turn_away(self) -> None:
         """Nobody waits for a worker that has ended."""
         self.ended.open()
-        for asked in self._waiting + self._inbox.drain():
+        behind = [asked for group in self._groups.values() for asked in group]
+        for asked in self._waiting + behind + self._inbox.drain():
             asked.error = _closed()
             asked.done.open()
 
 
 def _closed() -> InvalidError:
-    message = "the keeper is closed, or belongs to the process that forked this one; make a new one"
+    message = (
+        "the keeper is closed, its event loop is closed, or it belongs to the process that forked "
+        "this one; make a new one"
+    )
     return rules.misused("keeper", "closed", RULE_OPEN, message)

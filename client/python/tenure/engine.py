@@ -77,10 +77,11 @@ class Engine:
         """Starts the workers; UnavailableError: there is none left."""
         self.desk.start()
         try:
-            self._start(self._renew, "tenure-renewer")
+            self._start(self._renew, "tenure-renewer", self._end_renewer)
             if self._on_event is not None:
-                self._start(self._tell, "tenure-events")
+                self._start(self._tell, "tenure-events", self._end_teller)
             self._losses.start()
+            self.client._pool.add_holder(self)
         except BaseException:
             self.desk.do(self._stop)
             raise
@@ -91,14 +92,16 @@ class Engine:
         if self._listener is not None and self._listener is self.runtime.current():
             self._end_teller()
         self.desk.do(self._stop)
-        return await self.desk.ended.wait(until_ns)
+        if not self.runtime.is_in_worker():
+            await self.desk.ended.wait(until_ns)
+        return self.desk.is_closed and self.is_ours
 
     # --- on the desk ---
 
-    def _start(self, run: Work, name: str) -> None:
+    def _start(self, run: Work, name: str, on_end: Callable[[], None]) -> None:
         self._workers += 1
         try:
-            self.runtime.spawn(run, name)
+            self.runtime.spawn(run, name, on_end)
         except TenureError:
             self._workers -= 1
             raise
@@ -183,6 +186,9 @@ class Engine:
         while (batches := await self._passes.get()) is not None:
             await self._run_pass(batches)
             self.desk.do(self._end_pass)
+
+    def _end_renewer(self) -> None:
+        self.client._pool.remove_holder(self)
         self.desk.do(self._end_worker)
 
     async def _run_pass(self, batches: list[Batch]) -> None:
@@ -213,7 +219,6 @@ class Engine:
         while (event := await self._events.get()) is not None:
             await self.runtime.contain(self._listen(event))
             self.desk.do(self._told)
-        self._end_teller()
 
     async def _listen(self, event: Event) -> None:
         self._listener = self.runtime.current()

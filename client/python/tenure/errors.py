@@ -10,7 +10,7 @@ kinds are those of docs/protocol.md, section 1.4, and nothing else is to be deci
     IncompatibleError  versions or clusters that cannot work together; names both
     InternalError      a bug or a broken disk; certainly not done
 
-Only ``Client.lock``, which has no outcome to return, raises LockTimeoutError and LockLostError.
+Only ``Client.lock``, which has no outcome to return, raises the errors named Lock...Error.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class InvalidError(TenureError, ValueError):
 
 
 class WrongTypeError(InvalidError, TypeError):
-    """A parameter has the wrong type, such as a float for ``ttl_ms``. Nothing was done."""
+    """A parameter has the wrong type, such as a str for ``ttl_ms``. Nothing was done."""
 
 
 class UnavailableError(TenureError):
@@ -97,6 +97,10 @@ class LockLostError(TenureError):
     """A lock's lease ended before its block did: another holder may have run meanwhile."""
 
     code = "LOCK_LOST"
+
+
+class LockNotHeldError(InvalidError, RuntimeError):
+    """``Lock.release`` was called on a lock that has no acquisition to release."""
 
 
 ERRORS_BY_CODE: dict[str, type[TenureError]] = {

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+import functools
+import inspect
+from datetime import timedelta
 from types import TracebackType
+from typing import Callable, Literal, ParamSpec, TypeVar, overload
 
+from tenure import rules
 from tenure.blocking import blocking
+from tenure.callers import caller_stack
 from tenure.core import lock as core
 from tenure.threads import run
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
 
 
 class LockLease:
@@ -44,15 +53,42 @@ class Lock:
         """For the client."""
         self._core = lock
 
-    def acquire(self) -> LockLease:
-        """Waits for the key. The caller must ``release`` the lease."""
-        lease = LockLease()
-        lease._core = run(self._core.acquire())
+    @overload
+    def acquire(self, blocking: Literal[True] = True) -> LockLease: ...
+
+    @overload
+    def acquire(
+        self, blocking: bool = True, timeout: float | timedelta | None = None
+    ) -> LockLease | Literal[False]: ...
+
+    def acquire(
+        self, blocking: bool = True, timeout: float | timedelta | None = None
+    ) -> LockLease | Literal[False]:
+        lease: LockLease = run(self._core._try(caller_stack(), _wrap, blocking, timeout))
         return lease
 
+    def release(self) -> None:
+        run(self._core._release(caller_stack()))
+
+    acquire.__doc__ = core.Lock.acquire.__doc__
+    release.__doc__ = core.Lock.release.__doc__
+
+    locked = blocking(core.Lock.locked)
+
+    def __call__(self, function: Callable[_P, _T]) -> Callable[_P, _T]:
+        """Decorates a function, so that each call of it holds the lock."""
+        if not callable(function) or _runs_later(function):
+            raise rules.wrong_type("function", function, "a plain function")
+
+        @functools.wraps(function)
+        def locked(*arguments: _P.args, **options: _P.kwargs) -> _T:
+            with self:
+                return function(*arguments, **options)
+
+        return locked
+
     def __enter__(self) -> LockLease:
-        lease = LockLease()
-        lease._core = run(self._core.__aenter__())
+        lease: LockLease = run(self._core._enter(caller_stack(), _wrap))
         return lease
 
     def __exit__(
@@ -61,4 +97,16 @@ class Lock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        run(self._core.__aexit__(kind, error, traceback))
+        run(self._core._leave(caller_stack(), error))
+
+
+def _runs_later(function: object) -> bool:
+    """Its body runs after its call has returned, and so would run without the lock."""
+    is_generator = inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
+    return is_generator or inspect.iscoroutinefunction(function)
+
+
+def _wrap(held: core.LockLease) -> LockLease:
+    lease = LockLease()
+    lease._core = held
+    return lease

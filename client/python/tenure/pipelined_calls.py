@@ -7,7 +7,7 @@ from typing import Callable, Sequence
 from tenure.connection import Connection
 from tenure.errors import TenureError
 from tenure.pipeline import Job, Pipeline
-from tenure.pool import Pool
+from tenure.pool import Connections
 from tenure.process import clock_offset_ns, now_ns
 from tenure.protocol import parse_reply
 from tenure.reader import BrokenReply
@@ -18,7 +18,7 @@ _WRITE_NS = 5 * NS_PER_MS  # a blocked write yields to reading: the node may be 
 OnEnded = Callable[[list[Job]], object]
 
 
-async def run_jobs(pool: Pool, jobs: Sequence[Job], on_ended: OnEnded) -> None:
+async def run_jobs(pool: Connections, jobs: Sequence[Job], on_ended: OnEnded) -> None:
     """Returns when all have ended; ``on_ended`` gets each of them once, as soon as it has."""
     for job in jobs:
         job.request.clock_offset_ns = clock_offset_ns()

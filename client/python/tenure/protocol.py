@@ -194,7 +194,10 @@ class Request:
 
     def _check_numbers(self) -> None:
         if self.method in _TIMED:
-            rules.check_ttl_ms(self.ttl_ms)
+            low, high = rules.TTL_MS_MIN, rules.TTL_MS_MAX
+            rules.check_number("ttl_ms", self.ttl_ms, low, high, rules.RULE_TTL_MS)
+        elif self.ttl_ms is not None:  # The node knows the range of an invitation's TTL.
+            rules.check_number("ttl_ms", self.ttl_ms, 0, rules.U64_MAX, rules.RULE_U64)
         if self.grace_ms is not None:
             rules.check_number(
                 "grace_ms", self.grace_ms, 0, rules.GRACE_MS_MAX, rules.RULE_GRACE_MS

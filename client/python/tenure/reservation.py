@@ -6,6 +6,7 @@ from types import TracebackType
 
 from tenure.blocking import blocking
 from tenure.core import reservation as core
+from tenure.duration import Duration
 from tenure.teardown import Teardown
 from tenure.threads import run
 
@@ -23,7 +24,7 @@ class Reservation:
         """What is reserved."""
         return self._core.key
 
-    def promote(self, *, ttl_ms: int, deadline_ms: int | None = None) -> Teardown:
+    def promote(self, *, ttl_ms: Duration, deadline_ms: Duration | None = None) -> Teardown:
         teardown = Teardown()
         teardown._core = run(self._core.promote(ttl_ms=ttl_ms, deadline_ms=deadline_ms).start())
         return teardown

@@ -2,13 +2,15 @@
 
 A rule is checked here before anything is sent, and by the node again; whoever finds it broken names
 the same field, the same value and the same rule. Numbers are exact: True, 3.0 and "3" are no
-numbers. The words stand in fsm/types.h and client/protocol/request.c, too; a test compares them.
+numbers; only a duration may be a whole float or a timedelta, which is sent as a number.
+The words stand in fsm/types.h and client/protocol/request.c, too; a test compares them.
 """
 
 from __future__ import annotations
 
 import re
 
+from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, WrongTypeError
 from tenure.origin import is_raised_in
 
@@ -151,6 +153,13 @@ def check_number(field: str, value: object, low: int, high: int, rule: str) -> i
     return int(value)
 
 
+def check_duration(field: str, value: object, low: int, high: int, rule: str) -> int:
+    """Whole milliseconds in low..high, from any ``Duration``."""
+    if type(value) is int and low <= value <= high:
+        return value
+    return check_number(field, to_ms(value), low, high, rule)
+
+
 def check_flag(field: str, value: object) -> bool:
     """True or False, and not what is merely true."""
     if not isinstance(value, bool):
@@ -207,21 +216,21 @@ def check_prefix(field: str, value: object) -> str:
 
 def check_deadline_ms(value: object) -> int:
     """The length of a call."""
-    return check_number(
+    return check_duration(
         "deadline_ms", value, DEADLINE_MS_MIN, DEADLINE_MS_MAX, RULE_DEADLINE_MS
     )
 
 
-def deadline_ms_or(value: int | None, default_ms: int) -> int:
+def deadline_ms_or(value: Duration | None, default_ms: int) -> int:
     """The length of a call that may leave it to its client."""
     return default_ms if value is None else check_deadline_ms(value)
 
 
 def check_wait_ms(value: object, deadline_ms: int) -> int:
     """How long a call of that length may wait for its key."""
-    return check_number("wait_ms", value, 0, deadline_ms, RULE_WAIT_MS)
+    return check_duration("wait_ms", value, 0, deadline_ms, RULE_WAIT_MS)
 
 
 def check_ttl_ms(value: object) -> int:
     """The length of a lease."""
-    return check_number("ttl_ms", value, TTL_MS_MIN, TTL_MS_MAX, RULE_TTL_MS)
+    return check_duration("ttl_ms", value, TTL_MS_MIN, TTL_MS_MAX, RULE_TTL_MS)

@@ -2,7 +2,7 @@
 
 Calls, keepers, teardowns, locks and watches are coroutines that await only a ``Runtime``. With
 ``tenure.threads`` every wait blocks and a worker is a thread, so the coroutine never suspends. With
-``tenure.aio.tasks`` every wait suspends and a worker is a task.
+``tenure.aio.tasks`` every wait suspends and a worker runs on the event loop.
 
 Instants are CLOCK_BOOTTIME in nanoseconds.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import select
 import socket
+import sys
 from typing import Any, Callable, Coroutine, Protocol, TypeVar
 
 from tenure.holding import NEVER_NS
@@ -49,12 +50,22 @@ class Latch:
         """It happens in this process, if it does."""
         return self._stamp == process_stamp()
 
+    @property
+    def is_stranded(self) -> bool:
+        """Its worker will never run again: the interpreter is exiting, or the loop is closed."""
+        return sys.is_finalizing()
+
+    @property
+    def is_in_reach(self) -> bool:
+        """The caller can wait for it: it is not stranded, and not of another event loop."""
+        return not self.is_stranded
+
     def open(self) -> None:
         """It has happened."""
         raise NotImplementedError
 
     async def wait(self, until_ns: int = NEVER_NS) -> bool:
-        """False: it has not happened until then, or it happens in another process."""
+        """False: it has not happened until then, happens in another process or is out of reach."""
         raise NotImplementedError
 
 
@@ -95,8 +106,16 @@ class Runtime(Protocol):
     def current(self) -> object:
         """The thread or task of the caller."""
 
+    def scheduler(self) -> object:
+        """What runs the caller: its event loop, or one object for all threads."""
+
+    def is_in_worker(self) -> bool:
+        """The caller runs on a worker's thread, and not as a callback. The garbage collector can
+        end a block there, and that block must not wait for the worker that it has interrupted."""
+
     async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
-        """Awaits it. If the caller is cancelled, it still runs to its end."""
+        """Awaits it. If the caller is cancelled, however often, it still runs to its end, and the
+        cancellation waits up to a second for that: the loop may be about to close."""
 
     async def call(self, function: Callable[[], object]) -> object:
         """Calls a function of the user, which on an event loop may be ``async``."""

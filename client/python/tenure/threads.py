@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import queue
 import socket
+import sys
 import threading
 import time
 import traceback
@@ -20,6 +21,8 @@ from tenure.process import now_ns
 from tenure.runtime import SLICE_S, Latch, Work, is_ready
 
 _T = TypeVar("_T")
+
+_thread = threading.local()
 
 
 def run(work: Coroutine[Any, Any, _T]) -> _T:
@@ -51,7 +54,7 @@ class _Latch(Latch):
         self._waiters.append(waiter)
         while not self.is_open:
             left_ns = until_ns - now_ns()
-            if left_ns <= 0 or not self.is_ours:
+            if left_ns <= 0 or not self.is_ours or self.is_stranded:
                 return False
             waiter.acquire(timeout=min(left_ns / 1e9, SLICE_S))
         return True
@@ -98,12 +101,15 @@ class Threads:
         self, work: Work, name: str, on_end: Callable[[], None] | None = None
     ) -> Callable[[], object]:
         def run_work() -> None:
+            _thread.is_worker = True
             try:
                 run(work())
             finally:
                 if on_end is not None:
                     on_end()
 
+        if sys.is_finalizing():  # Thread.start would wait for ever.
+            raise UnavailableError(f"cannot start the thread {name}: the interpreter is exiting")
         try:
             threading.Thread(target=run_work, name=name, daemon=True).start()
         except RuntimeError as error:
@@ -117,11 +123,21 @@ class Threads:
     def current(self) -> object:
         return threading.current_thread()
 
+    def scheduler(self) -> object:
+        return Threads
+
+    def is_in_worker(self) -> bool:
+        return getattr(_thread, "is_worker", False)
+
     async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
         return await work
 
     async def call(self, function: Callable[[], object]) -> object:
-        return function()
+        was_worker, _thread.is_worker = self.is_in_worker(), False
+        try:
+            return function()
+        finally:
+            _thread.is_worker = was_worker
 
     async def contain(self, work: Coroutine[Any, Any, None]) -> None:
         try:

@@ -84,3 +84,15 @@ def gateway(socket_path: str, ns: str) -> Iterator[Gateway]:
     """It keeps leases in a namespace of its own, and another one is after them."""
     with Gateway(socket_path, ns) as made:
         yield made
+
+
+@pytest.fixture(scope="session")
+def environment(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """For programs that import the package. They share a cache, since compiling it is slow."""
+    paths = [os.path.join(ROOT, "client", "python"), os.environ.get("PYTHONPATH", "")]
+    return {
+        **os.environ,
+        "PYTHONPATH": os.pathsep.join(filter(None, paths)),
+        "PYTHONDONTWRITEBYTECODE": "",
+        "PYTHONPYCACHEPREFIX": str(tmp_path_factory.mktemp("pyc")),
+    }

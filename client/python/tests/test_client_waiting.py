@@ -44,9 +44,9 @@ def test_a_refusal_waits_for_so_long_and_is_returned(socket_path: str, ns: str) 
         assert 200 <= (now_ns() - called_ns) / NS_PER_MS < 5000
 
 
-@pytest.mark.parametrize("wait_ms, shown", [(5001, "5001"), (-1, "-1"), (1.0, "a float")])
+@pytest.mark.parametrize("wait_ms, shown", [(5001, "5001"), (-1, "-1"), (1.5, "a float")])
 def test_nobody_waits_for_longer_than_the_call_lasts(wait_ms: int, shown: str) -> None:
-    client = Client("/nobody/listens", deadline_ms=5000)
+    client = Client("/nobody/listens")
     with pytest.raises(InvalidError) as caught:
-        client.claim("k", ttl_ms=TTL_MS, wait_ms=wait_ms)
+        client.claim("k", ttl_ms=TTL_MS, wait_ms=wait_ms, deadline_ms=5000)
     assert (caught.value.field, caught.value.value) == ("wait_ms", shown)

@@ -32,7 +32,7 @@ def test_a_missing_socket_is_named_with_the_reason_and_the_variable(tmp_path):
 @pytest.mark.parametrize("call, text", [
     (lambda client: client.claim(42, ttl_ms=1000), "key .* expected str, got int .42."),
     (lambda client: client.claim(b"a", ttl_ms=1000), "key .* expected str, got bytes .b'a'."),
-    (lambda client: client.claim("a", ttl_ms=1e3), "ttl_ms .* expected int, got float .1000.0."),
+    (lambda client: client.claim("a", ttl_ms=99.5), "ttl_ms .* expected int, got float .99.5."),
     (lambda client: client.claim("a", ttl_ms=None), "ttl_ms .* expected int, got None"),
     (lambda client: client.claim("a", ttl_ms=10, meta="m"), "meta .* expected bytes, got str"),
     (lambda client: client.claim("a", ttl_ms=10, destroy=1), "destroy .* expected bool, got int"),

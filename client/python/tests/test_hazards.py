@@ -73,7 +73,7 @@ def test_t5_ttl_has_one_range_and_the_words_of_the_node(
 # --- T7: absurd numbers in the configuration of the client ---
 
 
-@pytest.mark.parametrize("value", [math.inf, -math.inf, math.nan, 1e300, -0.0, 5000.0, "30", True,
+@pytest.mark.parametrize("value", [math.inf, -math.inf, math.nan, 1e300, -0.0, 500.5, "30", True,
                                    2**63, -1, None, b"30", [5]], ids=repr)
 @pytest.mark.parametrize("field, limits", [("deadline_ms", "10..60000"),
                                            ("connections_idle_max", "0..1024")])
@@ -87,7 +87,7 @@ def test_t7_a_client_with_absurd_numbers_is_not_made(
     assert os.listdir(tmp_path) == []
 
 
-@pytest.mark.parametrize("value", [math.inf, math.nan, 1e300, -0.0, "30", True, 2**63], ids=repr)
+@pytest.mark.parametrize("value", [math.inf, math.nan, 1e300, -0.5, "30", True, 2**63], ids=repr)
 def test_t7_absurd_numbers_of_a_call_are_not_sent(fake: FakeNode, value: Any) -> None:
     with Client(fake.path) as client:
         asked: list[Callable[[], object]] = [
@@ -180,7 +180,7 @@ def test_i5_every_other_key_is_a_key_of_its_own(client: Client) -> None:
 
 # --- I6: numbers ---
 
-NUMBERS = [-1, 0, 2**31, 2**32, 2**63, 2**64 - 1, 3.0, 3.5, math.nan, math.inf, "3", True, False,
+NUMBERS = [-1, 0, 2**31, 2**32, 2**63, 2**64 - 1, 3.5, math.nan, math.inf, "3", True, False,
            b"3", [3], {}]
 
 
@@ -193,7 +193,7 @@ def test_i6_ttl_is_an_exact_number_in_its_range(
     assert ours[0] == "ttl_ms" and TTL_RANGE in str(ours[2])
 
 
-@pytest.mark.parametrize("value", NUMBERS, ids=repr)
+@pytest.mark.parametrize("value", [*NUMBERS, 3.0], ids=repr)
 def test_i6_token_is_an_exact_number(
     client: Client, node: Node, space: str, value: Any
 ) -> None:

@@ -1,46 +1,63 @@
-"""The runtime of ``tenure.aio``: waits suspend, and workers are tasks of the running loop."""
+"""The runtime of ``tenure.aio``: waits suspend, and workers run on the event loop."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import socket
+import sys
+import traceback
 from collections import deque
 from typing import Any, Callable, Coroutine, Generic, TypeVar
 
+from tenure.aio.worker import Worker
 from tenure.holding import NEVER_NS
 from tenure.process import now_ns
 from tenure.runtime import SLICE_S, Latch, Work, is_ready
 
 _T = TypeVar("_T")
 
-_tasks: set[asyncio.Task[Any]] = set()
-"""A loop refers to its tasks only weakly."""
+_FINISH_NS = 1_000_000_000  # How long a cancellation waits for a release.
+
+_running_loop: Callable[[], asyncio.AbstractEventLoop | None] = asyncio._get_running_loop
 
 
-def _start(work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]:
-    try:
-        task = asyncio.get_running_loop().create_task(work, name=name)
-    except RuntimeError:
-        work.close()
+def _loop_for(name: str) -> asyncio.AbstractEventLoop:
+    loop = _running_loop()
+    if loop is None:
         raise RuntimeError(
             f"cannot start the task {name}: no event loop is running; use tenure.aio inside a "
             "coroutine, or the blocking classes of tenure"
-        ) from None
-    _tasks.add(task)
-    task.add_done_callback(_tasks.discard)
-    return task
+        )
+    return loop
+
+
+def _is_being_destroyed() -> bool:
+    """The caller cleans up in a coroutine that is being closed, as when a pending task is
+    collected. Such a coroutine must not suspend, whereas an asynchronous generator may."""
+    error = sys.exc_info()[1]
+    if not isinstance(error, GeneratorExit):
+        return False
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return bool(frames and frames[-1].f_code.co_flags & inspect.CO_COROUTINE)
 
 
 class _Waiters:
     """Tasks that sleep until they are woken, for one slice at most."""
 
     def __init__(self) -> None:
+        self.loop = _running_loop()
         self._futures: list[asyncio.Future[None]] = []
 
     def wake(self) -> None:
-        for future in self._futures:
-            _resolve(future)
+        """May be called from any thread, and after the loop was closed."""
+        if self.loop is _running_loop():
+            for future in self._futures:
+                _resolve(future)
+        elif self.loop is not None:
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                self.loop.call_soon_threadsafe(self.wake)
 
     async def sleep(self, until_ns: int) -> None:
         """Always lets the other tasks run, also if that instant has passed."""
@@ -68,12 +85,22 @@ class _Latch(Latch):
         super().__init__()
         self._waiters = _Waiters()
 
+    @property
+    def is_stranded(self) -> bool:
+        loop = self._waiters.loop
+        return super().is_stranded or loop is None or loop.is_closed()
+
+    @property
+    def is_in_reach(self) -> bool:
+        return self._waiters.loop is not None and self._waiters.loop is _running_loop()
+
     def open(self) -> None:
         self.is_open = True
         self._waiters.wake()
 
     async def wait(self, until_ns: int = NEVER_NS) -> bool:
-        while not self.is_open and self.is_ours and now_ns() < until_ns:
+        may_suspend = self.is_in_reach and not _is_being_destroyed()
+        while may_suspend and not self.is_open and self.is_ours and now_ns() < until_ns:
             await self._waiters.sleep(until_ns)
         return self.is_open
 
@@ -126,23 +153,42 @@ class Tasks:
     def spawn(
         self, work: Work, name: str, on_end: Callable[[], None] | None = None
     ) -> Callable[[], object]:
-        task = _start(work(), name)
-        task.add_done_callback(self._report_failure)
-        if on_end is not None:
-            end = on_end
-            # Not a `finally` of the task: one that is cancelled before its first step runs none.
-            task.add_done_callback(lambda _: end())
-        return task.cancel
+        def end(worker: Worker) -> None:
+            if on_end is not None:
+                on_end()
+            if isinstance(worker.error, Exception):
+                self.report(worker.error)
+
+        return Worker(_loop_for(name), work, end).cancel
 
     def current(self) -> object:
-        return asyncio.current_task()
+        return None if _running_loop() is None else asyncio.current_task()
+
+    def scheduler(self) -> object:
+        return asyncio.get_running_loop()
+
+    def is_in_worker(self) -> bool:
+        return False
 
     async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
-        task = _start(work, "tenure-release")
-        # If the caller is cancelled nobody wants the error, and asyncio need not log it.
-        task.add_done_callback(lambda _: task.cancelled() or task.exception())
-        await asyncio.wait((task,))
-        return task.result()
+        if _running_loop() is None and _is_being_destroyed():
+            work.close()
+            raise GeneratorExit
+        ended = _Latch()
+        worker = Worker(_loop_for("tenure-release"), lambda: work, lambda _: ended.open())
+        try:
+            if not await ended.wait():
+                raise GeneratorExit if _is_being_destroyed() else asyncio.CancelledError
+        except asyncio.CancelledError:
+            until_ns = now_ns() + _FINISH_NS
+            while not ended.is_open and ended.is_ours and now_ns() < until_ns:
+                with contextlib.suppress(asyncio.CancelledError):
+                    await ended.wait(until_ns)
+            raise
+        if worker.error is not None:
+            raise worker.error
+        result: _T = worker.result
+        return result
 
     async def call(self, function: Callable[[], object]) -> object:
         result = function()
@@ -150,7 +196,7 @@ class Tasks:
 
     async def contain(self, work: Coroutine[Any, Any, None]) -> None:
         """In a task of its own, so that a CancelledError of the work does not end the caller."""
-        task = _start(work, "tenure-listener")
+        task = asyncio.create_task(work, name="tenure-listener")
         task.add_done_callback(self._report_failure)
         await asyncio.wait((task,))
 

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import itertools
 import os
+from dataclasses import replace
 from types import TracebackType
 from typing import (
     TYPE_CHECKING,
+    Any,
     AsyncIterator,
     Awaitable,
     Callable,
     Iterable,
+    Mapping,
     Sequence,
     TypeVar,
     Union,
@@ -19,13 +22,14 @@ from typing import (
 from tenure import answers, rules
 from tenure.answers import Leases, Members
 from tenure.call import Call
-from tenure.core.lock import Lock, LockOwners
+from tenure.core.lock import WAIT_MS_MAX, Lock, LockOwners
 from tenure.core.starting import Starting
 from tenure.core.teardown import Teardown
 from tenure.core.watch import Watch
+from tenure.duration import Duration, to_ms
 from tenure.pipeline import Job
 from tenure.pipelined_calls import OnEnded, run_jobs
-from tenure.pool import Pool
+from tenure.pool import Connections, Pool, RenewalConnections
 from tenure.process import GeneratedOwner, now_ns
 from tenure.protocol import PROTOCOL_VERSION, Request, Result
 from tenure.results import Count, Fields, Item, Lease, Outcome, Outcomes, Page, RenewAll, State
@@ -55,7 +59,7 @@ class BaseClient:
         *,
         namespace: str = rules.NAMESPACE_DEFAULT,
         owner: str | None = None,
-        deadline_ms: int = 5000,
+        deadline_ms: Duration = 5000,
         connections_idle_max: int = 32,
     ) -> None:
         if socket_path is None:
@@ -113,31 +117,33 @@ class BaseClient:
         self,
         key: str,
         *,
-        ttl_ms: int,
-        wait_ms: int | None = None,
+        ttl_ms: Duration,
+        wait_ms: Duration | None = None,
         meta: bytes | None = None,
         namespace: str | None = None,
+        on_lost: Callable[[Any], object] | None = None,
     ) -> Lock:
         """A lock for a ``with`` block: waits for the key, renews it, and releases it at the end.
         It excludes other processes, and other threads and tasks of this client.
 
         Entering raises LockTimeoutError after ``wait_ms``; None waits for ever. Leaving raises
         LockLostError if the lease was lost meanwhile, unless the block has raised.
+        ``on_lost`` is called once with the lease, in the background, when it no longer holds.
         """
-        claim = Request("claim", self._space(namespace), ttl_ms=ttl_ms)
-        return Lock(self, claim, Item(key, meta=meta), wait_ms)
+        claim = Request("claim", self._space(namespace), ttl_ms=to_ms(ttl_ms))
+        return Lock(self, claim, Item(key, meta=meta), wait_ms, on_lost)
 
     async def take(
         self,
         key: str,
         *,
-        ttl_ms: int,
-        wait_ms: int | None = None,
+        ttl_ms: Duration,
+        wait_ms: Duration | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Makes the lease ours, whoever has it: GRANTED, TEARDOWN or MISMATCH.
 
@@ -150,23 +156,24 @@ class BaseClient:
         self,
         key: str,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         destroy: bool = False,
-        grace_ms: int | None = None,
-        wait_ms: int | None = None,
+        grace_ms: Duration | None = None,
+        wait_ms: Duration | None = None,
         if_token: int | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Makes the lease ours unless a peer has it.
 
         ``destroy``: as a teardown marker. ``grace_ms``: adopt, only if nobody has had it for so
         long. ``if_token``: with destroy, only if our lease has that token. ``wait_ms``: a refusal
         is the answer only after so long; until then the node asks again whenever that can help, in
-        the order in which those who wait came. The deadline is for that, too, and not shorter.
+        the order in which those who wait came. A ``deadline_ms`` must cover the wait; without one
+        the call lasts as long as the wait needs.
         """
         request = self._write(
             "claim",
@@ -183,14 +190,14 @@ class BaseClient:
         self,
         key: str,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         reestablish: bool = False,
         if_token: int | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Extends our lease: RENEWED, LAPSED, LOST or STALE.
 
@@ -203,11 +210,11 @@ class BaseClient:
         self,
         key: str,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         if_token: int | None = None,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Extends our teardown marker: RENEWED, LAPSED, LOST or STALE."""
         request = self._write("heartbeat", namespace, owner, ttl_ms=ttl_ms)
@@ -220,7 +227,7 @@ class BaseClient:
         if_token: int | None = None,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Ends our lease or marker: RELEASED, NOT_OWNER or STALE."""
         request = self._write("release", namespace, owner)
@@ -232,12 +239,12 @@ class BaseClient:
         self,
         keys: Keys,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         destroy: bool = False,
-        grace_ms: int | None = None,
+        grace_ms: Duration | None = None,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcomes:
         """As ``claim``. A key may carry UNAVAILABLE or UNKNOWN in place of its outcome."""
         request = self._write(
@@ -249,11 +256,11 @@ class BaseClient:
         self,
         keys: Keys,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         reestablish: bool = False,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcomes:
         """As ``renew``. A key may carry UNAVAILABLE or UNKNOWN in place of its outcome."""
         request = self._write("renew", namespace, owner, ttl_ms=ttl_ms, reestablish=reestablish)
@@ -265,7 +272,7 @@ class BaseClient:
         *,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcomes:
         """As ``release``. A key may carry UNKNOWN in place of its outcome."""
         return await self._many(self._write("release", namespace, owner), keys, deadline_ms)
@@ -276,9 +283,9 @@ class BaseClient:
         self,
         key: str,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Starting[Teardown]:
         """Claims the key for its destruction and keeps everybody else out until the end of the
         ``with`` block, however long that takes; see ``Teardown``.
@@ -290,22 +297,23 @@ class BaseClient:
         return Starting(lambda: self._teardown(self._space(namespace), key, ttl_ms, deadline_ms))
 
     async def _teardown(
-        self, namespace: str, key: str, ttl_ms: int, deadline_ms: int | None
+        self, namespace: str, key: str, ttl_ms: Duration, deadline_ms: Duration | None
     ) -> Teardown:
         teardown = Teardown(self, namespace, key, rules.check_ttl_ms(ttl_ms))
         try:
             await teardown.begin(deadline_ms)
+            handle = teardown._new_handle()
         except BaseException:  # of a signal handler, when it has just begun
             await teardown.abandon()
             raise
-        return teardown
+        return handle
 
     async def shutdown(
         self,
         keeper: Keeper | None = None,
         *,
         stop: Stop | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> int:
         """Ends the keeper, then stops one sandbox after the other that it held, each under a marker
         of its teardown, then closes the client. What a peer has by now is left alone::
@@ -329,7 +337,7 @@ class BaseClient:
         """
         length_ms = self._deadline_ms
         if deadline_ms is not None:
-            length_ms = rules.check_number(
+            length_ms = rules.check_duration(
                 "deadline_ms",
                 deadline_ms,
                 rules.DEADLINE_MS_MIN,
@@ -349,11 +357,11 @@ class BaseClient:
     async def renew_all(
         self,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         set_version: int | None = None,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> RenewAll:
         """Renews every lease of ours in state ``own``; see ``RenewAll`` for ``set_version``."""
         request = self._write(
@@ -366,7 +374,7 @@ class BaseClient:
         *,
         namespace: str | None = None,
         owner: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Count:
         """Ends every lease of ours in state ``own``."""
         request = self._write("release_all", namespace, owner)
@@ -380,7 +388,7 @@ class BaseClient:
         *,
         stale: bool = False,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Lease | None:
         """The lease of the key, None where nobody has it. ``stale``: as this node knows it."""
         item = key if isinstance(key, Item) else Item(key)
@@ -393,7 +401,7 @@ class BaseClient:
         *,
         stale: bool = False,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Leases:
         """Likewise for 1..10000 keys, in their order."""
         began_ns = now_ns()
@@ -411,7 +419,7 @@ class BaseClient:
         limit: int | None = None,
         stale: bool = False,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Page:
         """One page of leases in byte order of their keys; ``owner`` is a filter here.
 
@@ -439,7 +447,7 @@ class BaseClient:
         limit: int | None = None,
         stale: bool = False,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> AsyncIterator[Lease]:
         """The leases of all pages; each page is true of its own position. ``limit``: of a page,
         ``deadline_ms``: of the call for each."""
@@ -468,7 +476,7 @@ class BaseClient:
         state: State | None = None,
         stale: bool = False,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Count:
         """How many leases there are of that kind; ``owner`` is a filter here."""
         request = Request(
@@ -483,7 +491,7 @@ class BaseClient:
         owner: str | None = None,
         resume: bytes | None = None,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Watch:
         """The changes of leases from now on, as they happen; see ``Watch``.
 
@@ -495,7 +503,7 @@ class BaseClient:
         )
         return self.follow(request, deadline_ms)
 
-    def follow(self, request: Request, deadline_ms: int | None) -> Watch:
+    def follow(self, request: Request, deadline_ms: Duration | None) -> Watch:
         """For the keeper, whose request names no namespace: it is about all of them."""
         request.check()
         length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
@@ -509,27 +517,27 @@ class BaseClient:
 
     async def run_jobs(self, jobs: Sequence[Job], on_ended: OnEnded) -> None:
         """For the keeper: many calls at once, on one connection."""
-        await run_jobs(self._pool, jobs, on_ended)
+        await run_jobs(RenewalConnections(self._pool), jobs, on_ended)
 
     # --- node and cluster ---
 
-    async def hello(self, *, deadline_ms: int | None = None) -> Fields:
+    async def hello(self, *, deadline_ms: Duration | None = None) -> Fields:
         """Versions and identity of the node."""
         return await self._fields(Request("hello", version=PROTOCOL_VERSION), deadline_ms)
 
-    async def status(self, *, deadline_ms: int | None = None) -> Fields:
+    async def status(self, *, deadline_ms: Duration | None = None) -> Fields:
         """How the node is."""
         return await self._fields(Request("status"), deadline_ms)
 
-    async def metrics(self, *, deadline_ms: int | None = None) -> Fields:
+    async def metrics(self, *, deadline_ms: Duration | None = None) -> Fields:
         """What the node counts."""
         return await self._fields(Request("metrics"), deadline_ms)
 
-    async def members(self, *, deadline_ms: int | None = None) -> Members:
+    async def members(self, *, deadline_ms: Duration | None = None) -> Members:
         """One map per node of the cluster."""
         return await self._run(Request("members"), deadline_ms, answers.members)
 
-    async def purge(self, *, namespace: str, deadline_ms: int | None = None) -> Count:
+    async def purge(self, *, namespace: str, deadline_ms: Duration | None = None) -> Count:
         """Administrator: ends every lease of a namespace, markers too."""
         request = Request("purge", rules.check_namespace(namespace))
         return await self._run(request, deadline_ms, answers.count)
@@ -541,7 +549,7 @@ class BaseClient:
         *,
         ca_cert: str | None = None,
         ca_key: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Fields:
         """Administrator: makes a cluster of this node alone, which others may join.
 
@@ -557,7 +565,7 @@ class BaseClient:
         node_id: int | None = None,
         *,
         dry_run: bool = False,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Fields:
         """Administrator: another node shall lead; None: any."""
         request = Request("cluster_transfer", node_id=node_id, dry_run=dry_run)
@@ -569,7 +577,7 @@ class BaseClient:
         *,
         force: bool = False,
         dry_run: bool = False,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Fields:
         """Administrator: takes a member out that is gone.
 
@@ -580,61 +588,69 @@ class BaseClient:
         return await self._fields(request, deadline_ms)
 
     async def cluster_replace(
-        self, node_id: int, *, dry_run: bool = False, deadline_ms: int | None = None
+        self, node_id: int, *, dry_run: bool = False, deadline_ms: Duration | None = None
     ) -> Fields:
         """Administrator: a standby votes in the place of a voter that is gone."""
         request = Request("cluster_replace", node_id=node_id, dry_run=dry_run)
         return await self._fields(request, deadline_ms)
 
     async def cluster_leave(
-        self, *, dry_run: bool = False, deadline_ms: int | None = None
+        self, *, dry_run: bool = False, deadline_ms: Duration | None = None
     ) -> Fields:
         """Administrator: takes the node out that is asked; it stops afterwards."""
         return await self._fields(Request("cluster_leave", dry_run=dry_run), deadline_ms)
 
-    async def cluster_settings(self, *, deadline_ms: int | None = None) -> Fields:
+    async def cluster_settings(self, *, deadline_ms: Duration | None = None) -> Fields:
         """What the cluster is designed for, and the limits of its table."""
         return await self._fields(Request("cluster_settings"), deadline_ms)
 
     async def cluster_set(
-        self, settings: dict[str, int], *, deadline_ms: int | None = None
+        self, settings: Mapping[str, Duration], *, deadline_ms: Duration | None = None
     ) -> Fields:
         """Administrator: changes all that is named, as ``cluster_settings`` has it, or nothing."""
-        return await self._fields(Request("cluster_set", settings=dict(settings)), deadline_ms)
+        values: dict[str, Any] = dict(settings)
+        values.update({name: to_ms(values[name]) for name in values if str(name).endswith("_ms")})
+        return await self._fields(Request("cluster_set", settings=values), deadline_ms)
 
     async def cluster_invite(
         self,
         uses: int | None = None,
-        ttl_ms: int | None = None,
+        ttl_ms: Duration | None = None,
         *,
         ephemeral: bool = False,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Fields:
         """Administrator: ``join_token``, by which so many new nodes may join; 1 within 1 h.
 
         With ``ephemeral`` it admits only ephemeral nodes, any number, until it is revoked.
         """
-        request = Request("cluster_invite", uses=uses, ttl_ms=ttl_ms, ephemeral=ephemeral)
+        request = Request("cluster_invite", uses=uses, ttl_ms=to_ms(ttl_ms), ephemeral=ephemeral)
         return await self._fields(request, deadline_ms)
 
-    async def cluster_invites(self, *, deadline_ms: int | None = None) -> Members:
+    async def cluster_invites(self, *, deadline_ms: Duration | None = None) -> Members:
         """Administrator: one map per invitation; none of them has the token."""
         return await self._run(Request("cluster_invites"), deadline_ms, answers.members)
 
-    async def cluster_revoke(self, invite_id: int, *, deadline_ms: int | None = None) -> Count:
+    async def cluster_revoke(self, invite_id: int, *, deadline_ms: Duration | None = None) -> Count:
         """Administrator: ends an invitation; 0: there is none of that number."""
         request = Request("cluster_revoke", invite_id=invite_id)
         return await self._run(request, deadline_ms, answers.count)
 
-    async def cluster_rotate_keys(self, *, deadline_ms: int | None = None) -> Fields:
+    async def cluster_rotate_keys(self, *, deadline_ms: Duration | None = None) -> Fields:
         """Administrator: another key for gossip; answered when the old one counts no more."""
         return await self._fields(Request("cluster_rotate_keys"), deadline_ms)
 
-    async def cluster_rotate_authority(self, *, deadline_ms: int | None = None) -> Fields:
+    async def cluster_rotate_authority(self, *, deadline_ms: Duration | None = None) -> Fields:
         """Administrator: another authority for certificates; answered when the old one is gone."""
         return await self._fields(Request("cluster_rotate_authority"), deadline_ms)
 
     # --- how all of them are done ---
+
+    def _with_connections(self, connections: Connections) -> BaseClient:
+        """This client, making its plain calls on other connections."""
+        other = object.__new__(type(self))  # copy.copy imports, which fails at exit.
+        vars(other).update(vars(self), _pool=connections, runtime=connections.runtime)
+        return other
 
     def _space(self, namespace: str | None) -> str:
         return self._namespace if namespace is None else namespace
@@ -645,10 +661,10 @@ class BaseClient:
         namespace: str | None,
         owner: str | None,
         *,
-        ttl_ms: int | None = None,
+        ttl_ms: Duration | None = None,
         destroy: bool = False,
-        grace_ms: int | None = None,
-        wait_ms: int | None = None,
+        grace_ms: Duration | None = None,
+        wait_ms: Duration | None = None,
         reestablish: bool = False,
         set_version: int | None = None,
     ) -> Request:
@@ -656,30 +672,46 @@ class BaseClient:
             method,
             self._space(namespace),
             self.owner_id if owner is None else owner,
-            ttl_ms=ttl_ms,
+            ttl_ms=ttl_ms if type(ttl_ms) is int else to_ms(ttl_ms),
             destroy=destroy,
-            grace_ms=grace_ms,
-            wait_ms=wait_ms,
+            grace_ms=None if grace_ms is None else to_ms(grace_ms),
+            wait_ms=None if wait_ms is None else to_ms(wait_ms),
             reestablish=reestablish,
             set_version=set_version,
         )
 
-    def _one(self, request: Request, item: Item, deadline_ms: int | None) -> Awaitable[Outcome]:
+    def _one(
+        self, request: Request, item: Item, deadline_ms: Duration | None
+    ) -> Awaitable[Outcome]:
         request.items = (item,)
+        wait_ms = request.wait_ms
+        if deadline_ms is None and isinstance(wait_ms, int) and wait_ms > self._deadline_ms:
+            return self._wait_long(request, now_ns() + wait_ms * NS_PER_MS)
         return self._run(request, deadline_ms, answers.outcome)
 
-    async def _many(self, request: Request, keys: Keys, deadline_ms: int | None) -> Outcomes:
+    async def _wait_long(self, request: Request, end_ns: int) -> Outcome:
+        """Waits longer than the client's deadline, in several calls if one cannot last so long."""
+        rules.check_wait_ms(request.wait_ms, rules.U64_MAX)
+        while True:
+            rest_ms = max(-((now_ns() - end_ns) // NS_PER_MS), 0)
+            part = replace(request, wait_ms=min(rest_ms, WAIT_MS_MAX))
+            length_ms = min((part.wait_ms or 0) + self._deadline_ms, rules.DEADLINE_MS_MAX)
+            outcome = await self._run(part, length_ms, answers.outcome)
+            if outcome.token is not None or rest_ms <= WAIT_MS_MAX:
+                return outcome
+
+    async def _many(self, request: Request, keys: Keys, deadline_ms: Duration | None) -> Outcomes:
         began_ns = now_ns()
         request.items = items_of(keys)
         return await self._run(request, deadline_ms, answers.outcomes, began_ns)
 
-    async def _fields(self, request: Request, deadline_ms: int | None) -> Fields:
+    async def _fields(self, request: Request, deadline_ms: Duration | None) -> Fields:
         return await self._run(request, deadline_ms, answers.fields)
 
     def _run(
         self,
         request: Request,
-        deadline_ms: int | None,
+        deadline_ms: Duration | None,
         finish: Callable[[Result], _Answer],
         began_ns: int | None = None,
     ) -> Awaitable[_Answer]:

@@ -6,12 +6,18 @@ can follow the release.
 
 from __future__ import annotations
 
+import contextlib
+import logging
 import threading
-from typing import TYPE_CHECKING
+import warnings
+import weakref
+from typing import TYPE_CHECKING, TypeVar
 
 from tenure import rules
+from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
-from tenure.holding import NOWHERE, Answer, Holding, sent_ns_of
+from tenure.holding import NEVER_NS, NOWHERE, Answer, Holding, sent_ns_of
+from tenure.pool import RenewalConnections
 from tenure.process import now_ns
 from tenure.results import Kind, Outcome
 from tenure.runtime import Mailbox
@@ -19,6 +25,10 @@ from tenure.session import NS_PER_MS
 
 if TYPE_CHECKING:
     from tenure.core.client import BaseClient
+
+logger = logging.getLogger("tenure")
+
+_Held = TypeVar("_Held", bound="Held")
 
 REFRESH_MS_MAX = 5000
 """One refresh lasts no longer, nor longer than a third of the TTL."""
@@ -38,12 +48,15 @@ def left_ms(until_ns: int) -> int:
 
 class Held:
     """A subclass claims the lease, and starts a worker that takes ``_turn``, awaits ``_hold`` and
-    is followed by the opening of ``_ended``."""
+    is followed by ``_on_worker_end``."""
+
+    _noun = "lease"  # What messages call it.
 
     def __init__(
         self, client: BaseClient, namespace: str, key: str, ttl_ms: int, owner: str
     ) -> None:
         self._client = client
+        self._renewer = client._with_connections(RenewalConnections(client._pool))
         self._runtime = client.runtime
         self._namespace = namespace
         self._owner = owner
@@ -59,6 +72,11 @@ class Held:
         self._release_outcome: Outcome | None = None
         self._is_release_repeated = False
         self.outcome = Outcome(key, Kind.UNAVAILABLE, NOWHERE)  # nobody has asked yet
+        self._is_release_tried = False
+        self._is_loss_reported = False
+        self._abandon_ns = 0  # Until when an interrupted caller waits for the release.
+        self._handle: weakref.ref[object] | None = None
+        client._pool.add_holder(self._ended)
 
     @property
     def key(self) -> str:
@@ -72,12 +90,58 @@ class Held:
     async def abandon(self) -> None:
         """For the library, when the caller is interrupted: has the lease released, if there is one
         or will be. Waits a second at most, since the process may be about to exit."""
-        self._is_ending = True
-        self._orders.put(now_ns() + self._client.deadline_ms * NS_PER_MS)
+        self._order_release(now_ns() + self._client.deadline_ms * NS_PER_MS)
+        self._abandon_ns = self._abandon_ns or now_ns() + _ABANDON_NS
         if self._turn.acquire(blocking=False):
-            self._ended.open()
-            await self._cancel_start(now_ns() + _ABANDON_NS)
-        await self._ended.wait(now_ns() + _ABANDON_NS)
+            self._on_worker_end()
+            await self._cancel_start(self._abandon_ns)
+        elif self._ended.is_in_reach and not self._ended.is_open:
+            if not self._runtime.is_in_worker():
+                await self._runtime.finish(self._ended.wait(self._abandon_ns))
+        else:
+            await self._release_without_worker()
+
+    def _new_handle(self: _Held) -> _Held:
+        """A second object with the same state, for the program. The worker refers only to this
+        one, so the end of the handle shows that the program can no longer release the lease."""
+        handle = object.__new__(type(self))
+        handle.__dict__ = self.__dict__
+        if self.outcome.ok:
+            self._watch_handle(handle)
+        return handle
+
+    def _watch_handle(self, handle: object) -> None:
+        self._handle = weakref.ref(handle, self._warn_unreleased)
+
+    def _warn_unreleased(self, _: object) -> None:
+        if self.holds() and not self._ended.is_stranded:
+            message = (
+                f"the {self._noun} on {self._key!r} was dropped without a release, and stays held "
+                "until the process ends; use it in a `with` block"
+            )
+            warnings.warn(message, ResourceWarning, stacklevel=2)
+
+    def _order_release(self, end_ns: int) -> None:
+        self._is_ending = True
+        self._handle = None
+        self._orders.put(end_ns)
+
+    def _on_worker_end(self) -> None:
+        self._client._pool.remove_holder(self._ended)
+        self._ended.open()
+
+    def _on_loss(self) -> None:
+        """Called once by the worker, when the lease no longer holds."""
+
+    def _log_loss(self) -> bool:
+        """Returns False if the loss was logged before."""
+        was_reported, self._is_loss_reported = self._is_loss_reported, True
+        if not was_reported:
+            logger.warning(
+                "lost the %s on %r in namespace %s (token %s): another holder may run",
+                self._noun, self._key, self._namespace, self.outcome.token,
+            )
+        return not was_reported
 
     async def _cancel_start(self, end_ns: int) -> None:
         """In place of the worker, which will do nothing."""
@@ -87,25 +151,48 @@ class Held:
         """The call that refreshes it."""
         raise NotImplementedError
 
-    async def _end(self, deadline_ms: int | None) -> bool:
+    async def _end(self, deadline_ms: Duration | None) -> bool:
         """False: the node could not be told in time."""
         length_ms = rules.deadline_ms_or(deadline_ms, self._client.deadline_ms)
         if not self.outcome.ok or not self._ended.is_ours:
             return True
         end_ns = now_ns() + length_ms * NS_PER_MS
-        self._is_ending = True
-        self._orders.put(end_ns)
-        if not await self._ended.wait(end_ns) and self._is_refreshing:
-            return False  # the worker tries the release when the refresh has ended
-        await self._ended.wait()
+        try:
+            self._order_release(end_ns)
+            if self._runtime.is_in_worker():
+                return False
+            # A worker that is still refreshing tries the release when the refresh has ended.
+            if not await self._ended.wait(end_ns) and not self._is_refreshing:
+                await self._ended.wait(end_ns + _ABANDON_NS)
+            await self._release_without_worker()
+        except BaseException:
+            await self.abandon()
+            raise
         return self._release_outcome is not None
+
+    async def _release_without_worker(self) -> None:
+        """Releases the lease if its worker was killed or is out of the caller's reach, as at exit.
+        The call blocks, for a second at most, because there may be no event loop any more."""
+        ended = self._ended
+        if self._is_release_tried or not self.outcome.ok or not ended.is_ours:
+            return
+        if ended.is_open or not ended.is_in_reach:
+            # A worker on another open loop may be the first to release it.
+            self._is_release_repeated = not ended.is_open and not ended.is_stranded
+            with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
+                client = self._client._with_connections(self._client._pool.blocking_copy())
+                await self._release(client, now_ns() + _ABANDON_NS, self.outcome.token)
 
     def _note_claim(self, called_ns: int, outcome: Outcome) -> None:
         self._note(self._holding.ask(called_ns, self._ttl_ms), called_ns, outcome)
 
     async def _hold(self) -> None:
         at_ns = self._holding.renewal_ns(now_ns())
-        while (end_ns := await self._orders.get(at_ns)) is None:
+        while (end_ns := await self._orders.get(min(at_ns, self._loss_ns()))) is None:
+            if now_ns() >= self._loss_ns() and self._log_loss():
+                self._on_loss()
+            if now_ns() < at_ns:
+                continue
             self._is_refreshing = True
             is_answered = await self._refresh()
             self._is_refreshing = False
@@ -113,7 +200,11 @@ class Held:
             if not is_answered:
                 pause_ns = self._ttl_ms * NS_PER_MS // _RETRY_PARTS
                 at_ns = min(at_ns, now_ns() + min(pause_ns, _RETRY_NS_MAX))
-        await self._release(end_ns, self.outcome.token)
+        await self._release(self._renewer, end_ns, self.outcome.token)
+
+    def _loss_ns(self) -> int:
+        """When the loss must be reported unless a refresh succeeds first."""
+        return NEVER_NS if self._is_loss_reported else self._until_ns
 
     def _note(self, number: int, called_ns: int, outcome: Outcome) -> None:
         sent_ns = sent_ns_of(outcome, self._ttl_ms, called_ns)
@@ -123,7 +214,7 @@ class Held:
     async def _refresh(self) -> bool:
         """False: it was not answered."""
         called_ns = now_ns()
-        length_ms = min(self._ttl_ms // 3, REFRESH_MS_MAX)
+        length_ms = min(self._ttl_ms // 3, REFRESH_MS_MAX, left_ms(self._loss_ns()))
         self._holding.news(called_ns)  # its deadline may have passed
         number = self._holding.ask(called_ns, self._ttl_ms)
         self._until_ns = self._holding.until_ns
@@ -142,13 +233,13 @@ class Held:
         self._until_ns = self._holding.until_ns
         return False
 
-    async def _release(self, end_ns: int, token: int | None) -> None:
+    async def _release(self, client: BaseClient, end_ns: int, token: int | None) -> None:
         """Asks again where the answer was lost: it can end no other lease than ours. If it
         fails, the TTL ends the lease."""
         self._until_ns = 0
-        while True:
+        while not self._is_release_tried:
             try:
-                self._release_outcome = await self._client.release(
+                self._release_outcome = await client.release(
                     self._key,
                     if_token=token,
                     namespace=self._namespace,
@@ -158,9 +249,8 @@ class Held:
             except TenureError as error:
                 again_ns = now_ns() + PAUSE_NS
                 is_late = again_ns + rules.DEADLINE_MS_MIN * NS_PER_MS > end_ns
-                if is_late or not isinstance(error, UnknownError):
-                    return
-                self._is_release_repeated = True
-                await self._runtime.sleep_until(again_ns)
-            else:
-                return
+                if not is_late and isinstance(error, UnknownError):
+                    self._is_release_repeated = True
+                    await client.runtime.sleep_until(again_ns)
+                    continue
+            self._is_release_tried = True

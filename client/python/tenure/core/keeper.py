@@ -11,6 +11,7 @@ from tenure.acquiring import Acquiring
 from tenure.core.client import BaseClient, Keys, items_of
 from tenure.core.held import left_ms
 from tenure.core.reservation import Reservation
+from tenure.duration import Duration, to_ms
 from tenure.engine import Engine, Listener
 from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.events import Verdict
@@ -28,7 +29,7 @@ _UNDO_MS_MAX = 1000
 
 
 class Keeper:
-    """Renews what is acquired through it, on tasks of the running loop; see ``tenure.Keeper``.
+    """Renews what is acquired through it, on the running loop; see ``tenure.Keeper``.
 
     ``on_event``, and the functions given to ``drop`` and ``Client.shutdown``, may be ``async``.
     """
@@ -53,8 +54,8 @@ class Keeper:
 
     @property
     def is_closed(self) -> bool:
-        """Its workers have ended, or are another process's: it holds nothing."""
-        return not self._engine.is_ours or self._engine.desk.ended.is_open
+        """Its workers or their loop have ended, or are another process's: it holds nothing."""
+        return self._engine.desk.is_closed
 
     async def close(self) -> None:
         """Ends the workers, behind a renewal and an event that are under way; a thread that watches
@@ -68,13 +69,16 @@ class Keeper:
         its workers hang it is not closed, and may be ended again."""
         if not self._engine.is_ours:
             return 0
+        self._engine.desk.check_loop()
         is_stopped = await self._engine.stop(end_ns)
         known = list(self._engine.keeping.all.values())
         held = sorted((kept for kept in known if now_ns() < kept.shown[0]), key=_place)
         if not is_stopped:
             return len(held)
         ending = Ending(self._client, self._engine.owner, end_ns)
-        return await (ending.release(held) if stop is None else ending.tear_down(held, stop))
+        if stop is None:
+            return await self._engine.runtime.finish(ending.release(held))
+        return await ending.tear_down(held, stop)
 
     # --- acquiring and releasing ---
 
@@ -82,11 +86,11 @@ class Keeper:
         self,
         key: str,
         *,
-        ttl_ms: int,
+        ttl_ms: Duration,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """As ``Client.take``, and holds the lease from then on. TEARDOWN: it may be reserved here.
 
@@ -100,12 +104,12 @@ class Keeper:
         self,
         key: str,
         *,
-        ttl_ms: int,
-        grace_ms: int | None = None,
+        ttl_ms: Duration,
+        grace_ms: Duration | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """As ``Client.claim``, and holds the lease from then on. TEARDOWN: it may be reserved here.
         """
@@ -117,10 +121,10 @@ class Keeper:
         self,
         keys: Keys,
         *,
-        ttl_ms: int,
-        grace_ms: int | None = None,
+        ttl_ms: Duration,
+        grace_ms: Duration | None = None,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcomes:
         """Likewise for 1..10000 keys, as ``Client.claim_many``; the node is asked for those that
         are not reserved here."""
@@ -134,7 +138,7 @@ class Keeper:
         *,
         if_token: int | None = None,
         namespace: str | None = None,
-        deadline_ms: int | None = None,
+        deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Releases the token that the keeper holds, and nothing else of this owner: a teardown
         marker, or a lease that was not acquired through this keeper, is answered NOT_OWNER.
@@ -154,7 +158,7 @@ class Keeper:
         desk, (space, key) = self._engine.desk, place
         release = Release(self._engine.keeping, self._engine.owner, place, if_token)
         try:
-            if not await desk.ask(release.begin, until_ns):
+            if not await desk.ask(release.begin, until_ns, ("release", place)):
                 release.cancel()
                 raise not_submitted()
             while (outcome := release.outcome) is None:
@@ -282,21 +286,21 @@ class Keeper:
         namespace: str | None,
         items: tuple[Item, ...],
         *,
-        ttl_ms: int | None = None,
-        grace_ms: int | None = None,
+        ttl_ms: Duration | None = None,
+        grace_ms: Duration | None = None,
     ) -> Request:
         """One that keeps the rules; the client checks what it sends by itself."""
         space, owner = self._space(namespace), self._engine.owner
-        request = Request(method, space, owner, items, ttl_ms=ttl_ms, grace_ms=grace_ms)
+        request = Request(method, space, owner, items, to_ms(ttl_ms), grace_ms=to_ms(grace_ms))
         request.check()
         return request
 
-    def _until_ns(self, deadline_ms: int | None) -> int:
+    def _until_ns(self, deadline_ms: Duration | None) -> int:
         length_ms = rules.deadline_ms_or(deadline_ms, self._client.deadline_ms)
         return now_ns() + length_ms * NS_PER_MS
 
     async def _acquire(
-        self, request: Request, deadline_ms: int | None, check: Callable[[Result], object]
+        self, request: Request, deadline_ms: Duration | None, check: Callable[[Result], object]
     ) -> Outcomes:
         """Asks for the keys that are not reserved; ``check`` may raise in place of the outcomes.
 
@@ -316,7 +320,8 @@ class Keeper:
             await self._release_unseen(space, acquiring.outcomes, until_ns)
 
         try:
-            if not await desk.ask(acquiring.begin, until_ns):
+            keys = tuple(item.key for item in request.items)
+            if not await desk.ask(acquiring.begin, until_ns, ("acquire", space, keys)):
                 raise not_submitted()
             request.items = acquiring.asked
             if request.items:

@@ -14,6 +14,7 @@ from tenure import rules
 from tenure.acquiring import Closing
 from tenure.core.starting import Starting
 from tenure.core.teardown import Teardown
+from tenure.duration import Duration
 from tenure.engine import Engine
 from tenure.holding import Answer
 from tenure.keeping import Kept, Mark
@@ -43,7 +44,9 @@ class Reservation:
         """What is reserved."""
         return self._key
 
-    def promote(self, *, ttl_ms: int, deadline_ms: int | None = None) -> Starting[Teardown]:
+    def promote(
+        self, *, ttl_ms: Duration, deadline_ms: Duration | None = None
+    ) -> Starting[Teardown]:
         """Claims the key for its destruction, and the keeper lets the lease go, if it has it.
 
         Where that is granted the teardown takes the reservation, which ends with it. Where it is
@@ -53,10 +56,10 @@ class Reservation:
         """
         return Starting(lambda: self._promote(ttl_ms, deadline_ms))
 
-    async def _promote(self, ttl_ms: int, deadline_ms: int | None) -> Teardown:
+    async def _promote(self, ttl_ms: Duration, deadline_ms: Duration | None) -> Teardown:
         engine = self._engine
         engine.check_process()
-        rules.check_ttl_ms(ttl_ms)
+        marker_ttl_ms = rules.check_ttl_ms(ttl_ms)
         length_ms = rules.deadline_ms_or(deadline_ms, engine.client.deadline_ms)
         if self._kept is None or self._is_torn_down:
             message = (
@@ -70,21 +73,22 @@ class Reservation:
         closing = Closing(engine, self._namespace, self._key)
 
         async def on_claimed(outcome: Outcome) -> None:
-            answer = Answer(0, began_ns, ttl_ms, engine.owner, outcome)
+            answer = Answer(0, began_ns, marker_ttl_ms, engine.owner, outcome)
             self._is_torn_down = outcome.ok
             await engine.desk.tell(lambda: closing.end(answer))
 
-        teardown = Teardown(engine.client, self._namespace, self._key, ttl_ms)
+        teardown = Teardown(engine.client, self._namespace, self._key, marker_ttl_ms)
         teardown.on_claimed, teardown.on_end = on_claimed, self._let_go
         try:
             if not await engine.desk.ask(closing.begin, until_ns):
                 raise not_submitted()
             left_ms = (until_ns - now_ns()) // NS_PER_MS
             await teardown.begin(max(left_ms, rules.DEADLINE_MS_MIN))
+            handle = teardown._new_handle()
         except BaseException:
             await teardown.abandon()
             raise
-        return teardown
+        return handle
 
     async def end(self) -> None:
         """The key may be acquired again, unless a teardown has the reservation. Harmless where it

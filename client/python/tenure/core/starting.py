@@ -5,23 +5,25 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Any, AsyncContextManager, Callable, Coroutine, Generator, Generic, TypeVar
 
+from tenure.callers import Stack, caller_stack, find_caller
+
 _Started = TypeVar("_Started", bound=AsyncContextManager[Any])
 
 
 class Starting(Generic[_Started]):
     """Nothing happens before it is awaited or entered."""
 
-    _started: _Started
-
     def __init__(self, start: Callable[[], Coroutine[Any, Any, _Started]]) -> None:
         self.start = start
+        self._entered: list[tuple[Stack, _Started]] = []
 
     def __await__(self) -> Generator[Any, None, _Started]:
         return self.start().__await__()
 
     async def __aenter__(self) -> _Started:
-        self._started = await self.start()
-        return self._started
+        entry = (caller_stack(), await self.start())
+        self._entered += [entry]
+        return entry[1]
 
     async def __aexit__(
         self,
@@ -29,4 +31,5 @@ class Starting(Generic[_Started]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._started.__aexit__(kind, error, traceback)
+        index = find_caller([stack for stack, _ in self._entered], caller_stack(), is_block=True)
+        await self._entered.pop(index)[1].__aexit__(kind, error, traceback)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Awaitable, Callable
 
 from tenure import rules
 from tenure.core.held import PAUSE_NS, Held, left_ms
+from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
 from tenure.holding import NOWHERE
 from tenure.marker_claim import MarkerClaim
@@ -39,6 +40,8 @@ class Teardown(Held):
         outcome: of the claim: GRANTED, or why it was refused.
     """
 
+    _noun = "teardown marker"
+
     def __init__(self, client: BaseClient, namespace: str, key: str, ttl_ms: int) -> None:
         """For the library. It may set ``on_claimed``, which is called once however the claim ends,
         and ``on_end``, which is called after the release of a marker."""
@@ -56,7 +59,7 @@ class Teardown(Held):
     def __bool__(self) -> bool:
         return self.ok
 
-    async def end(self, *, deadline_ms: int | None = None) -> bool:
+    async def end(self, *, deadline_ms: Duration | None = None) -> bool:
         """Lets the others in, within ``deadline_ms``.
 
         False: the node could not be told in time, so that only the TTL may do it. Harmless where
@@ -81,7 +84,7 @@ class Teardown(Held):
 
     # --- its beginning ---
 
-    async def begin(self, deadline_ms: int | None, if_token: int | None = None) -> None:
+    async def begin(self, deadline_ms: Duration | None, if_token: int | None = None) -> None:
         """For the library: claims the marker, once. Raises a TenureError where that had no outcome.
 
         Where the answer was lost it is asked again until the deadline."""
@@ -117,7 +120,7 @@ class Teardown(Held):
 
     def _wake_all(self) -> None:
         self._claimed.open()
-        self._ended.open()
+        self._on_worker_end()
 
     async def _claim(self, claim: MarkerClaim, end_ns: int) -> Outcome:
         while True:
@@ -151,7 +154,7 @@ class Teardown(Held):
         await self.on_claimed(self.outcome)
 
     async def _extend(self, deadline_ms: int) -> Outcome:
-        return await self._client.heartbeat(
+        return await self._renewer.heartbeat(
             self._key,
             ttl_ms=self._ttl_ms,
             if_token=self._holding.token,

@@ -29,6 +29,7 @@ from tenure.reader import BrokenReply
 from tenure.results import Change, ListAgain
 from tenure.runtime import SLICE_S
 from tenure.session import NS_PER_MS
+from tenure.slots import Lane, Slot
 
 _SLICE_NS = int(SLICE_S * 1e9)
 _QUIET_NS = 5000 * NS_PER_MS  # of a stream, before the node is asked whether it is there
@@ -160,7 +161,11 @@ class _Line:
         """As the pool does."""
         return self._pool.connect()
 
-    def give(self, connection: Connection) -> None:
+    def slot(self, lane: Lane) -> Slot:
+        """As the pool does."""
+        return self._pool.slot(lane)
+
+    def give(self, connection: Connection, has_grant: bool = False) -> None:
         """The stream goes on there."""
         self.hear()
         self.connection = connection

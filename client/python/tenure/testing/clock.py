@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from tenure.duration import Duration, to_ms
 from tenure.process import now_ns
 
 _NS_PER_MS = 1_000_000
@@ -47,8 +48,9 @@ class ManualClock:
         """How far it was moved so far, in milliseconds."""
         return self._now_ms
 
-    def advance(self, ms: int) -> None:
+    def advance(self, ms: Duration) -> None:
         """Moves it on by ``ms`` milliseconds, at once; ValueError unless 0 or more."""
-        if isinstance(ms, bool) or not isinstance(ms, int) or ms < 0:
+        step_ms = to_ms(ms)
+        if isinstance(step_ms, bool) or not isinstance(step_ms, int) or step_ms < 0:
             raise ValueError(f"ms must be a whole number of milliseconds, 0 or more, got {ms!r}")
-        self._now_ms += ms
+        self._now_ms += step_ms

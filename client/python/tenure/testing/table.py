@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
+from tenure.duration import to_ms
 from tenure.results import DONE, ChangeKind, Kind, Reason, State
 
 _Name = TypeVar("_Name")
@@ -41,6 +42,9 @@ class Limits:
     tombstones_max: int = 1_000_000
     tombstone_retention_ms: int = 600_000
     departures_max: int = 1024
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "tombstone_retention_ms", to_ms(self.tombstone_retention_ms))
 
 
 @dataclass(frozen=True)
