@@ -198,6 +198,9 @@ static enum exit_code run_with_client(const struct command *command, struct cli 
     }
     if ((command->groups & (OPTION_GROUP_DATA | OPTION_GROUP_OFFLINE)) == 0) {
         wait_notice_start(cli);
+    } else if (cli->options.arg_count == 1 && strcmp(cli->options.args[0], "-") == 0 &&
+               isatty(STDIN_FILENO)) {
+        wait_notice_print("a snapshot on standard input");
     }
     enum exit_code code = command->run(cli);
     wait_notice_cancel();

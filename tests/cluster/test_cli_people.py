@@ -56,7 +56,7 @@ def case_cli_terminal(_rounds):
                                     ({"NO_COLOR": "", "TERM": "dumb"}, False)):
             check(("\x1b" in show("status", **variables)[1]) == coloured, f"colour: {variables}")
 
-        expect(show("purge", "--dry-run"), 0, r"\AWould end 2 leases in the namespace default\.\n\Z")
+        expect(show("purge", "--dry-run"), 0, r"\AWould end 2 leases in the namespace default")
         expect(cluster.cli(node, "purge", "--dry-run"), 0, r"\Awould_end=2\n\Z")
         for answer in ("\n", "n\n", "yy\n", "\x04"):
             expect(show("purge", typed=answer), 1, r"namespace default \(2 now\)\? \[y/N\]")

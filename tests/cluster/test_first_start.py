@@ -134,7 +134,7 @@ def misplaced(token, folder):
     (folder / "quoted.conf").write_text(f'join = "{token}!"\n')
     (folder / "bare.conf").write_text(f"{token[14:]}\n")
     return [
-        ["--join", f'"{token}"'], ["--join", token[1:]], ["--join", token[14:]],
+        ["--join", f'"{token}'], ["--join", token[1:]], ["--join", token[14:]],
         ["--join", f"{token},127.0.0.1:1"], ["--join", token[:80], token[80:]],
         ["--join", f"{token[:70]}\n{token[70:]}"], [token], [f"--joinn={token}"],
         [f"--join {token}"], ["--join", token, "--join", token], ["--join-file", token],

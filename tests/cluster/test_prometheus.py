@@ -7,9 +7,10 @@ import subprocess
 import time
 import urllib.parse
 
+from clocks import give_clocks
 from harness import Cluster, Skip, check, free_port, wait_until
 from test_full_disk import full, switch_of, write_much
-from test_http import ALL_PORTS, DEPLOY, address_of, get
+from test_http import ALL_PORTS, DEPLOY, address_of, get, scrape
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SERVERS = os.path.join(HERE, "..", "..", "build", "servers", "usr", "bin")
@@ -125,3 +126,19 @@ def case_prometheus_full_disks(_rounds):
                 wait_until(lambda: write_much(cluster.nodes[0]), "writes fail", 120)
                 wait_until(lambda: query(alert), "TenureWritesFail fires", 120, 0.2)
             wait_until(lambda: not query(alert), "TenureWritesFail ends", 120, 0.2)
+
+
+def case_expired_metric(_rounds):
+    """A spare cannot sign certificates, so its own expires while it is alone."""
+    with Cluster(2, options=ALL_PORTS, ready=False) as cluster:
+        clock = give_clocks(cluster)[1]
+        voter, spare = cluster.nodes
+        spare.options = ["--no-vote"]
+        cluster.found()
+        spare.start(join=cluster.entrance(voter))
+        wait_until(spare.is_member, "the spare has joined")
+        check(scrape(spare)["tenure_certificate_expired"] == 0, "a new certificate has expired")
+        check(spare.stop() == 0 and voter.stop() == 0, "the nodes stop")
+        clock.set(90 * 86400)
+        spare.start()
+        wait_until(lambda: scrape(spare)["tenure_certificate_expired"] == 1, "it has expired")
