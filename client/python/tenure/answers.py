@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TypeVar, Union
 
 from tenure.errors import UnavailableError
-from tenure.protocol import Result
+from tenure.protocol import NamespacePage, Result
 from tenure.results import Count, Fields, Kind, Lease, Outcome, Outcomes, Page, RenewAll, Value
 from tenure.session import no_answer
 
@@ -57,6 +57,11 @@ def count(result: Result) -> Count:
 def page(result: Result) -> Page:
     """Of a list."""
     return _expect(Page, result)
+
+
+def namespace_page(result: Result) -> NamespacePage:
+    """Of that method."""
+    return _expect(NamespacePage, result)
 
 
 def fields(result: Result) -> Fields:

@@ -181,6 +181,7 @@ class Client:
     owners = blocking(BaseClient.owners)
     list = blocking(BaseClient.list)
     count = blocking(BaseClient.count)
+    namespaces = blocking(BaseClient.namespaces)
     hello = blocking(BaseClient.hello)
     status = blocking(BaseClient.status)
     metrics = blocking(BaseClient.metrics)

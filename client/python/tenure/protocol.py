@@ -33,6 +33,7 @@ from tenure.results import (
     Item,
     Kind,
     Lease,
+    NamespaceCount,
     Outcome,
     Page,
     Position,
@@ -57,6 +58,14 @@ class Changes:
     resume: bytes | None
 
 
+@dataclass(frozen=True)
+class NamespacePage:
+    """One reply to ``namespaces``. ``more``: ask again after the last row."""
+
+    rows: tuple[NamespaceCount, ...]
+    more: bool
+
+
 Result = Union[
     tuple[Outcome, ...],
     RenewAll,
@@ -66,6 +75,7 @@ Result = Union[
     Fields,
     Members,
     Changes,
+    NamespacePage,
 ]
 
 _KEYED = frozenset(("take", "claim", "renew", "heartbeat", "release"))
@@ -76,6 +86,7 @@ _READS = frozenset(
         "owner",
         "list",
         "count",
+        "namespaces",
         "status",
         "members",
         "metrics",
@@ -482,6 +493,8 @@ def decode_result(request: Request, result: object, sent_ns: int) -> Result:
         return _leases(names, position, len(request.items))
     if request.method == "list":
         return _page(names, position)
+    if request.method == "namespaces":
+        return _namespace_page(names)
     if request.method in _ROWS:
         return tuple(_values(row) for row in _array(names, _ROWS[request.method]))
     if request.method in _FIELDS:
@@ -594,6 +607,16 @@ def _leases(names: Wire, position: Position, count: int) -> tuple[Lease | None, 
 def _page(names: Wire, position: Position) -> Page:
     leases = tuple(_lease(value, position) for value in _array(names, b"leases"))
     return Page(leases, _flag(names, b"more"), _flag(names, b"stale"), position)
+
+
+def _namespace_page(names: Wire) -> NamespacePage:
+    rows = tuple(
+        NamespaceCount(
+            _text(row, b"namespace"), _number(row, b"leases_own"), _number(row, b"leases_del")
+        )
+        for row in map(_wire_map, _array(names, b"namespaces"))
+    )
+    return NamespacePage(rows, _flag(names, b"more"))
 
 
 def _lease(value: object, position: Position) -> Lease:

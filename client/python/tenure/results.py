@@ -200,6 +200,15 @@ class Count:
     position: Position
 
 
+@dataclass(frozen=True)
+class NamespaceCount:
+    """One row of ``namespaces``: how many leases and teardown markers the namespace has."""
+
+    namespace: str
+    leases_own: int
+    leases_del: int
+
+
 class ChangeKind(str, enum.Enum):
     """What happened to a key."""
 

@@ -32,7 +32,18 @@ from tenure.pipelined_calls import OnEnded, run_jobs
 from tenure.pool import Connections, Pool, RenewalConnections
 from tenure.process import GeneratedOwner, now_ns
 from tenure.protocol import PROTOCOL_VERSION, Request, Result
-from tenure.results import Count, Fields, Item, Lease, Outcome, Outcomes, Page, RenewAll, State
+from tenure.results import (
+    Count,
+    Fields,
+    Item,
+    Lease,
+    NamespaceCount,
+    Outcome,
+    Outcomes,
+    Page,
+    RenewAll,
+    State,
+)
 from tenure.runtime import Runtime
 from tenure.session import NS_PER_MS
 from tenure.shutdown import Stop
@@ -44,6 +55,7 @@ SOCKET_DEFAULT = "/run/tenure/api.sock"
 
 # `list` is a verb of the class below.
 Keys = Iterable[Union[str, Item]]
+Namespaces = list[NamespaceCount]
 _Answer = TypeVar("_Answer")
 _Client = TypeVar("_Client", bound="BaseClient")
 
@@ -483,6 +495,19 @@ class BaseClient:
             "count", self._space(namespace), owner, stale=stale, prefix=prefix, state=state
         )
         return await self._run(request, deadline_ms, answers.count)
+
+    async def namespaces(
+        self, *, stale: bool = False, deadline_ms: Duration | None = None
+    ) -> Namespaces:
+        """Every namespace that has leases, in byte order. The node answers in pages of 64, which
+        share the deadline; each page is true of its own moment."""
+        began_ns, rows = now_ns(), Namespaces()
+        while True:
+            request = Request("namespaces", stale=stale, after=rows[-1].namespace if rows else None)
+            page = await self._run(request, deadline_ms, answers.namespace_page, began_ns)
+            rows += page.rows
+            if not page.more or not page.rows:
+                return rows
 
     def watch(
         self,

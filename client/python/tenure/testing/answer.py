@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tenure.errors import TenureError
+from tenure.results import State
 from tenure.testing.request import KEY_METHODS, Request
 from tenure.testing.table import (
     PLACE_END,
@@ -20,6 +21,9 @@ from tenure.testing.table import (
     LeaseTable,
     Verb,
 )
+
+NAMESPACES_MAX = 64
+"""Rows in one reply."""
 
 
 @dataclass
@@ -133,6 +137,11 @@ def _read(table: LeaseTable, request: Request) -> dict[str, Any]:
     )
     if request.method == "count":
         body["count"] = table.count(wanted)
+    elif request.method == "namespaces":
+        names = table.namespaces(request.after or b"")
+        body["namespaces"] = [_namespace_map(table, name) for name in names[:NAMESPACES_MAX]]
+        if len(names) > NAMESPACES_MAX:
+            body["more"] = True
     elif request.method == "list":
         leases, more = table.page(wanted, request.limit)
         body["leases"] = [_lease_map(lease, table.clock_ms) for lease in leases]
@@ -144,6 +153,14 @@ def _read(table: LeaseTable, request: Request) -> dict[str, Any]:
             None if lease is None else _lease_map(lease, table.clock_ms) for lease in held
         ]
     return body
+
+
+def _namespace_map(table: LeaseTable, name: bytes) -> dict[str, Any]:
+    return {
+        "namespace": name.decode(),
+        "leases_own": table.count(Filter(name, state=State.OWN)),
+        "leases_del": table.count(Filter(name, state=State.DEL)),
+    }
 
 
 def _lease_map(lease: HeldLease, clock_ms: int) -> dict[str, Any]:

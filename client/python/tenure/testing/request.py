@@ -57,7 +57,8 @@ _READS = _LISTS | {"owner"}
 ORDERS = frozenset(("cluster_transfer", "cluster_remove", "cluster_replace", "cluster_leave"))
 OTHER_METHODS = ORDERS | {"hello", "status", "members", "metrics", "cluster_init"}
 _WATCH = frozenset(("watch",))
-METHODS = _WRITES | _READS | _WATCH | OTHER_METHODS
+_NAMESPACES = frozenset(("namespaces",))
+METHODS = _WRITES | _READS | _WATCH | _NAMESPACES | OTHER_METHODS
 ADMINISTRATOR_METHODS = ORDERS | {"purge", "cluster_init"}
 KEY_METHODS = frozenset(("take", "claim", "renew", "heartbeat", "release"))
 
@@ -178,10 +179,10 @@ _REQUEST_PARAMETERS: dict[bytes, _Parameter] = {
     ),
     b"reestablish": _Parameter(_FLAG, _WRITES, "reestablish"),
     b"set_version": _Parameter(_U64, _WRITES, "set_version"),
-    b"stale": _Parameter(_FLAG, _READS, "stale"),
+    b"stale": _Parameter(_FLAG, _READS | _NAMESPACES, "stale"),
     b"prefix": _Parameter(_Kind(rules.RULE_PREFIX, _read_short), _LISTS | _WATCH, "prefix"),
     b"from": _Parameter(_Kind(rules.RULE_FROM, _read_bytes), _WATCH, "from"),
-    b"after": _Parameter(_Kind(rules.RULE_PREFIX, _read_short), frozenset(("list",)), "after"),
+    b"after": _Parameter(_Kind(rules.RULE_PREFIX, _read_short), _NAMESPACES | {"list"}, "after"),
     b"state": _Parameter(_Kind(rules.RULE_STATE, _read_state), _LISTS, "state"),
     b"limit": _Parameter(
         _Kind(rules.RULE_LIMIT, _read_whole(1, rules.LIST_PAGE_MAX)), frozenset(("list",)), "limit"

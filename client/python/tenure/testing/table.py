@@ -395,6 +395,10 @@ class LeaseTable:
         """How many leases are meant."""
         return sum(1 for _ in self._walk(wanted))
 
+    def namespaces(self, after: bytes) -> list[bytes]:
+        """Those that have leases and are greater than ``after``, in byte order."""
+        return sorted(name for name, space in self._spaces.items() if name > after and space.leases)
+
     def count_state(self, state: State) -> int:
         """How many leases are in that state, in all namespaces."""
         return sum(
