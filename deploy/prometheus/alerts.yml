@@ -60,6 +60,12 @@ groups:
         annotations:
           summary: "The state of {{ $labels.instance }} differs from that of the majority."
 
+      - alert: TenureTwoClusters
+        expr: tenure_warning_two_clusters == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees a second cluster, which may grant the same keys."
+
       - alert: TenureWarning
         expr: >-
           label_replace({__name__=~"tenure_warning_.+"},

@@ -12,6 +12,7 @@
 static void on_part_closed(void *ctx);
 static void on_moved(void *ctx);
 static bool wants_seeds(void *ctx);
+static bool misses_member(void *ctx);
 static void on_listed(void *ctx, bool listed);
 static void on_entered(void *ctx);
 
@@ -22,8 +23,11 @@ struct cluster *cluster_create(struct context *context)
     CHECK(context->loop != NULL && context->tick != NULL && context->stop != NULL);
     struct cluster *cluster = calloc(1, sizeof *cluster);
     CHECK(cluster != NULL);
-    struct dns_callbacks callbacks = {
-        .ctx = cluster, .on_moved = on_moved, .wants_seeds = wants_seeds, .on_listed = on_listed};
+    struct dns_callbacks callbacks = {.ctx = cluster,
+                                      .on_moved = on_moved,
+                                      .wants_seeds = wants_seeds,
+                                      .misses_member = misses_member,
+                                      .on_listed = on_listed};
     cluster->context = context;
     cluster->book = address_book_create(context);
     cluster->roster = roster_create(context, cluster->book);
@@ -276,6 +280,12 @@ static void on_listed(void *ctx, bool listed)
 {
     struct cluster *cluster = ctx;
     discovery_set_listed(cluster->discovery, listed);
+}
+
+static bool misses_member(void *ctx)
+{
+    const struct cluster *cluster = ctx;
+    return member_claims_covers(cluster->claims, 0);
 }
 
 /* --- callback of the formation */

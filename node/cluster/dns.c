@@ -7,6 +7,9 @@
  * since a name server may say for a while where it was before. For the same reason a node with
  * --bootstrap-expect keeps resolving its list, ever more rarely, to know whether it is on it.
  *
+ * A voter or standby that misses another one also looks the names up: that member may have been
+ * emptied and moved, and must be claimed before it bootstraps (formation/member_claims.h).
+ *
  * This node speaks with others only once it can say where it is reached. Where its own name can't
  * be looked up that is where it was last: a name server that is down must not keep a cluster from
  * coming back whose nodes are where they were. */
@@ -61,6 +64,7 @@ static void wake(struct dns *dns, uint64_t at_ns);
 static void on_timer(void *ctx, uint64_t now_ns);
 static void go_on(struct dns *dns);
 static bool seeks_leader(const struct dns *dns);
+static bool dials_names(const struct dns *dns);
 static bool has_list(const struct dns *dns);
 static void report_listed(const struct dns *dns);
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why);
@@ -203,7 +207,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
 static void go_on(struct dns *dns)
 {
     uint64_t now_ns = loop_now_ns(dns->context->loop);
-    bool seeks = seeks_leader(dns);
+    bool seeks = dials_names(dns);
     bool checks_list = has_list(dns) && !dns->listed_as_given && dns->count > OWN + 1;
     bool list_due = checks_list && now_ns >= dns->list_due_ns;
     if (dns->next == OWN && !dns_has_own_name(dns)) {
@@ -233,6 +237,11 @@ static bool seeks_leader(const struct dns *dns)
     struct dispatch_view known;
     dispatch_view(dns->context->dispatch, &known);
     return known.leader_id == 0 && dns->callbacks.wants_seeds(dns->callbacks.ctx);
+}
+
+static bool dials_names(const struct dns *dns)
+{
+    return seeks_leader(dns) || dns->callbacks.misses_member(dns->callbacks.ctx);
 }
 
 static bool has_list(const struct dns *dns)
@@ -279,7 +288,7 @@ static void try_all(struct dns *dns, struct host_name *name, const struct addres
         address_format(&found[i], text);
         if (strcmp(text, links_address(dns->context->links)) == 0) {
             name->is_self = true;
-        } else if (seeks_leader(dns) && !links_try_seed(dns->context->links, text)) {
+        } else if (dials_names(dns) && !links_try_seed(dns->context->links, text)) {
             complain(dns, name, "it is not on loopback: needs TLS, or insecure_network");
         }
     }

@@ -28,7 +28,7 @@ struct seeds {
     uint64_t alone_ns; /* since when there is no link; 0: not looked yet */
 };
 
-static void add_token_seeds(struct seeds *seeds);
+static void add_token_seeds(struct seeds *seeds, bool only_names);
 static void write_addresses(const struct seeds *seeds, const struct replica_view *view,
                             char out_text[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1]);
 static void append_address(const char *address, size_t *len, char *out_text);
@@ -158,12 +158,11 @@ void seeds_announce_self(struct seeds *seeds)
     for (unsigned i = 0; i < context->config.join_count; i++) {
         dns_add_seed(seeds->dns, context->config.join[i]);
     }
-    if (self.node_id == 0 || seeds->peers->count == 0) {
-        add_token_seeds(seeds);
-    }
+    add_token_seeds(seeds, self.node_id != 0 && seeds->peers->count > 0);
 }
 
-static void add_token_seeds(struct seeds *seeds)
+/* An address is dialled from now on, but a name is only looked up while the node needs it. */
+static void add_token_seeds(struct seeds *seeds, bool only_names)
 {
     const char *at = seeds->has_token ? seeds->token.addresses : "";
     while (*at != '\0') {
@@ -172,7 +171,11 @@ static void add_token_seeds(struct seeds *seeds)
         if (len < sizeof seed) {
             memcpy(seed, at, len);
             seed[len] = '\0';
-            dns_add_seed(seeds->dns, seed);
+            struct endpoint endpoint;
+            if (!only_names || (endpoint_parse(slice_text(seed), &endpoint) == STATUS_OK &&
+                                endpoint.name[0] != '\0')) {
+                dns_add_seed(seeds->dns, seed);
+            }
         }
         at += len + (at[len] == ',' ? 1 : 0);
     }
@@ -186,7 +189,7 @@ void seeds_tick(struct seeds *seeds)
     if (stats.up > 0 || seeds->alone_ns == 0) {
         seeds->alone_ns = now_ns;
     } else if (now_ns - seeds->alone_ns >= ALONE_NS) {
-        add_token_seeds(seeds);
+        add_token_seeds(seeds, false);
     }
 }
 

@@ -173,6 +173,24 @@ tests:
         eval_time: 10m
         exp_samples: []
 
+  - name: TenureTwoClusters fires (a second cluster)
+    interval: 1m
+    input_series:
+      - {series: 'tenure_warning_two_clusters{instance="a"}', values: 1x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TenureTwoClusters",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{}', value: 1}]
+
+  - name: TenureTwoClusters is silent (one cluster)
+    interval: 1m
+    input_series:
+      - {series: 'tenure_warning_two_clusters{instance="a"}', values: 0x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TenureTwoClusters",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+
   - name: TenureWarning fires (one warning of two)
     interval: 1m
     input_series:

@@ -5,7 +5,8 @@ import shutil
 import subprocess
 
 from api import ApiError
-from harness import Cluster, check, wait_until
+from harness import Cluster, Skip, check, wait_until
+from hosts import with_file
 from test_ephemeral import Sidecar, invite
 from test_formation import (LEASE, OPTIONS, configure, empty, expect_held, expect_waiting,
                             make_secret, take, voters, wait_formed)
@@ -37,7 +38,8 @@ def expect_fenced(cluster, node):
 
 
 def grow_from_one(cluster):
-    """The first node forms a cluster alone; the others join by token, and all three vote."""
+    """The first node forms a cluster alone; the others join by token, and all three vote.
+    Returns the cluster's id and the token."""
     first, *others = cluster.nodes[:3]
     configure(first, [first], make_secret(cluster))
     first.start()
@@ -47,14 +49,14 @@ def grow_from_one(cluster):
         node.start(join=token)
     code, _, err = cluster.cli(first, "cluster", "set", "voters", "3")
     check(code == 0, f"cluster set: {err}")
-    return wait_formed([first, *others])
+    return wait_formed([first, *others]), token
 
 
 def case_emptied_founder(_rounds):
     """It waits while a voter calls it, with or without a leader, and can join by token."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:
         first, second, third = cluster.nodes
-        cluster_id = grow_from_one(cluster)
+        cluster_id, _ = grow_from_one(cluster)
         token = take(second, "box")
         third.kill()
         empty(first)
@@ -73,7 +75,7 @@ def case_emptied_founder_unheard(_rounds):
     """While all members are down it bootstraps. Later both clusters report it, and both serve."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:
         first, *others = cluster.nodes
-        cluster_id = grow_from_one(cluster)
+        cluster_id, _ = grow_from_one(cluster)
         for node in others:
             node.kill()
         empty(first)
@@ -86,6 +88,35 @@ def case_emptied_founder_unheard(_rounds):
             expect_reported(cluster, node, first.address)
         take(first, "claims prove nothing, and so stop nothing")
         take(others[0], "nor does a foreign certificate")
+
+
+def case_emptied_founder_moved(_rounds):
+    """Members that have a leader, and were restarted, find it at the new address of its name."""
+    with Cluster(3, options=OPTIONS, ready=False) as cluster:
+        first, *others = cluster.nodes
+        hosts = os.path.join(cluster.folder, "hosts")
+        write_text(hosts, "127.0.0.1 founder\n")
+        prefix = with_file("/etc/hosts", hosts)
+        if subprocess.run([*prefix, "true"], check=False, capture_output=True).returncode != 0:
+            raise Skip("no mount namespace for a private /etc/hosts")
+        for node in cluster.nodes:
+            node.prefix = prefix
+        first.advertised = f"founder:{first.port}"
+        cluster_id, token = grow_from_one(cluster)
+        empty(first)
+        for node in others:
+            node.kill()
+            node.start(join=token)
+        cluster.wait_ready(others)
+        first.host = "127.0.0.2"
+        write_text(hosts, "127.0.0.2 founder\n")
+        first.start()
+        expect_waiting(cluster, first, cluster_id, CALLS)
+
+
+def write_text(path, text):
+    with open(path, "w", encoding="ascii") as file:
+        file.write(text)
 
 
 def case_emptied_beside_sidecar(_rounds):

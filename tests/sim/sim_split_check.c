@@ -64,6 +64,11 @@ void sim_split_check_look(struct sim *sim)
 {
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct machine *machine = &sim->split_check->machines[i];
+        const struct sim_node *first = &sim->nodes[0];
+        if (machine->node->self != NULL && first->self != NULL &&
+            !sim_inquiry_can_talk(machine->node, first)) {
+            sim->split_check->disturbed_ns = sim->clock.now_ns; /* a cut or a pause lasts */
+        }
         if (machine->node->self != NULL && !machine->node->offline) {
             watch_machine(machine);
             run_client(machine);
