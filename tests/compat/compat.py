@@ -12,6 +12,7 @@ import test_upgrade
 from cases import SKIPPED, play
 from harness import Cluster, check, leave_on_sigterm, wait_until
 from test_failover import Load, check_present
+from test_saved_secrets import expect_mixed_bootstrap
 
 RELEASES = sorted(os.path.basename(os.path.dirname(path))
                   for path in glob.glob(os.path.join(release.HERE, "*", "symbols.txt")))
@@ -182,6 +183,7 @@ def case_mixed(rounds):
         with Cluster(3, program=os.path.join(old, "tenured"), ready=False,
                      options=["--snapshot-entries", "500"]) as cluster:
             if os.path.exists(os.path.join(release.HERE, commit, "format-3.json")):
+                expect_mixed_bootstrap(os.path.join(old, "tenured"))
                 release.start_with_bootstrap_expect(cluster)
                 release.write_format_3(cluster, cluster.nodes[0], "mixed")
             else:
