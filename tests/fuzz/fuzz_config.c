@@ -1,4 +1,4 @@
-/* Fuzz target: the text of a configuration file (node/config/config).
+/* Fuzz target: the text of a configuration file, or of a file with a secret (node/config).
  *
  * Whatever is accepted must be printed to a text that gives the same configuration; whatever is
  * refused must be so in one printable line. */
@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "node/config/config_text.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -37,6 +38,14 @@ static void check_round_trip(const struct config *config)
     buf_deinit(&text);
 }
 
+static void check_secret(struct slice file)
+{
+    struct config_secret secret;
+    config_secret_init(&secret, file);
+    CHECK(secret.value.len <= secret.quoted.len && secret.quoted.len <= secret.text.len);
+    config_secret_deinit(&secret);
+}
+
 __attribute__((used)) const char *known_leaks(void)
 {
     return "leak:libconfig";
@@ -46,6 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     struct config config;
     struct config_error error = {.text = ""};
+    check_secret(slice_from(data, len));
     node_config_init(&config);
     if (node_config_text(&config, "fuzz", slice_from(data, len), &error) != STATUS_OK) {
         check_line(&error);
