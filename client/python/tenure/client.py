@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any, Callable
 from tenure import rules
 from tenure.blocking import blocking, blocking_iterator
 from tenure.core.client import SOCKET_DEFAULT, BaseClient, Keys
-from tenure.core.lock import LockOwners
+from tenure.core.full_client import FullClient
 from tenure.duration import Duration
 from tenure.lock import Lock, LockLease
+from tenure.lock_owners import LockOwners
 from tenure.process import GeneratedOwner
 from tenure.shutdown import Stop
 from tenure.teardown import Teardown
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 __all__ = ["SOCKET_DEFAULT", "Client", "Keys"]
 
 
-class _Core(BaseClient):
+class _Core(FullClient):
     runtime = THREADS
 
 
@@ -160,10 +161,10 @@ class Client:
         core = None if keeper is None else keeper._core
         return run(self._core.shutdown(core, stop=stop, deadline_ms=deadline_ms))
 
-    lock.__doc__ = BaseClient.lock.__doc__
-    teardown.__doc__ = BaseClient.teardown.__doc__
+    lock.__doc__ = FullClient.lock.__doc__
+    teardown.__doc__ = FullClient.teardown.__doc__
     watch.__doc__ = BaseClient.watch.__doc__
-    shutdown.__doc__ = BaseClient.shutdown.__doc__
+    shutdown.__doc__ = FullClient.shutdown.__doc__
 
     leases = blocking_iterator(BaseClient.leases)
     close = blocking(BaseClient.close)

@@ -8,7 +8,7 @@ from typing import Callable, Hashable
 
 from tenure import rules
 from tenure.errors import InvalidError
-from tenure.holding import NEVER_NS
+from tenure.process import NEVER_NS
 from tenure.runtime import Latch, Mailbox, Runtime
 
 RULE_OPEN = "must be open"

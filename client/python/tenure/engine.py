@@ -12,11 +12,11 @@ from tenure.core.watch import Told
 from tenure.desk import Desk
 from tenure.errors import TenureError, UnknownError
 from tenure.events import Event, EventKind, Verdict
-from tenure.holding import NEVER_NS, Answer, Standing, sent_ns_of
+from tenure.holding import Answer, Standing, sent_ns_of
 from tenure.keeping import Batch, Keeping, News
 from tenure.losses import Losses
 from tenure.pipeline import Job
-from tenure.process import now_ns, process_stamp
+from tenure.process import NEVER_NS, now_ns, process_stamp
 from tenure.protocol import Request
 from tenure.results import ChangeKind, ListAgain, Outcomes, Position
 from tenure.runtime import Mailbox, Work

@@ -23,11 +23,9 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
+from tenure.process import NEVER_NS
 from tenure.results import Holder, Kind, Outcome, Position
 from tenure.session import NS_PER_MS
-
-NEVER_NS = 2**63
-"""Later than any time."""
 
 NOWHERE = Position(0, 0, 0)
 """Before every answer."""

@@ -22,7 +22,8 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field, replace
 
-from tenure.holding import EXTENDING, NEVER_NS, NOWHERE, Answer, Holding, Standing, believed_ns
+from tenure.holding import EXTENDING, NOWHERE, Answer, Holding, Standing, believed_ns
+from tenure.process import NEVER_NS
 from tenure.results import Change, Holder, Item, Kind, Outcome, Position, State
 from tenure.rules import KEYS_MAX
 from tenure.schedule import Schedule

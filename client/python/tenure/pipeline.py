@@ -15,7 +15,7 @@ from typing import Iterable
 
 from tenure import answers
 from tenure.errors import TenureError
-from tenure.holding import NEVER_NS
+from tenure.process import NEVER_NS
 from tenure.protocol import Reply, Request, decode_result, encode_request
 from tenure.reader import BrokenReply
 from tenure.results import Outcomes

@@ -8,6 +8,9 @@ import socket
 import time
 import uuid
 
+NEVER_NS = 2**63
+"""Later than any time."""
+
 _HOST_LEN_MAX = 200  # of the host's name in an owner
 
 # macOS has no CLOCK_BOOTTIME; its CLOCK_MONOTONIC counts suspend.

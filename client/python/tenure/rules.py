@@ -30,6 +30,7 @@ KEYS_MAX = 10_000
 LIST_PAGE_MAX = 1000
 DEADLINE_MS_MIN = 10
 DEADLINE_MS_MAX = 60_000
+WAIT_MS_MAX = 50_000  # of one claim: its deadline has room for the answer
 SOCKET_LEN_MAX = 107
 IDLE_MAX_MAX = 1024
 

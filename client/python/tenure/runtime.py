@@ -14,8 +14,7 @@ import socket
 import sys
 from typing import Any, Callable, Coroutine, Protocol, TypeVar
 
-from tenure.holding import NEVER_NS
-from tenure.process import process_stamp
+from tenure.process import NEVER_NS, process_stamp
 
 SLICE_S = 1.0
 """The longest single wait: the kernel does not count suspend in a wait, and deadlines do."""

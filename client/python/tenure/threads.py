@@ -16,8 +16,7 @@ import traceback
 from typing import Any, Callable, Coroutine, Generic, TypeVar
 
 from tenure.errors import UnavailableError
-from tenure.holding import NEVER_NS
-from tenure.process import now_ns
+from tenure.process import NEVER_NS, now_ns
 from tenure.runtime import SLICE_S, Latch, Work, is_ready
 
 _T = TypeVar("_T")

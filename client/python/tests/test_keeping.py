@@ -6,7 +6,8 @@ import pytest
 
 from holding_bed import HELD_NS, S, TTL_MS, answer_of, outcome_of
 from tenure import Change, ChangeKind, Item, Kind, Outcome, State
-from tenure.holding import NEVER_NS, Standing
+from tenure.holding import Standing
+from tenure.process import NEVER_NS
 from tenure.keeping import BATCH_LEN_MAX, Keeping, Kept, Mark
 from tenure.schedule import Schedule
 

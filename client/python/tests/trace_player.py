@@ -6,7 +6,8 @@ Each method of `Player` is the event of that name, and yields its outputs.
 from dataclasses import dataclass, field
 
 from tenure import Change, ChangeKind, Holder, Item, Kind, Outcome, Position, State
-from tenure.holding import NEVER_NS, Answer
+from tenure.holding import Answer
+from tenure.process import NEVER_NS
 from tenure.keeping import Keeping, Mark
 from tenure.releasing import Release
 

@@ -9,7 +9,7 @@ A cancelled call releases what it was granted. Results and errors are those of `
 from __future__ import annotations
 
 from tenure.aio.tasks import TASKS
-from tenure.core.client import BaseClient
+from tenure.core.full_client import FullClient
 from tenure.core.keeper import Keeper
 from tenure.core.lock import Lock, LockLease
 from tenure.core.reservation import Reservation
@@ -19,7 +19,7 @@ from tenure.core.watch import Watch
 __all__ = ["Client", "Keeper", "Lock", "LockLease", "Reservation", "Teardown", "Watch"]
 
 
-class Client(BaseClient):
+class Client(FullClient):
     """Talks to the node of this host, from any number of tasks. It takes the arguments of
     ``tenure.Client``, needs no running loop to be made, and is bound to none."""
 

@@ -12,8 +12,7 @@ from collections import deque
 from typing import Any, Callable, Coroutine, Generic, TypeVar
 
 from tenure.aio.worker import Worker
-from tenure.holding import NEVER_NS
-from tenure.process import now_ns
+from tenure.process import NEVER_NS, now_ns
 from tenure.runtime import SLICE_S, Latch, Work, is_ready
 
 _T = TypeVar("_T")

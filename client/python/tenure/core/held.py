@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, TypeVar
 from tenure import rules
 from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
-from tenure.holding import NEVER_NS, NOWHERE, Answer, Holding, sent_ns_of
+from tenure.holding import NOWHERE, Answer, Holding, sent_ns_of
 from tenure.pool import RenewalConnections
-from tenure.process import now_ns
+from tenure.process import NEVER_NS, now_ns
 from tenure.results import Kind, Outcome
 from tenure.runtime import Mailbox
 from tenure.session import NS_PER_MS

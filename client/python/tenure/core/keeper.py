@@ -15,9 +15,8 @@ from tenure.duration import Duration, to_ms
 from tenure.engine import Engine, Listener
 from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.events import Verdict
-from tenure.holding import NEVER_NS
 from tenure.keeping import Kept, Mark
-from tenure.process import now_ns
+from tenure.process import NEVER_NS, now_ns
 from tenure.protocol import Request, Result
 from tenure.releasing import Release
 from tenure.results import Item, Outcome, Outcomes

@@ -9,8 +9,6 @@ from __future__ import annotations
 import functools
 import inspect
 import math
-import os
-import queue
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -29,49 +27,21 @@ from tenure.errors import (
     UnavailableError,
     UnknownError,
 )
-from tenure.holding import NEVER_NS
-from tenure.process import now_ns, process_stamp
+from tenure.process import NEVER_NS, now_ns
 from tenure.protocol import Request
 from tenure.results import Item, Kind, Outcome
+from tenure.rules import WAIT_MS_MAX
 from tenure.session import NS_PER_MS, retryable
 from tenure.slots import Lane
 
 if TYPE_CHECKING:
     from tenure.core.client import BaseClient
 
-WAIT_MS_MAX = 50_000  # of one claim: its deadline has room for the answer
 _RULE_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to wait for ever"
 _RULE_TIMEOUT = "must be seconds or a timedelta, 0 or more, and goes with blocking=True only"
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
-
-
-class LockOwners:
-    """The owners of a client's locks. A cluster remembers each owner for minutes, so one that has
-    certainly nothing left is used again. A copy, a pickle and a forked child start with none."""
-
-    def __init__(self) -> None:
-        self._unused: dict[tuple[int, int], queue.SimpleQueue[str]] = {}  # by process
-
-    def __reduce__(self) -> tuple[type[LockOwners], tuple[()]]:
-        return LockOwners, ()
-
-    def take(self, client_owner: str) -> str:
-        """One that nobody else uses."""
-        try:
-            return self._of_this_process().get_nowait()
-        except queue.Empty:
-            suffix = f"/lock-{os.urandom(8).hex()}"
-            prefix = client_owner.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
-            return prefix.decode(errors="ignore") + suffix
-
-    def give(self, owner: str) -> None:
-        """It has no lease, and no claim of its is under way."""
-        self._of_this_process().put(owner)
-
-    def _of_this_process(self) -> queue.SimpleQueue[str]:
-        return self._unused.setdefault(process_stamp(), queue.SimpleQueue())
 
 
 class LockLease(Held):
