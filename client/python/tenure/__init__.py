@@ -14,6 +14,8 @@ Blocking calls, from any thread, to the node of this host over its unix socket::
 
 from __future__ import annotations
 
+from tenure._internal import old_names as _old_names  # noqa: F401
+from tenure._internal.rpc.process import new_owner, now_ns
 from tenure.client import Client
 from tenure.derived import DerivedId, derive_id
 from tenure.duration import Duration
@@ -33,7 +35,6 @@ from tenure.errors import (
 from tenure.events import Event, EventKind, Verdict
 from tenure.keeper import Keeper
 from tenure.lock import Lock, LockLease
-from tenure.process import new_owner, now_ns
 from tenure.reservation import Reservation
 from tenure.results import (
     Change,

@@ -13,10 +13,10 @@ import math
 from datetime import timedelta
 from typing import TYPE_CHECKING, NoReturn
 
+from tenure._internal.rpc.process import now_ns
 from tenure.client import Client
 from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError
-from tenure.process import now_ns
 from tenure.results import Kind, Outcome
 
 logger = logging.getLogger(__name__)

@@ -6,17 +6,17 @@ import os
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Callable
 
-from tenure import rules
-from tenure.blocking import blocking, blocking_iterator
-from tenure.core.client import SOCKET_DEFAULT, BaseClient, Keys
-from tenure.core.full_client import FullClient
+from tenure._internal.keeper.full_client import FullClient
+from tenure._internal.keeper.shutdown import Stop
+from tenure._internal.protocol import rules
+from tenure._internal.rpc.blocking import blocking, blocking_iterator
+from tenure._internal.rpc.client import SOCKET_DEFAULT, BaseClient, Keys
+from tenure._internal.rpc.lock_owners import LockOwners
+from tenure._internal.rpc.process import GeneratedOwner
+from tenure._internal.rpc.threads import THREADS, run
 from tenure.duration import Duration
 from tenure.lock import Lock, LockLease
-from tenure.lock_owners import LockOwners
-from tenure.process import GeneratedOwner
-from tenure.shutdown import Stop
 from tenure.teardown import Teardown
-from tenure.threads import THREADS, run
 from tenure.watch import Watch
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass
 
-from tenure import rules
+from tenure._internal.protocol import rules
 
 RULE_PARTS = "must be strings that can be encoded as UTF-8"
 

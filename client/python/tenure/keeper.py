@@ -5,13 +5,13 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Callable
 
-from tenure import rules
-from tenure.blocking import blocking
+from tenure._internal.keeper import keeper as core
+from tenure._internal.keeper.engine import Listener
+from tenure._internal.protocol import rules
+from tenure._internal.rpc.blocking import blocking
+from tenure._internal.rpc.threads import run
 from tenure.client import Client
-from tenure.core import keeper as core
-from tenure.engine import Listener
 from tenure.reservation import Reservation
-from tenure.threads import run
 
 
 class Keeper:

@@ -8,11 +8,11 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Callable, Literal, ParamSpec, TypeVar, overload
 
-from tenure import rules
-from tenure.blocking import blocking
-from tenure.callers import caller_stack
-from tenure.core import lock as core
-from tenure.threads import run
+from tenure._internal.keeper import lock as core
+from tenure._internal.keeper.callers import caller_stack
+from tenure._internal.protocol import rules
+from tenure._internal.rpc.blocking import blocking
+from tenure._internal.rpc.threads import run
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from types import TracebackType
 
-from tenure.blocking import blocking
-from tenure.core import reservation as core
+from tenure._internal.keeper import reservation as core
+from tenure._internal.rpc.blocking import blocking
+from tenure._internal.rpc.threads import run
 from tenure.duration import Duration
 from tenure.teardown import Teardown
-from tenure.threads import run
 
 
 class Reservation:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from types import TracebackType
 
-from tenure.blocking import blocking
-from tenure.core import teardown as core
+from tenure._internal.keeper import teardown as core
+from tenure._internal.rpc.blocking import blocking
+from tenure._internal.rpc.threads import run
 from tenure.results import Outcome
-from tenure.threads import run
 
 
 class Teardown:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Iterator
 
-from tenure.core import watch as core
-from tenure.core.watch import Told
-from tenure.threads import run
+from tenure._internal.rpc import watch as core
+from tenure._internal.rpc.threads import run
+from tenure._internal.rpc.watch import Told
 
 __all__ = ["Told", "Watch"]
 

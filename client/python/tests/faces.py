@@ -13,7 +13,8 @@ import pytest
 
 import tenure
 import tenure.aio
-from tenure.aio.tasks import Tasks
+from tenure._internal.rpc.tasks import Tasks
+from tenure._internal.rpc.threads import THREADS
 
 MODULES = {
     "test_client_construction", "test_client_deadline", "test_client_replies", "test_client_retry",
@@ -37,7 +38,7 @@ class _Runtime(Tasks):
         return await asyncio.to_thread(function)
 
     def report(self, error):
-        tenure.threads.THREADS.report(error)
+        THREADS.report(error)
 
 
 class _Client(tenure.aio.Client):
@@ -86,7 +87,8 @@ def face(request):
             await asyncio.wait(rest)
 
     with pytest.MonkeyPatch.context() as patch:
-        for module in ("blocking", "client", "keeper", "lock", "reservation", "teardown", "watch"):
+        patch.setattr("tenure._internal.rpc.blocking.run", run)
+        for module in ("client", "keeper", "lock", "reservation", "teardown", "watch"):
             patch.setattr(f"tenure.{module}.run", run)
         patch.setattr("tenure.client._Core", _Client)
         patch.setattr("tenure.keeper.core", types.SimpleNamespace(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 
 from tenure import Holder, Kind, Outcome, Position, State
-from tenure.holding import Answer
+from tenure._internal.lease.holding import Answer
 
 TTL_MS = 10_000
 S = 1_000_000_000

@@ -106,7 +106,8 @@ async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper)
 async def test_a_cancellation_at_each_step_leaves_no_lease(client, keeper, how, again, monkeypatch):
     """The loop stands still between steps, so the node's answer is there at the next one. Cancel
     scopes, as Starlette has them, cancel again at every await."""
-    monkeypatch.setattr("tenure.aio.tasks.is_ready", lambda *_: False)  # no step is skipped
+    # No step is skipped.
+    monkeypatch.setattr("tenure._internal.rpc.tasks.is_ready", lambda *_: False)
     for steps in range(1, 100):
         key = f"key-{steps}"
         task = asyncio.create_task(acquire(how, client, keeper, key))

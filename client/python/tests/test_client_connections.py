@@ -87,8 +87,8 @@ def test_bytes_that_nobody_asked_for_end_a_connection(fake: FakeNode, idle: bool
 
 FULL = """
 import os, resource, socket, sys
-from tenure.connection import Connection
-from tenure.threads import THREADS
+from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.threads import THREADS
 
 pairs = [socket.socketpair() for _ in range(int(sys.argv[1]))]
 connections = [Connection(ours, THREADS) for ours, _ in pairs]

@@ -42,7 +42,8 @@ def is_system_call(called):
 
 @pytest.mark.parametrize("verb", ["take", "renew"])
 def test_a_call_on_an_idle_connection_does_little(fake, monkeypatch, verb):
-    monkeypatch.setattr("tenure.threads.SLICE_S", 60)  # one wait, however slow the machine
+    # One wait, however slow the machine.
+    monkeypatch.setattr("tenure._internal.rpc.threads.SLICE_S", 60)
     with Client(fake.path, owner="me", deadline_ms=60_000) as client:
         client.take("a", ttl_ms=1000)
         functions, system_calls = profile(lambda: getattr(client, verb)("a", ttl_ms=1000))

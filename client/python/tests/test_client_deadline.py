@@ -12,8 +12,9 @@ import pytest
 
 from client_bed import NS_PER_MS, SLACK_MS, Stopwatch
 from fake_node import FakeNode, Peer
-from tenure import Client, UnavailableError, UnknownError, connection, now_ns, runtime, threads
-from tenure.threads import THREADS, run
+from tenure import Client, UnavailableError, UnknownError, now_ns
+from tenure._internal.rpc import connection, runtime, threads
+from tenure._internal.rpc.threads import THREADS, run
 
 
 def test_the_deadline_travels(fake: FakeNode) -> None:

@@ -10,8 +10,9 @@ import pytest
 
 from client_bed import NS_PER_MS
 from fake_node import GRANTED, FakeNode, Peer, packed
-from tenure import Client, UnavailableError, UnknownError, connection, now_ns
-from tenure.threads import THREADS, run
+from tenure import Client, UnavailableError, UnknownError, now_ns
+from tenure._internal.rpc import connection
+from tenure._internal.rpc.threads import THREADS, run
 
 
 def test_a_large_answer_comes_in_pieces(fake: FakeNode) -> None:

@@ -15,21 +15,9 @@ import pytest
 
 from client_bed import NS_PER_MS
 from fake_node import FakeNode, Peer
-from tenure import (
-    Client,
-    Item,
-    Kind,
-    Outcome,
-    Position,
-    UnavailableError,
-    UnknownError,
-    call,
-    connection,
-    now_ns,
-    pool,
-    protocol,
-    threads,
-)
+from tenure import Client, Item, Kind, Outcome, Position, UnavailableError, UnknownError, now_ns
+from tenure._internal.protocol import protocol
+from tenure._internal.rpc import call, connection, pool, threads
 
 
 class Signalled(BaseException):

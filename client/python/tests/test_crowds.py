@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from keeper_bed import LONG_MS
-from tenure.releasing import Release
+from tenure._internal.lease.releasing import Release
 from test_aio import on_loop
 
 PROGRAM = Path(__file__).with_name("crowds.py")

@@ -7,8 +7,8 @@ import pytest
 
 from holding_bed import HELD_NS, S, TTL_MS, answer_of, outcome_of
 from tenure import Kind
-from tenure.holding import Holding, Standing
-from tenure.process import NEVER_NS
+from tenure._internal.lease.holding import Holding, Standing
+from tenure._internal.rpc.process import NEVER_NS
 
 MS = 1_000_000
 

@@ -23,7 +23,7 @@ from tenure import (
     UnavailableError,
     UnknownError,
 )
-from tenure.desk import Step
+from tenure._internal.keeper.desk import Step
 from tenure.testing import MemoryNode
 
 

@@ -6,10 +6,10 @@ import pytest
 
 from holding_bed import HELD_NS, S, TTL_MS, answer_of, outcome_of
 from tenure import Change, ChangeKind, Item, Kind, Outcome, State
-from tenure.holding import Standing
-from tenure.process import NEVER_NS
-from tenure.keeping import BATCH_LEN_MAX, Keeping, Kept, Mark
-from tenure.schedule import Schedule
+from tenure._internal.lease.holding import Standing
+from tenure._internal.lease.keeping import BATCH_LEN_MAX, Keeping, Kept, Mark
+from tenure._internal.rpc.process import NEVER_NS
+from tenure._internal.rpc.schedule import Schedule
 
 NS = "default"
 

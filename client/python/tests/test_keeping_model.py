@@ -11,8 +11,8 @@ import pytest
 
 from holding_bed import TTL_MS, S, answer_of, outcome_of
 from tenure import Change, ChangeKind, Item, Kind, Outcome, State
-from tenure.holding import Standing
-from tenure.keeping import Keeping, News
+from tenure._internal.lease.holding import Standing
+from tenure._internal.lease.keeping import Keeping, News
 
 PLACE = NS, KEY = "default", "a"
 PLAYS, STEPS, TTL_NS = 2000, 50, TTL_MS * 10**6

@@ -6,11 +6,11 @@ import pytest
 from keeper_bed import KEPT_MS, LONG_MS, Gateway, outlast
 from relay import Relay
 from tenure import Client, Item, Kind, UnavailableError, UnknownError, now_ns
-from tenure.pipeline import IN_FLIGHT_MAX, Job, Pipeline
-from tenure.protocol import Reply, Request
-from tenure.reader import BrokenReply
-from tenure.session import ANSWER_GRACE_NS, PAUSE_NS_MAX, not_connected
-from tenure.threads import run
+from tenure._internal.protocol.protocol import Reply, Request
+from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.rpc.pipeline import IN_FLIGHT_MAX, Job, Pipeline
+from tenure._internal.rpc.session import ANSWER_GRACE_NS, PAUSE_NS_MAX, not_connected
+from tenure._internal.rpc.threads import run
 
 S = 1_000_000_000
 RENEWED = {b"index": 1, b"place": 0, b"clock_ms": 0,

@@ -12,10 +12,15 @@ import msgpack
 import pytest
 
 from conftest import ROOT
-from tenure import rules
-from tenure.errors import ERRORS_BY_CODE, IncompatibleError, InvalidError, UnknownError
-from tenure.protocol import Changes, Request, decode_result, encode_request, parse_reply
-from tenure.reader import (
+from tenure._internal.protocol import rules
+from tenure._internal.protocol.protocol import (
+    Changes,
+    Request,
+    decode_result,
+    encode_request,
+    parse_reply,
+)
+from tenure._internal.protocol.reader import (
     DEPTH_MAX,
     KEPT_LEN_MAX,
     MESSAGE_LEN_MAX,
@@ -23,6 +28,7 @@ from tenure.reader import (
     BrokenReply,
     Reader,
 )
+from tenure.errors import ERRORS_BY_CODE, IncompatibleError, InvalidError, UnknownError
 from tenure.results import (
     Change,
     ChangeKind,

@@ -4,16 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure.errors import (
-    DeniedError,
-    IncompatibleError,
-    InternalError,
-    InvalidError,
-    TenureError,
-    UnavailableError,
-    UnknownError,
-)
-from tenure.session import (
+from tenure._internal.rpc.session import (
     NS_PER_MS,
     PAUSE_NS_MAX,
     PAUSE_NS_MIN,
@@ -23,6 +14,15 @@ from tenure.session import (
     not_connected,
     not_submitted,
     retryable,
+)
+from tenure.errors import (
+    DeniedError,
+    IncompatibleError,
+    InternalError,
+    InvalidError,
+    TenureError,
+    UnavailableError,
+    UnknownError,
 )
 
 END_NS = 5_000 * NS_PER_MS

@@ -10,7 +10,7 @@ import pytest
 from fake_node import FakeNode, Peer
 from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, Gateway, outlast, wait_for
 from tenure import Client, InvalidError, Keeper, Kind, UnknownError, now_ns
-from tenure.core import teardown as core
+from tenure._internal.keeper import teardown as core
 
 DEADLINE_MS = 20_000  # for hangs
 

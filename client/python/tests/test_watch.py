@@ -25,8 +25,8 @@ from tenure import (
     TenureError,
     UnavailableError,
     Watch,
-    reader,
 )
+from tenure._internal.protocol import reader
 from tenure.testing import MemoryNode
 
 TTL_MS = 60_000
@@ -194,9 +194,9 @@ def test_a_node_that_comes_back_is_found_by_the_stream(memory: MemoryNode) -> No
 
 def test_a_node_that_hangs_is_told(memory: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """One on which nothing happens is not."""
-    monkeypatch.setattr("tenure.core.watch._QUIET_NS", 0)
-    monkeypatch.setattr("tenure.core.watch._PATIENCE_NS", 1_000_000_000)
-    monkeypatch.setattr("tenure.core.watch._SLICE_NS", 50_000_000)
+    monkeypatch.setattr("tenure._internal.rpc.watch._QUIET_NS", 0)
+    monkeypatch.setattr("tenure._internal.rpc.watch._PATIENCE_NS", 1_000_000_000)
+    monkeypatch.setattr("tenure._internal.rpc.watch._SLICE_NS", 50_000_000)
     with Client(memory.socket_path) as client, watching(client, deadline_ms=1000) as watch:
         assert isinstance(next(watch), ListAgain)
         claiming = threading.Timer(1.5, client.claim, ("a",), {"ttl_ms": 60_000})

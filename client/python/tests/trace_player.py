@@ -6,10 +6,10 @@ Each method of `Player` is the event of that name, and yields its outputs.
 from dataclasses import dataclass, field
 
 from tenure import Change, ChangeKind, Holder, Item, Kind, Outcome, Position, State
-from tenure.holding import Answer
-from tenure.process import NEVER_NS
-from tenure.keeping import Keeping, Mark
-from tenure.releasing import Release
+from tenure._internal.lease.holding import Answer
+from tenure._internal.lease.keeping import Keeping, Mark
+from tenure._internal.lease.releasing import Release
+from tenure._internal.rpc.process import NEVER_NS
 
 OWNER = "me"
 MS = 1_000_000

@@ -8,19 +8,23 @@ A cancelled call releases what it was granted. Results and errors are those of `
 
 from __future__ import annotations
 
-from tenure.aio.tasks import TASKS
-from tenure.core.full_client import FullClient
-from tenure.core.keeper import Keeper
-from tenure.core.lock import Lock, LockLease
-from tenure.core.reservation import Reservation
-from tenure.core.teardown import Teardown
-from tenure.core.watch import Watch
+import sys
+
+from tenure._internal.keeper.full_client import FullClient
+from tenure._internal.keeper.keeper import Keeper
+from tenure._internal.keeper.lock import Lock, LockLease
+from tenure._internal.keeper.reservation import Reservation
+from tenure._internal.keeper.teardown import Teardown
+from tenure._internal.rpc import tasks as _tasks
+from tenure._internal.rpc.watch import Watch
 
 __all__ = ["Client", "Keeper", "Lock", "LockLease", "Reservation", "Teardown", "Watch"]
+
+sys.modules["tenure.aio.tasks"] = _tasks  # A pickle of version 0.2.0 names that module.
 
 
 class Client(FullClient):
     """Talks to the node of this host, from any number of tasks. It takes the arguments of
     ``tenure.Client``, needs no running loop to be made, and is bound to none."""
 
-    runtime = TASKS
+    runtime = _tasks.TASKS

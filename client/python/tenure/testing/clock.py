@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from tenure._internal.rpc.process import now_ns
 from tenure.duration import Duration, to_ms
-from tenure.process import now_ns
 
 _NS_PER_MS = 1_000_000
 

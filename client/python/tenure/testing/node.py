@@ -26,7 +26,7 @@ from typing import Any
 
 import msgpack  # type: ignore
 
-from tenure import process
+from tenure._internal.rpc import process
 from tenure.errors import DeniedError, TenureError, UnavailableError
 from tenure.results import State
 from tenure.testing import answer, request

@@ -13,9 +13,9 @@ from typing import Any
 
 import msgpack  # type: ignore
 
-from tenure import rules
+from tenure._internal.protocol import rules
+from tenure._internal.rpc.process import clock_offset_ns
 from tenure.errors import IncompatibleError, InvalidError
-from tenure.process import clock_offset_ns
 from tenure.results import State
 from tenure.testing.table import KeyItem
 

@@ -1,0 +1,1 @@
+"""The workers that renew and release: keepers, locks, teardowns and shutdown."""

@@ -1,0 +1,231 @@
+"""The workers of a keeper. One has the table and decides, and waits for nobody; one renews, and
+waits for the node; one tells, and waits for whoever listens; one watches, and waits for whoever
+takes a lease away."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Callable
+
+from tenure._internal.keeper.desk import Desk
+from tenure._internal.keeper.losses import Losses
+from tenure._internal.lease.holding import Answer, Standing, sent_ns_of
+from tenure._internal.lease.keeping import Batch, Keeping, News
+from tenure._internal.protocol import rules
+from tenure._internal.protocol.protocol import Request
+from tenure._internal.rpc.pipeline import Job
+from tenure._internal.rpc.process import NEVER_NS, now_ns, process_stamp
+from tenure._internal.rpc.runtime import Mailbox, Work
+from tenure._internal.rpc.session import NS_PER_MS, no_answer
+from tenure._internal.rpc.watch import Told
+from tenure.errors import TenureError, UnknownError
+from tenure.events import Event, EventKind, Verdict
+from tenure.results import ChangeKind, ListAgain, Outcomes, Position
+
+if TYPE_CHECKING:
+    from tenure._internal.rpc.client import BaseClient
+
+RULE_PROCESS = "belongs to another process: a child inherits no lease"
+
+Listener = Callable[[Event], object]
+
+_CALLS_TTL = 3  # a renewal ends before the next one is due
+_CALL_MS_MAX = 5000
+_KINDS = {
+    Standing.SAFE: EventKind.SAFE,
+    Standing.JEOPARDY: EventKind.JEOPARDY,
+    Standing.LOST: EventKind.LOST,
+}
+
+
+class Engine:
+    """``keeping`` belongs to the worker of ``desk``; others read ``shown`` of its entries at most.
+    """
+
+    def __init__(self, client: BaseClient, on_event: Listener | None) -> None:
+        self.client = client
+        self.runtime = client.runtime
+        self.owner = client.owner_id
+        self.keeping = Keeping()
+        self.desk = Desk(self.runtime, self._look)
+        self._on_event = on_event
+        self._stamp = process_stamp()
+        self._passes: Mailbox[list[Batch] | None] = self.runtime.mailbox()
+        self._events: Mailbox[Event | None] = self.runtime.mailbox()
+        self._losses = Losses(
+            client, self.owner, lambda told: self.desk.do(partial(self._doubt, told))
+        )
+        self._workers = 0  # that renew and tell, and have not ended
+        self._is_renewing = False
+        self._is_telling = False
+        self._is_stopping = False
+        self._listener: object = None  # the thread or task that ran ``on_event`` last
+        self._has_teller_ended = False
+
+    @property
+    def is_ours(self) -> bool:
+        """This process made it, not one that it was forked from."""
+        return self._stamp == process_stamp()
+
+    def check_process(self) -> None:
+        """Raises InvalidError in a child."""
+        if not self.is_ours:
+            message = f"the keeper {RULE_PROCESS}; make a new Keeper after the fork"
+            raise rules.misused("keeper", "", RULE_PROCESS, message)
+
+    def start(self) -> None:
+        """Starts the workers; UnavailableError: there is none left."""
+        self.desk.start()
+        try:
+            self._start(self._renew, "tenure-renewer", self._end_renewer)
+            if self._on_event is not None:
+                self._start(self._tell, "tenure-events", self._end_teller)
+            self._losses.start()
+            self.client._pool.add_holder(self)
+        except BaseException:
+            self.desk.do(self._stop)
+            raise
+
+    async def stop(self, until_ns: int) -> bool:
+        """Lets the workers end. True: they have, and the table stands still. A listener who
+        asks does not wait for himself."""
+        if self._listener is not None and self._listener is self.runtime.current():
+            self._end_teller()
+        self.desk.do(self._stop)
+        if not self.runtime.is_in_worker():
+            await self.desk.ended.wait(until_ns)
+        return self.desk.is_closed and self.is_ours
+
+    # --- on the desk ---
+
+    def _start(self, run: Work, name: str, on_end: Callable[[], None]) -> None:
+        self._workers += 1
+        try:
+            self.runtime.spawn(run, name, on_end)
+        except TenureError:
+            self._workers -= 1
+            raise
+
+    def _stop(self) -> None:
+        if not self._is_stopping:
+            self._is_stopping = True
+            self._passes.put(None)
+            self._events.put(None)
+            self._losses.stop()
+        if self._workers == 0:
+            self.desk.stop()
+
+    def _end_worker(self) -> None:
+        self._workers -= 1
+        self._stop()
+
+    def _look(self) -> int:
+        if self._is_stopping:
+            return NEVER_NS
+        at_ns = now_ns()
+        if not self._is_renewing and (batches := self.keeping.next_pass(at_ns)):
+            self._is_renewing = True
+            self._passes.put(batches)
+        if self.keeping.next_renewal_ns < NEVER_NS:
+            self._losses.begin()
+        while not self._is_telling and (news := self.keeping.news(at_ns)) is not None:
+            self._pass_on(news)
+        return min(
+            NEVER_NS if self._is_renewing else self.keeping.next_renewal_ns,
+            NEVER_NS if self._is_telling else self.keeping.next_news_ns,
+        )
+
+    def _pass_on(self, news: News) -> None:
+        kept = news.kept
+        if self._on_event is not None:
+            verdict = Verdict(kept.namespace, kept.key, news.token, news.epoch)
+            self._is_telling = True
+            kind = _KINDS[news.standing]
+            self._events.put(Event(kind, news.is_final, verdict, news.present_token))
+        elif news.is_final and kept.acquires == 0:
+            # Nobody will ever drop it.
+            dropped = self.keeping.drop(kept.namespace, kept.key, news.epoch)
+            if dropped is not None:
+                self.keeping.dropped(dropped)
+
+    def _doubt(self, told: Told) -> None:
+        at_ns = now_ns()
+        if isinstance(told, ListAgain):
+            self.keeping.doubt_all(at_ns)
+            return
+        position = Position(told.index, told.place, 0)
+        if told.kind is ChangeKind.TRANSFERRED:
+            self.keeping.taken(told, at_ns)
+        elif told.kind is ChangeKind.REGRANTED:
+            self.keeping.regranted(told.namespace, told.key, position, at_ns)
+        else:
+            self.keeping.doubt(told.namespace, told.key, position, at_ns)
+
+    def _told(self) -> None:
+        self._is_telling = False
+
+    def _end_pass(self) -> None:
+        self._is_renewing = False
+
+    def _renewed(self, ended: list[tuple[Batch, Outcomes | TenureError]]) -> None:
+        for batch, result in ended:
+            at_ns = now_ns()
+            for index, kept in enumerate(batch.kept):
+                if batch.is_late:
+                    self.keeping.late_ended(kept)
+                elif isinstance(result, TenureError):
+                    self.keeping.not_renewed(kept, isinstance(result, UnknownError), at_ns)
+                else:
+                    sent_ns = sent_ns_of(result[index], batch.ttl_ms, batch.sent_ns)
+                    answer = Answer(kept.renewal, sent_ns, batch.ttl_ms, self.owner, result[index])
+                    self.keeping.renewed(kept, answer, at_ns)
+
+    # --- the others ---
+
+    async def _renew(self) -> None:
+        while (batches := await self._passes.get()) is not None:
+            await self._run_pass(batches)
+            self.desk.do(self._end_pass)
+
+    def _end_renewer(self) -> None:
+        self.client._pool.remove_holder(self)
+        self.desk.do(self._end_worker)
+
+    async def _run_pass(self, batches: list[Batch]) -> None:
+        """Sends all batches at once, and hands each answer to the desk when it comes."""
+        unanswered = {self._job_of(batch): batch for batch in batches}
+
+        def on_ended(jobs: list[Job]) -> None:
+            ended = [(unanswered.pop(job), job.result) for job in jobs]
+            self.desk.do(partial(self._renewed, ended))
+
+        try:
+            await self.client.run_jobs(list(unanswered), on_ended)
+        except Exception as error:  # a bug, for which the leases need not end
+            self.runtime.report(error)
+            for job in unanswered:
+                job.result = no_answer()
+            on_ended(list(unanswered))
+
+    def _job_of(self, batch: Batch) -> Job:
+        request = Request("release", batch.namespace, self.owner, tuple(batch.items))
+        if not batch.is_late:
+            request.method, request.ttl_ms = "renew", batch.ttl_ms
+            request.reestablish = batch.reestablish
+        length_ms = max(min(batch.ttl_ms // _CALLS_TTL, _CALL_MS_MAX), rules.DEADLINE_MS_MIN)
+        return Job(request, now_ns() + length_ms * NS_PER_MS)
+
+    async def _tell(self) -> None:
+        while (event := await self._events.get()) is not None:
+            await self.runtime.contain(self._listen(event))
+            self.desk.do(self._told)
+
+    async def _listen(self, event: Event) -> None:
+        self._listener = self.runtime.current()
+        if self._on_event is not None:
+            await self.runtime.call(partial(self._on_event, event))
+
+    def _end_teller(self) -> None:
+        if not self._has_teller_ended:
+            self._has_teller_ended = True
+            self.desk.do(self._end_worker)

@@ -1,0 +1,256 @@
+"""One lease with a worker of its own, which refreshes it and at last releases it.
+
+Teardowns and locks are built on it. Only that worker writes the lease once it runs, so no refresh
+can follow the release.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import warnings
+import weakref
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._internal.lease.holding import NOWHERE, Answer, Holding, sent_ns_of
+from tenure._internal.protocol import rules
+from tenure._internal.rpc.pool import RenewalConnections
+from tenure._internal.rpc.process import NEVER_NS, now_ns
+from tenure._internal.rpc.runtime import Mailbox
+from tenure._internal.rpc.session import NS_PER_MS
+from tenure.duration import Duration
+from tenure.errors import TenureError, UnknownError
+from tenure.results import Kind, Outcome
+
+if TYPE_CHECKING:
+    from tenure._internal.rpc.client import BaseClient
+
+logger = logging.getLogger("tenure")
+
+_Held = TypeVar("_Held", bound="Held")
+
+REFRESH_MS_MAX = 5000
+"""One refresh lasts no longer, nor longer than a third of the TTL."""
+
+_RETRY_PARTS = 20  # of the TTL: as a keeper does, when a refresh was not answered
+_RETRY_NS_MAX = 1000 * NS_PER_MS
+_ABANDON_NS = 1000 * NS_PER_MS
+
+PAUSE_NS = 50 * NS_PER_MS
+"""Before it is asked again, where a node breaks connections."""
+
+
+def left_ms(until_ns: int) -> int:
+    """The deadline of a call that should end by then."""
+    return max((until_ns - now_ns()) // NS_PER_MS, rules.DEADLINE_MS_MIN)
+
+
+class Held:
+    """A subclass claims the lease, and starts a worker that takes ``_turn``, awaits ``_hold`` and
+    is followed by ``_on_worker_end``."""
+
+    _noun = "lease"  # What messages call it.
+
+    def __init__(
+        self, client: BaseClient, namespace: str, key: str, ttl_ms: int, owner: str
+    ) -> None:
+        self._client = client
+        self._renewer = client._with_connections(RenewalConnections(client._pool))
+        self._runtime = client.runtime
+        self._namespace = namespace
+        self._owner = owner
+        self._key = key
+        self._ttl_ms = ttl_ms
+        self._holding = Holding()
+        self._until_ns = 0
+        self._orders: Mailbox[int] = self._runtime.mailbox()  # by when to release it
+        self._turn = threading.Lock()  # taken once, never waited for: by the worker or `abandon`
+        self._ended = self._runtime.latch()
+        self._is_refreshing = False
+        self._is_ending = False
+        self._release_outcome: Outcome | None = None
+        self._is_release_repeated = False
+        self.outcome = Outcome(key, Kind.UNAVAILABLE, NOWHERE)  # nobody has asked yet
+        self._is_release_tried = False
+        self._is_loss_reported = False
+        self._abandon_ns = 0  # Until when an interrupted caller waits for the release.
+        self._handle: weakref.ref[object] | None = None
+        client._pool.add_holder(self._ended)
+
+    @property
+    def key(self) -> str:
+        """What is held."""
+        return self._key
+
+    def holds(self) -> bool:
+        """Is everybody else still kept out? Answered without a round trip; False in a child."""
+        return self._ended.is_ours and not self._is_ending and now_ns() < self._until_ns
+
+    async def abandon(self) -> None:
+        """For the library, when the caller is interrupted: has the lease released, if there is one
+        or will be. Waits a second at most, since the process may be about to exit."""
+        self._order_release(now_ns() + self._client.deadline_ms * NS_PER_MS)
+        self._abandon_ns = self._abandon_ns or now_ns() + _ABANDON_NS
+        if self._turn.acquire(blocking=False):
+            self._on_worker_end()
+            await self._cancel_start(self._abandon_ns)
+        elif self._ended.is_in_reach and not self._ended.is_open:
+            if not self._runtime.is_in_worker():
+                await self._runtime.finish(self._ended.wait(self._abandon_ns))
+        else:
+            await self._release_without_worker()
+
+    def _new_handle(self: _Held) -> _Held:
+        """A second object with the same state, for the program. The worker refers only to this
+        one, so the end of the handle shows that the program can no longer release the lease."""
+        handle = object.__new__(type(self))
+        handle.__dict__ = self.__dict__
+        if self.outcome.ok:
+            self._watch_handle(handle)
+        return handle
+
+    def _watch_handle(self, handle: object) -> None:
+        self._handle = weakref.ref(handle, self._warn_unreleased)
+
+    def _warn_unreleased(self, _: object) -> None:
+        if self.holds() and not self._ended.is_stranded:
+            message = (
+                f"the {self._noun} on {self._key!r} was dropped without a release, and stays held "
+                "until the process ends; use it in a `with` block"
+            )
+            warnings.warn(message, ResourceWarning, stacklevel=2)
+
+    def _order_release(self, end_ns: int) -> None:
+        self._is_ending = True
+        self._handle = None
+        self._orders.put(end_ns)
+
+    def _on_worker_end(self) -> None:
+        self._client._pool.remove_holder(self._ended)
+        self._ended.open()
+
+    def _on_loss(self) -> None:
+        """Called once by the worker, when the lease no longer holds."""
+
+    def _log_loss(self) -> bool:
+        """Returns False if the loss was logged before."""
+        was_reported, self._is_loss_reported = self._is_loss_reported, True
+        if not was_reported:
+            logger.warning(
+                "lost the %s on %r in namespace %s (token %s): another holder may run",
+                self._noun, self._key, self._namespace, self.outcome.token,
+            )
+        return not was_reported
+
+    async def _cancel_start(self, end_ns: int) -> None:
+        """In place of the worker, which will do nothing."""
+        raise NotImplementedError
+
+    async def _extend(self, deadline_ms: int) -> Outcome:
+        """The call that refreshes it."""
+        raise NotImplementedError
+
+    async def _end(self, deadline_ms: Duration | None) -> bool:
+        """False: the node could not be told in time."""
+        length_ms = rules.deadline_ms_or(deadline_ms, self._client.deadline_ms)
+        if not self.outcome.ok or not self._ended.is_ours:
+            return True
+        end_ns = now_ns() + length_ms * NS_PER_MS
+        try:
+            self._order_release(end_ns)
+            if self._runtime.is_in_worker():
+                return False
+            # A worker that is still refreshing tries the release when the refresh has ended.
+            if not await self._ended.wait(end_ns) and not self._is_refreshing:
+                await self._ended.wait(end_ns + _ABANDON_NS)
+            await self._release_without_worker()
+        except BaseException:
+            await self.abandon()
+            raise
+        return self._release_outcome is not None
+
+    async def _release_without_worker(self) -> None:
+        """Releases the lease if its worker was killed or is out of the caller's reach, as at exit.
+        The call blocks, for a second at most, because there may be no event loop any more."""
+        ended = self._ended
+        if self._is_release_tried or not self.outcome.ok or not ended.is_ours:
+            return
+        if ended.is_open or not ended.is_in_reach:
+            # A worker on another open loop may be the first to release it.
+            self._is_release_repeated = not ended.is_open and not ended.is_stranded
+            with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
+                client = self._client._with_connections(self._client._pool.blocking_copy())
+                await self._release(client, now_ns() + _ABANDON_NS, self.outcome.token)
+
+    def _note_claim(self, called_ns: int, outcome: Outcome) -> None:
+        self._note(self._holding.ask(called_ns, self._ttl_ms), called_ns, outcome)
+
+    async def _hold(self) -> None:
+        at_ns = self._holding.renewal_ns(now_ns())
+        while (end_ns := await self._orders.get(min(at_ns, self._loss_ns()))) is None:
+            if now_ns() >= self._loss_ns() and self._log_loss():
+                self._on_loss()
+            if now_ns() < at_ns:
+                continue
+            self._is_refreshing = True
+            is_answered = await self._refresh()
+            self._is_refreshing = False
+            at_ns = self._holding.renewal_ns(max(at_ns, now_ns()))
+            if not is_answered:
+                pause_ns = self._ttl_ms * NS_PER_MS // _RETRY_PARTS
+                at_ns = min(at_ns, now_ns() + min(pause_ns, _RETRY_NS_MAX))
+        await self._release(self._renewer, end_ns, self.outcome.token)
+
+    def _loss_ns(self) -> int:
+        """When the loss must be reported unless a refresh succeeds first."""
+        return NEVER_NS if self._is_loss_reported else self._until_ns
+
+    def _note(self, number: int, called_ns: int, outcome: Outcome) -> None:
+        sent_ns = sent_ns_of(outcome, self._ttl_ms, called_ns)
+        self._holding.answered(Answer(number, sent_ns, self._ttl_ms, self._owner, outcome))
+        self._until_ns = self._holding.until_ns
+
+    async def _refresh(self) -> bool:
+        """False: it was not answered."""
+        called_ns = now_ns()
+        length_ms = min(self._ttl_ms // 3, REFRESH_MS_MAX, left_ms(self._loss_ns()))
+        self._holding.news(called_ns)  # its deadline may have passed
+        number = self._holding.ask(called_ns, self._ttl_ms)
+        self._until_ns = self._holding.until_ns
+        try:
+            outcome = await self._extend(max(length_ms, rules.DEADLINE_MS_MIN))
+        except UnknownError:
+            self._holding.unknown(number)
+        except TenureError:
+            self._holding.not_done(number)
+        except Exception as error:  # a bug, for which the lease need not end
+            self._runtime.report(error)
+            self._holding.unknown(number)
+        else:
+            self._note(number, called_ns, outcome)
+            return True
+        self._until_ns = self._holding.until_ns
+        return False
+
+    async def _release(self, client: BaseClient, end_ns: int, token: int | None) -> None:
+        """Asks again where the answer was lost: it can end no other lease than ours. If it
+        fails, the TTL ends the lease."""
+        self._until_ns = 0
+        while not self._is_release_tried:
+            try:
+                self._release_outcome = await client.release(
+                    self._key,
+                    if_token=token,
+                    namespace=self._namespace,
+                    owner=self._owner,
+                    deadline_ms=left_ms(end_ns),
+                )
+            except TenureError as error:
+                again_ns = now_ns() + PAUSE_NS
+                is_late = again_ns + rules.DEADLINE_MS_MIN * NS_PER_MS > end_ns
+                if not is_late and isinstance(error, UnknownError):
+                    self._is_release_repeated = True
+                    await client.runtime.sleep_until(again_ns)
+                    continue
+            self._is_release_tried = True

@@ -1,0 +1,1 @@
+"""What a holder may assume about its leases. State machines without I/O."""

@@ -1,0 +1,79 @@
+"""One release through a keeper: which token it names, and what it does to the keeper's lease.
+
+A keeper releases only the token that it holds, so it never ends a teardown marker or a lease of
+another process under the same owner. A release that names another token is sent as asked and
+leaves the keeper's lease alone.
+
+No I/O. ``begin`` and ``end`` touch the table; the caller asks the node between them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from tenure._internal.lease.holding import NOWHERE
+from tenure._internal.lease.keeping import Keeping, Kept
+from tenure.results import Change, ChangeKind, Holder, Kind, Outcome, State
+
+
+class Release:
+    """After ``begin``, send a release guarded by ``token`` for as long as ``outcome`` is None."""
+
+    def __init__(
+        self, keeping: Keeping, owner: str, place: tuple[str, str], if_token: int | None
+    ) -> None:
+        self._keeping = keeping
+        self._owner = owner
+        self._place = place
+        self._if_token = if_token
+        self._closed: Kept | None = None
+        self._may_retry = False  # an acquire that ended UNKNOWN may have drawn a later token
+        self._keeps_lease = False
+        self.token = 0
+        self.outcome: Outcome | None = None
+
+    def begin(self) -> bool:
+        """False: it must wait, since a write that is under way could reach the node after it."""
+        keeping, if_token = self._keeping, self._if_token
+        if keeping.is_busy(*self._place):
+            return False
+        if if_token is None and keeping.is_claimed(*self._place):
+            holder = Holder(self._owner, State.DEL, 0, 0)
+            self.outcome = Outcome(self._place[1], Kind.NOT_OWNER, NOWHERE, holder=holder)
+            return True
+        kept = keeping.all.get(self._place)
+        held = 0 if kept is None else kept.leftover or kept.token
+        is_unsettled = kept is not None and kept.unsettled != 0
+        self.token = held if if_token is None else if_token
+        self._may_retry = is_unsettled and if_token is None
+        if self.token == held or (is_unsettled and self.token > held):
+            self._closed = keeping.release(*self._place)
+        return True
+
+    def cancel(self) -> None:
+        """It was not sent, or was refused as INVALID: the lease stays."""
+        self._keeps_lease = True
+
+    def answered(self, outcome: Outcome) -> None:
+        """Sets ``outcome``, or the ``token`` to ask with once more."""
+        holder = outcome.holder
+        if outcome.kind is not Kind.STALE:
+            self.outcome = outcome
+        elif self._if_token is not None:
+            self._keeps_lease, self.outcome = True, outcome
+        elif self._may_retry and holder and holder.state is State.OWN and holder.token > self.token:
+            self._may_retry, self.token = False, holder.token
+        else:
+            self.outcome = replace(outcome, kind=Kind.NOT_OWNER)  # the caller named no token
+
+    def end(self, now_ns: int) -> None:
+        """Call it also if there was no answer, or no ``begin``; a second call does no harm."""
+        closed, self._closed = self._closed, None
+        if closed is not None:
+            self._keeping.released(closed, self._keeps_lease)
+        elif self.outcome is not None and self.outcome.kind is Kind.RELEASED:
+            # A later token had replaced the one that the keeper holds.
+            (space, key), at = self._place, self.outcome.position
+            kind, owner = ChangeKind.RELEASED, self._owner
+            gone = Change(kind, space, key, owner, None, State.OWN, self.token, at.index, at.place)
+            self._keeping.taken(gone, now_ns)

@@ -1,0 +1,671 @@
+"""The verbs of both clients."""
+
+from __future__ import annotations
+
+import itertools
+import os
+from dataclasses import replace
+from types import TracebackType
+from typing import (
+    Any,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Mapping,
+    Sequence,
+    TypeVar,
+    Union,
+)
+
+from tenure._internal.protocol import rules
+from tenure._internal.protocol.protocol import PROTOCOL_VERSION, Request, Result
+from tenure._internal.protocol.rules import WAIT_MS_MAX
+from tenure._internal.rpc import answers
+from tenure._internal.rpc.answers import Leases, Members
+from tenure._internal.rpc.call import Call
+from tenure._internal.rpc.lock_owners import LockOwners
+from tenure._internal.rpc.pipeline import Job
+from tenure._internal.rpc.pipelined_calls import OnEnded, run_jobs
+from tenure._internal.rpc.pool import Connections, Pool, RenewalConnections
+from tenure._internal.rpc.process import GeneratedOwner, now_ns
+from tenure._internal.rpc.runtime import Runtime
+from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.watch import Watch
+from tenure.duration import Duration, to_ms
+from tenure.results import (
+    Count,
+    Fields,
+    Item,
+    Lease,
+    NamespaceCount,
+    Outcome,
+    Outcomes,
+    Page,
+    RenewAll,
+    State,
+)
+
+SOCKET_DEFAULT = "/run/tenure/api.sock"
+
+# `list` is a verb of the class below.
+Keys = Iterable[Union[str, Item]]
+Namespaces = list[NamespaceCount]
+_Answer = TypeVar("_Answer")
+_Client = TypeVar("_Client", bound="BaseClient")
+
+
+class BaseClient:
+    """The plain calls of ``tenure.Client``, on which locks, teardowns and keepers are built."""
+
+    runtime: Runtime
+
+    def __init__(
+        self,
+        socket_path: str | os.PathLike[str] | None = None,
+        *,
+        namespace: str = rules.NAMESPACE_DEFAULT,
+        owner: str | None = None,
+        deadline_ms: Duration = 5000,
+        connections_idle_max: int = 32,
+    ) -> None:
+        if socket_path is None:
+            socket_path = os.environ.get("TENURE_SOCKET") or SOCKET_DEFAULT
+        path = _checked_path(socket_path)
+        self._namespace = rules.check_namespace(namespace)
+        self._owner = owner
+        if owner is not None:
+            self._owner = rules.check_text("owner", owner, rules.OWNER_LEN_MAX, rules.RULE_OWNER)
+        self._deadline_ms = rules.check_deadline_ms(deadline_ms)
+        rules.check_number(
+            "connections_idle_max",
+            connections_idle_max,
+            0,
+            rules.IDLE_MAX_MAX,
+            rules.RULE_IDLE_MAX,
+        )
+        self._pool = Pool(path, connections_idle_max, self.runtime)
+        self._generated = GeneratedOwner()
+        self._lock_owners = LockOwners()
+
+    async def __aenter__(self: _Client) -> _Client:
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes idle connections and releases no lease. The client may be used again."""
+        self._pool.close()
+
+    @property
+    def owner_id(self) -> str:
+        """Who asks. Another one after a fork or unpickling, if the client made it itself."""
+        return self._generated.get() if self._owner is None else self._owner
+
+    @property
+    def namespace(self) -> str:
+        """Of the keys, where a call names no other."""
+        return self._namespace
+
+    @property
+    def deadline_ms(self) -> int:
+        """Of a call that names no other."""
+        return self._deadline_ms
+
+    # --- one key ---
+
+    async def take(
+        self,
+        key: str,
+        *,
+        ttl_ms: Duration,
+        wait_ms: Duration | None = None,
+        meta: bytes | None = None,
+        identity: bytes | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcome:
+        """Makes the lease ours, whoever has it: GRANTED, TEARDOWN or MISMATCH.
+
+        ``wait_ms``: as for ``claim``.
+        """
+        request = self._write("take", namespace, owner, ttl_ms=ttl_ms, wait_ms=wait_ms)
+        return await self._one(request, Item(key, None, meta, identity), deadline_ms)
+
+    async def claim(
+        self,
+        key: str,
+        *,
+        ttl_ms: Duration,
+        destroy: bool = False,
+        grace_ms: Duration | None = None,
+        wait_ms: Duration | None = None,
+        if_token: int | None = None,
+        meta: bytes | None = None,
+        identity: bytes | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcome:
+        """Makes the lease ours unless a peer has it.
+
+        ``destroy``: as a teardown marker. ``grace_ms``: adopt, only if nobody has had it for so
+        long. ``if_token``: with destroy, only if our lease has that token. ``wait_ms``: a refusal
+        is the answer only after so long; until then the node asks again whenever that can help, in
+        the order in which those who wait came. A ``deadline_ms`` must cover the wait; without one
+        the call lasts as long as the wait needs.
+        """
+        request = self._write(
+            "claim",
+            namespace,
+            owner,
+            ttl_ms=ttl_ms,
+            destroy=destroy,
+            grace_ms=grace_ms,
+            wait_ms=wait_ms,
+        )
+        return await self._one(request, Item(key, if_token, meta, identity), deadline_ms)
+
+    async def renew(
+        self,
+        key: str,
+        *,
+        ttl_ms: Duration,
+        reestablish: bool = False,
+        if_token: int | None = None,
+        meta: bytes | None = None,
+        identity: bytes | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcome:
+        """Extends our lease: RENEWED, LAPSED, LOST or STALE.
+
+        ``reestablish``: grants it anew where nobody has it; with that ``meta`` and ``identity``.
+        """
+        request = self._write("renew", namespace, owner, ttl_ms=ttl_ms, reestablish=reestablish)
+        return await self._one(request, Item(key, if_token, meta, identity), deadline_ms)
+
+    async def heartbeat(
+        self,
+        key: str,
+        *,
+        ttl_ms: Duration,
+        if_token: int | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcome:
+        """Extends our teardown marker: RENEWED, LAPSED, LOST or STALE."""
+        request = self._write("heartbeat", namespace, owner, ttl_ms=ttl_ms)
+        return await self._one(request, Item(key, if_token), deadline_ms)
+
+    async def release(
+        self,
+        key: str,
+        *,
+        if_token: int | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcome:
+        """Ends our lease or marker: RELEASED, NOT_OWNER or STALE."""
+        request = self._write("release", namespace, owner)
+        return await self._one(request, Item(key, if_token), deadline_ms)
+
+    # --- many keys: 1..10000, one outcome each, in their order ---
+
+    async def claim_many(
+        self,
+        keys: Keys,
+        *,
+        ttl_ms: Duration,
+        destroy: bool = False,
+        grace_ms: Duration | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcomes:
+        """As ``claim``. A key may carry UNAVAILABLE or UNKNOWN in place of its outcome."""
+        request = self._write(
+            "claim", namespace, owner, ttl_ms=ttl_ms, destroy=destroy, grace_ms=grace_ms
+        )
+        return await self._many(request, keys, deadline_ms)
+
+    async def renew_many(
+        self,
+        keys: Keys,
+        *,
+        ttl_ms: Duration,
+        reestablish: bool = False,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcomes:
+        """As ``renew``. A key may carry UNAVAILABLE or UNKNOWN in place of its outcome."""
+        request = self._write("renew", namespace, owner, ttl_ms=ttl_ms, reestablish=reestablish)
+        return await self._many(request, keys, deadline_ms)
+
+    async def release_many(
+        self,
+        keys: Keys,
+        *,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcomes:
+        """As ``release``. A key may carry UNKNOWN in place of its outcome."""
+        return await self._many(self._write("release", namespace, owner), keys, deadline_ms)
+
+    # --- all that an owner has ---
+
+    async def renew_all(
+        self,
+        *,
+        ttl_ms: Duration,
+        set_version: int | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> RenewAll:
+        """Renews every lease of ours in state ``own``; see ``RenewAll`` for ``set_version``."""
+        request = self._write(
+            "renew_all", namespace, owner, ttl_ms=ttl_ms, set_version=set_version
+        )
+        return await self._run(request, deadline_ms, answers.renew_all)
+
+    async def release_all(
+        self,
+        *,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Count:
+        """Ends every lease of ours in state ``own``."""
+        request = self._write("release_all", namespace, owner)
+        return await self._run(request, deadline_ms, answers.count)
+
+    # --- reads ---
+
+    async def owner(
+        self,
+        key: str,
+        *,
+        stale: bool = False,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Lease | None:
+        """The lease of the key, None where nobody has it. ``stale``: as this node knows it."""
+        item = key if isinstance(key, Item) else Item(key)
+        request = Request("owner", self._space(namespace), None, (item,), stale=stale)
+        return (await self._run(request, deadline_ms, answers.leases))[0]
+
+    async def owners(
+        self,
+        keys: Iterable[str],
+        *,
+        stale: bool = False,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Leases:
+        """Likewise for 1..10000 keys, in their order."""
+        began_ns = now_ns()
+        items = items_of(keys)
+        request = Request("owner", self._space(namespace), None, items, stale=stale)
+        return await self._run(request, deadline_ms, answers.leases, began_ns)
+
+    async def list(
+        self,
+        *,
+        prefix: str | None = None,
+        owner: str | None = None,
+        state: State | None = None,
+        after: str | None = None,
+        limit: int | None = None,
+        stale: bool = False,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Page:
+        """One page of leases in byte order of their keys; ``owner`` is a filter here.
+
+        ``after``: only greater keys. ``limit``: at most so many, 1..1000.
+        """
+        request = Request(
+            "list",
+            self._space(namespace),
+            owner,
+            stale=stale,
+            prefix=prefix,
+            state=state,
+            after=after,
+            limit=limit,
+        )
+        return await self._run(request, deadline_ms, answers.page)
+
+    async def leases(
+        self,
+        *,
+        prefix: str | None = None,
+        owner: str | None = None,
+        state: State | None = None,
+        after: str | None = None,
+        limit: int | None = None,
+        stale: bool = False,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> AsyncIterator[Lease]:
+        """The leases of all pages; each page is true of its own position. ``limit``: of a page,
+        ``deadline_ms``: of the call for each."""
+        while True:
+            page = await self.list(
+                prefix=prefix,
+                owner=owner,
+                state=state,
+                after=after,
+                limit=limit,
+                stale=stale,
+                namespace=namespace,
+                deadline_ms=deadline_ms,
+            )
+            for lease in page.leases:
+                yield lease
+            if not page.more or not page.leases:
+                return
+            after = page.leases[-1].key
+
+    async def count(
+        self,
+        *,
+        prefix: str | None = None,
+        owner: str | None = None,
+        state: State | None = None,
+        stale: bool = False,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Count:
+        """How many leases there are of that kind; ``owner`` is a filter here."""
+        request = Request(
+            "count", self._space(namespace), owner, stale=stale, prefix=prefix, state=state
+        )
+        return await self._run(request, deadline_ms, answers.count)
+
+    async def namespaces(
+        self, *, stale: bool = False, deadline_ms: Duration | None = None
+    ) -> Namespaces:
+        """Every namespace that has leases, in byte order. The node answers in pages of 64, which
+        share the deadline; each page is true of its own moment."""
+        began_ns, rows = now_ns(), Namespaces()
+        while True:
+            request = Request("namespaces", stale=stale, after=rows[-1].namespace if rows else None)
+            page = await self._run(request, deadline_ms, answers.namespace_page, began_ns)
+            rows += page.rows
+            if not page.more or not page.rows:
+                return rows
+
+    def watch(
+        self,
+        *,
+        prefix: str | None = None,
+        owner: str | None = None,
+        resume: bytes | None = None,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Watch:
+        """The changes of leases from now on, as they happen; see ``Watch``.
+
+        ``owner``: only of leases that this one gains or loses. ``resume``: go on where another
+        ``Watch.resume`` was. ``deadline_ms``: for finding the node, whenever that is needed.
+        """
+        request = Request(
+            "watch", self._space(namespace), owner, prefix=prefix, resume=resume
+        )
+        return self.follow(request, deadline_ms)
+
+    def follow(self, request: Request, deadline_ms: Duration | None) -> Watch:
+        """For the keeper, whose request names no namespace: it is about all of them."""
+        request.check()
+        length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
+        return Watch(self._pool, request, length_ms)
+
+    async def run(
+        self, request: Request, deadline_ms: int, finish: Callable[[Result], object]
+    ) -> None:
+        """For the keeper: one call. ``finish`` sees the result even if an interrupt comes next."""
+        await self._run(request, deadline_ms, finish)
+
+    async def run_jobs(self, jobs: Sequence[Job], on_ended: OnEnded) -> None:
+        """For the keeper: many calls at once, on one connection."""
+        await run_jobs(RenewalConnections(self._pool), jobs, on_ended)
+
+    # --- node and cluster ---
+
+    async def hello(self, *, deadline_ms: Duration | None = None) -> Fields:
+        """Versions and identity of the node."""
+        return await self._fields(Request("hello", version=PROTOCOL_VERSION), deadline_ms)
+
+    async def status(self, *, deadline_ms: Duration | None = None) -> Fields:
+        """How the node is."""
+        return await self._fields(Request("status"), deadline_ms)
+
+    async def metrics(self, *, deadline_ms: Duration | None = None) -> Fields:
+        """What the node counts."""
+        return await self._fields(Request("metrics"), deadline_ms)
+
+    async def members(self, *, deadline_ms: Duration | None = None) -> Members:
+        """One map per node of the cluster."""
+        return await self._run(Request("members"), deadline_ms, answers.members)
+
+    async def purge(self, *, namespace: str, deadline_ms: Duration | None = None) -> Count:
+        """Administrator: ends every lease of a namespace, markers too."""
+        request = Request("purge", rules.check_namespace(namespace))
+        return await self._run(request, deadline_ms, answers.count)
+
+    async def cluster_init(
+        self,
+        voters: int | None = None,
+        token_floor: int | None = None,
+        *,
+        ca_cert: str | None = None,
+        ca_key: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Fields:
+        """Administrator: makes a cluster of this node alone, which others may join.
+
+        ``ca_cert`` and ``ca_key``, in PEM, are an authority's that there is already.
+        """
+        request = Request(
+            "cluster_init", voters=voters, token_floor=token_floor, ca_cert=ca_cert, ca_key=ca_key
+        )
+        return await self._fields(request, deadline_ms)
+
+    async def cluster_transfer(
+        self,
+        node_id: int | None = None,
+        *,
+        dry_run: bool = False,
+        deadline_ms: Duration | None = None,
+    ) -> Fields:
+        """Administrator: another node shall lead; None: any."""
+        request = Request("cluster_transfer", node_id=node_id, dry_run=dry_run)
+        return await self._fields(request, deadline_ms)
+
+    async def cluster_remove(
+        self,
+        node_id: int,
+        *,
+        force: bool = False,
+        dry_run: bool = False,
+        deadline_ms: Duration | None = None,
+    ) -> Fields:
+        """Administrator: takes a member out that is gone.
+
+        With ``force`` also one that is there, or without which fewer voters remain than a majority
+        of the design.
+        """
+        request = Request("cluster_remove", node_id=node_id, force=force, dry_run=dry_run)
+        return await self._fields(request, deadline_ms)
+
+    async def cluster_replace(
+        self, node_id: int, *, dry_run: bool = False, deadline_ms: Duration | None = None
+    ) -> Fields:
+        """Administrator: a standby votes in the place of a voter that is gone."""
+        request = Request("cluster_replace", node_id=node_id, dry_run=dry_run)
+        return await self._fields(request, deadline_ms)
+
+    async def cluster_leave(
+        self, *, dry_run: bool = False, deadline_ms: Duration | None = None
+    ) -> Fields:
+        """Administrator: takes the node out that is asked; it stops afterwards."""
+        return await self._fields(Request("cluster_leave", dry_run=dry_run), deadline_ms)
+
+    async def cluster_settings(self, *, deadline_ms: Duration | None = None) -> Fields:
+        """What the cluster is designed for, and the limits of its table."""
+        return await self._fields(Request("cluster_settings"), deadline_ms)
+
+    async def cluster_set(
+        self, settings: Mapping[str, Duration], *, deadline_ms: Duration | None = None
+    ) -> Fields:
+        """Administrator: changes all that is named, as ``cluster_settings`` has it, or nothing."""
+        values: dict[str, Any] = dict(settings)
+        values.update({name: to_ms(values[name]) for name in values if str(name).endswith("_ms")})
+        return await self._fields(Request("cluster_set", settings=values), deadline_ms)
+
+    async def cluster_invite(
+        self,
+        uses: int | None = None,
+        ttl_ms: Duration | None = None,
+        *,
+        ephemeral: bool = False,
+        deadline_ms: Duration | None = None,
+    ) -> Fields:
+        """Administrator: ``join_token``, by which so many new nodes may join; 1 within 1 h.
+
+        With ``ephemeral`` it admits only ephemeral nodes, any number, until it is revoked.
+        """
+        request = Request("cluster_invite", uses=uses, ttl_ms=to_ms(ttl_ms), ephemeral=ephemeral)
+        return await self._fields(request, deadline_ms)
+
+    async def cluster_invites(self, *, deadline_ms: Duration | None = None) -> Members:
+        """Administrator: one map per invitation; none of them has the token."""
+        return await self._run(Request("cluster_invites"), deadline_ms, answers.members)
+
+    async def cluster_revoke(self, invite_id: int, *, deadline_ms: Duration | None = None) -> Count:
+        """Administrator: ends an invitation; 0: there is none of that number."""
+        request = Request("cluster_revoke", invite_id=invite_id)
+        return await self._run(request, deadline_ms, answers.count)
+
+    async def cluster_rotate_keys(self, *, deadline_ms: Duration | None = None) -> Fields:
+        """Administrator: another key for gossip; answered when the old one counts no more."""
+        return await self._fields(Request("cluster_rotate_keys"), deadline_ms)
+
+    async def cluster_rotate_authority(self, *, deadline_ms: Duration | None = None) -> Fields:
+        """Administrator: another authority for certificates; answered when the old one is gone."""
+        return await self._fields(Request("cluster_rotate_authority"), deadline_ms)
+
+    # --- how all of them are done ---
+
+    def _with_connections(self, connections: Connections) -> BaseClient:
+        """This client, making its plain calls on other connections."""
+        other = object.__new__(type(self))  # copy.copy imports, which fails at exit.
+        vars(other).update(vars(self), _pool=connections, runtime=connections.runtime)
+        return other
+
+    def _space(self, namespace: str | None) -> str:
+        return self._namespace if namespace is None else namespace
+
+    def _write(
+        self,
+        method: str,
+        namespace: str | None,
+        owner: str | None,
+        *,
+        ttl_ms: Duration | None = None,
+        destroy: bool = False,
+        grace_ms: Duration | None = None,
+        wait_ms: Duration | None = None,
+        reestablish: bool = False,
+        set_version: int | None = None,
+    ) -> Request:
+        return Request(
+            method,
+            self._space(namespace),
+            self.owner_id if owner is None else owner,
+            ttl_ms=ttl_ms if type(ttl_ms) is int else to_ms(ttl_ms),
+            destroy=destroy,
+            grace_ms=None if grace_ms is None else to_ms(grace_ms),
+            wait_ms=None if wait_ms is None else to_ms(wait_ms),
+            reestablish=reestablish,
+            set_version=set_version,
+        )
+
+    def _one(
+        self, request: Request, item: Item, deadline_ms: Duration | None
+    ) -> Awaitable[Outcome]:
+        request.items = (item,)
+        wait_ms = request.wait_ms
+        if deadline_ms is None and isinstance(wait_ms, int) and wait_ms > self._deadline_ms:
+            return self._wait_long(request, now_ns() + wait_ms * NS_PER_MS)
+        return self._run(request, deadline_ms, answers.outcome)
+
+    async def _wait_long(self, request: Request, end_ns: int) -> Outcome:
+        """Waits longer than the client's deadline, in several calls if one cannot last so long."""
+        rules.check_wait_ms(request.wait_ms, rules.U64_MAX)
+        while True:
+            rest_ms = max(-((now_ns() - end_ns) // NS_PER_MS), 0)
+            part = replace(request, wait_ms=min(rest_ms, WAIT_MS_MAX))
+            length_ms = min((part.wait_ms or 0) + self._deadline_ms, rules.DEADLINE_MS_MAX)
+            outcome = await self._run(part, length_ms, answers.outcome)
+            if outcome.token is not None or rest_ms <= WAIT_MS_MAX:
+                return outcome
+
+    async def _many(self, request: Request, keys: Keys, deadline_ms: Duration | None) -> Outcomes:
+        began_ns = now_ns()
+        request.items = items_of(keys)
+        return await self._run(request, deadline_ms, answers.outcomes, began_ns)
+
+    async def _fields(self, request: Request, deadline_ms: Duration | None) -> Fields:
+        return await self._run(request, deadline_ms, answers.fields)
+
+    def _run(
+        self,
+        request: Request,
+        deadline_ms: Duration | None,
+        finish: Callable[[Result], _Answer],
+        began_ns: int | None = None,
+    ) -> Awaitable[_Answer]:
+        """``began_ns``: when the caller called, if something was done since; the deadline counts
+        from there."""
+        if began_ns is None:
+            began_ns = now_ns()
+        length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
+        request.check()
+        if request.wait_ms is not None:
+            rules.check_wait_ms(request.wait_ms, length_ms)
+        return Call(self._pool, request, began_ns + length_ms * NS_PER_MS, finish).run()
+
+
+def _checked_path(socket_path: object) -> bytes:
+    """The path as the kernel takes it."""
+    if not isinstance(socket_path, (str, os.PathLike)):
+        raise rules.wrong_type("socket", socket_path, "str or os.PathLike", rules.RULE_SOCKET)
+    path = os.fsencode(socket_path)
+    if not 1 <= len(path) <= rules.SOCKET_LEN_MAX or b"\0" in path:
+        raise rules.invalid("socket", rules.escape(path), rules.RULE_SOCKET)
+    return path
+
+
+def items_of(keys: Keys) -> tuple[Item, ...]:
+    """One item per key; a text is no list of its letters."""
+    if isinstance(keys, (str, bytes)) or not isinstance(keys, Iterable):
+        raise rules.wrong_type("keys", keys, "an iterable of str or Item", rules.RULE_KEYS)
+    if isinstance(keys, Sequence) and len(keys) > rules.KEYS_MAX:
+        raise rules.invalid("keys", str(len(keys)), rules.RULE_KEYS)
+    some = itertools.islice(keys, rules.KEYS_MAX + 1)
+    return tuple(key if isinstance(key, Item) else Item(key) for key in some)

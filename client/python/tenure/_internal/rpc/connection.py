@@ -1,0 +1,265 @@
+"""One connection to a node: a unix socket on which every wait ends by its deadline.
+
+Deadlines are instants of CLOCK_BOOTTIME in nanoseconds. A connection belongs to one call at a time
+and to the process that opened it.
+
+How an operation ended is returned and not raised: a signal handler may raise anything on top of a
+running call, also a TimeoutError, an error with a number of the kernel or what a call of its own
+has raised, and that must not be taken for what happened here: see ``protocol.origin``.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import socket
+import weakref
+from types import CodeType
+from typing import Iterator
+
+from tenure._internal.protocol.origin import is_raised_in
+from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, Reader
+from tenure._internal.rpc.process import now_ns, process_stamp
+from tenure._internal.rpc.runtime import Runtime, is_ready
+from tenure._internal.rpc.session import not_connected, not_submitted
+from tenure.errors import DeniedError, TenureError, UnavailableError
+
+_RECEIVE_LEN = 64 * 1024
+_NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # without it: Python ignores SIGPIPE
+_OURS = frozenset((__name__, Reader.__module__, socket.__name__))
+_OPERATIONS = ("__init__", "setblocking", "connect", "send", "recv", "shutdown")
+_NO_DESCRIPTOR = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
+
+
+_sockets: set[weakref.ref[socket.socket]] = set()
+"""Of all connections of this process, and a few that were closed."""
+
+connection_count = _sockets.__len__
+"""About how many connections this process has open, over all clients."""
+
+
+def _drop_copies() -> None:
+    """In a child that was forked: a request that waits at the node would wait on when its process
+    has died, and get the key for nobody, for as long as the child has a copy of the connection. Its
+    number stays taken, for whoever thinks that he has a socket there."""
+    sockets = [one for known in list(_sockets) if (one := known()) is not None]
+    _sockets.clear()
+    copies = [number for one in sockets if (number := one.fileno()) >= 0]
+    if not copies:
+        return
+    try:
+        nothing = os.open(os.devnull, os.O_RDWR)
+    except OSError:  # no number is left
+        os.close(copies[0])
+        nothing = os.open(os.devnull, os.O_RDWR)  # takes that one
+    for number in copies:
+        if number != nothing:
+            os.dup2(nothing, number, inheritable=False)
+    if nothing not in copies:
+        os.close(nothing)
+
+
+os.register_at_fork(after_in_child=_drop_copies)
+
+
+class Connection:
+    """A connected, non-blocking socket, which it takes, and the reader of what comes from it.
+
+    The runtime does all waiting. A timeout on the socket would cost two more system calls for each
+    operation, and each of them hands the GIL to another thread.
+    """
+
+    def __init__(self, connected: socket.socket, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self.reader = Reader()
+        self._socket = connected
+        _sockets.add(weakref.ref(connected, _sockets.discard))
+        self.stamp = process_stamp()
+        self._is_spent = False
+
+    @property
+    def is_ours(self) -> bool:
+        """This process opened it, not one that it was forked from."""
+        return self.stamp == process_stamp()
+
+    @property
+    def is_reusable(self) -> bool:
+        """A next call may have it: nothing was received that nobody asked for."""
+        return not self._is_spent and self.reader.is_empty
+
+    def is_fit(self) -> bool:
+        """It is ours and has nothing to say: neither an end nor bytes that nobody asked for."""
+        return self.is_ours and not is_ready(self._socket, to_write=False)
+
+    def begin(self) -> None:
+        """Before a request: what was read is no part of its answer, and what is there unread
+        belongs to nobody."""
+        if not self.reader.is_new:
+            self._is_spent = not self.is_reusable
+            self.reader.clear()
+
+    async def send(self, data: bytes, deadline_ns: int) -> TenureError | None:
+        """None when the last byte was handed over; else it was not, and why."""
+        left = memoryview(data)
+        while left:
+            if not self.is_ours:
+                return not_connected()
+            if now_ns() >= deadline_ns:
+                return not_submitted()
+            try:
+                left = left[self._socket.send(left, _NO_SIGNAL) :]
+            except OSError as error:
+                if not _is_only_late(error):
+                    return not_connected()
+                await self._runtime.ready(self._socket, deadline_ns, to_write=True)
+        return None
+
+    async def offer(self, data: bytearray, until_ns: int) -> int:
+        """Sends as much as the socket takes by then, and returns how much. If the connection is
+        broken the reader gets what is left to read, and its end."""
+        try:
+            if self.is_ours:
+                return self._socket.send(data, _NO_SIGNAL)
+        except OSError as error:
+            if _is_only_late(error):
+                await self._runtime.ready(self._socket, until_ns, to_write=True)
+                return 0
+        self.last_look()
+        self.reader.feed(b"")
+        return 0
+
+    async def collect(self, until_ns: int) -> None:
+        """Gives the reader what has come, also if that instant has passed. May return early."""
+        await self._runtime.ready(self._socket, until_ns, to_write=False)
+        try:
+            if self.is_ours:
+                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
+                self._drain()
+                return
+        except OSError as error:
+            if _is_only_late(error):
+                return
+        self.reader.feed(b"")
+
+    async def listen(self, until_ns: int) -> bool:
+        """True when the reader got something, be it that there is no more; False: nothing came
+        until then."""
+        while now_ns() < until_ns:
+            await self._runtime.ready(self._socket, until_ns, to_write=False)
+            if not self.is_ours:
+                self.reader.feed(b"")
+                return True
+            try:
+                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
+                self._drain()
+                return True
+            except OSError as error:
+                if not _is_only_late(error):
+                    self.reader.feed(b"")
+                    return True
+        return False
+
+    def _drain(self) -> None:
+        """Adds what else is there, a whole message at most: the node can write on while this side
+        reads what came."""
+        if self.reader.last_len < _RECEIVE_LEN:
+            return
+        try:
+            for _ in range(MESSAGE_LEN_MAX // _RECEIVE_LEN):
+                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
+                if self.reader.last_len < _RECEIVE_LEN:
+                    return
+        except BlockingIOError as error:
+            _raise_if_foreign(error)
+
+    def last_look(self) -> bool:
+        """Shuts the receiving side and gives the reader what is there already; False: nothing.
+
+        From here on the node's writes fail, so that it learns that its answer was not taken; what
+        it has written before counts. The connection is of no use to another call.
+        """
+        self._is_spent = True
+        is_anything = False
+        if not self.is_ours:
+            return False  # the answer is of the process that this one was forked from
+        with _ignoring_kernel_errors():
+            self._socket.shutdown(socket.SHUT_RD)
+        with _ignoring_kernel_errors():
+            while not self.reader.is_ended:
+                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
+                is_anything = is_anything or not self.reader.is_ended
+        return is_anything
+
+    def close(self) -> None:
+        """Ends it; in a child of the process that opened it only the child's copy, for the
+        connection itself lives on."""
+        if self.is_ours:
+            # A child may have a copy of the descriptor: without this the node would see no end.
+            with _ignoring_kernel_errors():
+                self._socket.shutdown(socket.SHUT_RDWR)
+        self._socket.close()
+
+
+def open_connection(path: bytes, runtime: Runtime) -> Connection | TenureError:
+    """A new one, at once; or that nobody listens (yet), that no descriptor is left, or that this
+    user may not."""
+    try:
+        connecting = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    except OSError as error:
+        return _error_of(error, path)
+    try:
+        # A full backlog answers at once instead of waiting: the session tries again.
+        connecting.setblocking(False)
+        connecting.connect(path)
+    except OSError as error:
+        connecting.close()
+        return _error_of(error, path)
+    except BaseException:
+        connecting.close()
+        raise
+    return Connection(connecting, runtime)
+
+
+def _error_of(error: OSError, path: bytes) -> TenureError:
+    _raise_if_foreign(error)
+    shown = os.fsdecode(path)
+    failure = f"cannot connect to the node at {shown}: {error.strerror}"
+    if error.errno in (errno.EACCES, errno.EPERM):
+        advice = "run as the node's user, or set the node's socket_mode and socket_group"
+        return DeniedError(f"{failure}; {advice}", status="DENIED", detail=shown)
+    if error.errno in _NO_DESCRIPTOR:
+        advice = "check this process's memory and its limit on open files (ulimit -n)"
+        return UnavailableError(f"{failure}; {advice}", status="NO_MEMORY")
+    advice = "check that tenured is running and that socket_path or TENURE_SOCKET names its socket"
+    return UnavailableError(f"{failure}; {advice}", status="NOT_CONNECTED", detail=shown)
+
+
+def _raise_if_foreign(error: OSError) -> None:
+    """Raises it again unless it comes from an operation on a socket."""
+    if not is_raised_in(error, _OURS) and not is_raised_in(error, _OURS, _wrappers()):
+        raise error
+
+
+def _wrappers() -> set[CodeType]:
+    """What stands in the place of the socket's own operations, which are no Python code: detectors
+    of blocking calls wrap them, and gevent has its own."""
+    operations = (getattr(socket.socket, name, None) for name in _OPERATIONS)
+    codes = (getattr(operation, "__code__", None) for operation in operations)
+    return {code for code in codes if code is not None}
+
+
+def _is_only_late(error: OSError) -> bool:
+    """Nothing could be done yet; False: the connection is broken. Raises what is no error of the
+    socket."""
+    _raise_if_foreign(error)
+    return error.errno == errno.EAGAIN
+
+
+@contextlib.contextmanager
+def _ignoring_kernel_errors() -> Iterator[None]:
+    """For what is done to a socket that may be broken."""
+    try:
+        yield
+    except OSError as error:
+        _raise_if_foreign(error)

@@ -1,0 +1,126 @@
+"""How the client waits and runs background work: all that differs between its two faces.
+
+Calls, keepers, teardowns, locks and watches are coroutines that await only a ``Runtime``. With
+``rpc.threads`` every wait blocks and a worker is a thread, so the coroutine never suspends. With
+``rpc.tasks`` every wait suspends and a worker runs on the event loop.
+
+Instants are CLOCK_BOOTTIME in nanoseconds.
+"""
+
+from __future__ import annotations
+
+import select
+import socket
+import sys
+from typing import Any, Callable, Coroutine, Protocol, TypeVar
+
+from tenure._internal.rpc.process import NEVER_NS, process_stamp
+
+SLICE_S = 1.0
+"""The longest single wait: the kernel does not count suspend in a wait, and deadlines do."""
+
+_T = TypeVar("_T")
+
+Work = Callable[[], Coroutine[Any, Any, None]]
+
+
+def is_ready(connected: socket.socket, to_write: bool, within_s: float = 0) -> bool:
+    """True as soon as the socket can be read or written, or is broken or closed."""
+    number = connected.fileno()
+    if number < 0:
+        return True
+    if not hasattr(select, "poll"):  # eventlet removes it, and its select takes any number
+        reading, writing = [] if to_write else [number], [number] if to_write else []
+        return any(select.select(reading, writing, [], within_s))
+    poll = select.poll()
+    poll.register(number, select.POLLOUT if to_write else select.POLLIN)
+    return bool(poll.poll(within_s * 1000))
+
+
+class Latch:
+    """Something that happens once. One worker opens it, any number of others wait."""
+
+    def __init__(self) -> None:
+        self.is_open = False
+        self._stamp = process_stamp()
+
+    @property
+    def is_ours(self) -> bool:
+        """It happens in this process, if it does."""
+        return self._stamp == process_stamp()
+
+    @property
+    def is_stranded(self) -> bool:
+        """Its worker will never run again: the interpreter is exiting, or the loop is closed."""
+        return sys.is_finalizing()
+
+    @property
+    def is_in_reach(self) -> bool:
+        """The caller can wait for it: it is not stranded, and not of another event loop."""
+        return not self.is_stranded
+
+    def open(self) -> None:
+        """It has happened."""
+        raise NotImplementedError
+
+    async def wait(self, until_ns: int = NEVER_NS) -> bool:
+        """False: it has not happened until then, happens in another process or is out of reach."""
+        raise NotImplementedError
+
+
+class Mailbox(Protocol[_T]):
+    """An unbounded queue with one reader."""
+
+    def put(self, message: _T) -> None:
+        """Never waits."""
+
+    def drain(self) -> list[_T]:
+        """Takes all that is there."""
+
+    async def get(self, until_ns: int = NEVER_NS) -> _T | None:
+        """The next message, or None if there was none until then."""
+
+
+class Runtime(Protocol):
+    """Has no state, so that a client can be copied and pickled."""
+
+    async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
+        """Waits until a non-blocking socket can be read or written. May return early."""
+
+    async def sleep_until(self, until_ns: int) -> None:
+        """Does nothing until that instant."""
+
+    def latch(self) -> Latch:
+        """A closed one."""
+
+    def mailbox(self) -> Mailbox[Any]:
+        """An empty one."""
+
+    def spawn(
+        self, work: Work, name: str, on_end: Callable[[], None] | None = None
+    ) -> Callable[[], object]:
+        """Starts a worker; ``on_end`` follows it however it ends. Returns a function that cancels
+        it, where workers can be cancelled."""
+
+    def current(self) -> object:
+        """The thread or task of the caller."""
+
+    def scheduler(self) -> object:
+        """What runs the caller: its event loop, or one object for all threads."""
+
+    def is_in_worker(self) -> bool:
+        """The caller runs on a worker's thread, and not as a callback. The garbage collector can
+        end a block there, and that block must not wait for the worker that it has interrupted."""
+
+    async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
+        """Awaits it. If the caller is cancelled, however often, it still runs to its end, and the
+        cancellation waits up to a second for that: the loop may be about to close."""
+
+    async def call(self, function: Callable[[], object]) -> object:
+        """Calls a function of the user, which on an event loop may be ``async``."""
+
+    async def contain(self, work: Coroutine[Any, Any, None]) -> None:
+        """Awaits it, and reports whatever it raises."""
+
+    def report(self, error: BaseException) -> None:
+        """Shows an exception that has no caller to catch it."""

@@ -1,0 +1,136 @@
+"""Limits how many calls have a connection at once, so that callers never use up the descriptors.
+
+Each kind of call has a lane with its own slots and its own queue, so a renewal never waits behind
+claims. Lanes are shared by all clients of a node. Each event loop has its own and the blocking
+client has one set, because a task that cannot run must not hold up a thread or another loop.
+
+There is no lock, since signal handlers may call the client. Racing threads can overfill a lane by a
+few slots, which the margin below the limit of open files absorbs.
+"""
+
+from __future__ import annotations
+
+import enum
+import os
+import resource
+import sys
+import weakref
+from collections import OrderedDict
+
+from tenure._internal.protocol.origin import is_raised_in
+from tenure._internal.rpc.runtime import Latch, Runtime
+
+_OURS = frozenset((__name__,))
+
+
+class Lane(enum.Enum):
+    """A kind of call."""
+
+    CALL = enum.auto()
+    """Any call that has no other lane."""
+    WAIT = enum.auto()
+    """A claim or take that waits at the node for its key."""
+    POLL = enum.auto()
+    """A claim or take that asks again while WAIT is full."""
+    LOCK = enum.auto()
+    """A lock's first claim. It queues here before its deadline starts, and then uses CALL."""
+    RENEW = enum.auto()
+    """A renewal or release that the program asks for."""
+    BACKGROUND = enum.auto()
+    """A renewal or release by the worker of a lock or teardown."""
+
+
+_LIMITS = {
+    Lane.CALL: (8, 128),
+    Lane.WAIT: (4, 1024),
+    Lane.POLL: (32, 4),
+    Lane.LOCK: (16, 16),
+    Lane.RENEW: (8, 128),
+    Lane.BACKGROUND: (8, 256),
+}
+"""By what the limit of open files is divided, and the most slots. The lanes use two thirds of the
+descriptors at most. The caps keep a turn of an event loop short, since a renewal needs several."""
+
+
+def open_files_max() -> int:
+    """The limit of this process at the moment."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return sys.maxsize if limit == resource.RLIM_INFINITY else limit
+
+
+def _size(lane: Lane) -> int:
+    divisor, cap = _LIMITS[lane]
+    return max(1, min(open_files_max() // divisor, cap))
+
+
+class _Queue:
+    """The slots of one lane that are in use, and the callers that wait for one, oldest first."""
+
+    def __init__(self, lane: Lane) -> None:
+        self.lane = lane
+        # The references are weak so that an interrupt on the way out cannot leak a slot.
+        self.in_use: set[weakref.ref[Slot]] = set()
+        self.waiting: OrderedDict[Slot, Latch] = OrderedDict()
+
+    def has_room(self) -> bool:
+        return len(self.in_use) < _size(self.lane)
+
+    def admit(self, slot: Slot) -> None:
+        self.in_use.add(weakref.ref(slot, self.in_use.discard))
+        slot.is_granted = True
+
+    def admit_waiting(self) -> None:
+        while self.waiting and self.has_room():
+            try:
+                slot, granted = self.waiting.popitem(last=False)
+            except KeyError as error:  # Another thread has admitted the last one.
+                if not is_raised_in(error, _OURS):
+                    raise
+                return
+            self.admit(slot)
+            if slot.has_left:
+                self.in_use.discard(weakref.ref(slot))
+            granted.open()
+
+
+_queues: weakref.WeakKeyDictionary[object, dict[tuple[bytes, Lane], _Queue]]
+_queues = weakref.WeakKeyDictionary()
+os.register_at_fork(after_in_child=_queues.clear)
+
+
+class Slot:
+    """A place in a lane for a ``with`` block. Entering never waits: see ``is_granted``."""
+
+    def __init__(self, runtime: Runtime, path: bytes, lane: Lane) -> None:
+        queues = _queues.setdefault(runtime.scheduler(), {})
+        self._queue = queues.get((path, lane)) or queues.setdefault((path, lane), _Queue(lane))
+        self._runtime = runtime
+        self._granted: Latch | None = None
+        self.is_granted = False
+        self.has_left = False
+
+    def __enter__(self) -> Slot:
+        if not self._queue.in_use or (not self._queue.waiting and self._queue.has_room()):
+            self._queue.admit(self)
+        else:
+            self._granted = self._queue.waiting[self] = self._runtime.latch()
+            self._queue.admit_waiting()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.has_left = True
+        self._queue.waiting.pop(self, None)
+        self._queue.in_use.discard(weakref.ref(self))
+        if self._queue.waiting:
+            self._queue.admit_waiting()
+
+    @property
+    def queue_length(self) -> int:
+        """How many callers wait for a slot of this lane."""
+        return len(self._queue.waiting)
+
+    async def wait(self, until_ns: int) -> bool:
+        """Returns whether the slot was granted by that instant."""
+        if self._granted is not None:
+            await self._granted.wait(until_ns)
+        return self.is_granted

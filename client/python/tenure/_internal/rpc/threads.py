@@ -1,0 +1,155 @@
+"""The runtime of the blocking client: waits block, and workers are threads.
+
+Signal handlers run on top of whatever the main thread does, and may raise there. So no state is
+kept under a lock: each piece belongs to one thread, which others ask by queues that may be used at
+any moment, and which no handler interrupts.
+"""
+
+from __future__ import annotations
+
+import queue
+import socket
+import sys
+import threading
+import time
+import traceback
+from typing import Any, Callable, Coroutine, Generic, TypeVar
+
+from tenure._internal.rpc.process import NEVER_NS, now_ns
+from tenure._internal.rpc.runtime import SLICE_S, Latch, Work, is_ready
+from tenure.errors import UnavailableError
+
+_T = TypeVar("_T")
+
+_thread = threading.local()
+
+
+def run(work: Coroutine[Any, Any, _T]) -> _T:
+    """Runs a coroutine that awaits only this runtime, and so ends at its first step.
+
+    CPython runs no signal handler between the coroutine's return and this function's: a result
+    cannot be lost on the way."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        result: _T = end.value
+        return result
+    raise AssertionError("a blocking call was suspended")
+
+
+class _Latch(Latch):
+    def __init__(self) -> None:
+        super().__init__()
+        self._waiters: list[threading.Lock] = []
+
+    def open(self) -> None:
+        self.is_open = True
+        while self._waiters:
+            self._waiters.pop().release()
+
+    async def wait(self, until_ns: int = NEVER_NS) -> bool:
+        waiter = threading.Lock()
+        waiter.acquire()
+        self._waiters.append(waiter)
+        while not self.is_open:
+            left_ns = until_ns - now_ns()
+            if left_ns <= 0 or not self.is_ours or self.is_stranded:
+                return False
+            waiter.acquire(timeout=min(left_ns / 1e9, SLICE_S))
+        return True
+
+
+class _Mailbox(Generic[_T]):
+    def __init__(self) -> None:
+        self._messages: queue.SimpleQueue[_T] = queue.SimpleQueue()
+
+    def put(self, message: _T) -> None:
+        self._messages.put(message)
+
+    def drain(self) -> list[_T]:
+        return [self._messages.get() for _ in range(self._messages.qsize())]
+
+    async def get(self, until_ns: int = NEVER_NS) -> _T | None:
+        while True:
+            left_ns = until_ns - now_ns()
+            timeout_s = None if until_ns >= NEVER_NS else min(max(left_ns, 0) / 1e9, SLICE_S)
+            try:
+                return self._messages.get(timeout=timeout_s)
+            except queue.Empty:
+                if now_ns() >= until_ns:
+                    return None
+
+
+class Threads:
+    """A ``rpc.runtime.Runtime``. Its threads hold up no process that exits."""
+
+    async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
+        is_ready(connected, to_write, min(max(until_ns - now_ns(), 0) / 1e9, SLICE_S))
+
+    async def sleep_until(self, until_ns: int) -> None:
+        while (left_ns := until_ns - now_ns()) > 0:
+            time.sleep(min(left_ns / 1e9, SLICE_S))
+
+    def latch(self) -> Latch:
+        return _Latch()
+
+    def mailbox(self) -> _Mailbox[Any]:
+        return _Mailbox()
+
+    def spawn(
+        self, work: Work, name: str, on_end: Callable[[], None] | None = None
+    ) -> Callable[[], object]:
+        def run_work() -> None:
+            _thread.is_worker = True
+            try:
+                run(work())
+            finally:
+                if on_end is not None:
+                    on_end()
+
+        if sys.is_finalizing():  # Thread.start would wait for ever.
+            raise UnavailableError(f"cannot start the thread {name}: the interpreter is exiting")
+        try:
+            threading.Thread(target=run_work, name=name, daemon=True).start()
+        except RuntimeError as error:
+            raise UnavailableError(
+                f"cannot start the thread {name}: {error}; check the process's limits on threads "
+                "and memory",
+                status="NO_MEMORY",
+            ) from None
+        return lambda: None
+
+    def current(self) -> object:
+        return threading.current_thread()
+
+    def scheduler(self) -> object:
+        return Threads
+
+    def is_in_worker(self) -> bool:
+        return getattr(_thread, "is_worker", False)
+
+    async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
+        return await work
+
+    async def call(self, function: Callable[[], object]) -> object:
+        was_worker, _thread.is_worker = self.is_in_worker(), False
+        try:
+            return function()
+        finally:
+            _thread.is_worker = was_worker
+
+    async def contain(self, work: Coroutine[Any, Any, None]) -> None:
+        try:
+            await work
+        except BaseException as error:  # SystemExit would end the thread without a word
+            self.report(error)
+
+    def report(self, error: BaseException) -> None:
+        parts = (type(error), error, error.__traceback__, threading.current_thread())
+        try:
+            threading.excepthook(threading.ExceptHookArgs(parts))
+        except Exception:  # of a hook that is the user's, too
+            traceback.print_exc()
+
+
+THREADS = Threads()

@@ -1,5 +1,0 @@
-"""The one implementation of both clients, written as coroutines over a ``tenure.runtime.Runtime``.
-
-``tenure.aio`` awaits these classes on an event loop. The blocking classes of ``tenure`` wrap them
-and run them on a runtime whose waits block. Programs import from those two, not from here.
-"""
