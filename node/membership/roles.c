@@ -156,7 +156,7 @@ bool roles_leader_makes_way(const struct roles_view *view)
         const struct roles_member *member = &view->members[i];
         bool fit = member->listed && member->may_vote && roles_well(member);
         bool self = member->id == view->self_id;
-        if (self ? member->listed : member->role == ROLE_VOTER && !fit) {
+        if (self ? member->listed || !member->may_vote : member->role == ROLE_VOTER && !fit) {
             return false;
         }
         listed_voters += member->role == ROLE_VOTER && fit ? 1 : 0;

@@ -1,6 +1,7 @@
 """A format that the state has reached stays usable, whatever a member reports later."""
 from harness import Cluster, check, free_port, wait_until
-from test_upgrade import BEFORE, ask_redis
+from redis_port import is_error
+from test_upgrade import BEFORE, NOW, ask_redis
 
 
 def case_format_reached(_rounds):
@@ -15,6 +16,15 @@ def case_format_reached(_rounds):
         cluster.start(voters)
         spare.start(join=voters[0].address)
         wait_until(spare.is_member, "the spare is a member")
+        for program, common in (BEFORE, [1]), (NOW, range(3, 99)):
+            check(old.stop() == 0, "it stops in order")
+            old.program = program
+            cluster.restart(old)
+            wait_until(lambda: all(node.status()["format_common"] in common for node in ports),
+                       f"the format of {program} is reported")
+            for port in ports.values() if program == BEFORE else ():
+                reply = ask_redis(port, "SET", "early", "v", "NX", "EX", 600)
+                check(is_error(reply, "INCOMPATIBLE"), f"before the format is reached: {reply!r}")
         check(old.stop() == 0, "it stops in order")
         check(ask_redis(ports[voters[0]], "SET", "first", "v", "NX", "EX", 600) == "OK", "a lock")
 

@@ -52,7 +52,10 @@ bool succession_tick(struct succession *succession, uint64_t now_ns)
 void succession_turn(struct succession *succession)
 {
     const struct context *context = succession->context;
-    if (succession->complete && context->view.role == REPLICA_MEMBER_ROLE_VOTER) {
+    struct dispatch_view known;
+    dispatch_view(context->dispatch, &known);
+    /* The log of a spare may end before the entry that took its vote. */
+    if (succession->complete && context->view.role == REPLICA_MEMBER_ROLE_VOTER && !known.spare) {
         return;
     }
     struct replica_view view;
@@ -67,8 +70,6 @@ void succession_turn(struct succession *succession)
     for (unsigned i = 0; i < count; i++) {
         voters += members[i].role == REPLICA_MEMBER_ROLE_VOTER ? 1 : 0;
     }
-    struct dispatch_view known;
-    dispatch_view(context->dispatch, &known);
     succession->complete =
         known.ready && voters % 2 == 1 &&
         (context->config.bootstrap_expect == 0 || find_predecessor(succession, ROLE_VOTER) == 0);

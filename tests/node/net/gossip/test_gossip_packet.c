@@ -30,6 +30,11 @@ static const struct rumour samples[] = {
      .about = {.address = "[::1]:1"}},
     {.state = MEMBER_STATE_SUSPECT, .member_id = 5, .incarnation = 7, .by_id = 6},
     {.state = MEMBER_STATE_DEAD, .member_id = 5, .incarnation = 7, .by_id = 6, .age_s = 259200},
+    {.state = MEMBER_STATE_ALIVE,
+     .member_id = 2,
+     .by_id = 2,
+     .has_about = true,
+     .about = {.address = "[::1]:2", .listed = true}},
 };
 #define SAMPLE_COUNT (sizeof samples / sizeof samples[0])
 
@@ -72,6 +77,7 @@ static void test_gossip_packet__round_trip(void **state)
         assert_int_equal(rumour.about.format_min, samples[i].about.format_min);
         assert_int_equal(rumour.about.format_max, samples[i].about.format_max);
         assert_int_equal(rumour.about.isolated, samples[i].about.isolated);
+        assert_int_equal(rumour.about.listed, samples[i].about.listed);
     }
     assert_false(packet_read_rumour(&reader, &rumour));
     assert_true(mp_done(&reader));
