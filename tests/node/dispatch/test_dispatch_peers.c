@@ -281,9 +281,10 @@ static void test_dispatch__an_order_without_an_answer_may_be_done(void **state)
     set_distance(bed_leader(sim), spare, 75);
     struct order dry = {.kind = ORDER_KIND_LEAVE, .dry_run = true};
     assert_int_equal(give(spare, dry, 10), STATUS_NO_LEADER); /* which changes nothing */
+    uint64_t spare_id = spare->node_id; /* its machine may join again, under another id */
     assert_int_equal(leave(spare, 10), STATUS_UNKNOWN);
     bed_run(sim, 1000);
-    assert_false(is_listed(sim, spare->node_id));
+    assert_false(is_listed(sim, spare_id));
 }
 
 /* The next one finds it done. */
