@@ -405,9 +405,34 @@ static void test_peer_frame__bounds(void **state)
     buf_deinit(&bytes);
 }
 
+/* The short form has the 21 bytes that release 0.2.0 reads. Other lengths are no report. */
+static void test_peer_frame__a_health_report_has_two_lengths(void **state)
+{
+    (void)state;
+    struct frame_health sent = {
+        .term = 3, .members_linked = 4, .extended = true, .conditions = 0x8001, .voters_wanted = 5};
+    struct buf bytes;
+    buf_init(&bytes, 64);
+    frame_health_encode(&sent, &bytes);
+    buf_append_u8(&bytes, 0);
+    for (size_t len = 0; len <= bytes.len; len++) {
+        struct frame_health report = {0};
+        enum status status = frame_health_decode(slice_from(bytes.base, len), &report);
+        assert_int_equal(status, len == 21 || len == 24 ? STATUS_OK : STATUS_MALFORMED);
+        if (status == STATUS_OK) {
+            assert_int_equal(report.members_linked, 4);
+            assert_int_equal(report.extended, len == 24);
+            assert_int_equal(report.conditions, len == 24 ? 0x8001 : 0);
+            assert_int_equal(report.voters_wanted, len == 24 ? 5 : 0);
+        }
+    }
+    buf_deinit(&bytes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_peer_frame__a_health_report_has_two_lengths),
         cmocka_unit_test(test_peer_frame__every_kind_comes_back_as_it_was),
         cmocka_unit_test(test_peer_frame__golden),
         cmocka_unit_test(test_peer_frame__fields_arrive_where_they_belong),
