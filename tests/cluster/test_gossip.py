@@ -316,8 +316,10 @@ def meet(cluster, other):
     lost_id = id_of(lost)
     lost.kill()
     key = key_spoken_at(lost.port)
+    other.start()  # elsewhere, since an empty node that is called as a member does not bootstrap
+    stranger.kill()
     stranger.port = lost.port
-    other.start()
+    other.restart(stranger)
     wait_state(cluster.up(), lost_id, "down")
 
     count = metric(stranger, "gossip_foreign_total")
@@ -436,7 +438,7 @@ def name_taken_while_away(cluster, voter, late):
     late.process, late.options = None, own
     cluster.restart(late)
     check(voter.is_ready() and voter.status()["role"] == "voter", f"it stays: {voter.tail()}")
-    check(voter.status()["name_shared"] == "", "and has its name alone")
+    wait_until(lambda: voter.status()["name_shared"] == "", "it has its name alone")
 
 
 def case_names(_rounds):
