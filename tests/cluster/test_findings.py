@@ -10,6 +10,7 @@ from clocks import give_clocks
 from credentials_file import credentials_of, replace_credential
 from harness import Cluster, check, free_port, wait_until
 from test_ephemeral import Sidecar, invite
+from test_formation import voters as forming_voters, wait_formed
 from test_gossip import metric
 from test_lost_entries import expect_all, grant, open_segment, write_at
 from test_sealing import rotate, signs
@@ -224,24 +225,39 @@ def case_torn_survivor(_rounds):
         tokens |= grant(cluster.leader(), "second", 3)
         cluster.digests()
 
-        steps = cut_power_and_tear(cluster)["log_incomplete"]
-        check("may lose" in steps and "(1) Stop tenured on every node" in steps, steps)
-        inspect, recover, admit, join = re.findall("`(.*?)`", steps)
-        for node in survivors:
-            check(node.stop() == 0, f"node {node.number} stops")
-
-        def position(node):
-            said = dict(line.split(": ", 1)
-                        for line in run_printed(cluster, node, inspect).splitlines())
-            return [int(said[name]) for name in ("generation", "term", "index")]
-        best = max(survivors, key=position)
-        run_printed(cluster, best, recover)
-        cluster.restart(best)
-        token = run_printed(cluster, best, admit).strip()
+        recover_as_printed(cluster, tokens, by_token=True)
+    with forming_voters() as cluster:
         for node in cluster.nodes:
-            if node is not best:
-                shutil.rmtree(node.data)
-                node.options += join.replace("TOKEN", token).split()
-                node.start()
-        wait_for_problems(cluster, best)
-        expect_all(best, tokens)
+            node.options[node.options.index("--name") + 1] = name_of(node)
+            node.start()
+        wait_formed(cluster.nodes)
+        tokens = grant(cluster.leader(), "first", 3)
+        cluster.digests()
+        recover_as_printed(cluster, tokens, by_token=False)
+
+
+def recover_as_printed(cluster, tokens, by_token):
+    """Without `by_token` the nodes have --bootstrap-expect, and return on their usual line."""
+    steps = cut_power_and_tear(cluster)["log_incomplete"]
+    check("may lose" in steps and "(1) Stop tenured on every node" in steps, steps)
+    inspect, recover, admit, join = re.findall("`(.*?)`", steps)
+    survivors = cluster.up()
+    for node in survivors:
+        check(node.stop() == 0, f"node {node.number} stops")
+
+    def position(node):
+        said = dict(line.split(": ", 1)
+                    for line in run_printed(cluster, node, inspect).splitlines())
+        return [int(said[name]) for name in ("generation", "term", "index")]
+    best = max(survivors, key=position)
+    run_printed(cluster, best, recover)
+    best.start()
+    wait_until(best.status, "the recovered node answers")
+    token = run_printed(cluster, best, admit).strip()
+    for node in cluster.nodes:
+        if node is not best:
+            shutil.rmtree(node.data)
+            node.options += join.replace("TOKEN", token).split() if by_token else []
+            node.start()
+    wait_for_problems(cluster, best)
+    expect_all(best, tokens)
