@@ -62,8 +62,8 @@ static const struct rule {
      "certificates and the fencing tokens after a recovery depend on the wall clock.",
      "Synchronise the clocks of all hosts, for example with NTP."},
     {"certificate", true, "certificate_left_s", SIGN_BELOW, CERTIFICATE_S_MIN, NULL,
-     "This node's TLS certificate has less than 7 days left and was not renewed. With an expired "
-     "certificate it cannot connect to other nodes.",
+     "This node's TLS certificate has less than 7 days left and was not renewed. Once it has "
+     "expired, joining nodes and releases before 0.3.0 refuse this node.",
      "The leader renews certificates: check with `tenure status` that this node reaches one."},
     {"old_keys", false, "old_keys", SIGN_FILLED, 0, NULL,
      "These members do not have the newest gossip key or CA yet. A CA rotation waits for them.",

@@ -61,7 +61,7 @@ static const struct warning warnings[] = {
             "a cluster calls this node, start it with that cluster's join token in place of "
             "--bootstrap-expect: see replacing-a-node.md."),
     WARNING("certificate_refused", detect_certificate_refused,
-            "The network works. Check the date on both hosts. If the cluster was rebuilt, or has "
+            "That node is reachable. Check the date on both hosts. If the cluster was rebuilt, or "
             "removed this node, join with a new token and an empty data directory; an ephemeral "
             "node needs only the token."),
     WARNING("voters_fewer", detect_voters_fewer,
