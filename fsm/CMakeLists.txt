@@ -34,6 +34,7 @@ tenure_library(fsm SOURCES
     key_order.c
     lease_table.c
     marks.c
+    operations.c
     origin_table.c
     owner_index.c
     result.c

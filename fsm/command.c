@@ -37,29 +37,21 @@ static const struct setting_range setting_ranges[SETTINGS_COUNT] = {
 };
 #define SETTING_VOTERS_WANTED (offsetof(struct settings, voters_wanted) / sizeof(uint64_t))
 
-/* Which fields an operation of callers may carry. */
-struct op_shape {
-    const char *name;
-    bool numbered;
-    bool owner;
-    bool ttl;
-    bool keys;
-    bool one_key;
-};
-
-/* Which fields its keys may carry. */
+/* Which fields the keys of an operation may carry. */
 struct item_shape {
     bool guard;
     bool attachments; /* metadata and identity */
 };
 
-static const struct op_shape *shape_of(enum op_kind kind);
 static enum status op_flags_validate(const struct op *op, struct violation *out_violation);
 static enum status redis_validate(const struct op *op, struct violation *out_violation);
-static enum status caller_op_validate(const struct op *op, const struct op_shape *shape,
+static enum status caller_op_validate(const struct op *op, uint32_t fields,
                                       struct violation *out_violation);
-static enum status flags_validate(const struct op *op, struct violation *out_violation);
-static enum status keys_validate(const struct op *op, const struct op_shape *shape,
+static enum status cluster_op_validate(const struct op *op, uint32_t fields,
+                                       struct violation *out_violation);
+static enum status flags_validate(const struct op *op, uint32_t fields,
+                                  struct violation *out_violation);
+static enum status keys_validate(const struct op *op, uint32_t fields,
                                  struct violation *out_violation);
 static enum status item_validate(const struct item_shape *shape, const struct key_item *item,
                                  struct violation *out_violation);
@@ -81,42 +73,13 @@ enum status op_validate(const struct op *op, struct violation *out_violation)
     if (op_flags(op) != 0 && op_flags_validate(op, out_violation) != STATUS_OK) {
         return STATUS_INVALID;
     }
-    switch (op->kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
-    case OP_KIND_RENEW_ALL:
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-        return caller_op_validate(op, shape_of(op->kind), out_violation);
-    case OP_KIND_OPEN_ORIGIN:
-        return STATUS_OK;
-    case OP_KIND_SETTLE:
-        if (op->target_origin == 0) {
-            return refuse_u64("origin", 0, RULE_AT_LEAST_1, out_violation);
-        }
-        if (op->target_sequence == 0) {
-            return refuse_u64("sequence", 0, RULE_AT_LEAST_1, out_violation);
-        }
-        return STATUS_OK;
-    case OP_KIND_BIRTH:
-        return birth_validate(op, out_violation);
-    case OP_KIND_CONFIGURE:
-        return configure_validate(op, out_violation);
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_REVOKE:
-        return invite_validate(op, out_violation);
-    case OP_KIND_LOSS:
-        return floor_validate(op, out_violation);
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-        return identity_validate(op, out_violation);
+    if (op_kind_format((uint64_t)op->kind) == 0) {
+        return refuse_u64("operation", (uint64_t)op->kind, "must be one of the known operations",
+                          out_violation);
     }
-    return refuse_u64("operation", (uint64_t)op->kind, "must be one of the known operations",
-                      out_violation);
+    uint32_t fields = op_spec(op->kind)->fields;
+    return (fields & OP_FIELD_NS) != 0 ? caller_op_validate(op, fields, out_violation)
+                                       : cluster_op_validate(op, fields, out_violation);
 }
 
 enum status namespace_validate(struct slice ns, struct violation *out_violation)
@@ -179,42 +142,6 @@ struct settings settings_default(void)
     };
 }
 
-bool op_kind_numbered(enum op_kind kind)
-{
-    return shape_of(kind)->numbered;
-}
-
-const char *op_kind_name(enum op_kind kind)
-{
-    return shape_of(kind)->name;
-}
-
-static const struct op_shape *shape_of(enum op_kind kind)
-{
-    static const struct op_shape shapes[] = {
-        [OP_KIND_TAKE] = {"take", true, true, true, true, true},
-        [OP_KIND_CLAIM] = {"claim", true, true, true, true, false},
-        [OP_KIND_RENEW] = {"renew", true, true, true, true, false},
-        [OP_KIND_HEARTBEAT] = {"heartbeat", true, true, true, true, true},
-        [OP_KIND_RELEASE] = {"release", true, true, false, true, false},
-        [OP_KIND_RENEW_ALL] = {"renew_all", true, true, true, false, false},
-        [OP_KIND_RELEASE_ALL] = {"release_all", true, true, false, false, false},
-        [OP_KIND_PURGE] = {"purge", true, false, false, false, false},
-        [OP_KIND_OPEN_ORIGIN] = {.name = "open_origin"},
-        [OP_KIND_SETTLE] = {.name = "settle"},
-        [OP_KIND_BIRTH] = {.name = "birth"},
-        [OP_KIND_CONFIGURE] = {.name = "configure", .numbered = true},
-        [OP_KIND_RESTORE] = {.name = "restore"},
-        [OP_KIND_RECOVER] = {.name = "recover"},
-        [OP_KIND_INVITE] = {.name = "invite", .numbered = true},
-        [OP_KIND_ADMIT] = {.name = "admit", .numbered = true},
-        [OP_KIND_REVOKE] = {.name = "revoke", .numbered = true},
-        [OP_KIND_LOSS] = {.name = "loss", .numbered = true},
-    };
-    CHECK((size_t)kind < sizeof shapes / sizeof shapes[0] && shapes[kind].name != NULL);
-    return &shapes[kind];
-}
-
 static enum status op_flags_validate(const struct op *op, struct violation *out_violation)
 {
     if (op->add && (!op->redis || op->kind != OP_KIND_RENEW || op->reestablish)) {
@@ -249,14 +176,14 @@ static enum status redis_validate(const struct op *op, struct violation *out_vio
 }
 
 /* Operations that callers ask for. */
-static enum status caller_op_validate(const struct op *op, const struct op_shape *shape,
+static enum status caller_op_validate(const struct op *op, uint32_t fields,
                                       struct violation *out_violation)
 {
     enum status st = namespace_validate(op->ns, out_violation);
     if (st != STATUS_OK) {
         return st;
     }
-    if (shape->owner) {
+    if ((fields & OP_FIELD_OWNER) != 0) {
         st = owner_validate(op->owner, out_violation);
         if (st != STATUS_OK) {
             return st;
@@ -268,24 +195,42 @@ static enum status caller_op_validate(const struct op *op, const struct op_shape
         if (op->ttl_ms > TTL_MS_MAX) {
             return refuse_u64("ttl_ms", op->ttl_ms, RULE_ADD_MS, out_violation);
         }
-    } else if (shape->ttl) {
+    } else if ((fields & OP_FIELD_TTL_MS) != 0) {
         if (op->ttl_ms < TTL_MS_MIN || op->ttl_ms > TTL_MS_MAX) {
             return refuse_u64("ttl_ms", op->ttl_ms, RULE_TTL_MS, out_violation);
         }
     } else if (op->ttl_ms != 0) {
         return refuse_u64("ttl_ms", op->ttl_ms, RULE_NOT_HERE, out_violation);
     }
-    st = flags_validate(op, out_violation);
-    return st != STATUS_OK ? st : keys_validate(op, shape, out_violation);
+    st = flags_validate(op, fields, out_violation);
+    return st != STATUS_OK ? st : keys_validate(op, fields, out_violation);
 }
 
-static enum status flags_validate(const struct op *op, struct violation *out_violation)
+/* Operations without a namespace. */
+static enum status cluster_op_validate(const struct op *op, uint32_t fields,
+                                       struct violation *out_violation)
 {
-    bool claim = op->kind == OP_KIND_CLAIM;
-    if (op->destroy && !claim) {
+    if ((fields & OP_FIELD_TARGET_ORIGIN) != 0 && op->target_origin == 0) {
+        return refuse_u64("origin", 0, RULE_AT_LEAST_1, out_violation);
+    }
+    if ((fields & OP_FIELD_TARGET_SEQUENCE) != 0 && op->target_sequence == 0) {
+        return refuse_u64("sequence", 0, RULE_AT_LEAST_1, out_violation);
+    }
+    return (fields & OP_FIELD_FIRST_SETTINGS) != 0 ? birth_validate(op, out_violation)
+           : (fields & OP_FIELD_SETTINGS) != 0     ? configure_validate(op, out_violation)
+           : (fields & OP_FIELD_INVITE) != 0       ? invite_validate(op, out_violation)
+           : (fields & OP_FIELD_CLUSTER_ID) != 0   ? identity_validate(op, out_violation)
+           : (fields & OP_FIELD_TOKEN_FLOOR) != 0  ? floor_validate(op, out_violation)
+                                                   : STATUS_OK;
+}
+
+static enum status flags_validate(const struct op *op, uint32_t fields,
+                                  struct violation *out_violation)
+{
+    if (op->destroy && (fields & OP_FIELD_DESTROY) == 0) {
         return refuse("destroy", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
-    if (op->adopt && !claim) {
+    if (op->adopt && (fields & OP_FIELD_GRACE_MS) == 0) {
         return refuse("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (!op->adopt && op->grace_ms != 0) {
@@ -294,24 +239,24 @@ static enum status flags_validate(const struct op *op, struct violation *out_vio
     if (op->grace_ms > TOMBSTONE_RETENTION_MS_MAX) {
         return refuse_u64("grace_ms", op->grace_ms, RULE_GRACE_MS, out_violation);
     }
-    if (op->reestablish && op->kind != OP_KIND_RENEW) {
+    if (op->reestablish && (fields & OP_FIELD_REESTABLISH) == 0) {
         return refuse("reestablish", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
-    if (op->has_set_version && op->kind != OP_KIND_RENEW_ALL) {
+    if (op->has_set_version && (fields & OP_FIELD_SET_VERSION) == 0) {
         return refuse_u64("set_version", op->set_version, RULE_NOT_HERE, out_violation);
     }
     return STATUS_OK;
 }
 
-static enum status keys_validate(const struct op *op, const struct op_shape *shape,
+static enum status keys_validate(const struct op *op, uint32_t fields,
                                  struct violation *out_violation)
 {
-    if (!shape->keys) {
+    if ((fields & (OP_FIELD_KEY | OP_FIELD_KEYS | OP_FIELD_BARE_KEYS)) == 0) {
         return op->key_count == 0
                    ? STATUS_OK
                    : refuse_u64("keys", op->key_count, RULE_NOT_HERE, out_violation);
     }
-    if (shape->one_key && op->key_count != 1) {
+    if ((fields & OP_FIELD_KEY) != 0 && op->key_count != 1) {
         return refuse_u64("keys", op->key_count, RULE_ONE_KEY, out_violation);
     }
     if (op->key_count < 1 || op->key_count > KEYS_MAX) {

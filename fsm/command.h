@@ -8,7 +8,7 @@
 #define FSM_COMMAND_H_
 
 #include "fsm/base/violation.h"
-#include "fsm/types.h"
+#include "fsm/operations.h"
 
 /* The newest format of entries and snapshots that this build knows; it reads all before it too.
  * Each is written in the oldest format that can express it, so that a cluster whose nodes are of
@@ -16,7 +16,7 @@
  *
  *   1  the first one
  *   2  configure, invite, admit, revoke, loss, and what they change in the state
- *   3  operations with flags (enum op_flag), later kinds, and what they change in the state
+ *   3  operations with flags (enum op_flag), and what they change in the state
  *
  * Tests build a node of an older release by defining it. */
 #define FORMAT_FIRST 1u
@@ -43,13 +43,7 @@ struct entry {
 /* The oldest format in which an operation of this kind can be written; 0: there is no such kind. */
 static inline uint32_t op_kind_format(uint64_t kind)
 {
-    if (kind < OP_KIND_TAKE || kind > OP_KIND_LAST) {
-        return 0;
-    }
-    if (kind > OP_KIND_LOSS) {
-        return 3;
-    }
-    return kind == OP_KIND_CONFIGURE || kind >= OP_KIND_INVITE ? 2 : 1;
+    return kind <= OP_KIND_LAST ? op_specs[kind].format : 0;
 }
 
 /* What the first two formats have no room for. The values are part of the log. */
@@ -58,6 +52,9 @@ enum op_flag {
     OP_FLAG_ADD = 2,
     OP_FLAG_EPHEMERAL = 4,
 };
+
+/* The flags of format 3. A later flag needs a later format, in op_format() and command_format(). */
+#define OP_FLAGS_FORMAT_3 ((uint32_t)(OP_FLAG_REDIS | OP_FLAG_ADD | OP_FLAG_EPHEMERAL))
 
 static inline uint32_t op_flags(const struct op *op)
 {
@@ -68,7 +65,22 @@ static inline uint32_t op_flags(const struct op *op)
 /* The oldest format in which this operation can be written. 0 for a read without flags. */
 static inline uint32_t op_format(const struct op *op)
 {
-    return op_flags(op) != 0 ? 3 : op_kind_format(op->kind);
+    CHECK((op_flags(op) & ~OP_FLAGS_FORMAT_3) == 0);
+    return (uint32_t)max_u64(op_flags(op) != 0 ? 3 : 0, op_kind_format(op->kind));
+}
+
+/* True if a settle may take back what this operation grants. It may not if the caller can learn of
+ * the grant in another way: a Redis client may ask GET at another node. */
+static inline bool op_grant_is_revocable(const struct op *op)
+{
+    return !op->redis;
+}
+
+/* True if a lease without an identity does not match the identity that this operation gives.
+ * SET NX brings a new identity, and must not be granted a lease that exists already. */
+static inline bool op_matches_identity_strictly(const struct op *op)
+{
+    return op->redis;
 }
 
 /* True for "redis:0" to "redis:15", the databases of the Redis port. */
@@ -89,9 +101,9 @@ NODISCARD enum status settings_validate(const struct settings *settings,
 struct settings settings_default(void);
 
 /* True for kinds that carry (origin, sequence). */
-bool op_kind_numbered(enum op_kind kind);
-
-/* "take", "claim", ...; never NULL. */
-const char *op_kind_name(enum op_kind kind);
+static inline bool op_kind_numbered(enum op_kind kind)
+{
+    return op_spec(kind)->numbered;
+}
 
 #endif

@@ -9,37 +9,13 @@
  *   24     the commands, then zeros up to a multiple of 8
  *
  * A command is a MessagePack array. Its first element is the kind; origin, sequence and confirmed
- * follow where the kind is numbered; then the fields of the kind, always all of them, nil where an
- * optional one is absent:
- *
- *   take         ns owner ttl_ms key meta? identity?
- *   claim        ns owner ttl_ms destroy grace_ms? [[key if_token? meta? identity?] ...]
- *   renew        ns owner ttl_ms reestablish [[key if_token? meta? identity?] ...]
- *   heartbeat    ns owner ttl_ms key if_token?
- *   release      ns owner [[key if_token?] ...]
- *   renew_all    ns owner ttl_ms set_version?
- *   release_all  ns owner
- *   purge        ns
- *   open_origin  node_id nonce
- *   settle       target_origin target_sequence
- *   birth        id generation generation_random token_floor [9 settings]
- *   restore      id generation generation_random token_floor
- *   recover      the same
- *
- * and from format version 2 on, numbered:
- *
- *   configure    [11 settings?]                nil: stays as it is
- *   invite       hash now_s until_s uses
- *   admit        hash now_s node_id
- *   revoke       hash's first 8 bytes, now_s
- *   loss         token_floor
+ * follow where the kind is numbered; then the fields that its row in operations.c names.
  *
  * From format version 3 on, an operation with flags has KIND_FLAGGED added to its kind and one more
- * field at its end: the sum of its enum op_flag, never 0.
- *
- * Texts, hashes and identities are bin. grace_ms is nil where the claim does not adopt. */
+ * field at its end: the sum of its enum op_flag, never 0. */
 #include "fsm/command_codec.h"
 
+#include <stddef.h>
 #include <stdlib.h>
 
 #include "fsm/base/bytes.h"
@@ -50,10 +26,28 @@
 #define CRC_FROM 8u /* what the checksum covers starts here */
 #define ITEM_CAP_FIRST         64u
 #define FIELDS_OF_ITEM 4u
-#define FIELDS_OF_RELEASE_ITEM 2u
+#define FIELDS_OF_BARE_ITEM    2u
 #define KIND_FLAGGED           0x40u
 
 static const uint8_t magic[4] = {'T', 'n', 'E', 'n'};
+
+/* The plain numbers of operations without a namespace, in the order of enum op_field. */
+static const struct {
+    uint32_t field;
+    size_t offset; /* in struct op */
+} cluster_numbers[] = {
+    {OP_FIELD_NOW_S, offsetof(struct op, now_s)},
+    {OP_FIELD_UNTIL_S, offsetof(struct op, until_s)},
+    {OP_FIELD_USES, offsetof(struct op, uses)},
+    {OP_FIELD_NODE_ID, offsetof(struct op, node_id)},
+    {OP_FIELD_NONCE, offsetof(struct op, nonce)},
+    {OP_FIELD_TARGET_ORIGIN, offsetof(struct op, target_origin)},
+    {OP_FIELD_TARGET_SEQUENCE, offsetof(struct op, target_sequence)},
+    {OP_FIELD_GENERATION, offsetof(struct op, identity.generation)},
+    {OP_FIELD_GENERATION_RANDOM, offsetof(struct op, identity.generation_random)},
+    {OP_FIELD_TOKEN_FLOOR, offsetof(struct op, token_floor)},
+};
+#define CLUSTER_NUMBER_COUNT (sizeof cluster_numbers / sizeof cluster_numbers[0])
 
 struct command_decoder {
     uint32_t format;        /* of what is decoded */
@@ -65,27 +59,18 @@ struct command_decoder {
 };
 
 static uint32_t written_kind_format(uint64_t written);
-static uint32_t fields_in_all(enum op_kind kind);
-static void encode_fields(const struct op *op, struct buf *out);
-static void encode_caller_fields(const struct op *op, struct buf *out);
-static void encode_items(const struct op *op, struct buf *out);
-static void encode_identity(const struct op *op, struct buf *out);
-static void encode_birth_settings(const struct settings *settings, struct buf *out);
-static void encode_configure(const struct op *op, struct buf *out);
-static void encode_invite(const struct op *op, struct buf *out);
+static uint32_t fields_in_all(const struct op_spec *spec);
+static void encode_caller_fields(const struct op *op, uint32_t fields, struct buf *out);
+static void encode_items(const struct op *op, bool bare, struct buf *out);
+static void encode_cluster_fields(const struct op *op, uint32_t fields, struct buf *out);
 static enum status decode_one(struct command_decoder *decoder, struct mp_reader *reader,
                               struct command *out_command);
-static void decode_fields(struct command_decoder *decoder, struct mp_reader *reader,
-                          struct op *out_op);
 static void decode_caller_fields(struct command_decoder *decoder, struct mp_reader *reader,
-                                 struct op *out_op);
-static void decode_items(struct command_decoder *decoder, struct mp_reader *reader,
+                                 uint32_t fields, struct op *out_op);
+static void decode_items(struct command_decoder *decoder, struct mp_reader *reader, bool bare,
                          struct op *out_op);
+static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, struct op *out_op);
 static void decode_flags(struct mp_reader *reader, struct op *out_op);
-static void decode_identity(struct mp_reader *reader, struct op *out_op);
-static void decode_birth_settings(struct mp_reader *reader, struct settings *out_settings);
-static void decode_configure(struct mp_reader *reader, struct op *out_op);
-static void decode_invite(struct mp_reader *reader, struct op *out_op);
 static struct key_item *items_add(struct command_decoder *decoder, size_t count);
 static enum status commands_finish(struct command_decoder *decoder, struct command *commands,
                                    uint32_t count);
@@ -96,22 +81,26 @@ static size_t padded(size_t len);
 void command_encode(const struct command *command, struct buf *out)
 {
     struct violation violation;
-    bool numbered = op_kind_numbered(command->op.kind);
+    const struct op_spec *spec = op_spec(command->op.kind);
     CHECK(op_validate(&command->op, &violation) == STATUS_OK);
-    if (numbered) {
+    if (spec->numbered) {
         CHECK(command->origin > 0 && command->sequence > command->confirmed);
     } else {
         CHECK(command->origin == 0 && command->sequence == 0 && command->confirmed == 0);
     }
     uint32_t flags = op_flags(&command->op);
-    mp_write_array(out, fields_in_all(command->op.kind) + (flags != 0 ? 1 : 0));
+    mp_write_array(out, fields_in_all(spec) + (flags != 0 ? 1 : 0));
     mp_write_u64(out, (uint64_t)command->op.kind + (flags != 0 ? KIND_FLAGGED : 0));
-    if (numbered) {
+    if (spec->numbered) {
         mp_write_u64(out, command->origin);
         mp_write_u64(out, command->sequence);
         mp_write_u64(out, command->confirmed);
     }
-    encode_fields(&command->op, out);
+    if ((spec->fields & OP_FIELD_NS) != 0) {
+        encode_caller_fields(&command->op, spec->fields, out);
+    } else {
+        encode_cluster_fields(&command->op, spec->fields, out);
+    }
     if (flags != 0) {
         mp_write_u64(out, flags);
     }
@@ -233,152 +222,96 @@ enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
 static uint32_t written_kind_format(uint64_t written)
 {
     uint32_t format = op_kind_format(written & ~(uint64_t)KIND_FLAGGED);
-    return format != 0 && (written & KIND_FLAGGED) != 0 ? 3 : format;
+    return format != 0 && format < 3 && (written & KIND_FLAGGED) != 0 ? 3 : format;
 }
 
 /* Of a whole command: the kind, the number where it has one, and what follows. */
-static uint32_t fields_in_all(enum op_kind kind)
+static uint32_t fields_in_all(const struct op_spec *spec)
 {
-    static const uint8_t counts[] = {
-        [OP_KIND_TAKE] = 6,        [OP_KIND_CLAIM] = 6,   [OP_KIND_RENEW] = 5,
-        [OP_KIND_HEARTBEAT] = 5,   [OP_KIND_RELEASE] = 3, [OP_KIND_RENEW_ALL] = 4,
-        [OP_KIND_RELEASE_ALL] = 2, [OP_KIND_PURGE] = 1,   [OP_KIND_OPEN_ORIGIN] = 2,
-        [OP_KIND_SETTLE] = 2,      [OP_KIND_BIRTH] = 5,   [OP_KIND_CONFIGURE] = 1,
-        [OP_KIND_RESTORE] = 4,     [OP_KIND_RECOVER] = 4, [OP_KIND_INVITE] = 4,
-        [OP_KIND_ADMIT] = 3,       [OP_KIND_REVOKE] = 2,  [OP_KIND_LOSS] = 1,
-    };
-    CHECK((size_t)kind < sizeof counts && counts[kind] > 0);
-    return (op_kind_numbered(kind) ? 4u : 1u) + counts[kind];
+    return (spec->numbered ? 4u : 1u) + spec->field_count;
 }
 
-static void encode_fields(const struct op *op, struct buf *out)
-{
-    switch (op->kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
-    case OP_KIND_RENEW_ALL:
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-        encode_caller_fields(op, out);
-        return;
-    case OP_KIND_OPEN_ORIGIN:
-        mp_write_u64(out, op->node_id);
-        mp_write_u64(out, op->nonce);
-        return;
-    case OP_KIND_SETTLE:
-        mp_write_u64(out, op->target_origin);
-        mp_write_u64(out, op->target_sequence);
-        return;
-    case OP_KIND_BIRTH:
-        encode_identity(op, out);
-        encode_birth_settings(&op->settings, out);
-        return;
-    case OP_KIND_CONFIGURE:
-        encode_configure(op, out);
-        return;
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_REVOKE:
-        encode_invite(op, out);
-        return;
-    case OP_KIND_LOSS:
-        mp_write_u64(out, op->token_floor);
-        return;
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-        encode_identity(op, out);
-        return;
-    }
-    CHECK(false);
-}
-
-static void encode_caller_fields(const struct op *op, struct buf *out)
+/* Spelled out, not read from a table: every write passes here and through the decoder's twin. */
+static void encode_caller_fields(const struct op *op, uint32_t fields, struct buf *out)
 {
     mp_write_bin(out, op->ns);
-    if (op->kind == OP_KIND_PURGE) {
-        return;
+    if ((fields & OP_FIELD_OWNER) != 0) {
+        mp_write_bin(out, op->owner);
     }
-    mp_write_bin(out, op->owner);
-    if (op->kind == OP_KIND_RELEASE_ALL) {
-        return;
-    }
-    if (op->kind != OP_KIND_RELEASE) {
+    if ((fields & OP_FIELD_TTL_MS) != 0) {
         mp_write_u64(out, op->ttl_ms);
     }
-    if (op->kind == OP_KIND_TAKE) {
-        mp_write_bin(out, op->keys[0].key);
-        mp_write_optional_bin(out, op->keys[0].meta);
-        mp_write_optional_bin(out, op->keys[0].identity);
-    } else if (op->kind == OP_KIND_HEARTBEAT) {
-        mp_write_bin(out, op->keys[0].key);
-        mp_write_optional_u64(out, op->keys[0].has_if_token, op->keys[0].if_token);
-    } else if (op->kind == OP_KIND_RENEW_ALL) {
+    if ((fields & OP_FIELD_DESTROY) != 0) {
+        mp_write_bool(out, op->destroy);
+    }
+    if ((fields & OP_FIELD_GRACE_MS) != 0) {
+        mp_write_optional_u64(out, op->adopt, op->grace_ms);
+    }
+    if ((fields & OP_FIELD_REESTABLISH) != 0) {
+        mp_write_bool(out, op->reestablish);
+    }
+    if ((fields & OP_FIELD_SET_VERSION) != 0) {
         mp_write_optional_u64(out, op->has_set_version, op->set_version);
-    } else {
-        if (op->kind == OP_KIND_CLAIM) {
-            mp_write_bool(out, op->destroy);
-            mp_write_optional_u64(out, op->adopt, op->grace_ms);
-        } else if (op->kind == OP_KIND_RENEW) {
-            mp_write_bool(out, op->reestablish);
-        }
-        encode_items(op, out);
+    }
+    if ((fields & OP_FIELD_KEY) != 0) {
+        mp_write_bin(out, op->keys[0].key);
+    }
+    if ((fields & OP_FIELD_KEY_IF_TOKEN) != 0) {
+        mp_write_optional_u64(out, op->keys[0].has_if_token, op->keys[0].if_token);
+    }
+    if ((fields & OP_FIELD_KEY_META) != 0) {
+        mp_write_optional_bin(out, op->keys[0].meta);
+    }
+    if ((fields & OP_FIELD_KEY_IDENTITY) != 0) {
+        mp_write_optional_bin(out, op->keys[0].identity);
+    }
+    if ((fields & (OP_FIELD_KEYS | OP_FIELD_BARE_KEYS)) != 0) {
+        encode_items(op, (fields & OP_FIELD_BARE_KEYS) != 0, out);
     }
 }
 
-static void encode_items(const struct op *op, struct buf *out)
+static void encode_items(const struct op *op, bool bare, struct buf *out)
 {
-    bool release = op->kind == OP_KIND_RELEASE;
     mp_write_array(out, op->key_count);
     for (uint32_t i = 0; i < op->key_count; i++) {
         const struct key_item *item = &op->keys[i];
-        mp_write_array(out, release ? FIELDS_OF_RELEASE_ITEM : FIELDS_OF_ITEM);
+        mp_write_array(out, bare ? FIELDS_OF_BARE_ITEM : FIELDS_OF_ITEM);
         mp_write_bin(out, item->key);
         mp_write_optional_u64(out, item->has_if_token, item->if_token);
-        if (!release) {
+        if (!bare) {
             mp_write_optional_bin(out, item->meta);
             mp_write_optional_bin(out, item->identity);
         }
     }
 }
 
-static void encode_identity(const struct op *op, struct buf *out)
+static void encode_cluster_fields(const struct op *op, uint32_t fields, struct buf *out)
 {
-    mp_write_bin(out, slice_from(op->identity.id, CLUSTER_ID_LEN));
-    mp_write_u64(out, op->identity.generation);
-    mp_write_u64(out, op->identity.generation_random);
-    mp_write_u64(out, op->token_floor);
-}
-
-static void encode_birth_settings(const struct settings *settings, struct buf *out)
-{
-    struct settings all = *settings;
-    mp_write_array(out, SETTINGS_AT_BIRTH_COUNT);
-    for (unsigned i = 0; i < SETTINGS_AT_BIRTH_COUNT; i++) {
-        mp_write_u64(out, *settings_at(&all, i));
+    if ((fields & OP_FIELD_INVITE) != 0) {
+        mp_write_bin(out, op->invite);
     }
-}
-
-static void encode_configure(const struct op *op, struct buf *out)
-{
+    if ((fields & OP_FIELD_CLUSTER_ID) != 0) {
+        mp_write_bin(out, slice_from(op->identity.id, CLUSTER_ID_LEN));
+    }
+    for (size_t i = 0; i < CLUSTER_NUMBER_COUNT; i++) {
+        if ((fields & cluster_numbers[i].field) != 0) {
+            uint64_t number;
+            memcpy(&number, (const uint8_t *)op + cluster_numbers[i].offset, sizeof number);
+            mp_write_u64(out, number);
+        }
+    }
     struct settings all = op->settings;
-    mp_write_array(out, SETTINGS_COUNT);
-    for (unsigned i = 0; i < SETTINGS_COUNT; i++) {
-        mp_write_optional_u64(out, (op->settings_given >> i & 1) != 0, *settings_at(&all, i));
+    if ((fields & OP_FIELD_FIRST_SETTINGS) != 0) {
+        mp_write_array(out, SETTINGS_AT_BIRTH_COUNT);
+        for (unsigned i = 0; i < SETTINGS_AT_BIRTH_COUNT; i++) {
+            mp_write_u64(out, *settings_at(&all, i));
+        }
     }
-}
-
-static void encode_invite(const struct op *op, struct buf *out)
-{
-    mp_write_bin(out, op->invite);
-    mp_write_u64(out, op->now_s);
-    if (op->kind == OP_KIND_INVITE) {
-        mp_write_u64(out, op->until_s);
-        mp_write_u64(out, op->uses);
-    } else if (op->kind == OP_KIND_ADMIT) {
-        mp_write_u64(out, op->node_id);
+    if ((fields & OP_FIELD_SETTINGS) != 0) {
+        mp_write_array(out, SETTINGS_COUNT);
+        for (unsigned i = 0; i < SETTINGS_COUNT; i++) {
+            mp_write_optional_u64(out, (op->settings_given >> i & 1) != 0, *settings_at(&all, i));
+        }
     }
 }
 
@@ -399,109 +332,71 @@ static enum status decode_one(struct command_decoder *decoder, struct mp_reader 
     }
     bool flagged = (kind & KIND_FLAGGED) != 0;
     kind &= ~(uint64_t)KIND_FLAGGED;
-    if (count != fields_in_all((enum op_kind)kind) + (flagged ? 1 : 0)) {
+    const struct op_spec *spec = op_spec((enum op_kind)kind);
+    if (count != fields_in_all(spec) + (flagged ? 1 : 0)) {
         return STATUS_MALFORMED;
     }
     out_command->op.kind = (enum op_kind)kind;
-    if (op_kind_numbered(out_command->op.kind)) {
+    if (spec->numbered) {
         out_command->origin = mp_read_u64_within(reader, 1, UINT64_MAX);
         out_command->sequence = mp_read_u64_within(reader, 1, UINT64_MAX);
         out_command->confirmed = mp_read_u64_within(reader, 0, out_command->sequence - 1);
     }
-    decode_fields(decoder, reader, &out_command->op);
+    if ((spec->fields & OP_FIELD_NS) != 0) {
+        decode_caller_fields(decoder, reader, spec->fields, &out_command->op);
+    } else {
+        decode_cluster_fields(reader, spec->fields, &out_command->op);
+    }
     if (flagged) {
         decode_flags(reader, &out_command->op);
     }
     return reader->failed ? STATUS_MALFORMED : STATUS_OK;
 }
 
-static void decode_fields(struct command_decoder *decoder, struct mp_reader *reader,
-                          struct op *out_op)
-{
-    switch (out_op->kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
-    case OP_KIND_RENEW_ALL:
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-        decode_caller_fields(decoder, reader, out_op);
-        return;
-    case OP_KIND_OPEN_ORIGIN:
-        out_op->node_id = mp_read_u64(reader);
-        out_op->nonce = mp_read_u64(reader);
-        return;
-    case OP_KIND_SETTLE:
-        out_op->target_origin = mp_read_u64(reader);
-        out_op->target_sequence = mp_read_u64(reader);
-        return;
-    case OP_KIND_BIRTH:
-        decode_identity(reader, out_op);
-        decode_birth_settings(reader, &out_op->settings);
-        return;
-    case OP_KIND_CONFIGURE:
-        decode_configure(reader, out_op);
-        return;
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_REVOKE:
-        decode_invite(reader, out_op);
-        return;
-    case OP_KIND_LOSS:
-        out_op->token_floor = mp_read_u64(reader);
-        return;
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-        decode_identity(reader, out_op);
-        return;
-    }
-    CHECK(false);
-}
-
 static void decode_caller_fields(struct command_decoder *decoder, struct mp_reader *reader,
-                                 struct op *out_op)
+                                 uint32_t fields, struct op *out_op)
 {
     out_op->ns = mp_read_bin(reader);
-    if (out_op->kind == OP_KIND_PURGE) {
-        return;
+    if ((fields & OP_FIELD_OWNER) != 0) {
+        out_op->owner = mp_read_bin(reader);
     }
-    out_op->owner = mp_read_bin(reader);
-    if (out_op->kind == OP_KIND_RELEASE_ALL) {
-        return;
-    }
-    if (out_op->kind != OP_KIND_RELEASE) {
+    if ((fields & OP_FIELD_TTL_MS) != 0) {
         out_op->ttl_ms = mp_read_u64(reader);
     }
-    if (out_op->kind == OP_KIND_TAKE) {
-        struct key_item *item = items_add(decoder, 1);
-        *item = (struct key_item){.key = mp_read_bin(reader)};
-        item->meta = mp_read_optional_bin(reader);
-        item->identity = mp_read_optional_bin(reader);
-        out_op->key_count = 1;
-    } else if (out_op->kind == OP_KIND_HEARTBEAT) {
-        struct key_item *item = items_add(decoder, 1);
-        *item = (struct key_item){.key = mp_read_bin(reader)};
-        item->if_token = mp_read_optional_u64(reader, &item->has_if_token);
-        out_op->key_count = 1;
-    } else if (out_op->kind == OP_KIND_RENEW_ALL) {
+    if ((fields & OP_FIELD_DESTROY) != 0) {
+        out_op->destroy = mp_read_bool(reader);
+    }
+    if ((fields & OP_FIELD_GRACE_MS) != 0) {
+        out_op->grace_ms = mp_read_optional_u64(reader, &out_op->adopt);
+    }
+    if ((fields & OP_FIELD_REESTABLISH) != 0) {
+        out_op->reestablish = mp_read_bool(reader);
+    }
+    if ((fields & OP_FIELD_SET_VERSION) != 0) {
         out_op->set_version = mp_read_optional_u64(reader, &out_op->has_set_version);
-    } else {
-        if (out_op->kind == OP_KIND_CLAIM) {
-            out_op->destroy = mp_read_bool(reader);
-            out_op->grace_ms = mp_read_optional_u64(reader, &out_op->adopt);
-        } else if (out_op->kind == OP_KIND_RENEW) {
-            out_op->reestablish = mp_read_bool(reader);
+    }
+    if ((fields & OP_FIELD_KEY) != 0) {
+        struct key_item *item = items_add(decoder, 1);
+        *item = (struct key_item){.key = mp_read_bin(reader)};
+        out_op->key_count = 1;
+        if ((fields & OP_FIELD_KEY_IF_TOKEN) != 0) {
+            item->if_token = mp_read_optional_u64(reader, &item->has_if_token);
         }
-        decode_items(decoder, reader, out_op);
+        if ((fields & OP_FIELD_KEY_META) != 0) {
+            item->meta = mp_read_optional_bin(reader);
+        }
+        if ((fields & OP_FIELD_KEY_IDENTITY) != 0) {
+            item->identity = mp_read_optional_bin(reader);
+        }
+    }
+    if ((fields & (OP_FIELD_KEYS | OP_FIELD_BARE_KEYS)) != 0) {
+        decode_items(decoder, reader, (fields & OP_FIELD_BARE_KEYS) != 0, out_op);
     }
 }
 
-static void decode_items(struct command_decoder *decoder, struct mp_reader *reader,
+static void decode_items(struct command_decoder *decoder, struct mp_reader *reader, bool bare,
                          struct op *out_op)
 {
-    bool release = out_op->kind == OP_KIND_RELEASE;
     uint32_t count = mp_read_array(reader);
     if (count > KEYS_MAX) {
         mp_fail(reader);
@@ -510,11 +405,11 @@ static void decode_items(struct command_decoder *decoder, struct mp_reader *read
     struct key_item *item = items_add(decoder, count);
     struct key_item *end = item + count;
     for (; item < end; item++) {
-        mp_read_array_of(reader, release ? FIELDS_OF_RELEASE_ITEM : FIELDS_OF_ITEM);
+        mp_read_array_of(reader, bare ? FIELDS_OF_BARE_ITEM : FIELDS_OF_ITEM);
         item->key = mp_read_bin(reader);
         item->if_token = mp_read_optional_u64(reader, &item->has_if_token);
-        item->meta = release ? slice_from(NULL, 0) : mp_read_optional_bin(reader);
-        item->identity = release ? slice_from(NULL, 0) : mp_read_optional_bin(reader);
+        item->meta = bare ? slice_from(NULL, 0) : mp_read_optional_bin(reader);
+        item->identity = bare ? slice_from(NULL, 0) : mp_read_optional_bin(reader);
     }
     out_op->key_count = count;
 }
@@ -530,47 +425,39 @@ static void decode_flags(struct mp_reader *reader, struct op *out_op)
     }
 }
 
-static void decode_identity(struct mp_reader *reader, struct op *out_op)
+static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, struct op *out_op)
 {
-    struct slice id = mp_read_bin(reader);
-    if (id.len == CLUSTER_ID_LEN) {
-        memcpy(out_op->identity.id, id.base, CLUSTER_ID_LEN);
-    } else {
-        mp_fail(reader);
+    if ((fields & OP_FIELD_INVITE) != 0) {
+        out_op->invite = mp_read_bin(reader);
     }
-    out_op->identity.generation = mp_read_u64(reader);
-    out_op->identity.generation_random = mp_read_u64(reader);
-    out_op->token_floor = mp_read_u64(reader);
-}
-
-static void decode_birth_settings(struct mp_reader *reader, struct settings *out_settings)
-{
-    *out_settings = settings_default();
-    mp_read_array_of(reader, SETTINGS_AT_BIRTH_COUNT);
-    for (unsigned i = 0; i < SETTINGS_AT_BIRTH_COUNT; i++) {
-        *settings_at(out_settings, i) = mp_read_u64(reader);
+    if ((fields & OP_FIELD_CLUSTER_ID) != 0) {
+        struct slice id = mp_read_bin(reader);
+        if (id.len == CLUSTER_ID_LEN) {
+            memcpy(out_op->identity.id, id.base, CLUSTER_ID_LEN);
+        } else {
+            mp_fail(reader);
+        }
     }
-}
-
-static void decode_configure(struct mp_reader *reader, struct op *out_op)
-{
-    mp_read_array_of(reader, SETTINGS_COUNT);
-    for (unsigned i = 0; i < SETTINGS_COUNT; i++) {
-        bool given = false;
-        *settings_at(&out_op->settings, i) = mp_read_optional_u64(reader, &given);
-        out_op->settings_given |= (uint32_t)given << i;
+    for (size_t i = 0; i < CLUSTER_NUMBER_COUNT; i++) {
+        if ((fields & cluster_numbers[i].field) != 0) {
+            uint64_t number = mp_read_u64(reader);
+            memcpy((uint8_t *)out_op + cluster_numbers[i].offset, &number, sizeof number);
+        }
     }
-}
-
-static void decode_invite(struct mp_reader *reader, struct op *out_op)
-{
-    out_op->invite = mp_read_bin(reader);
-    out_op->now_s = mp_read_u64(reader);
-    if (out_op->kind == OP_KIND_INVITE) {
-        out_op->until_s = mp_read_u64(reader);
-        out_op->uses = mp_read_u64(reader);
-    } else if (out_op->kind == OP_KIND_ADMIT) {
-        out_op->node_id = mp_read_u64(reader);
+    if ((fields & OP_FIELD_FIRST_SETTINGS) != 0) {
+        out_op->settings = settings_default();
+        mp_read_array_of(reader, SETTINGS_AT_BIRTH_COUNT);
+        for (unsigned i = 0; i < SETTINGS_AT_BIRTH_COUNT; i++) {
+            *settings_at(&out_op->settings, i) = mp_read_u64(reader);
+        }
+    }
+    if ((fields & OP_FIELD_SETTINGS) != 0) {
+        mp_read_array_of(reader, SETTINGS_COUNT);
+        for (unsigned i = 0; i < SETTINGS_COUNT; i++) {
+            bool given = false;
+            *settings_at(&out_op->settings, i) = mp_read_optional_u64(reader, &given);
+            out_op->settings_given |= (uint32_t)given << i;
+        }
     }
 }
 

@@ -153,34 +153,17 @@ static void attempt_key(struct attempt *attempt, const struct key_item *item,
 
 static enum row row_of(const struct op *op)
 {
-    switch (op->kind) {
-    case OP_KIND_TAKE:
-        return ROW_TAKE;
-    case OP_KIND_CLAIM:
-        return op->destroy ? ROW_DESTROY : ROW_CLAIM;
-    case OP_KIND_RENEW:
+    if (op->kind == OP_KIND_RENEW) {
         return op->reestablish ? ROW_REESTABLISH : ROW_RENEW;
-    case OP_KIND_HEARTBEAT:
-        return ROW_HEARTBEAT;
-    case OP_KIND_RELEASE:
-        return ROW_RELEASE;
-    case OP_KIND_RENEW_ALL:
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-    case OP_KIND_OPEN_ORIGIN:
-    case OP_KIND_SETTLE:
-    case OP_KIND_BIRTH:
-    case OP_KIND_CONFIGURE:
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_REVOKE:
-    case OP_KIND_LOSS:
-        break;
     }
-    CHECK(false);
-    return ROW_COUNT;
+    if (op->kind == OP_KIND_CLAIM) {
+        return op->destroy ? ROW_DESTROY : ROW_CLAIM;
+    }
+    if (op->kind == OP_KIND_TAKE) {
+        return ROW_TAKE;
+    }
+    CHECK(op->kind == OP_KIND_HEARTBEAT || op->kind == OP_KIND_RELEASE);
+    return op->kind == OP_KIND_HEARTBEAT ? ROW_HEARTBEAT : ROW_RELEASE;
 }
 
 static enum holding holding_of(const struct lease *lease, const struct owner *owner)
@@ -279,12 +262,11 @@ static bool tombstone_forbids(const struct attempt *attempt)
     return tombstone->reason == END_REASON_RELEASED;
 }
 
-/* SET NX brings a new identity, and must not get a lease that has none either. */
 static bool identity_differs(const struct attempt *attempt)
 {
     struct slice present = lease_identity(attempt->lease);
     struct slice asked = attempt->item->identity;
-    if (attempt->op->redis && asked.base != NULL && present.base == NULL) {
+    if (op_matches_identity_strictly(attempt->op) && asked.base != NULL && present.base == NULL) {
         return true;
     }
     return present.base != NULL && asked.base != NULL && !slice_equal(present, asked);
@@ -418,8 +400,8 @@ static struct holder holder_of(const struct fsm *fsm, const struct lease *lease)
     };
 }
 
-/* A key that the caller did not hold before is remembered with the command, for settling. Not so
- * for the Redis port: a settle then finds nothing to take back, whoever sends it and why. */
+/* A key that the caller did not hold before is remembered with the command, for settling. A grant
+ * that is not revocable is left out, so that no settle finds anything to take back. */
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before)
 {
     struct fsm *fsm = attempt->fsm;
@@ -427,7 +409,7 @@ static void answer_granted(struct attempt *attempt, const struct lease *lease, b
     attempt->outcome->token = lease->token;
     attempt->outcome->expiry_ms = lease_expiry_ms(lease);
     attempt->outcome->held_before = held_before;
-    if (!held_before && !attempt->op->redis) {
+    if (!held_before && op_grant_is_revocable(attempt->op)) {
         struct origin_grant grant = {.token = lease->token, .key = lease_key(lease)};
         origin_grant_encode(&grant, &fsm->grants);
         fsm->grant_count++;

@@ -1,14 +1,6 @@
 /* Layout of a result, a MessagePack array:
  *
- *   status kind index place clock_ms, and where the status is OK:
- *
- *   take, claim, renew, heartbeat, release   [outcome ...]
- *   renew_all                                count set_version list_again [[key token reason] ...]
- *   release_all, purge, revoke               count
- *   open_origin                              origin
- *   settle                                   applied ended
- *   birth, restore, recover                  nothing more
- *   configure, invite, admit                 nothing more
+ *   status kind index place clock_ms, and where the status is OK, what enum op_result says
  *
  * An outcome is an array that starts with its kind:
  *
@@ -26,6 +18,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/mp_codec.h"
+#include "fsm/operations.h"
 
 #define HEAD_FIELDS 5u /* status kind index place clock */
 #define HOLDER_FIELDS 4u
@@ -138,31 +131,14 @@ enum status result_decode(struct result_decoder *decoder, struct slice bytes,
 
 size_t result_len_max(const struct op *op)
 {
-    switch (op->kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
+    enum op_result shape = op_spec(op->kind)->result;
+    if (shape == OP_RESULT_OUTCOMES) {
         return LEN_HEAD + LEN_ARRAY + (size_t)op->key_count * LEN_OUTCOME;
-    case OP_KIND_RENEW_ALL:
-        return LEN_HEAD + 3 * LEN_U64 + LEN_ARRAY + DEPARTURES_MAX_MAX * LEN_DEPARTURE;
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-    case OP_KIND_OPEN_ORIGIN:
-    case OP_KIND_SETTLE:
-    case OP_KIND_BIRTH:
-    case OP_KIND_CONFIGURE:
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_REVOKE:
-    case OP_KIND_LOSS:
-        return LEN_HEAD + 2 * LEN_U64;
     }
-    CHECK(false);
-    return 0;
+    if (shape == OP_RESULT_SET) {
+        return LEN_HEAD + 3 * LEN_U64 + LEN_ARRAY + DEPARTURES_MAX_MAX * LEN_DEPARTURE;
+    }
+    return LEN_HEAD + 2 * LEN_U64;
 }
 
 static size_t wire_status_of(enum status status)
@@ -178,52 +154,35 @@ static size_t wire_status_of(enum status status)
 static uint32_t body_field_count(enum op_kind kind)
 {
     static const uint8_t counts[] = {
-        [OP_KIND_TAKE] = 1,        [OP_KIND_CLAIM] = 1,   [OP_KIND_RENEW] = 1,
-        [OP_KIND_HEARTBEAT] = 1,   [OP_KIND_RELEASE] = 1, [OP_KIND_RENEW_ALL] = 4,
-        [OP_KIND_RELEASE_ALL] = 1, [OP_KIND_PURGE] = 1,   [OP_KIND_OPEN_ORIGIN] = 1,
-        [OP_KIND_SETTLE] = 2,      [OP_KIND_BIRTH] = 0,   [OP_KIND_CONFIGURE] = 0,
-        [OP_KIND_RESTORE] = 0,     [OP_KIND_RECOVER] = 0, [OP_KIND_INVITE] = 0,
-        [OP_KIND_ADMIT] = 0,       [OP_KIND_REVOKE] = 1,  [OP_KIND_LOSS] = 0,
+        [OP_RESULT_NONE] = 0,  [OP_RESULT_OUTCOMES] = 1, [OP_RESULT_SET] = 4,
+        [OP_RESULT_COUNT] = 1, [OP_RESULT_ORIGIN] = 1,   [OP_RESULT_SETTLED] = 2,
     };
-    CHECK((size_t)kind < sizeof counts);
-    return counts[kind];
+    return counts[op_spec(kind)->result];
 }
 
 static void encode_body(const struct result *result, struct buf *out)
 {
-    switch (result->kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
+    switch (op_spec(result->kind)->result) {
+    case OP_RESULT_OUTCOMES:
         mp_write_array(out, result->outcome_count);
         for (uint32_t i = 0; i < result->outcome_count; i++) {
             encode_outcome(&result->outcomes[i], out);
         }
         return;
-    case OP_KIND_RENEW_ALL:
+    case OP_RESULT_SET:
         encode_renew_all(result, out);
         return;
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-    case OP_KIND_REVOKE:
+    case OP_RESULT_COUNT:
         mp_write_u64(out, result->count);
         return;
-    case OP_KIND_OPEN_ORIGIN:
+    case OP_RESULT_ORIGIN:
         mp_write_u64(out, result->origin);
         return;
-    case OP_KIND_SETTLE:
+    case OP_RESULT_SETTLED:
         mp_write_bool(out, result->settled_applied);
         mp_write_bool(out, result->settled_ended);
         return;
-    case OP_KIND_BIRTH:
-    case OP_KIND_CONFIGURE:
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_LOSS:
+    case OP_RESULT_NONE:
         return;
     }
     CHECK(false);
@@ -320,36 +279,24 @@ static void encode_renew_all(const struct result *result, struct buf *out)
 static void decode_body(struct result_decoder *decoder, struct mp_reader *reader,
                         struct result *out_result)
 {
-    switch (out_result->kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
+    switch (op_spec(out_result->kind)->result) {
+    case OP_RESULT_OUTCOMES:
         decode_outcomes(decoder, reader, out_result);
         return;
-    case OP_KIND_RENEW_ALL:
+    case OP_RESULT_SET:
         decode_renew_all(decoder, reader, out_result);
         return;
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-    case OP_KIND_REVOKE:
+    case OP_RESULT_COUNT:
         out_result->count = mp_read_u64(reader);
         return;
-    case OP_KIND_OPEN_ORIGIN:
+    case OP_RESULT_ORIGIN:
         out_result->origin = mp_read_u64(reader);
         return;
-    case OP_KIND_SETTLE:
+    case OP_RESULT_SETTLED:
         out_result->settled_applied = mp_read_bool(reader);
         out_result->settled_ended = mp_read_bool(reader);
         return;
-    case OP_KIND_BIRTH:
-    case OP_KIND_CONFIGURE:
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_LOSS:
+    case OP_RESULT_NONE:
         return;
     }
     CHECK(false);

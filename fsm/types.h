@@ -131,7 +131,8 @@ enum end_reason {
     /* 8 had a name once and no lease ever ended so; it stays free. */
 };
 
-/* What is asked of the state machine. The values are part of the log and of forwarded frames. */
+/* What is asked of the state machine. The values are part of the log and of forwarded frames. Each
+ * has a row in operations.c. */
 enum op_kind {
     OP_KIND_TAKE = 1,
     OP_KIND_CLAIM = 2,
@@ -206,8 +207,9 @@ struct op {
     bool adopt;         /* claim: only if unowned for grace_ms */
     uint64_t grace_ms;
     bool reestablish; /* renew */
-    /* take, claim, renew, release of one key in a namespace of the Redis port, asked through that
-     * port. Settling takes no such grant back: its caller may have seen it through another node. */
+    /* take, claim, renew, release of one key, asked through the Redis port. The first such
+     * operation reserves the port's namespaces, whose leases then leave no tombstone. For what else
+     * differs, ask op_grant_is_revocable() and op_matches_identity_strictly(). */
     bool redis;
     bool add; /* renew with `redis`: ttl_ms, which may be 0, is added to the expiry */
     /* take, heartbeat: exactly one. claim, renew, release: 1..KEYS_MAX, each named once. */

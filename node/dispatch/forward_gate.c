@@ -185,28 +185,8 @@ static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_i
     if (op_format(&command.op) > self->format) {
         return command.op.redis && self->unreported ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
     }
-    switch (command.op.kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
-    case OP_KIND_RENEW_ALL:
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_OPEN_ORIGIN:
-    case OP_KIND_SETTLE:
-        return STATUS_OK;
-    case OP_KIND_PURGE:
-    case OP_KIND_CONFIGURE:
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_REVOKE:
-    case OP_KIND_LOSS:
-        return node_id_is_ephemeral(peer_id) ? STATUS_DENIED : STATUS_OK;
-    case OP_KIND_BIRTH:
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-        return STATUS_DENIED;
-    }
-    return STATUS_MALFORMED;
+    enum op_forwarder allowed = op_spec(command.op.kind)->forwarder;
+    bool permitted = allowed == OP_FORWARDER_ANY ||
+                     (allowed == OP_FORWARDER_PERMANENT && !node_id_is_ephemeral(peer_id));
+    return permitted ? STATUS_OK : STATUS_DENIED;
 }

@@ -494,9 +494,9 @@ static void test_command__an_unknown_kind_is_refused(void **state)
 static void test_command__kinds_have_names_and_know_who_is_numbered(void **state)
 {
     (void)state;
-    assert_string_equal(op_kind_name(OP_KIND_TAKE), "take");
-    assert_string_equal(op_kind_name(OP_KIND_RELEASE_ALL), "release_all");
-    assert_string_equal(op_kind_name(OP_KIND_RECOVER), "recover");
+    assert_string_equal(op_spec(OP_KIND_TAKE)->name, "take");
+    assert_string_equal(op_spec(OP_KIND_RELEASE_ALL)->name, "release_all");
+    assert_string_equal(op_spec(OP_KIND_RECOVER)->name, "recover");
     for (int kind = OP_KIND_TAKE; kind <= OP_KIND_LOSS; kind++) {
         bool of_cluster = kind == OP_KIND_CONFIGURE || kind >= OP_KIND_INVITE;
         assert_true(op_kind_numbered((enum op_kind)kind) == (kind <= OP_KIND_PURGE || of_cluster));

@@ -87,7 +87,7 @@ static uint64_t number(const char *text)
 static enum op_kind kind_of(const char *name)
 {
     for (int kind = OP_KIND_TAKE; kind <= OP_KIND_LOSS; kind++) {
-        if (strcmp(op_kind_name((enum op_kind)kind), name) == 0) {
+        if (strcmp(op_spec((enum op_kind)kind)->name, name) == 0) {
             return (enum op_kind)kind;
         }
     }
@@ -353,7 +353,7 @@ static void on_result(void *ctx, uint32_t place, struct slice bytes)
     }
     driver->first = false;
     printf("%s %s %" PRIu64 " %" PRIu32 " %" PRIu64, status_name(result.status),
-           op_kind_name(result.kind), result.position.index, result.position.place,
+           op_spec(result.kind)->name, result.position.index, result.position.place,
            result.clock_ms);
     if (result.status == STATUS_OK) {
         put_result_body(&result);

@@ -61,7 +61,7 @@ FACES = [
     (r"client/rpc/(process|time_namespace)\.h", r"node/api/.*"),
     (r"client/rpc/.*", r"node/tenure_node\.c|node/api/inproc\.[ch]"),
     (r"fsm/(base/\w+|types)\.h", r".*"),
-    (r"fsm/(command|result|changes)\.h", r"(raft|node)/.*"),
+    (r"fsm/(command|operations|result|changes)\.h", r"(raft|node)/.*"),
     (r"fsm/.*", r"raft/.*|node/(server|cluster|dispatch|membership)/.*"),
 ]
 

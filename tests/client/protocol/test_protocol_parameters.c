@@ -17,7 +17,7 @@ static void test_protocol__methods_are_those_of_the_state_machine(void **state)
     (void)state;
     for (int i = PROTO_METHOD_TAKE; i <= PROTO_METHOD_PURGE; i++) {
         assert_string_equal(proto_method_name((enum proto_method)i),
-                            op_kind_name((enum op_kind)(i - 1)));
+                            op_spec((enum op_kind)(i - 1))->name);
     }
 }
 
