@@ -13,6 +13,7 @@
 #ifndef CLIENT_PROTOCOL_PROTOCOL_H_
 #define CLIENT_PROTOCOL_PROTOCOL_H_
 
+#include "client/protocol/methods.h"
 #include "fsm/base/buf.h"
 #include "fsm/base/mp_scan.h"
 #include "fsm/base/violation.h"
@@ -26,52 +27,6 @@
 #define PROTO_RULE_FROM    "must be what a node has said as resume"
 #define PROTO_PART_LEN_MAX (1024u * 1024u) /* of a snapshot, in one reply */
 #define PROTO_NAMESPACES_MAX 64u             /* in one reply */
-
-enum proto_method {
-    PROTO_METHOD_HELLO = 1, /* versions and identity; optional, may come first */
-    PROTO_METHOD_TAKE,
-    PROTO_METHOD_CLAIM,
-    PROTO_METHOD_RENEW,
-    PROTO_METHOD_HEARTBEAT,
-    PROTO_METHOD_RELEASE,
-    PROTO_METHOD_RENEW_ALL,
-    PROTO_METHOD_RELEASE_ALL,
-    PROTO_METHOD_PURGE, /* administrator */
-    PROTO_METHOD_OWNER,
-    PROTO_METHOD_LIST,
-    PROTO_METHOD_COUNT,
-    PROTO_METHOD_STATUS,
-    PROTO_METHOD_MEMBERS,
-    PROTO_METHOD_METRICS,
-    PROTO_METHOD_CLUSTER_INIT,     /* administrator */
-    PROTO_METHOD_CLUSTER_TRANSFER, /* administrator, as the next three */
-    PROTO_METHOD_CLUSTER_REMOVE,
-    PROTO_METHOD_CLUSTER_REPLACE,
-    PROTO_METHOD_CLUSTER_LEAVE,
-    PROTO_METHOD_CLUSTER_SETTINGS,
-    PROTO_METHOD_CLUSTER_SET,         /* administrator */
-    PROTO_METHOD_CLUSTER_INVITE,      /* administrator */
-    PROTO_METHOD_CLUSTER_INVITES,     /* administrator */
-    PROTO_METHOD_CLUSTER_REVOKE,      /* administrator */
-    PROTO_METHOD_CLUSTER_ROTATE_KEYS, /* administrator, as the next two */
-    PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY,
-    PROTO_METHOD_SNAPSHOT,
-    PROTO_METHOD_WATCH,
-    PROTO_METHOD_NAMESPACES,
-};
-#define PROTO_METHOD_LAST PROTO_METHOD_NAMESPACES
-
-/* "take", ..., "cluster_init"; never NULL. */
-const char *proto_method_name(enum proto_method method);
-
-/* True for methods that only the node's own user or root may call. */
-bool proto_method_admin(enum proto_method method);
-
-/* The operation that it is to the state machine; 0: none. */
-enum op_kind proto_method_op(enum proto_method method);
-
-/* True for what is read from the table, at a point of the log. */
-bool proto_method_reads(enum proto_method method);
 
 struct proto_request {
     uint32_t id; /* not 0: a reply with id 0 speaks of the whole connection */

@@ -3,33 +3,9 @@
  * outcome, and a page goes on behind the last one. */
 #include "client/protocol/protocol.h"
 
-#define KIND(name) (1u << OUTCOME_KIND_##name)
-
-/* What each method may say of a key (docs/protocol.md, 1.3), beside that it was not done, or that
- * this is not known. */
-static uint32_t kinds_of(enum proto_method method)
-{
-    const uint32_t any = KIND(UNAVAILABLE) | KIND(UNKNOWN);
-    if (method == PROTO_METHOD_TAKE) {
-        return any | KIND(GRANTED) | KIND(TEARDOWN) | KIND(MISMATCH);
-    }
-    if (method == PROTO_METHOD_CLAIM) {
-        return any | KIND(GRANTED) | KIND(HELD) | KIND(TEARDOWN) | KIND(GRACE) | KIND(LAPSED) |
-               KIND(STALE) | KIND(MISMATCH);
-    }
-    if (method == PROTO_METHOD_RENEW) {
-        return any | KIND(RENEWED) | KIND(REESTABLISHED) | KIND(LAPSED) | KIND(LOST) | KIND(STALE);
-    }
-    if (method == PROTO_METHOD_HEARTBEAT) {
-        return any | KIND(RENEWED) | KIND(LAPSED) | KIND(LOST) | KIND(STALE);
-    }
-    CHECK(method == PROTO_METHOD_RELEASE);
-    return any | KIND(RELEASED) | KIND(NOT_OWNER) | KIND(STALE);
-}
-
 static bool outcomes_fit(const struct proto_request *request, const struct proto_reply *reply)
 {
-    uint32_t kinds = kinds_of(request->method);
+    uint32_t kinds = proto_method_spec(request->method)->outcomes;
     bool fits = reply->outcome_count == request->op.key_count;
     for (uint32_t i = 0; fits && i < reply->outcome_count; i++) {
         fits = (kinds >> reply->outcomes[i].outcome.kind & 1) != 0;
@@ -69,11 +45,12 @@ bool proto_reply_fits(const struct proto_request *request, const struct proto_re
     if (reply->status != STATUS_OK) {
         return true;
     }
-    if (request->method >= PROTO_METHOD_TAKE && request->method <= PROTO_METHOD_RELEASE) {
+    enum proto_shape shape = proto_method_spec(request->method)->shape;
+    if (shape == PROTO_SHAPE_OUTCOMES) {
         return outcomes_fit(request, reply);
     }
-    if (request->method == PROTO_METHOD_OWNER) {
+    if (shape == PROTO_SHAPE_OWNERS) {
         return owners_fit(request, reply);
     }
-    return request->method != PROTO_METHOD_LIST || page_fits(request, reply);
+    return shape != PROTO_SHAPE_PAGE || page_fits(request, reply);
 }

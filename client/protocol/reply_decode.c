@@ -357,9 +357,10 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
     const msgpack_object_array *outcomes = slot_array(&slots, REPLY_SLOT_OUTCOMES);
     const msgpack_object_array *departures = slot_array(&slots, REPLY_SLOT_DEPARTURES);
     const msgpack_object_array *leases = slot_array(&slots, REPLY_SLOT_LEASES);
-    enum reply_slot rows_slot = reply->method == PROTO_METHOD_CLUSTER_INVITES ? REPLY_SLOT_INVITES
-                                : reply->method == PROTO_METHOD_NAMESPACES ? REPLY_SLOT_NAMESPACES
-                                                                           : REPLY_SLOT_MEMBERS;
+    enum proto_shape shape = proto_method_spec(reply->method)->shape;
+    enum reply_slot rows_slot = shape == PROTO_SHAPE_INVITES      ? REPLY_SLOT_INVITES
+                                : shape == PROTO_SHAPE_NAMESPACES ? REPLY_SLOT_NAMESPACES
+                                                                  : REPLY_SLOT_MEMBERS;
     const msgpack_object_array *rows = slot_array(&slots, rows_slot);
     for (int i = REPLY_SLOT_OUTCOMES; i < REPLY_SLOT_NAMES; i++) {
         bool needed = proto_method_answers(reply->method, (enum reply_slot)i);

@@ -69,105 +69,61 @@ size_t proto_reply_len_max(const struct proto_request *request)
     const size_t lease = 192 + NAMESPACE_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX;
     const size_t row = 128; /* an id and three numbers with their names */
     size_t len = base;
-    switch (request->method) {
-    case PROTO_METHOD_TAKE:
-    case PROTO_METHOD_CLAIM:
-    case PROTO_METHOD_RENEW:
-    case PROTO_METHOD_HEARTBEAT:
-    case PROTO_METHOD_RELEASE:
+    switch (proto_method_spec(request->method)->shape) {
+    case PROTO_SHAPE_OUTCOMES:
         return base + request->op.key_count * outcome;
-    case PROTO_METHOD_RENEW_ALL:
+    case PROTO_SHAPE_SET:
         return base + DEPARTURES_MAX_MAX * departure;
-    case PROTO_METHOD_OWNER:
+    case PROTO_SHAPE_OWNERS:
         for (uint32_t i = 0; i < request->op.key_count; i++) {
             len += lease + request->op.keys[i].key.len;
         }
         return len;
-    case PROTO_METHOD_LIST:
+    case PROTO_SHAPE_PAGE:
         return base +
                (request->limit == 0 ? LIST_PAGE_MAX : request->limit) * (lease + KEY_LEN_MAX);
-    case PROTO_METHOD_STATUS:
-    case PROTO_METHOD_MEMBERS:
-    case PROTO_METHOD_METRICS:
+    case PROTO_SHAPE_REPORT:
+    case PROTO_SHAPE_MEMBERS:
         return MESSAGE_LEN_MAX;
-    case PROTO_METHOD_CLUSTER_INVITES:
+    case PROTO_SHAPE_INVITES:
         return base + INVITES_MAX * row;
-    case PROTO_METHOD_NAMESPACES:
+    case PROTO_SHAPE_NAMESPACES:
         return base + PROTO_NAMESPACES_MAX * (row + NAMESPACE_LEN_MAX);
-    case PROTO_METHOD_HELLO:
-    case PROTO_METHOD_CLUSTER_INIT:
-    case PROTO_METHOD_CLUSTER_TRANSFER:
-    case PROTO_METHOD_CLUSTER_REMOVE:
-    case PROTO_METHOD_CLUSTER_REPLACE:
-    case PROTO_METHOD_CLUSTER_LEAVE:
-    case PROTO_METHOD_CLUSTER_SETTINGS:
-    case PROTO_METHOD_CLUSTER_INVITE:
-    case PROTO_METHOD_CLUSTER_ROTATE_KEYS:
-    case PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY:
+    case PROTO_SHAPE_FIELDS:
         return base + 4096;
-    case PROTO_METHOD_SNAPSHOT:
+    case PROTO_SHAPE_PART:
         return base + PROTO_PART_LEN_MAX;
-    case PROTO_METHOD_RELEASE_ALL:
-    case PROTO_METHOD_PURGE:
-    case PROTO_METHOD_COUNT:
-    case PROTO_METHOD_CLUSTER_SET:
-    case PROTO_METHOD_CLUSTER_REVOKE:
-    case PROTO_METHOD_WATCH:
+    case PROTO_SHAPE_NONE:
+    case PROTO_SHAPE_COUNT:
+    case PROTO_SHAPE_LIST_AGAIN:
         return base;
     }
     CHECK(false);
     return 0;
 }
 
-/* True where a reply to this method has that name. */
 bool proto_method_answers(enum proto_method method, enum reply_slot slot)
 {
-    switch (method) {
-    case PROTO_METHOD_TAKE:
-    case PROTO_METHOD_CLAIM:
-    case PROTO_METHOD_RENEW:
-    case PROTO_METHOD_HEARTBEAT:
-    case PROTO_METHOD_RELEASE:
-        return slot == REPLY_SLOT_OUTCOMES;
-    case PROTO_METHOD_RENEW_ALL:
-        return slot == REPLY_SLOT_COUNT || slot == REPLY_SLOT_SET_VERSION ||
-               slot == REPLY_SLOT_DEPARTURES;
-    case PROTO_METHOD_RELEASE_ALL:
-    case PROTO_METHOD_PURGE:
-    case PROTO_METHOD_COUNT:
-    case PROTO_METHOD_CLUSTER_REVOKE:
-        return slot == REPLY_SLOT_COUNT;
-    case PROTO_METHOD_OWNER:
-    case PROTO_METHOD_LIST:
-        return slot == REPLY_SLOT_LEASES;
-    case PROTO_METHOD_HELLO:
-    case PROTO_METHOD_STATUS:
-    case PROTO_METHOD_METRICS:
-    case PROTO_METHOD_CLUSTER_INIT:
-    case PROTO_METHOD_CLUSTER_TRANSFER:
-    case PROTO_METHOD_CLUSTER_REMOVE:
-    case PROTO_METHOD_CLUSTER_REPLACE:
-    case PROTO_METHOD_CLUSTER_LEAVE:
-    case PROTO_METHOD_CLUSTER_SETTINGS:
-    case PROTO_METHOD_CLUSTER_INVITE:
-    case PROTO_METHOD_CLUSTER_ROTATE_KEYS:
-    case PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY:
-        return slot == REPLY_SLOT_FIELDS;
-    case PROTO_METHOD_MEMBERS:
-        return slot == REPLY_SLOT_MEMBERS;
-    case PROTO_METHOD_CLUSTER_INVITES:
-        return slot == REPLY_SLOT_INVITES;
-    case PROTO_METHOD_NAMESPACES:
-        return slot == REPLY_SLOT_NAMESPACES;
-    case PROTO_METHOD_CLUSTER_SET:
-        return false; /* where it stands in the log says it all */
-    case PROTO_METHOD_SNAPSHOT:
-        return slot == REPLY_SLOT_FIELDS || slot == REPLY_SLOT_DATA;
-    case PROTO_METHOD_WATCH:
-        return slot == REPLY_SLOT_LIST_AGAIN;
-    }
-    CHECK(false);
-    return false;
+#define SLOT(name) (1u << REPLY_SLOT_##name)
+    static const uint32_t slots[] = {
+        [PROTO_SHAPE_NONE] = 0,
+        [PROTO_SHAPE_OUTCOMES] = SLOT(OUTCOMES),
+        [PROTO_SHAPE_SET] = SLOT(COUNT) | SLOT(SET_VERSION) | SLOT(DEPARTURES),
+        [PROTO_SHAPE_COUNT] = SLOT(COUNT),
+        [PROTO_SHAPE_OWNERS] = SLOT(LEASES),
+        [PROTO_SHAPE_PAGE] = SLOT(LEASES),
+        [PROTO_SHAPE_FIELDS] = SLOT(FIELDS),
+        [PROTO_SHAPE_REPORT] = SLOT(FIELDS),
+        [PROTO_SHAPE_MEMBERS] = SLOT(MEMBERS),
+        [PROTO_SHAPE_INVITES] = SLOT(INVITES),
+        [PROTO_SHAPE_NAMESPACES] = SLOT(NAMESPACES),
+        [PROTO_SHAPE_PART] = SLOT(FIELDS) | SLOT(DATA),
+        [PROTO_SHAPE_LIST_AGAIN] = SLOT(LIST_AGAIN),
+    };
+#undef SLOT
+    enum proto_shape shape = proto_method_spec(method)->shape;
+    CHECK((size_t)shape < sizeof slots / sizeof slots[0]);
+    return (slots[shape] >> slot & 1) != 0;
 }
 
 static void pack_error(struct proto_map *error, const struct proto_reply *reply)

@@ -1,10 +1,10 @@
 /* Requests <-> bytes.
  *
- * Parameters are read off one table: where each goes, what it may be, in which methods it may
- * stand. Only what cannot be put into the struct is refused here, in the words that the validation
- * of operations has for the same field (hazard T5); what a field may contain is decided there.
- * A known parameter where it means nothing is refused and not ignored: a `stale` on a take is a
- * caller that believes something else happened than did. */
+ * Parameters are read off one table: where each goes and what it may be. The row of a method
+ * (methods.c) says which it has. Only what cannot be put into the struct is refused here, in the
+ * words that the validation of operations has for the same field (hazard T5); what a field may
+ * contain is decided there. A known parameter where it means nothing is refused and not ignored: a
+ * `stale` on a take is a caller that believes something else happened than did. */
 #include "client/protocol/protocol.h"
 
 #include <stddef.h>
@@ -42,17 +42,7 @@ enum param_kind {
     PARAM_KIND_SETTINGS,
 };
 
-#define METHOD_BIT(name) (1u << PROTO_METHOD_##name)
-#define WRITES                                                                                     \
-    (METHOD_BIT(TAKE) | METHOD_BIT(CLAIM) | METHOD_BIT(RENEW) | METHOD_BIT(HEARTBEAT) |            \
-     METHOD_BIT(RELEASE) | METHOD_BIT(RENEW_ALL) | METHOD_BIT(RELEASE_ALL) | METHOD_BIT(PURGE))
-#define LISTS      (METHOD_BIT(LIST) | METHOD_BIT(COUNT))
-#define READS      (METHOD_BIT(OWNER) | LISTS)
-#define NAMED_ORDERS                                                                               \
-    (METHOD_BIT(CLUSTER_TRANSFER) | METHOD_BIT(CLUSTER_REMOVE) | METHOD_BIT(CLUSTER_REPLACE))
-#define WATCH      METHOD_BIT(WATCH)
-#define EVERYWHERE UINT32_MAX
-#define NO_FLAG    SIZE_MAX
+#define NO_FLAG SIZE_MAX
 
 struct param {
     const char *name;
@@ -60,112 +50,93 @@ struct param {
     const char *field; /* as errors call it */
     const char *rule;
     enum param_kind kind;
-    uint32_t methods; /* bits */
     size_t offset;    /* of the value in its struct */
     size_t flag;      /* of the bool that says it was there, or NO_FLAG */
-    uint64_t max;     /* of a number; of a slice its length, 0: judged elsewhere */
-};
-
-/* The two that are asked for by place. */
-enum {
-    PARAM_KEYS = 0,
-    PARAM_DEADLINE = 1,
+    uint64_t max;     /* of a 32-bit number, or of a slice's length; 0: checked elsewhere */
 };
 
 #define NAME(name) (name), sizeof(name) - 1
 #define AT(member) offsetof(struct proto_request, member)
-static const struct param request_params[] = {
-    [PARAM_KEYS] = {NAME("keys"), "keys", RULE_KEYS, PARAM_KIND_KEYS, WRITES | METHOD_BIT(OWNER), 0,
-                    NO_FLAG, 0},
-    [PARAM_DEADLINE] = {NAME("deadline_ns"), "deadline_ns", RULE_DEADLINE, PARAM_KIND_U64,
-                        EVERYWHERE, AT(deadline_ns), NO_FLAG, UINT64_MAX},
-    {NAME("ns"), "namespace", RULE_NAMESPACE, PARAM_KIND_SLICE, WRITES | READS | WATCH, AT(op.ns),
-     NO_FLAG, 0},
-    {NAME("owner"), "owner", RULE_OWNER, PARAM_KIND_SLICE, WRITES | LISTS | WATCH, AT(op.owner),
-     NO_FLAG, 0},
-    {NAME("ttl_ms"), "ttl_ms", RULE_TTL_MS, PARAM_KIND_U64, WRITES | METHOD_BIT(CLUSTER_INVITE),
-     AT(op.ttl_ms), NO_FLAG, UINT64_MAX},
-    {NAME("destroy"), "destroy", RULE_BOOL, PARAM_KIND_BOOL, WRITES, AT(op.destroy), NO_FLAG, 0},
-    {NAME("adopt"), "adopt", RULE_BOOL, PARAM_KIND_BOOL, WRITES, AT(op.adopt), NO_FLAG, 0},
-    {NAME("grace_ms"), "grace_ms", RULE_GRACE_MS, PARAM_KIND_U64, WRITES, AT(op.grace_ms), NO_FLAG,
-     UINT64_MAX},
-    {NAME("wait_ms"), "wait_ms", PROTO_RULE_WAIT_MS, PARAM_KIND_U64,
-     METHOD_BIT(TAKE) | METHOD_BIT(CLAIM), AT(wait_ms), NO_FLAG, UINT64_MAX},
-    {NAME("reestablish"), "reestablish", RULE_BOOL, PARAM_KIND_BOOL, WRITES, AT(op.reestablish),
-     NO_FLAG, 0},
-    {NAME("set_version"), "set_version", RULE_U64, PARAM_KIND_U64, WRITES, AT(op.set_version),
-     AT(op.has_set_version), UINT64_MAX},
-    {NAME("stale"), "stale", RULE_BOOL, PARAM_KIND_BOOL, READS | METHOD_BIT(NAMESPACES), AT(stale),
-     NO_FLAG, 0},
-    {NAME("prefix"), "prefix", RULE_PREFIX, PARAM_KIND_SLICE, LISTS | WATCH, AT(prefix), NO_FLAG,
-     KEY_LEN_MAX},
-    {NAME("from"), "from", PROTO_RULE_FROM, PARAM_KIND_SLICE, WATCH, AT(from), NO_FLAG, 0},
-    {NAME("after"), "after", RULE_PREFIX, PARAM_KIND_SLICE,
-     METHOD_BIT(LIST) | METHOD_BIT(NAMESPACES), AT(after), NO_FLAG, KEY_LEN_MAX},
-    {NAME("state"), "state", RULE_STATE, PARAM_KIND_STATE, LISTS, AT(state), NO_FLAG, 0},
-    {NAME("limit"), "limit", PROTO_RULE_LIMIT, PARAM_KIND_COUNT, METHOD_BIT(LIST), AT(limit),
-     NO_FLAG, LIST_PAGE_MAX},
-    {NAME("host_deadline_ns"), "host_deadline_ns", RULE_U64, PARAM_KIND_U64, EVERYWHERE,
-     AT(host_deadline_ns), NO_FLAG, UINT64_MAX},
-    {NAME("token_floor"), "token_floor", RULE_U64, PARAM_KIND_U64, METHOD_BIT(CLUSTER_INIT),
-     AT(token_floor), AT(has_token_floor), UINT64_MAX},
-    {NAME("voters"), "voters", RULE_U64, PARAM_KIND_U64, METHOD_BIT(CLUSTER_INIT),
-     AT(voters_wanted), NO_FLAG, UINT64_MAX},
-    {NAME("ca_cert"), "ca_cert", RULE_PEM, PARAM_KIND_SLICE, METHOD_BIT(CLUSTER_INIT), AT(ca_cert),
-     NO_FLAG, 0},
-    {NAME("ca_key"), "ca_key", RULE_PEM, PARAM_KIND_SLICE, METHOD_BIT(CLUSTER_INIT), AT(ca_key),
-     NO_FLAG, 0},
-    {NAME("node_id"), "node_id", RULE_U64, PARAM_KIND_U64, NAMED_ORDERS, AT(node_id), NO_FLAG,
-     UINT64_MAX},
-    {NAME("force"), "force", RULE_BOOL, PARAM_KIND_BOOL, METHOD_BIT(CLUSTER_REMOVE), AT(force),
-     NO_FLAG, 0},
-    {NAME("dry_run"), "dry_run", RULE_BOOL, PARAM_KIND_BOOL,
-     NAMED_ORDERS | METHOD_BIT(CLUSTER_LEAVE), AT(dry_run), NO_FLAG, 0},
-    {NAME("settings"), "settings", RULE_SETTINGS, PARAM_KIND_SETTINGS, METHOD_BIT(CLUSTER_SET),
-     AT(op), NO_FLAG, 0},
-    {NAME("uses"), "uses", RULE_INVITE_USES, PARAM_KIND_U64, METHOD_BIT(CLUSTER_INVITE),
-     AT(op.uses), NO_FLAG, UINT64_MAX},
-    {NAME("ephemeral"), "ephemeral", RULE_BOOL, PARAM_KIND_BOOL, METHOD_BIT(CLUSTER_INVITE),
-     AT(op.ephemeral), NO_FLAG, 0},
-    {NAME("invite_id"), "invite_id", RULE_U64, PARAM_KIND_U64, METHOD_BIT(CLUSTER_REVOKE),
-     AT(invite_id), NO_FLAG, UINT64_MAX},
-    {NAME("snapshot"), "snapshot", RULE_U64, PARAM_KIND_U64, METHOD_BIT(SNAPSHOT), AT(snapshot),
-     NO_FLAG, UINT64_MAX},
-    {NAME("offset"), "offset", RULE_U64, PARAM_KIND_U64, METHOD_BIT(SNAPSHOT), AT(offset), NO_FLAG,
-     UINT64_MAX},
-    {NAME("version"), "version", RULE_VERSION, PARAM_KIND_U32, EVERYWHERE, AT(client_version),
-     NO_FLAG, UINT32_MAX},
+#define ITEM_AT(member) offsetof(struct key_item, member)
+static const struct param params[PROTO_PARAM_COUNT] = {
+    [PROTO_PARAM_KEYS] = {NAME("keys"), "keys", RULE_KEYS, PARAM_KIND_KEYS, 0, NO_FLAG, 0},
+    [PROTO_PARAM_DEADLINE_NS] = {NAME("deadline_ns"), "deadline_ns", RULE_DEADLINE, PARAM_KIND_U64,
+                                 AT(deadline_ns), NO_FLAG, 0},
+    [PROTO_PARAM_NS] = {NAME("ns"), "namespace", RULE_NAMESPACE, PARAM_KIND_SLICE, AT(op.ns),
+                        NO_FLAG, 0},
+    [PROTO_PARAM_OWNER] = {NAME("owner"), "owner", RULE_OWNER, PARAM_KIND_SLICE, AT(op.owner),
+                           NO_FLAG, 0},
+    [PROTO_PARAM_TTL_MS] = {NAME("ttl_ms"), "ttl_ms", RULE_TTL_MS, PARAM_KIND_U64, AT(op.ttl_ms),
+                            NO_FLAG, 0},
+    [PROTO_PARAM_DESTROY] = {NAME("destroy"), "destroy", RULE_BOOL, PARAM_KIND_BOOL, AT(op.destroy),
+                             NO_FLAG, 0},
+    [PROTO_PARAM_ADOPT] = {NAME("adopt"), "adopt", RULE_BOOL, PARAM_KIND_BOOL, AT(op.adopt),
+                           NO_FLAG, 0},
+    [PROTO_PARAM_GRACE_MS] = {NAME("grace_ms"), "grace_ms", RULE_GRACE_MS, PARAM_KIND_U64,
+                              AT(op.grace_ms), NO_FLAG, 0},
+    [PROTO_PARAM_WAIT_MS] = {NAME("wait_ms"), "wait_ms", PROTO_RULE_WAIT_MS, PARAM_KIND_U64,
+                             AT(wait_ms), NO_FLAG, 0},
+    [PROTO_PARAM_REESTABLISH] = {NAME("reestablish"), "reestablish", RULE_BOOL, PARAM_KIND_BOOL,
+                                 AT(op.reestablish), NO_FLAG, 0},
+    [PROTO_PARAM_SET_VERSION] = {NAME("set_version"), "set_version", RULE_U64, PARAM_KIND_U64,
+                                 AT(op.set_version), AT(op.has_set_version), 0},
+    [PROTO_PARAM_STALE] = {NAME("stale"), "stale", RULE_BOOL, PARAM_KIND_BOOL, AT(stale), NO_FLAG,
+                           0},
+    [PROTO_PARAM_PREFIX] = {NAME("prefix"), "prefix", RULE_PREFIX, PARAM_KIND_SLICE, AT(prefix),
+                            NO_FLAG, KEY_LEN_MAX},
+    [PROTO_PARAM_FROM] = {NAME("from"), "from", PROTO_RULE_FROM, PARAM_KIND_SLICE, AT(from),
+                          NO_FLAG, 0},
+    [PROTO_PARAM_AFTER] = {NAME("after"), "after", RULE_PREFIX, PARAM_KIND_SLICE, AT(after),
+                           NO_FLAG, KEY_LEN_MAX},
+    [PROTO_PARAM_STATE] = {NAME("state"), "state", RULE_STATE, PARAM_KIND_STATE, AT(state), NO_FLAG,
+                           0},
+    [PROTO_PARAM_LIMIT] = {NAME("limit"), "limit", PROTO_RULE_LIMIT, PARAM_KIND_COUNT, AT(limit),
+                           NO_FLAG, LIST_PAGE_MAX},
+    [PROTO_PARAM_HOST_DEADLINE_NS] = {NAME("host_deadline_ns"), "host_deadline_ns", RULE_U64,
+                                      PARAM_KIND_U64, AT(host_deadline_ns), NO_FLAG, 0},
+    [PROTO_PARAM_TOKEN_FLOOR] = {NAME("token_floor"), "token_floor", RULE_U64, PARAM_KIND_U64,
+                                 AT(token_floor), AT(has_token_floor), 0},
+    [PROTO_PARAM_VOTERS] = {NAME("voters"), "voters", RULE_U64, PARAM_KIND_U64, AT(voters_wanted),
+                            NO_FLAG, 0},
+    [PROTO_PARAM_CA_CERT] = {NAME("ca_cert"), "ca_cert", RULE_PEM, PARAM_KIND_SLICE, AT(ca_cert),
+                             NO_FLAG, 0},
+    [PROTO_PARAM_CA_KEY] = {NAME("ca_key"), "ca_key", RULE_PEM, PARAM_KIND_SLICE, AT(ca_key),
+                            NO_FLAG, 0},
+    [PROTO_PARAM_NODE_ID] = {NAME("node_id"), "node_id", RULE_U64, PARAM_KIND_U64, AT(node_id),
+                             NO_FLAG, 0},
+    [PROTO_PARAM_FORCE] = {NAME("force"), "force", RULE_BOOL, PARAM_KIND_BOOL, AT(force), NO_FLAG,
+                           0},
+    [PROTO_PARAM_DRY_RUN] = {NAME("dry_run"), "dry_run", RULE_BOOL, PARAM_KIND_BOOL, AT(dry_run),
+                             NO_FLAG, 0},
+    [PROTO_PARAM_SETTINGS] = {NAME("settings"), "settings", RULE_SETTINGS, PARAM_KIND_SETTINGS,
+                              AT(op), NO_FLAG, 0},
+    [PROTO_PARAM_USES] = {NAME("uses"), "uses", RULE_INVITE_USES, PARAM_KIND_U64, AT(op.uses),
+                          NO_FLAG, 0},
+    [PROTO_PARAM_EPHEMERAL] = {NAME("ephemeral"), "ephemeral", RULE_BOOL, PARAM_KIND_BOOL,
+                               AT(op.ephemeral), NO_FLAG, 0},
+    [PROTO_PARAM_INVITE_ID] = {NAME("invite_id"), "invite_id", RULE_U64, PARAM_KIND_U64,
+                               AT(invite_id), NO_FLAG, 0},
+    [PROTO_PARAM_SNAPSHOT] = {NAME("snapshot"), "snapshot", RULE_U64, PARAM_KIND_U64, AT(snapshot),
+                              NO_FLAG, 0},
+    [PROTO_PARAM_OFFSET] = {NAME("offset"), "offset", RULE_U64, PARAM_KIND_U64, AT(offset), NO_FLAG,
+                            0},
+    [PROTO_PARAM_VERSION] = {NAME("version"), "version", RULE_VERSION, PARAM_KIND_U32,
+                             AT(client_version), NO_FLAG, UINT32_MAX},
+    [PROTO_PARAM_KEY] = {NAME("key"), "key", RULE_KEY, PARAM_KIND_SLICE, ITEM_AT(key), NO_FLAG, 0},
+    [PROTO_PARAM_IF_TOKEN] = {NAME("if_token"), "if_token", RULE_U64, PARAM_KIND_U64,
+                              ITEM_AT(if_token), ITEM_AT(has_if_token), 0},
+    [PROTO_PARAM_META] = {NAME("meta"), "meta", RULE_META, PARAM_KIND_SLICE, ITEM_AT(meta), NO_FLAG,
+                          0},
+    [PROTO_PARAM_IDENTITY] = {NAME("identity"), "identity", RULE_IDENTITY, PARAM_KIND_SLICE,
+                              ITEM_AT(identity), NO_FLAG, 0},
 };
-#undef AT
-
-#define AT(member) offsetof(struct key_item, member)
-static const struct param item_params[] = {
-    {NAME("key"), "key", RULE_KEY, PARAM_KIND_SLICE, WRITES | METHOD_BIT(OWNER), AT(key), NO_FLAG,
-     0},
-    {NAME("if_token"), "if_token", RULE_U64, PARAM_KIND_U64, WRITES, AT(if_token), AT(has_if_token),
-     UINT64_MAX},
-    {NAME("meta"), "meta", RULE_META, PARAM_KIND_SLICE, WRITES, AT(meta), NO_FLAG, 0},
-    {NAME("identity"), "identity", RULE_IDENTITY, PARAM_KIND_SLICE, WRITES, AT(identity), NO_FLAG,
-     0},
-};
-#undef AT
-
-#define REQUEST_PARAM_COUNT (sizeof request_params / sizeof request_params[0])
-#define ITEM_PARAM_COUNT    (sizeof item_params / sizeof item_params[0])
-#define PARAM_BIT(idx)      (UINT64_C(1) << (idx))
-#define ITEM_BIT(idx)       PARAM_BIT(REQUEST_PARAM_COUNT + (size_t)(idx))
-_Static_assert(REQUEST_PARAM_COUNT + ITEM_PARAM_COUNT <= 64, "one bit each in a set of 64");
-_Static_assert(PROTO_METHOD_LAST < 32, "one bit each in a set of 32");
-_Static_assert(PROTO_METHOD_TAKE - 1 == (int)OP_KIND_TAKE &&
-                   PROTO_METHOD_PURGE - 1 == (int)OP_KIND_PURGE,
-               "methods that write stand in the order of the operations");
 
 /* One request while it is read. */
 struct reading {
     struct proto_decoder *decoder;
     struct proto_request *request;
     struct key_item single; /* what stands beside `keys` */
-    uint64_t seen;          /* bits: request_params, then item_params */
+    uint64_t seen;          /* PROTO_PARAM_BIT of each parameter so far */
     struct violation *violation;
 };
 
@@ -185,7 +156,9 @@ static enum status unknown_read(const msgpack_object_map *map, uint32_t idx, str
                                 struct violation *violation);
 static enum status keys_join(struct reading *reading);
 static enum status deadline_check(const struct reading *reading, uint64_t now_ns);
-static const struct param *param_find(const struct param *params, size_t count, struct slice name);
+static enum status param_admit(const struct reading *reading, enum proto_param id,
+                               const msgpack_object *value, uint64_t *seen);
+static enum proto_param param_find(enum proto_param first, struct slice name);
 static enum status refuse_object(const struct param *param, const msgpack_object *object,
                                  struct violation *violation);
 static enum status refuse(struct violation *violation, const char *field, const char *what,
@@ -312,8 +285,8 @@ static enum status params_read(struct reading *reading, const msgpack_object *ob
             return st;
         }
     }
-    bool spaced = ((WRITES | READS) & (1u << reading->request->method)) != 0;
-    if (spaced && reading->request->op.ns.base == NULL) {
+    if (proto_method_has_namespace(reading->request->method) &&
+        reading->request->op.ns.base == NULL) {
         reading->request->op.ns = slice_text(NAMESPACE_DEFAULT);
     }
     return STATUS_OK;
@@ -326,31 +299,20 @@ static enum status param_read(struct reading *reading, const msgpack_object_map 
     if (!proto_slice_of(&map->ptr[idx].key, &name)) {
         return refuse(reading->violation, "parameters", "another name", RULE_NAME);
     }
-    const struct param *param = param_find(request_params, REQUEST_PARAM_COUNT, name);
-    void *target = reading->request;
-    uint64_t bit = 0;
-    if (param != NULL) {
-        bit = PARAM_BIT(param - request_params);
-    } else {
-        param = param_find(item_params, ITEM_PARAM_COUNT, name);
-        if (param == NULL) {
-            return unknown_read(map, idx, name, reading->violation);
-        }
-        bit = ITEM_BIT(param - item_params);
-        target = &reading->single;
+    enum proto_param id = param_find(PROTO_PARAM_KEYS, name);
+    if (id == PROTO_PARAM_COUNT) {
+        return unknown_read(map, idx, name, reading->violation);
     }
-    if ((reading->seen & bit) != 0) {
-        return refuse(reading->violation, param->field, "twice", RULE_ONCE);
+    const msgpack_object *value = &map->ptr[idx].val;
+    enum status st = param_admit(reading, id, value, &reading->seen);
+    if (st != STATUS_OK) {
+        return st;
     }
-    reading->seen |= bit;
-    if ((param->methods & (1u << reading->request->method)) == 0) {
-        const struct param here = {.field = param->field, .rule = RULE_NOT_HERE};
-        return refuse_object(&here, &map->ptr[idx].val, reading->violation);
+    if (id == PROTO_PARAM_KEYS) {
+        return keys_read(reading, value);
     }
-    if (param->kind == PARAM_KIND_KEYS) {
-        return keys_read(reading, &map->ptr[idx].val);
-    }
-    return value_read(param, &map->ptr[idx].val, target, reading->violation);
+    void *target = id < PROTO_PARAM_KEY ? (void *)reading->request : &reading->single;
+    return value_read(&params[id], value, target, reading->violation);
 }
 
 static enum status keys_read(struct reading *reading, const msgpack_object *object)
@@ -387,7 +349,7 @@ static enum status key_read(struct reading *reading, const msgpack_object *objec
         return STATUS_OK;
     }
     if (object->type != MSGPACK_OBJECT_MAP) {
-        return refuse_object(&item_params[0], object, reading->violation);
+        return refuse_object(&params[PROTO_PARAM_KEY], object, reading->violation);
     }
     if (object->via.map.size > PROTO_PARAMS_MAX) {
         return refuse(reading->violation, "keys", "a larger map", RULE_PARAMS);
@@ -404,18 +366,12 @@ static enum status item_read(struct reading *reading, const msgpack_object_map *
         if (!proto_slice_of(&map->ptr[i].key, &name)) {
             return refuse(reading->violation, "keys", "another name", RULE_NAME);
         }
-        const struct param *param = param_find(item_params, ITEM_PARAM_COUNT, name);
-        enum status st = STATUS_OK;
-        if (param == NULL) {
-            st = unknown_read(map, i, name, reading->violation);
-        } else if ((seen & ITEM_BIT(param - item_params)) != 0) {
-            st = refuse(reading->violation, param->field, "twice", RULE_ONCE);
-        } else if ((param->methods & (1u << reading->request->method)) == 0) {
-            const struct param here = {.field = param->field, .rule = RULE_NOT_HERE};
-            st = refuse_object(&here, &map->ptr[i].val, reading->violation);
-        } else {
-            seen |= ITEM_BIT(param - item_params);
-            st = value_read(param, &map->ptr[i].val, item, reading->violation);
+        enum proto_param id = param_find(PROTO_PARAM_KEY, name);
+        enum status st = id == PROTO_PARAM_COUNT
+                             ? unknown_read(map, i, name, reading->violation)
+                             : param_admit(reading, id, &map->ptr[i].val, &seen);
+        if (st == STATUS_OK && id != PROTO_PARAM_COUNT) {
+            st = value_read(&params[id], &map->ptr[i].val, item, reading->violation);
         }
         if (st != STATUS_OK) {
             return st;
@@ -529,16 +485,15 @@ static enum status unknown_read(const msgpack_object_map *map, uint32_t idx, str
 /* `key` and what stands beside it becomes the only one of the keys. */
 static enum status keys_join(struct reading *reading)
 {
-    bool key = (reading->seen & ITEM_BIT(0)) != 0;
-    bool keys = (reading->seen & PARAM_BIT(PARAM_KEYS)) != 0;
+    bool key = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_KEY)) != 0;
+    bool keys = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_KEYS)) != 0;
     if (key && keys) {
         return refuse(reading->violation, "keys", "both", RULE_KEY_OR_KEYS);
     }
     if (!key) {
-        for (size_t i = 1; i < ITEM_PARAM_COUNT; i++) {
-            if ((reading->seen & ITEM_BIT(i)) != 0) {
-                return refuse(reading->violation, item_params[i].field, "without key",
-                              RULE_WITH_KEY);
+        for (size_t i = PROTO_PARAM_KEY + 1; i < PROTO_PARAM_COUNT; i++) {
+            if ((reading->seen & PROTO_PARAM_BIT(i)) != 0) {
+                return refuse(reading->violation, params[i].field, "without key", RULE_WITH_KEY);
             }
         }
         return STATUS_OK;
@@ -554,7 +509,7 @@ static enum status keys_join(struct reading *reading)
 static enum status deadline_check(const struct reading *reading, uint64_t now_ns)
 {
     uint64_t deadline_ns = reading->request->deadline_ns;
-    bool named = (reading->seen & PARAM_BIT(PARAM_DEADLINE)) != 0;
+    bool named = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_DEADLINE_NS)) != 0;
     uint64_t last_ns = 0;
     bool far = add_u64(now_ns, ms_to_ns(DEADLINE_MS_MAX), &last_ns) && deadline_ns > last_ns;
     bool superseded = reading->request->host_deadline_ns != 0; /* its clock may be any */
@@ -565,15 +520,30 @@ static enum status deadline_check(const struct reading *reading, uint64_t now_ns
     return STATUS_OK;
 }
 
-static const struct param *param_find(const struct param *params, size_t count, struct slice name)
+/* Refuses a parameter that is in *seen already or that the method does not have; else adds it. */
+static enum status param_admit(const struct reading *reading, enum proto_param id,
+                               const msgpack_object *value, uint64_t *seen)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (params[i].name_len == name.len &&
-            memcmp(params[i].name, name.base, name.len) == 0) {
-            return &params[i];
-        }
+    if ((*seen & PROTO_PARAM_BIT(id)) != 0) {
+        return refuse(reading->violation, params[id].field, "twice", RULE_ONCE);
     }
-    return NULL;
+    *seen |= PROTO_PARAM_BIT(id);
+    if (!proto_method_takes(reading->request->method, id)) {
+        const struct param here = {.field = params[id].field, .rule = RULE_NOT_HERE};
+        return refuse_object(&here, value, reading->violation);
+    }
+    return STATUS_OK;
+}
+
+/* The parameter of that name, from `first` on; PROTO_PARAM_COUNT if there is none. */
+static enum proto_param param_find(enum proto_param first, struct slice name)
+{
+    enum proto_param id = first;
+    while (id < PROTO_PARAM_COUNT &&
+           (params[id].name_len != name.len || memcmp(params[id].name, name.base, name.len) != 0)) {
+        id++;
+    }
+    return id;
 }
 
 /* The value in words: a text is quoted, so that "3" is told from 3. */

@@ -346,11 +346,7 @@ static struct proto_request request_of(struct tenure_client *client, enum proto_
         .state = (enum lease_state)call->state,
         .limit = (uint32_t)call->limit,
     };
-    bool writes = method >= PROTO_METHOD_TAKE && method <= PROTO_METHOD_PURGE;
-    bool owned = writes && method != PROTO_METHOD_PURGE;
-    bool spaced = writes || read_only(method);
-    spaced = spaced && method != PROTO_METHOD_STATUS && method != PROTO_METHOD_MEMBERS &&
-             method != PROTO_METHOD_METRICS && method != PROTO_METHOD_NAMESPACES;
+    bool owned = proto_method_op(method) != 0 && method != PROTO_METHOD_PURGE;
     request.op = (struct op){
         .ttl_ms = call->ttl_ms,
         .destroy = call->destroy,
@@ -360,7 +356,7 @@ static struct proto_request request_of(struct tenure_client *client, enum proto_
         .has_set_version = call->has_set_version,
         .set_version = call->set_version,
     };
-    if (spaced) {
+    if (proto_method_has_namespace(method)) {
         request.op.ns = slice_text(call->ns != NULL ? call->ns : client->ns);
     }
     request.op.owner = optional_text(call->owner);
@@ -645,42 +641,9 @@ static struct made_owner *owner_make(void)
 /* True for methods that change nothing and may be asked again. */
 static bool read_only(enum proto_method method)
 {
-    switch (method) {
-    case PROTO_METHOD_HELLO:
-    case PROTO_METHOD_OWNER:
-    case PROTO_METHOD_LIST:
-    case PROTO_METHOD_COUNT:
-    case PROTO_METHOD_NAMESPACES:
-    case PROTO_METHOD_STATUS:
-    case PROTO_METHOD_MEMBERS:
-    case PROTO_METHOD_METRICS:
-    case PROTO_METHOD_CLUSTER_SETTINGS:
-    case PROTO_METHOD_CLUSTER_INVITES:
-    case PROTO_METHOD_SNAPSHOT:
-        return true;
-    case PROTO_METHOD_TAKE:
-    case PROTO_METHOD_CLAIM:
-    case PROTO_METHOD_RENEW:
-    case PROTO_METHOD_HEARTBEAT:
-    case PROTO_METHOD_RELEASE:
-    case PROTO_METHOD_RENEW_ALL:
-    case PROTO_METHOD_RELEASE_ALL:
-    case PROTO_METHOD_PURGE:
-    case PROTO_METHOD_CLUSTER_INIT:
-    case PROTO_METHOD_CLUSTER_TRANSFER:
-    case PROTO_METHOD_CLUSTER_REMOVE:
-    case PROTO_METHOD_CLUSTER_REPLACE:
-    case PROTO_METHOD_CLUSTER_LEAVE:
-    case PROTO_METHOD_CLUSTER_SET:
-    case PROTO_METHOD_CLUSTER_INVITE:
-    case PROTO_METHOD_CLUSTER_REVOKE:
-    case PROTO_METHOD_CLUSTER_ROTATE_KEYS:
-    case PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY:
-    case PROTO_METHOD_WATCH:
-        return false;
-    }
-    CHECK(false);
-    return false;
+    enum proto_handler handler = proto_method_spec(method)->handler;
+    return handler == PROTO_HANDLER_READ || handler == PROTO_HANDLER_REPORT ||
+           handler == PROTO_HANDLER_SNAPSHOT;
 }
 
 static enum tenure_error refuse(struct tenure_failure *out_failure, const char *field,

@@ -5,15 +5,7 @@
 
 #include "client/protocol/protocol.h"
 
-enum caller {
-    CALLER_ADMIN,           /* root or the node's own user, at the local API */
-    CALLER_EPHEMERAL_ADMIN, /* the same at an ephemeral node, which the leader does not obey */
-    CALLER_LOCAL,           /* anybody else who may open its socket */
-    CALLER_REDIS,           /* at the Redis port: single locks in its namespaces */
-    CALLER_HTTP,            /* at the HTTP port: changes nothing */
-};
-
 /* NULL if the caller may ask this; else why not, in static memory. */
-const char *authorize(enum caller caller, const struct proto_request *request);
+const char *authorize(enum caller_kind caller, const struct proto_request *request);
 
 #endif

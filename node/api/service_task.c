@@ -7,10 +7,6 @@
 #include "fsm/base/check.h"
 #include "node/api/service_internal.h"
 
-_Static_assert((int)PROTO_METHOD_CLUSTER_LEAVE - (int)PROTO_METHOD_CLUSTER_TRANSFER ==
-                   (int)ORDER_KIND_LEAVE - (int)ORDER_KIND_TRANSFER,
-               "methods stand in the order of the orders");
-
 #define RULE_AUTHORITY "must be a CA certificate whose key is ca_key"
 
 /* Nobody takes it back: whatever ends the node, its next start goes on with what was asked for. */
@@ -144,9 +140,14 @@ static void answer_done(struct service_call *call, const char *text)
 
 static struct order order_of(const struct proto_request *request)
 {
+    enum proto_method method = request->method;
+    enum order_kind kind = method == PROTO_METHOD_CLUSTER_TRANSFER  ? ORDER_KIND_TRANSFER
+                           : method == PROTO_METHOD_CLUSTER_REMOVE  ? ORDER_KIND_REMOVE
+                           : method == PROTO_METHOD_CLUSTER_REPLACE ? ORDER_KIND_REPLACE
+                                                                    : ORDER_KIND_LEAVE;
+    CHECK(kind != ORDER_KIND_LEAVE || method == PROTO_METHOD_CLUSTER_LEAVE);
     return (struct order){
-        .kind = (enum order_kind)(request->method - PROTO_METHOD_CLUSTER_TRANSFER +
-                                  ORDER_KIND_TRANSFER),
+        .kind = kind,
         .id = request->node_id,
         .force = request->force,
         .dry_run = request->dry_run,
