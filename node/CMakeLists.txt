@@ -151,6 +151,7 @@ tenure_library(node-api SOURCES
     api/api_socket.c
     api/authorize.c
     api/fields.c
+    api/front_end.c
     api/listener.c
     api/service.c
     api/service_call.c

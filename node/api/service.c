@@ -8,9 +8,8 @@
 #include "client/rpc/time_namespace.h"
 #include "fsm/base/check.h"
 #include "fsm/command.h"
-#include "node/api/authorize.h"
+#include "node/api/front_end.h"
 #include "node/api/service_internal.h"
-#include "node/api/validate.h"
 
 #define REPLY_LEN_MAX (MESSAGE_LEN_MAX + 64u * 1024u)
 
@@ -36,13 +35,11 @@ static void on_taken(void *ctx, struct api_conn *conn);
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
 static void answer_invited(struct service_call *call, struct proto_reply *reply);
 static void answer_too_new(struct service_call *call);
-static bool is_order(enum proto_method method);
 static void handle(struct service_call *call, const struct api_peer *peer);
-static enum status prepare(struct service_call *call, struct violation *out_violation,
-                           const char **out_detail);
-static void submit(struct service_call *call);
+static enum status complete_request(struct dispatch_call *dispatch_call,
+                                    struct refusal *out_refusal);
+static bool intercept_request(struct dispatch_call *dispatch_call);
 static void ask_node(struct service_call *call);
-static void ask_point(struct service_call *call);
 static void answer_part(struct service_call *call, uint64_t index);
 static void await_part(struct service_call *call, uint64_t snapshot);
 static void on_part_timer(void *ctx, uint64_t now_ns);
@@ -205,50 +202,77 @@ static void handle(struct service_call *call, const struct api_peer *peer)
 {
     struct service *service = call->service;
     bool admin = peer->uid == 0 || peer->uid == service->config.admin_uid;
-    enum caller admin_kind = service->config.ephemeral ? CALLER_EPHEMERAL_ADMIN : CALLER_ADMIN;
-    const char *refusal = authorize(admin ? admin_kind : CALLER_LOCAL, &call->request);
-    if (refusal != NULL) {
-        service->stats.denied++;
-        call_answer_error(call, STATUS_DENIED, refusal, NULL);
-        return;
-    }
-    struct violation violation = {0};
-    const char *detail = NULL;
-    enum status st = prepare(call, &violation, &detail);
+    enum caller_kind admin_kind = service->config.ephemeral ? CALLER_EPHEMERAL_ADMIN : CALLER_ADMIN;
+    uint64_t now_ns = call->request.wait_ms > 0 ? loop_refresh_ns(service->config.loop)
+                                                : loop_now_ns(service->config.loop);
+    call->submitted_ns = now_ns;
+    call->dispatch = (struct dispatch_call){
+        .request = &call->request,
+        .deadline_ns = call_deadline_of(call, now_ns),
+        .on_done = on_done,
+        .ctx = call,
+    };
+    call->pid = peer->pid;
+    const struct front_end front_end = {service->config.dispatch, complete_request,
+                                        intercept_request};
+    struct refusal refusal = {0};
+    enum status st = front_end_submit(&front_end, admin ? admin_kind : CALLER_LOCAL,
+                                      &call->dispatch, now_ns, &refusal);
     if (st == STATUS_OK) {
-        st = request_validate(&call->request, &violation);
-    }
-    if (st != STATUS_OK) {
-        call_answer_error(call, st, detail, &violation);
         return;
     }
-    const struct op *op = &call->request.op;
-    if (proto_method_op(call->request.method) != 0 && op->owner.len > 0) {
-        shared_owners_see(&service->owners, op->ns, op->owner, peer->pid,
-                          loop_now_ns(service->config.loop));
-    }
-    if (proto_method_op(call->request.method) != 0 || proto_method_reads(call->request.method)) {
-        submit(call);
-    } else if (call->request.method == PROTO_METHOD_CLUSTER_INIT ||
-               call->request.method == PROTO_METHOD_CLUSTER_ROTATE_KEYS ||
-               call->request.method == PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY ||
-               is_order(call->request.method)) {
-        call_ask_task(call);
-    } else if (call->request.method == PROTO_METHOD_WATCH) {
-        call_watch(call);
-    } else if (call->request.method == PROTO_METHOD_SNAPSHOT && call->request.snapshot == 0) {
-        ask_point(call);
-    } else if (call->request.method == PROTO_METHOD_SNAPSHOT) {
-        answer_part(call, 0);
+    call->dispatched = false;
+    service->stats.denied += st == STATUS_DENIED ? 1 : 0;
+    if (st == STATUS_INCOMPATIBLE) {
+        answer_too_new(call);
     } else {
-        ask_node(call);
+        call_answer_error(call, st, refusal.detail, &refusal.violation);
     }
 }
 
-/* What an operation has beside what its caller says. */
-static enum status prepare(struct service_call *call, struct violation *out_violation,
-                           const char **out_detail)
+/* Takes the requests that the node answers without the dispatcher. */
+static bool intercept_request(struct dispatch_call *dispatch_call)
 {
+    struct service_call *call = dispatch_call->ctx;
+    const struct op *op = &call->request.op;
+    switch (proto_method_spec(call->request.method)->handler) {
+    case PROTO_HANDLER_WRITE:
+        if (op->owner.len > 0) {
+            shared_owners_see(&call->service->owners, op->ns, op->owner, call->pid,
+                              call->submitted_ns);
+        }
+        break;
+    case PROTO_HANDLER_READ:
+        break;
+    case PROTO_HANDLER_REPORT:
+        ask_node(call);
+        return true;
+    case PROTO_HANDLER_TASK:
+        call_ask_task(call);
+        return true;
+    case PROTO_HANDLER_WATCH:
+        call_watch(call);
+        return true;
+    case PROTO_HANDLER_SNAPSHOT:
+        if (call->request.snapshot != 0) {
+            answer_part(call, 0);
+            return true;
+        }
+        /* A new snapshot must show all that was answered before. So it is taken behind a read of no
+         * key, which brings the table up to date and fails where nobody may read. */
+        call->saves = true;
+        call->request.method = PROTO_METHOD_OWNER;
+        break;
+    }
+    call->dispatched = true;
+    return false;
+}
+
+/* What an operation has beside what its caller says. */
+static enum status complete_request(struct dispatch_call *dispatch_call,
+                                    struct refusal *out_refusal)
+{
+    struct service_call *call = dispatch_call->ctx;
     const struct service_node *node = &call->service->config.node;
     struct op *op = &call->request.op;
     if (op->kind == OP_KIND_REVOKE) {
@@ -263,12 +287,12 @@ static enum status prepare(struct service_call *call, struct violation *out_viol
         return STATUS_OK;
     }
     if (op->ephemeral && op->ttl_ms != 0) {
-        violation_set_u64(out_violation, "ttl_ms", op->ttl_ms, RULE_INVITE_EPHEMERAL);
+        violation_set_u64(&out_refusal->violation, "ttl_ms", op->ttl_ms, RULE_INVITE_EPHEMERAL);
         return STATUS_INVALID;
     }
     uint64_t ttl_ms = op->ttl_ms == 0 ? INVITE_TTL_MS_DEFAULT : op->ttl_ms;
     if (ttl_ms < MS_PER_S || ttl_ms > INVITE_TTL_S_MAX * MS_PER_S) {
-        violation_set_u64(out_violation, "ttl_ms", ttl_ms, RULE_INVITE_TTL_MS);
+        violation_set_u64(&out_refusal->violation, "ttl_ms", ttl_ms, RULE_INVITE_TTL_MS);
         return STATUS_INVALID;
     }
     op->ttl_ms = 0;
@@ -279,34 +303,8 @@ static enum status prepare(struct service_call *call, struct violation *out_viol
     }
     op->invite = slice_from(call->invite, INVITE_HASH_LEN);
     buf_init(&call->join_token, JOIN_TOKEN_LEN_MAX);
-    return node->join_token(node->ctx, op->ephemeral, call->invite, &call->join_token, out_detail);
-}
-
-static void submit(struct service_call *call)
-{
-    struct service *service = call->service;
-    uint64_t now_ns = call->request.wait_ms > 0 ? loop_refresh_ns(service->config.loop)
-                                                : loop_now_ns(service->config.loop);
-    uint64_t deadline_ns = call_deadline_of(call, now_ns);
-    call->submitted_ns = now_ns;
-    call->dispatch = (struct dispatch_call){
-        .request = &call->request,
-        .deadline_ns = deadline_ns,
-        .on_done = on_done,
-        .ctx = call,
-    };
-    enum status st = deadline_ns <= now_ns
-                         ? STATUS_DEADLINE
-                         : dispatch_submit(service->config.dispatch, &call->dispatch, now_ns);
-    if (st == STATUS_INCOMPATIBLE) {
-        answer_too_new(call);
-        return;
-    }
-    if (st != STATUS_OK) {
-        call_answer_error(call, st, NULL, NULL);
-        return;
-    }
-    call->dispatched = true;
+    return node->join_token(node->ctx, op->ephemeral, call->invite, &call->join_token,
+                            &out_refusal->detail);
 }
 
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply)
@@ -400,15 +398,6 @@ static void ask_node(struct service_call *call)
     fields_deinit(&fields);
 }
 
-/* A snapshot shows all that was answered before it was asked for: it is taken behind a read, here
- * of no key at all, which brings the table up to date and refuses where nobody may read. */
-static void ask_point(struct service_call *call)
-{
-    call->saves = true;
-    call->request.method = PROTO_METHOD_OWNER;
-    submit(call);
-}
-
 static void answer_part(struct service_call *call, uint64_t index)
 {
     const struct service_node *node = &call->service->config.node;
@@ -470,9 +459,4 @@ static void on_part_timer(void *ctx, uint64_t now_ns)
     loop_timer_destroy(call->part_timer);
     call->part_timer = NULL;
     answer_part(call, 0);
-}
-
-static bool is_order(enum proto_method method)
-{
-    return method >= PROTO_METHOD_CLUSTER_TRANSFER && method <= PROTO_METHOD_CLUSTER_LEAVE;
 }

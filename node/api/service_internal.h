@@ -44,6 +44,7 @@ struct service_call {
     struct list free_link;
     struct proto_request request;
     enum call_state state;
+    int32_t pid; /* of the caller */
     uint64_t submitted_ns;
     bool saves;      /* it asks for a snapshot, and at first for a point of the log */
     bool dispatched; /* the dispatcher wants to hear whether the reply was written */

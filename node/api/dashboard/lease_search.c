@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "fsm/command.h"
-#include "node/api/authorize.h"
 #include "node/api/dashboard/dashboard_json.h"
+#include "node/api/front_end.h"
 
 #define STEP_LEASES   500u /* well below a millisecond with the usual names */
 #define STEPS_MAX     64u  /* of a request */
@@ -193,8 +193,9 @@ static void on_step(void *ctx, uint64_t now_ns)
         .on_done = on_reply,
         .ctx = search,
     };
-    CHECK(authorize(CALLER_HTTP, &search->asked) == NULL);
-    enum status st = dispatch_submit(search->searches->dispatch, &search->call, now_ns);
+    const struct front_end front_end = {.dispatch = search->searches->dispatch};
+    enum status st =
+        front_end_submit(&front_end, CALLER_HTTP, &search->call, now_ns, &(struct refusal){0});
     search->calling = st == STATUS_OK;
     if (st != STATUS_OK) {
         search_fail(search, st);

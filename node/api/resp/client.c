@@ -10,8 +10,7 @@
 #include <stdlib.h>
 #include <uv.h>
 
-#include "fsm/command.h"
-#include "node/api/authorize.h"
+#include "node/api/front_end.h"
 #include "node/api/resp/session.h"
 
 #define SWEEP_NS    (500 * NS_PER_MS)
@@ -286,23 +285,18 @@ static void advance(struct client *client)
 
 static enum status submit_request(struct client *client, uint64_t now_ns)
 {
-    const struct proto_request *request = &client->session.task.request;
-    struct violation violation;
-    if (authorize(CALLER_REDIS, request) != NULL ||
-        (request->op.kind != 0 && op_validate(&request->op, &violation) != STATUS_OK)) {
-        return STATUS_DENIED;
-    }
-    if (client->session.deadline_ns <= now_ns) {
-        return STATUS_DEADLINE;
-    }
     client->submitted_ns = now_ns;
     client->call = (struct dispatch_call){
-        .request = request,
+        .request = &client->session.task.request,
         .deadline_ns = client->session.deadline_ns,
         .on_done = on_done,
         .ctx = client,
     };
-    return dispatch_submit(client->clients->config->dispatch, &client->call, now_ns);
+    const struct front_end front_end = {.dispatch = client->clients->config->dispatch};
+    struct refusal refusal = {0};
+    enum status st = front_end_submit(&front_end, CALLER_REDIS, &client->call, now_ns, &refusal);
+    /* The session has checked its input, and takes INVALID for the state machine's answer. */
+    return refusal.violation.field != NULL ? STATUS_DENIED : st;
 }
 
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply)

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-static bool may(enum caller caller, enum proto_method method, const char *ns)
+static bool may(enum caller_kind caller, enum proto_method method, const char *ns)
 {
     struct proto_request request = {.method = method,
                                     .op = {.ns = slice_text(ns), .redis = true, .key_count = 1}};

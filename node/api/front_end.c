@@ -1,0 +1,25 @@
+/* Authorization comes first, so that a caller who may not ask causes no work and learns nothing. */
+#include "node/api/front_end.h"
+
+#include "node/api/authorize.h"
+#include "node/api/validate.h"
+
+enum status front_end_submit(const struct front_end *front_end, enum caller_kind caller,
+                             struct dispatch_call *call, uint64_t now_ns,
+                             struct refusal *out_refusal)
+{
+    out_refusal->detail = authorize(caller, call->request);
+    if (out_refusal->detail != NULL) {
+        return STATUS_DENIED;
+    }
+    enum status st =
+        front_end->complete != NULL ? front_end->complete(call, out_refusal) : STATUS_OK;
+    if (st == STATUS_OK) {
+        st = request_validate(call->request, &out_refusal->violation);
+    }
+    if (st != STATUS_OK || (front_end->intercept != NULL && front_end->intercept(call))) {
+        return st;
+    }
+    return call->deadline_ns <= now_ns ? STATUS_DEADLINE
+                                       : dispatch_submit(front_end->dispatch, call, now_ns);
+}
