@@ -153,13 +153,14 @@ tenure_library(node-api SOURCES
     api/fields.c
     api/front_end.c
     api/listener.c
+    api/port.c
     api/service.c
     api/service_call.c
     api/service_task.c
     api/service_watch.c
     api/shared_owners.c
     api/validate.c
-    LIBS node-dispatch node-os tenure-rpc
+    LIBS node-dispatch node-os node-tls tenure-rpc
 )
 tenure_library(node-http SOURCES
     api/http/guard.c

@@ -38,9 +38,10 @@ void redis_port_add_metrics(const struct resp *resp, struct fields *out)
         return;
     }
     const struct resp_stats *stats = resp_stats(resp);
-    fields_add_u64(out, "tenure_redis_connections", stats->connections);
-    fields_add_u64(out, "tenure_redis_connections_accepted_total", stats->connections_accepted);
-    fields_add_u64(out, "tenure_redis_connections_refused_total", stats->connections_refused);
+    const struct port_stats *port = resp_port_stats(resp);
+    fields_add_u64(out, "tenure_redis_connections", port->connections);
+    fields_add_u64(out, "tenure_redis_connections_accepted_total", port->accepted);
+    fields_add_u64(out, "tenure_redis_connections_refused_total", port->refused);
     fields_add_u64(out, "tenure_redis_connections_dropped_total", stats->connections_dropped);
     fields_add_u64(out, "tenure_redis_commands_total", stats->commands);
     fields_add_u64(out, "tenure_redis_errors_total", stats->errors);

@@ -44,7 +44,7 @@ BELOW = {
     "node/cluster/trust": ["node/cluster/base"],
     "node/cluster/formation": ["node/cluster/trust"],
     "node/cluster": ["node/cluster/formation"],
-    "node/api": ["node/dispatch", "client/rpc"],
+    "node/api": ["node/dispatch", "node/net/tls", "client/rpc"],
     "node/api/http": ["node/api", "node/config"],
     "node/api/dashboard": ["node/api/http", "client/findings"],
     "node/api/resp": ["node/api", "node/config"],

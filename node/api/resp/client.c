@@ -7,262 +7,131 @@
  * is gone. The connection closes when these commands are answered. */
 #include "node/api/resp/client.h"
 
-#include <stdlib.h>
-#include <uv.h>
-
 #include "node/api/front_end.h"
 #include "node/api/resp/session.h"
 
-#define SWEEP_NS    (500 * NS_PER_MS)
-#define KEEPALIVE_S 300u /* Redis's default */
-
-/* Of TLS handshakes between two turn ends. One costs a signature, and needs no password. */
-#define HANDSHAKES_NS (2 * NS_PER_MS)
-
-struct resp_clients {
-    const struct resp_config *config;
-    struct resp_shared *shared;
-    struct server_tls *tls;
-    struct conn_pool pool;
-    struct buf plain;      /* scratch of TLS */
-    struct buf sealed;     /* likewise */
-    struct list all;       /* that are not closing */
-    struct list strangers; /* of these, oldest first */
-    struct list dirty;     /* have something to do at the end of the turn */
-    struct list waiting;   /* for time to go on with their handshake, oldest first */
-    uint64_t handshakes_ns; /* spent since the last turn end */
-    uint32_t stranger_count;
-    uint32_t unfreed_count;
-    size_t input_cap; /* of all sessions */
-    uint64_t sweep_ns;
-    void (*on_closed)(void *ctx); /* NULL until they are to close */
-    void *closed_ctx;
-};
-
 struct client {
+    struct port_client base;
     struct resp_clients *clients;
-    struct conn *conn;
-    struct server_tls_session *tls; /* NULL: plaintext */
-    struct list link;
-    struct list stranger_link;
     struct list dirty_link;
-    struct list waiting_link;
     struct dispatch_call call;
-    enum resp_next next; /* ASK: the dispatcher has the call */
-    bool input_ended;    /* no more commands will arrive */
-    bool broken;         /* replies cannot be written any more, and are discarded */
-    size_t input_cap;    /* as it is counted */
-    uint64_t received_len;
-    uint64_t accepted_ns;
-    uint64_t submitted_ns; /* of `call` */
+    uint64_t submitted_ns;  /* of `call` */
+    enum resp_next next;    /* ASK: the dispatcher has the call */
+    size_t input_cap;       /* as it is counted */
     uint64_t command_count; /* of the session, when it was seen last */
-    uint64_t incomplete_ns; /* since when the next command has been so; 0: it is not */
-    uint64_t unread_ns;     /* since when no reply was taken; 0: none waits */
     struct resp_session session;
 };
+_Static_assert(offsetof(struct client, base) == 0, "the port allocates the client");
 
-static struct client *create_client(struct resp_clients *clients, enum conn_kind kind);
-static bool make_room_for_client(struct resp_clients *clients);
-static void resume_handshakes(struct resp_clients *clients);
-static size_t on_bytes(void *ctx, struct slice bytes);
-static bool feed_sealed(struct client *client, struct slice bytes);
+static bool on_open(void *ctx, struct port_client *base);
+static void on_refused(void *ctx);
+static void on_listening(void *ctx);
+static size_t on_bytes(struct port_client *base, struct slice bytes);
 static void advance(struct client *client);
 static enum status submit_request(struct client *client, uint64_t now_ns);
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply);
-static void bound_input(struct client *client, uint64_t now_ns);
+static void bound_input(struct client *client);
 static void flush_client(struct client *client);
 static void write_replies(struct client *client);
-static void write_bytes(struct client *client, struct slice bytes);
-static void on_written(void *ctx, uint64_t position);
-static void sweep_clients(struct resp_clients *clients, uint64_t now_ns);
+static void on_written(struct port_client *base, uint64_t position);
+static void on_input_end(struct port_client *base);
 static void mark_dirty(struct client *client);
-static void forget_stranger(struct client *client);
-static void drop_client(struct client *client, const char *why);
-static void close_client(struct client *client);
-static void on_eof(void *ctx);
-static void on_end(void *ctx, enum status status);
-static void on_conn_closed(void *ctx);
-static void free_if_closed(struct resp_clients *clients);
+static void on_drop(struct port_client *base, enum port_wait cause, const char *why);
+static void on_closing(struct port_client *base);
+static void on_closed(struct port_client *base);
 
-struct resp_clients *resp_clients_create(const struct resp_config *config,
-                                         struct resp_shared *shared, struct server_tls *tls)
+void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, int tcp_fd)
 {
-    struct resp_clients *clients = calloc(1, sizeof *clients);
-    CHECK(clients != NULL);
-    clients->config = config;
-    clients->shared = shared;
-    clients->tls = tls;
-    conn_pool_init(&clients->pool, config->loop, RESP_KEPT_LEN_MAX);
-    buf_init(&clients->plain, SIZE_MAX / 2);
-    buf_init(&clients->sealed, SIZE_MAX / 2);
-    list_init(&clients->all);
-    list_init(&clients->strangers);
+    static const struct port_callbacks callbacks = {
+        .on_open = on_open,
+        .on_bytes = on_bytes,
+        .on_written = on_written,
+        .on_input_end = on_input_end,
+        .on_drop = on_drop,
+        .on_closing = on_closing,
+        .on_closed = on_closed,
+        .on_refused = on_refused,
+        .on_listening = on_listening,
+    };
     list_init(&clients->dirty);
-    list_init(&clients->waiting);
-    return clients;
-}
-
-void resp_clients_accept(struct resp_clients *clients, struct uv_stream_s *server,
-                         enum conn_kind kind)
-{
-    bool has_room = make_room_for_client(clients);
-    struct client *client = create_client(clients, kind);
-    struct uv_stream_s *stream = conn_stream(client->conn);
-    if (uv_accept(server, stream) != 0) {
-        close_client(client);
-        return;
-    }
-    if (!has_room) {
-        clients->shared->stats.connections_refused++;
-        LOG_EVENT(clients->config->log, LOG_LEVEL_WARN, "redis_connection_refused",
-                  log_u64("connections_max", clients->config->connections_max));
-        if (clients->tls == NULL) {
-            write_bytes(client, slice_text("-ERR max number of clients reached\r\n"));
-        }
-        close_client(client);
-        return;
-    }
-    clients->shared->stats.connections_accepted++;
-    if (kind == CONN_KIND_TCP) {
-        (void)uv_tcp_nodelay((uv_tcp_t *)stream, 1);
-        (void)uv_tcp_keepalive((uv_tcp_t *)stream, 1, KEEPALIVE_S);
-    }
-    if (clients->tls != NULL) {
-        client->tls = server_tls_accept(clients->tls);
-    }
-    if (clients->tls != NULL || clients->shared->password != NULL) {
-        list_append(&clients->strangers, &client->stranger_link);
-        clients->stranger_count++;
-    }
-    conn_read(client->conn);
+    clients->port = port_open(&(struct port_config){
+        .loop = clients->config->loop,
+        .log = clients->config->log,
+        .callbacks = &callbacks,
+        .ctx = clients,
+        .client_size = sizeof(struct client),
+        .socket = socket,
+        .tcp_fd = tcp_fd,
+        .tls = clients->tls,
+        .certificate_renewed_event = "redis_certificate_renewed",
+        .certificate_kept_event = "redis_certificate_kept",
+        .plaintext_lead = '*',
+        .plaintext_reply = slice_text("-INVALID this port needs TLS: use rediss://\r\n"),
+        .connections_max = clients->config->connections_max,
+        .full_reply = slice_text("-ERR max number of clients reached\r\n"),
+        .needs_password = clients->shared->password != NULL,
+        .unauthenticated_max = RESP_STRANGERS_MAX,
+        .input_len_max = RESP_KEPT_LEN_MAX,
+        .wait_ns = {[PORT_WAIT_LOGIN] = RESP_STRANGER_NS,
+                    [PORT_WAIT_MESSAGE] = RESP_INCOMPLETE_NS,
+                    [PORT_WAIT_READ] = RESP_UNREAD_NS},
+    });
 }
 
 void resp_clients_flush(struct resp_clients *clients)
 {
-    resume_handshakes(clients);
     for (struct list *link; (link = list_pop(&clients->dirty)) != NULL;) {
         flush_client(CONTAINER_OF(link, struct client, dirty_link));
     }
-    conn_pool_turn(&clients->pool);
-    uint64_t now_ns = loop_now_ns(clients->config->loop);
-    if (now_ns >= clients->sweep_ns) {
-        clients->sweep_ns = now_ns + SWEEP_NS;
-        sweep_clients(clients, now_ns);
-    }
+    port_turn(clients->port);
 }
 
 void resp_clients_close(struct resp_clients *clients, void (*cb)(void *ctx), void *ctx)
 {
-    clients->on_closed = cb;
-    clients->closed_ctx = ctx;
-    for (struct list *link; (link = list_first(&clients->all)) != NULL;) {
-        struct client *client = CONTAINER_OF(link, struct client, link);
+    for (struct list *link; (link = list_first(port_clients(clients->port))) != NULL;) {
+        struct client *client = CONTAINER_OF(link, struct client, base.link);
         client->next = client->next == RESP_NEXT_ASK ? RESP_NEXT_ASK : RESP_NEXT_END;
         write_replies(client);
-        close_client(client);
+        port_client_close(&client->base);
     }
-    free_if_closed(clients);
+    port_close(clients->port, cb, ctx);
 }
 
-static struct client *create_client(struct resp_clients *clients, enum conn_kind kind)
+static bool on_open(void *ctx, struct port_client *base)
 {
-    static const struct conn_callbacks callbacks = {
-        .on_bytes = on_bytes,
-        .on_written = on_written,
-        .on_end = on_end,
-        .on_eof = on_eof,
-        .on_closed = on_conn_closed,
-    };
-    struct client *client = calloc(1, sizeof *client);
-    CHECK(client != NULL);
+    struct resp_clients *clients = ctx;
+    struct client *client = CONTAINER_OF(base, struct client, base);
     client->clients = clients;
-    client->conn = conn_create(&clients->pool, kind, &callbacks, client);
-    client->accepted_ns = loop_now_ns(clients->config->loop);
-    list_init(&client->link);
-    list_init(&client->stranger_link);
     list_init(&client->dirty_link);
-    list_init(&client->waiting_link);
-    list_append(&clients->all, &client->link);
-    clients->unfreed_count++;
-    struct resp_stats *stats = &clients->shared->stats;
-    stats->connections++;
-    resp_session_init(&client->session, clients->shared, stats->connections_accepted + 1);
-    return client;
+    resp_session_init(&client->session, clients->shared, port_stats(clients->port)->accepted + 1);
+    return true;
 }
 
-/* Whoever lacks the password must not keep out those who have it. */
-static bool make_room_for_client(struct resp_clients *clients)
+static void on_refused(void *ctx)
 {
-    uint32_t count_max = clients->config->connections_max;
-    const struct resp_stats *stats = &clients->shared->stats;
-    struct list *oldest = list_first(&clients->strangers);
-    if (oldest != NULL &&
-        (stats->connections >= count_max || clients->stranger_count >= RESP_STRANGERS_MAX)) {
-        drop_client(CONTAINER_OF(oldest, struct client, stranger_link),
-                    "it had not authenticated, and another connection needed its place");
-    }
-    return stats->connections < count_max;
+    const struct resp_clients *clients = ctx;
+    LOG_EVENT(clients->config->log, LOG_LEVEL_WARN, "redis_connection_refused",
+              log_u64("connections_max", clients->config->connections_max));
 }
 
-static void resume_handshakes(struct resp_clients *clients)
+static void on_listening(void *ctx)
 {
-    clients->handshakes_ns = 0;
-    while (clients->handshakes_ns < HANDSHAKES_NS && !list_empty(&clients->waiting)) {
-        conn_retry(CONTAINER_OF(list_pop(&clients->waiting), struct client, waiting_link)->conn);
-        loop_turn_again(
-            clients->config->loop); /* for the rest, and for a command that came along */
-    }
+    const struct resp_clients *clients = ctx;
+    LOG_EVENT(clients->config->log, clients->exposed ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+              "redis_listening", log_text("address", clients->address),
+              log_text("transport", clients->tls != NULL ? "tls" : "plaintext"),
+              log_u64("connections_max", clients->config->connections_max));
 }
 
-static size_t on_bytes(void *ctx, struct slice bytes)
+static size_t on_bytes(struct port_client *base, struct slice bytes)
 {
-    struct client *client = ctx;
-    if (client->next == RESP_NEXT_END || client->input_ended) {
-        return bytes.len;
-    }
-    if (client->tls != NULL && !server_tls_ready(client->tls) &&
-        client->clients->handshakes_ns >= HANDSHAKES_NS) {
-        conn_pause(client->conn);
-        list_append(&client->clients->waiting, &client->waiting_link);
-        return 0;
-    }
-    if (client->tls == NULL) {
-        resp_session_feed(&client->session, bytes);
-    } else if (!feed_sealed(client, bytes)) {
-        return bytes.len;
-    }
-    client->received_len += bytes.len;
+    struct client *client = CONTAINER_OF(base, struct client, base);
+    resp_session_feed(&client->session, bytes);
     if (client->next == RESP_NEXT_READ) {
         advance(client);
     }
-    bound_input(client, loop_now_ns(client->clients->config->loop));
+    bound_input(client);
     return bytes.len;
-}
-
-/* False: the connection is closed. */
-static bool feed_sealed(struct client *client, struct slice bytes)
-{
-    struct resp_clients *clients = client->clients;
-    if (client->received_len == 0 && bytes.base[0] == '*') {
-        write_bytes(client, slice_text("-INVALID this port needs TLS: use rediss://\r\n"));
-        drop_client(client, "it speaks plaintext, and this port needs TLS");
-        return false;
-    }
-    const char *why = NULL;
-    buf_clear(&clients->plain);
-    buf_clear(&clients->sealed);
-    bool shakes_hands = !server_tls_ready(client->tls);
-    uint64_t began_ns = shakes_hands ? loop_clock_ns() : 0;
-    bool goes_on = server_tls_receive(client->tls, bytes, &clients->plain, &clients->sealed, &why);
-    clients->handshakes_ns += shakes_hands ? loop_clock_ns() - began_ns : 0;
-    write_bytes(client, buf_slice(&clients->sealed));
-    if (goes_on || why == NULL) {
-        client->input_ended = client->input_ended || !goes_on; /* close_notify */
-        resp_session_feed(&client->session, buf_slice(&clients->plain));
-    } else {
-        drop_client(client, why);
-    }
-    return !conn_closing(client->conn);
 }
 
 /* Runs commands until the session waits for something. */
@@ -277,8 +146,8 @@ static void advance(struct client *client)
         }
         resp_session_answer(session, &(struct proto_reply){.status = st});
     }
-    if (session->caller.writer.bytes.len > 0 || client->next == RESP_NEXT_END ||
-        client->input_ended) {
+    client->base.input_ended = client->base.input_ended || client->next == RESP_NEXT_END;
+    if (session->caller.writer.bytes.len > 0 || client->base.input_ended) {
         mark_dirty(client);
     }
 }
@@ -308,36 +177,34 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     resp_session_answer(&client->session, reply);
     dispatch_delivered(config->dispatch, call, true, now_ns);
     advance(client);
-    bound_input(client, now_ns);
+    bound_input(client);
 }
 
 /* After the session has been fed, or has run. */
-static void bound_input(struct client *client, uint64_t now_ns)
+static void bound_input(struct client *client)
 {
     struct resp_clients *clients = client->clients;
     const struct resp_session *session = &client->session;
     size_t len = resp_session_input_len(session);
-    if (client->next != RESP_NEXT_READ || len == 0) {
-        client->incomplete_ns = 0;
-    } else if (client->incomplete_ns == 0 || client->command_count != session->command_count) {
-        client->incomplete_ns = now_ns;
-    }
+    port_note_input(&client->base, client->command_count != session->command_count,
+                    client->next == RESP_NEXT_READ && len > 0);
     client->command_count = session->command_count;
-    if (session->caller.authenticated && (client->tls == NULL || server_tls_ready(client->tls))) {
-        forget_stranger(client);
+    if (session->caller.authenticated) {
+        port_note_login(&client->base);
     }
     bool grew = session->input.cap > max_u64(client->input_cap, CONN_SMALL_LEN);
     clients->input_cap = clients->input_cap - client->input_cap + session->input.cap;
     client->input_cap = session->input.cap;
-    if (list_linked(&client->stranger_link) && client->received_len > RESP_STRANGER_LEN_MAX) {
+    if (list_linked(&client->base.wait_links[PORT_WAIT_LOGIN]) &&
+        client->base.received_len > RESP_STRANGER_LEN_MAX) {
         write_replies(client);
-        drop_client(client, "too many bytes without the password");
+        port_client_drop(&client->base, "too many bytes without the password");
     } else if (grew && clients->input_cap > RESP_KEPT_LEN_MAX) {
-        drop_client(client, "all connections together keep too much input");
+        port_client_drop(&client->base, "all connections together keep too much input");
     } else if (len >= RESP_COMMAND_LEN_MAX) {
-        conn_pause(client->conn);
+        conn_pause(client->base.conn);
     } else {
-        conn_read(client->conn);
+        conn_read(client->base.conn);
     }
 }
 
@@ -345,181 +212,82 @@ static void bound_input(struct client *client, uint64_t now_ns)
 static void flush_client(struct client *client)
 {
     struct resp_clients *clients = client->clients;
-    if (client->next == RESP_NEXT_READ && client->input_ended) {
+    if (client->next == RESP_NEXT_READ && client->base.input_ended) {
         client->next = RESP_NEXT_END;
     }
-    if (client->broken || conn_output_len(client->conn) == 0) {
+    if (client->base.broken || conn_output_len(client->base.conn) == 0) {
         write_replies(client);
     }
-    if (conn_closing(client->conn)) {
+    if (conn_closing(client->base.conn)) {
         return;
     }
-    bool written = client->broken || conn_output_len(client->conn) == 0;
-    if (!written && clients->pool.output_len > RESP_KEPT_LEN_MAX) {
-        drop_client(client, "all connections together leave too many replies unread");
+    bool written = client->base.broken || conn_output_len(client->base.conn) == 0;
+    if (!written && port_pool(clients->port)->output_len > RESP_KEPT_LEN_MAX) {
+        port_client_drop(&client->base, "all connections together leave too many replies unread");
+    } else if (written && client->next == RESP_NEXT_END && client->session.fault != NULL) {
+        port_client_drop(&client->base, client->session.fault);
     } else if (written && client->next == RESP_NEXT_END) {
-        drop_client(client, client->session.fault);
+        port_client_close(&client->base);
     } else if (written && client->next == RESP_NEXT_WRITE) {
         advance(client);
-        bound_input(client, loop_now_ns(clients->config->loop));
+        bound_input(client);
         loop_turn_again(clients->config->loop);
     }
 }
 
 static void write_replies(struct client *client)
 {
-    struct buf *sealed = &client->clients->sealed;
-    struct slice bytes = buf_slice(&client->session.caller.writer.bytes);
-    if (client->tls != NULL) {
-        buf_clear(sealed);
-        if (!server_tls_send(client->tls, bytes, client->next == RESP_NEXT_END, sealed)) {
-            close_client(client);
-            return;
-        }
-        bytes = buf_slice(sealed);
-    }
-    write_bytes(client, bytes);
+    port_write(&client->base, buf_slice(&client->session.caller.writer.bytes),
+               client->next == RESP_NEXT_END);
     resp_session_clear_output(&client->session);
 }
 
-static void write_bytes(struct client *client, struct slice bytes)
-{
-    if (bytes.len == 0 || client->broken || conn_closing(client->conn)) {
-        return;
-    }
-    size_t taken = 0;
-    if (conn_output_len(client->conn) == 0) {
-        union {
-            const uint8_t *bytes;
-            char *for_uv;
-        } base = {.bytes = bytes.base};
-        uv_buf_t part = uv_buf_init(base.for_uv, (unsigned)bytes.len);
-        int len = uv_try_write(conn_stream(client->conn), &part, 1);
-        taken = len > 0 ? (size_t)len : 0;
-        client->unread_ns = taken < bytes.len ? loop_now_ns(client->clients->config->loop) : 0;
-    }
-    if (taken < bytes.len) {
-        conn_send(client->conn, slice_from(bytes.base + taken, bytes.len - taken));
-        conn_flush(client->conn); /* which also finds a broken socket */
-    }
-}
-
-static void on_written(void *ctx, uint64_t position)
+static void on_written(struct port_client *base, uint64_t position)
 {
     (void)position;
-    struct client *client = ctx;
-    bool all = conn_output_len(client->conn) == 0;
-    client->unread_ns = all ? 0 : loop_now_ns(client->clients->config->loop);
-    if (all) {
-        mark_dirty(client);
+    if (conn_output_len(base->conn) == 0) {
+        mark_dirty(CONTAINER_OF(base, struct client, base));
     }
 }
 
-static void sweep_clients(struct resp_clients *clients, uint64_t now_ns)
+static void on_input_end(struct port_client *base)
 {
-    struct list *link;
-    struct list *after;
-    LIST_FOR_EACH(link, after, &clients->all)
-    {
-        struct client *client = CONTAINER_OF(link, struct client, link);
-        if (list_linked(&client->stranger_link) &&
-            now_ns >= client->accepted_ns + RESP_STRANGER_NS) {
-            drop_client(client, "it did not authenticate in time");
-        } else if (client->incomplete_ns != 0 &&
-                   now_ns >= client->incomplete_ns + RESP_INCOMPLETE_NS) {
-            drop_client(client, "its command stayed incomplete");
-        } else if (client->unread_ns != 0 && now_ns >= client->unread_ns + RESP_UNREAD_NS) {
-            drop_client(client, "it does not read its replies");
-        }
-    }
+    struct client *client = CONTAINER_OF(base, struct client, base);
+    mark_dirty(client);
+    loop_turn_again(client->clients->config->loop); /* this may come after the turn's flush */
 }
 
 static void mark_dirty(struct client *client)
 {
-    if (!list_linked(&client->dirty_link) && !conn_closing(client->conn)) {
+    if (!list_linked(&client->dirty_link) && !conn_closing(client->base.conn)) {
         list_append(&client->clients->dirty, &client->dirty_link);
     }
 }
 
-static void forget_stranger(struct client *client)
+static void on_drop(struct port_client *base, enum port_wait cause, const char *why)
 {
-    if (list_linked(&client->stranger_link)) {
-        list_remove(&client->stranger_link);
-        client->clients->stranger_count--;
-    }
+    (void)cause;
+    struct client *client = CONTAINER_OF(base, struct client, base);
+    client->clients->shared->stats.connections_dropped++;
+    LOG_EVENT(client->clients->config->log, LOG_LEVEL_WARN, "redis_connection_dropped",
+              log_u64("client", client->session.caller.id), log_text("why", why));
 }
 
-/* `why` is NULL for an orderly end. */
-static void drop_client(struct client *client, const char *why)
+static void on_closing(struct port_client *base)
 {
-    struct resp_clients *clients = client->clients;
-    if (why != NULL && !conn_closing(client->conn)) {
-        clients->shared->stats.connections_dropped++;
-        LOG_EVENT(clients->config->log, LOG_LEVEL_WARN, "redis_connection_dropped",
-                  log_u64("client", client->session.caller.id), log_text("why", why));
-    }
-    close_client(client);
-}
-
-static void close_client(struct client *client)
-{
-    struct resp_clients *clients = client->clients;
-    if (conn_closing(client->conn)) {
-        return;
-    }
+    struct client *client = CONTAINER_OF(base, struct client, base);
+    const struct resp_config *config = client->clients->config;
     if (client->next == RESP_NEXT_ASK) {
-        dispatch_abandon(clients->config->dispatch, &client->call,
-                         loop_now_ns(clients->config->loop));
-        loop_turn_again(clients->config->loop); /* its settle */
+        dispatch_abandon(config->dispatch, &client->call, loop_now_ns(config->loop));
+        loop_turn_again(config->loop); /* its settle */
     }
     client->next = RESP_NEXT_END;
-    forget_stranger(client);
-    list_remove(&client->link);
     list_remove(&client->dirty_link);
-    list_remove(&client->waiting_link);
-    clients->shared->stats.connections--;
-    conn_close(client->conn);
 }
 
-static void on_eof(void *ctx)
+static void on_closed(struct port_client *base)
 {
-    struct client *client = ctx;
-    client->input_ended = true;
-    mark_dirty(client);
-}
-
-static void on_end(void *ctx, enum status status)
-{
-    (void)status;
-    struct client *client = ctx;
-    client->broken = true;
-    client->unread_ns = 0;
-    on_eof(client);
-    loop_turn_again(client->clients->config->loop); /* this may come after the turn's flush */
-}
-
-static void on_conn_closed(void *ctx)
-{
-    struct client *client = ctx;
-    struct resp_clients *clients = client->clients;
-    clients->input_cap -= client->input_cap;
-    clients->unfreed_count--;
-    server_tls_session_destroy(client->tls);
+    struct client *client = CONTAINER_OF(base, struct client, base);
+    client->clients->input_cap -= client->input_cap;
     resp_session_deinit(&client->session);
-    free(client);
-    free_if_closed(clients);
-}
-
-static void free_if_closed(struct resp_clients *clients)
-{
-    if (clients->on_closed == NULL || clients->unfreed_count > 0) {
-        return;
-    }
-    void (*cb)(void *ctx) = clients->on_closed;
-    void *ctx = clients->closed_ctx;
-    conn_pool_deinit(&clients->pool);
-    buf_deinit(&clients->plain);
-    buf_deinit(&clients->sealed);
-    free(clients);
-    cb(ctx);
 }

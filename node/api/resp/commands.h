@@ -8,9 +8,6 @@
 #include "node/config/password.h"
 
 struct resp_stats {
-    uint64_t connections; /* gauge */
-    uint64_t connections_accepted;
-    uint64_t connections_refused; /* there were too many */
     uint64_t connections_dropped; /* for what they sent, or did not send or read in time */
     uint64_t commands;
     uint64_t errors; /* replies */

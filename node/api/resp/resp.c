@@ -7,42 +7,28 @@
 #include <stdlib.h>
 #include <sys/random.h>
 #include <unistd.h>
-#include <uv.h>
 
-#include "node/api/api_socket.h"
 #include "node/api/listener.h"
 #include "node/api/resp/client.h"
 #include "node/config/options.h"
-#include "node/os/close_on_fork.h"
+#include "node/net/tls/server_tls.h"
 
-#define BACKLOG  1024
-#define RENEW_NS NS_PER_S /* between two looks at the certificate's files */
+#define BACKLOG 1024
 
 _Static_assert(RESP_SCRIPTS_WHY_LEN <= PASSWORD_WHY_LEN, "load_files has one buffer");
 _Static_assert(SERVER_TLS_WHY_LEN <= PASSWORD_WHY_LEN, "likewise");
-
-union server {
-    uv_handle_t handle;
-    uv_stream_t stream;
-    uv_tcp_t tcp;
-    uv_pipe_t pipe;
-};
 
 struct resp {
     struct resp_config config;
     struct password password;
     struct server_tls *tls; /* NULL: plaintext */
-    uint64_t renew_ns;
     bool is_unix;
     struct address address;   /* of TCP */
     struct api_socket socket; /* of a unix socket */
-    uint64_t look_ns;         /* when its file is looked at next */
     char address_text[ADDRESS_TEXT_LEN];
     bool serving;
     uint64_t serving_ns; /* the turn in which `serving` was computed */
-    union server *server; /* freed when it is closed */
-    struct resp_clients *clients;
-    unsigned parts_open; /* while it closes */
+    struct resp_clients clients;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
     struct resp_shared shared;
@@ -54,12 +40,7 @@ static const char *judge_options(const struct config *options, struct resp *resp
 static bool load_files(const struct config *options, struct resp *resp, char *out_why);
 static enum status bind_port(struct resp *resp, bool checks_only, char *out_why, int *out_fd);
 static bool is_serving(void *ctx);
-static void start_listening(struct resp *resp, int fd);
-static void on_connection(uv_stream_t *server, int st);
-static void renew_certificate(struct resp *resp);
-static void on_old_server_closed(uv_handle_t *handle);
-static void on_server_closed(uv_handle_t *handle);
-static void on_part_closed(void *ctx);
+static void on_clients_closed(void *ctx);
 static void free_port(struct resp *resp);
 
 enum status resp_check(const struct config *options, char out_why[RESP_WHY_LEN])
@@ -107,24 +88,21 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
     resp->shared.table.peek = config->peek;
     resp->shared.table.ctx = config->ctx;
     rng_init(&resp->shared.table.rng, seed);
-    resp->clients = resp_clients_create(&resp->config, &resp->shared, resp->tls);
-    start_listening(resp, fd);
+    resp->clients = (struct resp_clients){
+        .config = &resp->config,
+        .shared = &resp->shared,
+        .tls = resp->tls,
+        .address = resp_address(resp),
+        .exposed = !resp->is_unix && !address_is_loopback(&resp->address) && resp->tls == NULL,
+    };
+    resp_clients_open(&resp->clients, resp->is_unix ? &resp->socket : NULL, fd);
     *out_resp = resp;
     return STATUS_OK;
 }
 
 void resp_flush(struct resp *resp)
 {
-    resp_clients_flush(resp->clients);
-    uint64_t now_ns = loop_now_ns(resp->config.loop);
-    if (!resp->is_unix || now_ns < resp->look_ns) {
-        return;
-    }
-    resp->look_ns = now_ns + API_SOCKET_LOOK_NS;
-    if (api_socket_restore(&resp->socket, resp->config.log)) {
-        close_on_fork_close_handle(&resp->server->handle, on_old_server_closed);
-        start_listening(resp, resp->socket.fd);
-    }
+    resp_clients_flush(&resp->clients);
 }
 
 const char *resp_address(const struct resp *resp)
@@ -137,16 +115,16 @@ const struct resp_stats *resp_stats(const struct resp *resp)
     return &resp->shared.stats;
 }
 
+const struct port_stats *resp_port_stats(const struct resp *resp)
+{
+    return port_stats(resp->clients.port);
+}
+
 void resp_close(struct resp *resp, void (*cb)(void *ctx), void *ctx)
 {
     resp->on_closed = cb;
     resp->closed_ctx = ctx;
-    resp->parts_open = 2;
-    if (resp->is_unix) {
-        api_socket_unlink(&resp->socket);
-    }
-    close_on_fork_close_handle(&resp->server->handle, on_server_closed);
-    resp_clients_close(resp->clients, on_part_closed, resp);
+    resp_clients_close(&resp->clients, on_clients_closed, resp);
 }
 
 static enum status prepare_port(const struct config *options, char *out_why, struct resp **out_resp)
@@ -265,74 +243,9 @@ static bool is_serving(void *ctx)
     return resp->serving;
 }
 
-static void start_listening(struct resp *resp, int fd)
-{
-    uv_loop_t *loop = loop_uv(resp->config.loop);
-    resp->server = malloc(sizeof *resp->server);
-    CHECK(resp->server != NULL);
-    if (resp->is_unix) {
-        CHECK(uv_pipe_init(loop, &resp->server->pipe, 0) == 0);
-        CHECK(uv_pipe_open(&resp->server->pipe, fd) == 0);
-    } else {
-        CHECK(uv_tcp_init(loop, &resp->server->tcp) == 0);
-        CHECK(uv_tcp_open(&resp->server->tcp, fd) == 0);
-    }
-    resp->server->handle.data = resp;
-    close_on_fork_add(fd);
-    CHECK(uv_listen(&resp->server->stream, BACKLOG, on_connection) == 0); /* it listens already */
-    bool exposed = !resp->is_unix && !address_is_loopback(&resp->address) && resp->tls == NULL;
-    LOG_EVENT(resp->config.log, exposed ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "redis_listening",
-              log_text("address", resp_address(resp)),
-              log_text("transport", resp->tls != NULL ? "tls" : "plaintext"),
-              log_u64("connections_max", resp->config.connections_max));
-}
-
-static void on_connection(uv_stream_t *server, int st)
-{
-    struct resp *resp = server->data;
-    if (st == 0) {
-        renew_certificate(resp);
-        resp_clients_accept(resp->clients, server, resp->is_unix ? CONN_KIND_UNIX : CONN_KIND_TCP);
-    }
-}
-
-static void renew_certificate(struct resp *resp)
-{
-    uint64_t now_ns = loop_now_ns(resp->config.loop);
-    if (resp->tls == NULL || now_ns < resp->renew_ns) {
-        return;
-    }
-    resp->renew_ns = now_ns + RENEW_NS;
-    char why[SERVER_TLS_WHY_LEN];
-    switch (server_tls_renew(resp->tls, why)) {
-    case SERVER_TLS_RENEWAL_NONE:
-        break;
-    case SERVER_TLS_RENEWAL_DONE:
-        log_event(resp->config.log, LOG_LEVEL_INFO, "redis_certificate_renewed");
-        break;
-    case SERVER_TLS_RENEWAL_FAILED:
-        LOG_EVENT(resp->config.log, LOG_LEVEL_WARN, "redis_certificate_kept", log_text("why", why));
-        break;
-    }
-}
-
-static void on_old_server_closed(uv_handle_t *handle)
-{
-    free(handle);
-}
-
-static void on_server_closed(uv_handle_t *handle)
-{
-    on_part_closed(handle->data);
-    free(handle);
-}
-
-static void on_part_closed(void *ctx)
+static void on_clients_closed(void *ctx)
 {
     struct resp *resp = ctx;
-    if (--resp->parts_open > 0) {
-        return;
-    }
     void (*cb)(void *ctx) = resp->on_closed;
     void *cb_ctx = resp->closed_ctx;
     free_port(resp);

@@ -15,6 +15,7 @@
 #ifndef NODE_API_RESP_RESP_H_
 #define NODE_API_RESP_RESP_H_
 
+#include "node/api/port.h"
 #include "node/api/resp/commands.h"
 #include "node/api/service.h"
 #include "node/config/config.h"
@@ -62,6 +63,7 @@ void resp_flush(struct resp *resp);
 const char *resp_address(const struct resp *resp);
 
 const struct resp_stats *resp_stats(const struct resp *resp);
+const struct port_stats *resp_port_stats(const struct resp *resp);
 
 /* Writes what is answered and abandons the rest; the dispatcher is not used after this call. `cb`
  * later, when the port is freed. */
