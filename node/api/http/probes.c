@@ -10,7 +10,6 @@ static void on_readyz(void *ctx, struct http_request *request);
 static const char *why_not_ready(const struct fields *status, const struct http_request *request);
 static bool is_asked(const struct http_request *request, const char *name);
 static const char *yes_or_no(const struct fields *status, const char *name);
-static const struct proto_field *field_of(const struct fields *status, const char *name);
 static const char *field_text(const struct fields *status, const char *name);
 
 void probes_add_routes(struct http *http, struct service_node *node)
@@ -48,11 +47,11 @@ static void on_readyz(void *ctx, struct http_request *request)
 /* NULL if it is. `?write` and `?voter` ask for more. */
 static const char *why_not_ready(const struct fields *status, const struct http_request *request)
 {
-    if (field_of(status, "ready")->number == 0 ||
-        (is_asked(request, "write") && field_of(status, "write")->number == 0)) {
+    if (fields_find(status, "ready")->number == 0 ||
+        (is_asked(request, "write") && fields_find(status, "write")->number == 0)) {
         return field_text(status, "reason");
     }
-    if (is_asked(request, "voter") && field_of(status, "ready_voter")->number == 0) {
+    if (is_asked(request, "voter") && fields_find(status, "ready_voter")->number == 0) {
         bool votes = strcmp(field_text(status, "role"), "voter") == 0;
         return votes ? "the change of voters is not complete yet" : "this node is not a voter";
     }
@@ -67,21 +66,11 @@ static bool is_asked(const struct http_request *request, const char *name)
 
 static const char *yes_or_no(const struct fields *status, const char *name)
 {
-    return field_of(status, name)->number != 0 ? "yes" : "no";
-}
-
-static const struct proto_field *field_of(const struct fields *status, const char *name)
-{
-    uint32_t i = 0;
-    while (i < status->count && !slice_equal(status->items[i].name, slice_text(name))) {
-        i++;
-    }
-    CHECK(i < status->count);
-    return &status->items[i];
+    return fields_find(status, name)->number != 0 ? "yes" : "no";
 }
 
 /* fields_add_text() keeps the NUL. */
 static const char *field_text(const struct fields *status, const char *name)
 {
-    return (const char *)field_of(status, name)->text.base;
+    return (const char *)fields_find(status, name)->text.base;
 }
