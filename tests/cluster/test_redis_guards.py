@@ -61,7 +61,7 @@ def refused_options(cluster, taken_port):
     return [
         (["--redis", "6379"], "IPv4:PORT"),
         (["--redis", "redis://localhost:6379"], "IPv4:PORT"),
-        (["--redis", cluster.nodes[0].socket_path], "local API"),
+        (["--redis", cluster.nodes[0].socket_path], "paths of their own"),
         (["--redis", good[0]], "not a socket"),
         (["--redis", f"127.0.0.1:{taken_port}"], "in use"),
         (anywhere, "--redis-password-file"),

@@ -152,9 +152,6 @@ static const char *judge_options(const struct config *options, struct resp *resp
     if (!resp->is_unix && address_parse(slice_text(options->redis), &resp->address) != STATUS_OK) {
         return ADDRESS_RULE ", or the path of a unix socket, with a slash";
     }
-    if (strcmp(options->redis, options->socket) == 0) {
-        return "is the socket of the local API; choose another path";
-    }
     if (has_tls != (options->redis_tls_key[0] != '\0')) {
         return "TLS needs both --redis-tls-cert and --redis-tls-key";
     }
