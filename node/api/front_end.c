@@ -6,7 +6,7 @@
 
 enum status front_end_submit(const struct front_end *front_end, enum caller_kind caller,
                              struct dispatch_call *call, uint64_t now_ns,
-                             struct refusal *out_refusal)
+                             struct front_end_refusal *out_refusal)
 {
     out_refusal->detail = authorize(caller, call->request);
     if (out_refusal->detail != NULL) {

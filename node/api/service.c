@@ -37,7 +37,7 @@ static void answer_invited(struct service_call *call, struct proto_reply *reply)
 static void answer_too_new(struct service_call *call);
 static void handle(struct service_call *call, const struct api_peer *peer);
 static enum status complete_request(struct dispatch_call *dispatch_call,
-                                    struct refusal *out_refusal);
+                                    struct front_end_refusal *out_refusal);
 static bool intercept_request(struct dispatch_call *dispatch_call);
 static void ask_node(struct service_call *call);
 static void answer_part(struct service_call *call, uint64_t index);
@@ -215,7 +215,7 @@ static void handle(struct service_call *call, const struct api_peer *peer)
     call->pid = peer->pid;
     const struct front_end front_end = {service->config.dispatch, complete_request,
                                         intercept_request};
-    struct refusal refusal = {0};
+    struct front_end_refusal refusal = {0};
     enum status st = front_end_submit(&front_end, admin ? admin_kind : CALLER_LOCAL,
                                       &call->dispatch, now_ns, &refusal);
     if (st == STATUS_OK) {
@@ -270,7 +270,7 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
 
 /* What an operation has beside what its caller says. */
 static enum status complete_request(struct dispatch_call *dispatch_call,
-                                    struct refusal *out_refusal)
+                                    struct front_end_refusal *out_refusal)
 {
     struct service_call *call = dispatch_call->ctx;
     const struct service_node *node = &call->service->config.node;

@@ -194,8 +194,8 @@ static void on_step(void *ctx, uint64_t now_ns)
         .ctx = search,
     };
     const struct front_end front_end = {.dispatch = search->searches->dispatch};
-    enum status st =
-        front_end_submit(&front_end, CALLER_HTTP, &search->call, now_ns, &(struct refusal){0});
+    enum status st = front_end_submit(&front_end, CALLER_HTTP, &search->call, now_ns,
+                                      &(struct front_end_refusal){0});
     search->calling = st == STATUS_OK;
     if (st != STATUS_OK) {
         search_fail(search, st);

@@ -162,7 +162,7 @@ static enum status submit_request(struct client *client, uint64_t now_ns)
         .ctx = client,
     };
     const struct front_end front_end = {.dispatch = client->clients->config->dispatch};
-    struct refusal refusal = {0};
+    struct front_end_refusal refusal = {0};
     enum status st = front_end_submit(&front_end, CALLER_REDIS, &client->call, now_ns, &refusal);
     /* The session has checked its input, and takes INVALID for the state machine's answer. */
     return refusal.violation.field != NULL ? STATUS_DENIED : st;
