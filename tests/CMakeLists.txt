@@ -60,6 +60,9 @@ add_test(NAME tidy/headers COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_
     ${CMAKE_C_COMPILER} -D_GNU_SOURCE -Wall -Wextra)
 set_tests_properties(tidy/headers PROPERTIES LABELS tidy TIMEOUT 120)
 
+add_test(NAME tidy/methods COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tidy/methods.py)
+set_tests_properties(tidy/methods PROPERTIES LABELS tidy TIMEOUT 60)
+
 # Planted bugs are found by the code around them, which goes on changing.
 add_test(NAME tidy/mutants COMMAND ${Python3_EXECUTABLE} -B
     ${CMAKE_CURRENT_SOURCE_DIR}/mutants/plant.py ${PROJECT_SOURCE_DIR})
