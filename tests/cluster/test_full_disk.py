@@ -75,16 +75,15 @@ def expect_refusal_and_return(cluster):
     """Two full disks of three: UNAVAILABLE, naming the disk; reads go on; and all comes back."""
     serving, *others = cluster.leader(), *cluster.followers()
     with full(*others):
-        end_s = time.monotonic() + 60
-        while (error := write_much(serving)) is None:
-            check(time.monotonic() < end_s, "the disks never became full")
         with serving.api() as api:
-            error = wait_until(
-                lambda: api.call("take", key="k", owner="a", ttl_ms=1000, deadline_ms=500).error,
-                "a take is refused")
-            wait_until(lambda: (error := api.call("take", key="k", owner="a", ttl_ms=1000,
-                                                  deadline_ms=500).error) and
-                       error.names.get("status") == "DISK_FULL", "the refusal names the disk")
+            # A write that fails does not prove that the disks are full: it may have been slow, or
+            # too large for the room that is left. So write on for as long as a take succeeds.
+            def is_refused_for_disk():
+                error = api.call("take", key="k", owner="a", ttl_ms=1000, deadline_ms=500).error
+                if not error:
+                    write_much(serving)
+                return error and error.names.get("status") == "DISK_FULL"
+            wait_until(is_refused_for_disk, "a take is refused, and the refusal names the disk", 90)
             lease = api.owner_of(KEYS[0])
             check(lease and lease["owner"] == "a", f"reads go on: {lease}")
     began_s = time.monotonic()
