@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import weakref
 from collections import deque
-from typing import Protocol
+from typing import Any, Protocol
 
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.rpc.connection import Connection, connection_count, open_connection
@@ -59,6 +59,10 @@ class Pool:
     def __reduce__(self) -> tuple[type[Pool], tuple[bytes, int, Runtime]]:
         """A pickle or a deep copy starts without connections."""
         return Pool, (self._path, self._idle_max, self.runtime)
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Only a pickle of version 0.1.0 has a state, which lacks the later attributes."""
+        vars(self).update(vars(Pool(state["_path"], state["_idle_max"])))
 
     def take(self) -> Connection | None:
         """An idle connection that is fit for use, or None. It is the caller's until given back."""

@@ -19,6 +19,9 @@ _T = TypeVar("_T")
 
 _FINISH_NS = 1_000_000_000  # How long a cancellation waits for a release.
 
+_callbacks: set[asyncio.Task[None]] = set()
+"""A loop refers to its tasks only weakly."""
+
 _running_loop: Callable[[], asyncio.AbstractEventLoop | None] = asyncio._get_running_loop
 
 
@@ -196,6 +199,8 @@ class Tasks:
     async def contain(self, work: Coroutine[Any, Any, None]) -> None:
         """In a task of its own, so that a CancelledError of the work does not end the caller."""
         task = asyncio.create_task(work, name="tenure-listener")
+        _callbacks.add(task)
+        task.add_done_callback(_callbacks.discard)
         task.add_done_callback(self._report_failure)
         await asyncio.wait((task,))
 
