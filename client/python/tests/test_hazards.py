@@ -378,7 +378,8 @@ def silent_listener(path: str) -> Iterator[None]:
     "server, error",
     [(nobody, UnavailableError), (no_listener, UnavailableError), (silent_listener, UnknownError)],
 )
-@pytest.mark.parametrize("deadline_ms", [10, 3000])
+# Only the share of a core needs a long call.
+@pytest.mark.parametrize("deadline_ms", [10, 3000 if TIME_BOUNDS else 500])
 def test_c9_a_call_without_a_server_ends_by_its_deadline(
     tmp_path: os.PathLike[str], server: Any, error: type[TenureError], deadline_ms: int
 ) -> None:

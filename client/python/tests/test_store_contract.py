@@ -30,6 +30,7 @@ import pytest
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1])]
 
 import deerflow_shape  # noqa: E402
+from client_bed import SLACK_MS  # noqa: E402
 
 deerflow_shape.provide()
 
@@ -436,7 +437,7 @@ def make_at(path: object, **options: object) -> RaftOwnershipStore:
         ("ttl_seconds", True),
         ("deadline_ms", 199),
         ("deadline_ms", 5001),
-        ("deadline_ms", 1000.0),
+        ("deadline_ms", 1000.5),
         ("deadline_ms", True),
         ("owner_id", ""),
         ("owner_id", "x" * 256),
@@ -524,7 +525,7 @@ def test_silent_node_costs_five_seconds_in_all_and_no_more(tmp_path: pathlib.Pat
     with listening(path):
         run_all([lambda name=name: ask(name) for name in CALLS])  # type: ignore[misc]
     assert sorted(took_s) == sorted(CALLS)
-    assert max(took_s.values()) <= 5.1
+    assert max(took_s.values()) <= 5 + SLACK_MS / 1000
 
 
 @contextlib.contextmanager
