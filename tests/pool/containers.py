@@ -1,28 +1,33 @@
 """The Docker backend on a real engine, one behaviour after the other."""
 import asyncio
 import contextlib
+import os
+import subprocess
+import tempfile
 
 from engines import DockerEngine, docker
 from harness import TestFailure, check, wait_until
 from tenure import derive_id
-from tenure.sandbox import Config, DockerBackend, NotReadyError, Pool
-from tenure.testing import MemoryNode
-
-QUICK = {"ttl_ms": 3000, "grace_ms": 3000}
+from tenure.sandbox import (
+    BackendError, Config, DockerBackend, Layout, Mount, NotReadyError, Pool, Spec,
+)
+from tenure.testing import ManualClock, MemoryNode
 
 
 class Bed(contextlib.ExitStack):
     def __enter__(self):
         self.engine = self.enter_context(DockerEngine())
-        self.node = self.enter_context(MemoryNode())
+        self.clock = ManualClock()
+        self.node = self.enter_context(MemoryNode(clock=self.clock))
+        self.folder = self.enter_context(tempfile.TemporaryDirectory())
         return self
 
     def backend(self, **options):
         return DockerBackend(**{**self.engine.options, **options})
 
     def pool(self, config=None, spec=None, **options):
-        return self.enter_context(Pool(self.backend(**options), config, **(
-            {"spec": spec} if spec else {}), socket_path=self.node.socket_path))
+        return self.enter_context(Pool(self.backend(**options), config, spec=spec,
+                                       socket_path=self.node.socket_path))
 
     def make_by_hand(self, verb, user):
         """A container with the name and the labels that version 0.2 gave it."""
@@ -90,6 +95,81 @@ def the_error_has_the_exit_code_and_the_log(bed):
     check(all(part in message for part in ("exit code 7", "to stdout", "no config")), message)
 
 
+def read(sandbox, path):
+    return perl(sandbox, f'open(F, "<", q({path})) and print <F>')
+
+
+def write(sandbox, path):
+    return perl(sandbox, f'print open(F, ">", q({path})) && print(F "text") ? "done" : $!')
+
+
+def files_outlive_the_container_and_stay_with_their_user(bed):
+    layout = Layout(os.path.join(bed.folder, 'a,b:c "d"'), read_only=["uploads"])
+    alice, other = "../alice,readonly:/etc", "alice"
+    first = bed.pool(Config(idle_timeout_ms=0),
+                     lambda *pair: layout(*pair).extend(options={"user": "1234:1234"}))
+    second = bed.pool(spec=lambda *pair: layout(*pair).extend(options={"user": 4321}))
+    paths = ("/mnt/user-data/workspace/note", "/mnt/shared/note")
+    with first.turn(alice, "chat") as turn:
+        check(turn.has_mounts and [write(turn, path) for path in paths] == ["done"] * 2, "no write")
+        check("Read-only" in write(turn, "/mnt/user-data/uploads/note"), "uploads is writable")
+    wait_until(lambda: not bed.engine.containers(), "the container is reaped", 60, 0.2)
+    for pair, expected in (((alice, "chat"), ["text", "text"]), ((alice, "mail"), ["", "text"]),
+                           ((other, "chat"), ["", ""])):
+        with second.turn(*pair) as again:
+            check(again.instance != turn.instance, "the same container")
+            check([read(again, path) for path in paths] == expected, f"{pair} sees other files")
+    check((layout.path(alice, "chat", "workspace") / "note").read_text() == "text", "wrong path")
+    if os.geteuid() == 0:
+        os.chmod(bed.folder, 0o755)
+        reader = subprocess.run(["cat", layout.path(alice, None, "shared") / "note"], user=1234,
+                                capture_output=True, env={**os.environ, "LC_ALL": "C"})
+        check(b"Permission denied" in reader.stderr, "another user of the host can read it")
+
+
+def environment_and_limits_reach_the_container(bed):
+    env = {"PLAIN": ' a=b,c #"d" $HOME ', "LINES": "one\ntwo\r", "EMPTY": "", "DOCKER_HOST": "x"}
+    spec = Spec(env=env, options={"memory": "64m", "cpus": 0.5, "pids_limit": 20})
+    with bed.pool(spec=lambda *_: spec).turn("erin") as turn:
+        seen = perl(turn, f'print join("|", @ENV{{qw({" ".join(env)})}})')
+        check(seen == "|".join(env.values()), f"the environment is {seen!r}")
+        limits = docker("inspect", "--format={{.HostConfig.Memory}} {{.HostConfig.NanoCpus}} "
+                        "{{.HostConfig.PidsLimit}}", turn.instance.incarnation).split()
+        check(limits == [str(64 << 20), "500000000", "20"], f"the limits are {limits}")
+
+
+def a_create_that_fails_leaves_nothing(bed):
+    missing = os.path.join(bed.folder, "missing")
+    for spec in (Spec(mounts=[Mount(missing, "/data")]), Spec(options={"command": ["/missing"]})):
+        pool = bed.pool(spec=lambda *_: spec)
+        check("missing" in error_of(BackendError, lambda: pool.acquire("frank", "chat")), "why?")
+    check(not bed.engine.containers() and not os.path.exists(missing), "something was left")
+
+
+def containers_of_version_0_2_are_reused_replaced_and_reaped(bed):
+    old = {user: bed.make_by_hand(["run", "--detach"], user) for user in ("kept", "new", "idle")}
+    with bed.pool().turn("kept", "chat") as turn:
+        check(turn.instance.incarnation == old["kept"], "it was not reused")
+    with bed.pool(spec=Layout(bed.folder)).turn("new", "chat") as turn:
+        check(turn.instance.incarnation != old["new"] and turn.has_mounts, "it has no mounts")
+    bed.clock.advance(30_001)
+    bed.pool(Config(idle_timeout_ms=0, version=2))
+    wait_until(lambda: old["idle"][:12] not in bed.engine.containers(), "it is reaped", 60, 0.2)
+
+
+def a_network_needs_no_published_port_and_a_stop_can_be_graceful(bed):
+    docker("network", "create", "--internal", network := bed.engine.name)
+    bed.callback(docker, "network", "rm", network)
+    handler = '$SIG{TERM} = sub { open(F, ">/mnt/shared/bye"); exit };'
+    layout = Layout(bed.folder)
+    pool = bed.pool(spec=layout, network=network, stop_timeout_ms=60_000,
+                    command=["/perl", "-e", handler + bed.engine.command[-1] + "sleep"])
+    with pool.turn("gina", "chat") as turn:
+        check(turn.url.endswith(":8080") and not docker("port", turn.instance.incarnation), "port")
+    check(pool.destroy(turn.instance) and not bed.engine.containers(), "it was not stopped")
+    check((layout.path("gina", None, "shared") / "bye").exists(), "it got no SIGTERM")
+
+
 def play(*steps):
     for step in steps:
         with Bed() as bed:
@@ -101,3 +181,10 @@ def case_health():
     return play(failing_checks_remove_nothing, labels_of_an_image_prove_nothing,
                 a_container_that_was_never_started_is_started,
                 the_error_has_the_exit_code_and_the_log)
+
+
+def case_specs():
+    return play(files_outlive_the_container_and_stay_with_their_user,
+                environment_and_limits_reach_the_container, a_create_that_fails_leaves_nothing,
+                containers_of_version_0_2_are_reused_replaced_and_reaped,
+                a_network_needs_no_published_port_and_a_stop_can_be_graceful)

@@ -1,8 +1,9 @@
 """Two gateways on three nodes, under turns and faults.
 
-Each gateway has its own node; the third node serves the test's watch and is left alone. A thread
-has one turn at a time, on either gateway. Faults come one at a time, and the next one waits until
-the orphans of the last are adopted: the bound on adoption assumes a healthy gateway.
+Each gateway has its own node; the third node serves the test's watch and is left alone. Turns of
+one thread overlap, also on both gateways. Faults come one at a time, and the next one waits until
+the orphans of the last are adopted: the bound on adoption assumes a healthy gateway. Midway, one
+gateway after the other is restarted with a new version.
 """
 import asyncio
 import contextlib
@@ -28,7 +29,8 @@ HANG_S = 60
 @dataclasses.dataclass
 class Load:
     """The reconcile interval equals the grace. `new_thread`: the share of turns whose thread
-    never returns, so that only adoption can clean up after a dead gateway."""
+    never returns, so that only adoption can clean up after a dead gateway. A long turn
+    outlasts another gateway's short turn and the idle timeout that follows it."""
 
     ttl_ms: int
     grace_ms: int
@@ -37,6 +39,8 @@ class Load:
     threads: int
     turn_s: tuple
     new_thread: float
+    long_turn: float
+    long_turn_s: float
 
     def __post_init__(self):
         self.ttl_s = self.ttl_ms / 1000
@@ -64,6 +68,7 @@ class Gateway:
         self.connected.set()
         self.process = self.reader = None
         self.is_ready = False
+        self.version = 1
         self.numbers = itertools.count()
         self.pending = {}  # number: future
         self.running = {}  # number: (turn, until when its grant lasts at least)
@@ -80,7 +85,8 @@ class Gateway:
 
     async def start(self):
         fleet = self.fleet
-        settings = {"socket": self.socket_path, "config": fleet.load.config,
+        settings = {"socket": self.socket_path,
+                    "config": {**fleet.load.config, "version": self.version},
                     "docker": fleet.engine.options, "sabotage": fleet.sabotage}
         with open(os.path.join(self.node.folder, "gateway.log"), "ab") as log:
             self.process = await asyncio.create_subprocess_exec(
@@ -130,12 +136,13 @@ class Gateway:
             elif kind == "call":
                 self.fleet.spawn(self.answer(process, number, values))
             elif kind == "began":
-                turn = Turn(self.node.number, values[0], values[1], values[1])
+                turn = Turn(self.node.number, values[0], values[1], values[1], self.version)
                 self.history.turns.append(turn)
                 self.running[number] = (turn, values[2])
             elif kind == "ended":
                 self.running.pop(number)[0].held_until = values[0]
                 self.history.finished += 1
+                self.history.lapsed += not values[1]
                 self.finish(number)
             else:
                 self.history.failures[values[0]] += 1
@@ -202,22 +209,27 @@ class Fleet:
     async def play(self, turns, seconds):
         """Until there were so many turns and every fault once, or for so many seconds."""
         await asyncio.gather(*(gateway.start() for gateway in self.gateways))
-        end = time.monotonic() + seconds
         await self.lose_state()
         watch = self.client.watch()
         await anext(watch)  # ListAgain: it has begun
         self.spawn(self.watch(watch))
+        await self.overlap()
+        end = time.monotonic() + seconds
         threads = [f"thread-{number}" for number in range(self.load.threads)]
         workers = [self.spawn(self.work(threads)) for _ in range(self.load.workers)]
         for played in itertools.count():
             if played % len(FAULTS) == 0:
                 faults = self.random.sample(FAULTS, len(FAULTS))
+            outdated = [gateway for gateway in self.gateways if gateway.version == 1]
             is_done = self.history.finished >= turns and played >= len(FAULTS)
-            if time.monotonic() > end if seconds else is_done:
+            if not outdated and (time.monotonic() > end if seconds else is_done):
                 break
-            if not seconds and played >= len(FAULTS):
+            is_midway = self.history.finished >= turns / 2 and time.monotonic() > end - seconds / 2
+            if outdated and is_midway:
+                await self.inject("upgrade_gateway", outdated[0])
+            elif not seconds and played >= len(FAULTS):
                 if await until(lambda: self.history.finished >= turns, 5):
-                    break
+                    continue
             await self.inject(faults[played % len(FAULTS)])
         self.is_loaded = False
         await asyncio.wait(workers, timeout=HANG_S)
@@ -241,12 +253,11 @@ class Fleet:
             ready = [one for one in self.gateways if one.is_ready and (
                 one is not self.victim or len(one.pending) <= 1 + self.load.workers // 8)]
             gateway, length_s = random.choice(ready), random.uniform(*self.load.turn_s)
-            if random.random() < self.load.new_thread:
-                await gateway.play(f"once-{random.getrandbits(64)}", length_s)
-            else:
-                thread = threads.pop(random.randrange(len(threads)))
-                await gateway.play(thread, length_s)
-                threads.append(thread)
+            if random.random() < self.load.long_turn:
+                length_s = self.load.long_turn_s
+            is_new = random.random() < self.load.new_thread
+            thread = f"once-{random.getrandbits(64)}" if is_new else random.choice(threads)
+            await gateway.play(thread, length_s)
 
     async def lose_state(self):
         """The cluster forgets the leases of a gateway that is paused in a turn, for less than a
@@ -262,9 +273,17 @@ class Fleet:
         await turn
         self.history.faults["state_loss"] += 1
 
-    async def inject(self, fault):
+    async def overlap(self):
+        """A long turn on one gateway, a short one on the other, and then that one's idle timeout.
+        The load brings this about too, but only by chance."""
+        first, second = self.gateways
+        turn = await first.begin("overlap", max(self.load.long_turn_s, 2 * self.load.ttl_s))
+        await second.play("overlap", 0)
+        await turn
+
+    async def inject(self, fault, gateway=None):
         """The victim is in a long turn, on a sandbox that nobody returns to."""
-        gateway = self.random.choice(self.gateways)
+        gateway = gateway or self.random.choice(self.gateways)
         await gateway.begin(f"once-{random.getrandbits(64)}", 1.5 * self.load.ttl_s)
         await asyncio.sleep(self.random.uniform(0, 0.2) * self.load.ttl_s)
         self.victim = gateway
@@ -282,6 +301,10 @@ class Fleet:
     async def kill_gateway(self, gateway, healing):
         await gateway.kill()
         healing.push_async_callback(gateway.start)
+
+    async def upgrade_gateway(self, gateway, healing):
+        await self.kill_gateway(gateway, healing)
+        gateway.version += 1
 
     async def pause_gateway(self, gateway, healing):
         gateway.process.send_signal(signal.SIGSTOP)

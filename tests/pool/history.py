@@ -13,12 +13,13 @@ from tenure import ChangeKind
 
 @dataclasses.dataclass
 class Turn:
-    """`held_until`: the last moment of the turn at which its gateway is known to hold the lease."""
+    """`held_until`: the last moment of the turn at which its own lease is known to have lasted."""
 
     gateway: int
     incarnation: str
     began: float
     held_until: float
+    version: int
 
 
 class History:
@@ -26,6 +27,7 @@ class History:
         self.load = load
         self.turns = []
         self.finished = 0
+        self.lapsed = 0  # turns that outlived their own lease, in a pause or a partition
         self.failures = collections.Counter()  # of acquires, by the error's class
         self.faults = collections.Counter()
         self.created = {}  # incarnation: (key, time)
@@ -54,6 +56,22 @@ class History:
         return [turn for turn in self.turns
                 if self.stopped.get(turn.incarnation, math.inf) <= turn.held_until]
 
+    def overlapping(self):
+        """How many turns began while another gateway had a turn on the same sandbox."""
+        ends, count = collections.defaultdict(dict), 0
+        for turn in sorted(self.turns, key=lambda turn: turn.began):
+            mine = ends[turn.incarnation]
+            count += any(end > turn.began for other, end in mine.items() if other != turn.gateway)
+            mine[turn.gateway] = max(mine.get(turn.gateway, 0), turn.held_until)
+        return count
+
+    def versions(self):
+        return dict(collections.Counter(turn.version for turn in self.turns))
+
+    def shared_by_versions(self):
+        pairs = {(turn.incarnation, turn.version) for turn in self.turns}
+        return len(pairs) - len({turn.incarnation for turn in self.turns})
+
     def longest_unowned(self):
         """(seconds, key)"""
         longest, now = (0.0, None), time.time()
@@ -69,7 +87,11 @@ class History:
             f"{self.finished} turns, {len(self.created)} sandboxes, "
             f"failed acquires: {dict(self.failures) or 0}",
             f"faults: {dict(sorted(self.faults.items()))}",
-            "stopped during a turn on a gateway that held their lease: "
+            f"turns that overlapped one on the other gateway: {self.overlapping()}; "
+            f"that outlived their own lease: {self.lapsed}",
+            f"turns by version: {self.versions()}; "
+            f"sandboxes handed out in both: {self.shared_by_versions()}",
+            "stopped during a turn on any live gateway: "
             f"{len({turn.incarnation for turn in self.stopped_in_turn()})}",
             f"leaked: {len(self.leaked)}",
             f"longest time without an owner: {self.longest_unowned()[0]:.2f} s "

@@ -11,39 +11,46 @@ import random
 import sys
 
 import cases
-from containers import case_health
+from containers import case_health, case_specs
 from engines import DockerEngine, MemoryEngine
 from example import case_example
 from fleet import Fleet, Load
-from harness import Cluster, TestFailure, check, leave_on_sigterm
+from harness import Cluster, TestFailure, check, check_time, leave_on_sigterm
+from provisioner import case_provisioner
 
 MEMORY = Load(ttl_ms=700, grace_ms=1000, idle_ms=60, workers=64, threads=96, turn_s=(0, 0.05),
-              new_thread=0.005)
-DOCKER = Load(ttl_ms=3000, grace_ms=3000, idle_ms=2000, workers=3, threads=5, turn_s=(0.2, 2),
-              new_thread=0.1)
+              new_thread=0.005, long_turn=0.03, long_turn_s=0.4)
+DOCKER = Load(ttl_ms=3000, grace_ms=3000, idle_ms=2000, workers=4, threads=5, turn_s=(0.2, 2),
+              new_thread=0.1, long_turn=0.15, long_turn_s=10)
+SAFEGUARDS = ("turn_lease", "marker", "grace", "reservation")
 SABOTAGE_ATTEMPTS = 3
 
 
 def run(engine, load, seed, turns=0, seconds=0, sabotage=None):
     with engine, Cluster(3, with_proxies=True, tls=False) as cluster:
-        history = asyncio.run(Fleet(cluster, engine, load, seed, sabotage).run(turns, seconds))
-        if sabotage:
-            return history
-        print(history.report())
-        check(not history.stopped_in_turn(), f"stopped in a turn: {history.stopped_in_turn()[:3]}")
-        check(not history.leaked, f"leaked: {history.leaked[:3]}")
-        check(history.longest_unowned()[0] <= load.bound_s,
-              f"too long without an owner: {history.longest_unowned()}")
-        check(history.finished >= max(turns, 1) and history.stopped, "nothing happened")
-        return f"seed {seed}"
+        return asyncio.run(Fleet(cluster, engine, load, seed, sabotage).run(turns, seconds))
+
+
+def judge(history, seed, turns):
+    print(history.report())
+    check(not history.stopped_in_turn(), f"stopped in a turn: {history.stopped_in_turn()[:3]}")
+    check(not history.shared_by_versions(), "two versions have shared a sandbox")
+    check(not history.leaked, f"leaked: {history.leaked[:3]}")
+    check_time(history.longest_unowned()[0] <= history.load.bound_s,
+               f"too long without an owner: {history.longest_unowned()}")
+    check(history.finished >= turns and history.stopped, "nothing happened")
+    check(history.finished < 100 or history.overlapping(), "no turns overlapped")
+    check_time(history.lapsed <= history.finished / 4, "too many turns outlived their lease")
+    return f"seed {seed}"
 
 
 def case_memory(seed, turns):
-    return run(MemoryEngine(), MEMORY, seed, turns=turns)
+    return judge(run(MemoryEngine(), MEMORY, seed, turns=turns), seed, turns)
 
 
-def case_docker(seed, seconds):
-    return run(DockerEngine(), DOCKER, seed, seconds=seconds)
+def case_docker(seed, seconds, sabotage=None):
+    """With a sabotage it fails, and ends at the first sandbox that is stopped during a turn."""
+    return judge(run(DockerEngine(), DOCKER, seed, seconds=seconds, sabotage=sabotage), seed, 1)
 
 
 def case_without(safeguard, seed, turns):
@@ -57,9 +64,8 @@ def case_without(safeguard, seed, turns):
 
 
 CASES = {"memory": case_memory, "docker": case_docker, "example": lambda *_: case_example(),
-         "health": lambda *_: case_health(),
-         **{f"no_{name}": functools.partial(case_without, name)
-            for name in ("marker", "grace", "reservation")}}
+         "health": lambda *_: case_health(), "specs": lambda *_: case_specs(),
+         **{f"no_{name}": functools.partial(case_without, name) for name in SAFEGUARDS}}
 
 
 def short_rounds():
@@ -73,9 +79,20 @@ def main():
     parser.add_argument("case", nargs="?", choices=list(CASES))
     parser.add_argument("rounds", nargs="?", type=int)
     parser.add_argument("--minutes", type=float, help="the case docker for so long")
+    parser.add_argument("--without", choices=SAFEGUARDS, help="with --minutes, which then fails")
+    parser.add_argument("--deerflow", metavar="CHECKOUT", help="test its provisioner instead")
+    parser.add_argument("--ref", help="with --deerflow: a commit in place of the work tree")
     parser.add_argument("--seed", type=int, default=random.getrandbits(32))
     options = parser.parse_args()
-    if options.minutes is not None:
+    if options.without:
+        if options.minutes is None:
+            parser.error("--without needs --minutes")
+        CASES["docker"] = functools.partial(case_docker, sabotage=options.without)
+    if options.deerflow:
+        checkout = os.path.join(os.environ.get("CALLER_PWD", ""), options.deerflow)
+        CASES["provisioner"] = lambda *_: case_provisioner(checkout, options.ref)
+        chosen = {"provisioner": 1}
+    elif options.minutes is not None:
         if options.case not in (None, "docker") or options.rounds or options.minutes <= 0:
             parser.error("--minutes takes a positive number and stands for `docker SECONDS`")
         chosen = {"docker": round(options.minutes * 60)}

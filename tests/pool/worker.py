@@ -34,6 +34,13 @@ class SlowClient(aio.Client):
         await stall()
         return await super().claim(key, **options)
 
+    async def leases(self, **options):
+        """The pool calls this only to read the turns on a sandbox."""
+        async for lease in super().leases(**options):
+            if SABOTAGE != "turn_lease":
+                yield lease
+        await stall()
+
 
 class SlowKeeper(aio.Keeper):
     def __init__(self, client):
@@ -111,7 +118,7 @@ class PipeBackend:
 
 
 async def play_turn(pool, number, thread, length_s):
-    """The lease lasts at least 99 % of a TTL from the call, and for as long as `holds` says."""
+    """The turn's lease lasts at least 99 % of a TTL from the call, and while `is_protected`."""
     granted_until = time.time() + 0.99 * SETTINGS["config"]["ttl_ms"] / 1000
     try:
         async with pool.turn("user", thread) as sandbox:
@@ -121,9 +128,9 @@ async def play_turn(pool, number, thread, length_s):
             while (left_s := began + length_s - time.time()) > 0:
                 await asyncio.sleep(min(left_s, 0.05))
                 now = time.time()
-                is_held = is_held and sandbox.holds()
+                is_held = is_held and sandbox.is_protected()
                 held_until = now if is_held else max(held_until, min(now, granted_until))
-        send("ended", number, held_until)
+        send("ended", number, held_until, is_held)
     except TenureError as error:
         send("failed", number, type(error).__name__)
     except Exception as error:

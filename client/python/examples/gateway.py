@@ -18,7 +18,7 @@ import signal
 from urllib.parse import urlsplit
 
 from tenure import TenureError
-from tenure.sandbox import AsyncPool, AsyncSandbox, Config, DockerBackend
+from tenure.sandbox import AsyncPool, AsyncSandbox, Config, DockerBackend, Layout
 
 REQUEST = re.compile(rb"GET /([\w.-]+)/([\w.-]+)(/[!-~]*)? HTTP/1\.[01]\r\n")
 TIMEOUT_S = 30
@@ -75,11 +75,13 @@ async def run(options: argparse.Namespace) -> None:
         reconcile_interval_ms=options.ttl_ms // 3,
         idle_timeout_ms=options.idle_ms,
         capacity=10,
+        version=options.contract,
     )
     stopping = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stopping.set)
-    pool = AsyncPool(backend, config, socket_path=options.socket, namespace=options.name)
+    spec = None if options.root is None else Layout(options.root)
+    pool = AsyncPool(backend, config, socket_path=options.socket, namespace=options.name, spec=spec)
     async with pool:
         handler = functools.partial(serve, pool)
         async with await asyncio.start_server(handler, "127.0.0.1", options.port):
@@ -95,6 +97,8 @@ def main() -> None:
     parser.add_argument("--sandbox-port", type=int, default=8080, help="inside the container")
     parser.add_argument("--ttl-ms", type=int, default=6000, help="also the grace")
     parser.add_argument("--idle-ms", type=int, default=30_000)
+    parser.add_argument("--root", help="a directory for the workspaces, which outlive containers")
+    parser.add_argument("--contract", help="a version; its sandboxes are apart from all others")
     parser.add_argument("image")
     parser.add_argument("command", nargs=argparse.REMAINDER)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")

@@ -101,6 +101,20 @@ async def test_destroy_overrides_a_turn_on_another_gateway(bed):
     assert await second.destroy(turn.instance) and not bed.backend.instances
 
 
+@async_face
+async def test_a_destroy_that_gets_no_marker_leaves_the_turn_protected_here(bed):
+    async def refuse(*_, **__):
+        raise tenure.UnavailableError("no quorum")
+    pool = bed.pool(idle_timeout_ms=0)
+    turn = await pool.acquire(*PAIR)
+    with pytest.MonkeyPatch.context() as monkeypatch, pytest.raises(tenure.UnavailableError):
+        monkeypatch.setattr(tenure.aio.Reservation, "promote", refuse)
+        await pool.destroy(turn.instance)
+    await warm(pool)
+    await pool.reap()
+    assert pool.get(ID) is turn and ID in bed.backend.instances
+
+
 @both_faces
 async def test_a_dead_sandbox_is_replaced_despite_a_turn_on_another_gateway(bed):
     _, second, turn = await long_turn_elsewhere(bed)

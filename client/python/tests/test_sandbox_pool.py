@@ -6,6 +6,7 @@ import json
 import time
 
 import pytest
+from harness import check_time
 from sandbox_bed import ID, IDENTITY, PAIR, TTL_MS, Gate, both_faces, fails, until, warm
 
 import tenure
@@ -427,9 +428,9 @@ async def test_shutdown_has_one_deadline_and_counts_what_it_left(bed):
     pool = bed.pool()
     for number in range(12):
         await warm(pool, "alice", str(number))
-    bed.backend.before["stop"], began = Gate(), time.monotonic()
+    bed.backend.before["stop"], began = lambda _: asyncio.Event().wait(), time.monotonic()
     assert await pool.shutdown(timeout_ms=100) == 12
-    assert time.monotonic() - began < 3
+    check_time(time.monotonic() - began < 3, "the shutdown took 3 s")
 
 
 @both_faces

@@ -24,6 +24,7 @@ from tenure.sandbox.backend import (
 )
 from tenure.sandbox.blocking import Pool, Sandbox
 from tenure.sandbox.config import Config
+from tenure.sandbox.deerflow import DeerFlowBackend
 from tenure.sandbox.docker import DockerBackend
 from tenure.sandbox.errors import (
     BackendError,
@@ -34,6 +35,7 @@ from tenure.sandbox.errors import (
     NotReadyError,
     SandboxError,
 )
+from tenure.sandbox.layout import Layout
 from tenure.sandbox.memory import MemoryBackend
 from tenure.sandbox.pool import AsyncPool
 from tenure.sandbox.registry import AsyncSandbox
@@ -50,11 +52,13 @@ __all__ = [
     "CapacityError",
     "ClosedError",
     "Config",
+    "DeerFlowBackend",
     "DockerBackend",
     "Health",
     "HttpBackend",
     "IdentityError",
     "Instance",
+    "Layout",
     "Location",
     "MemoryBackend",
     "Mount",

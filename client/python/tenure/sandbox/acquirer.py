@@ -87,11 +87,8 @@ class Acquirer:
             await asyncio.wait([task], timeout=total_ms / 1000)
             if task.cancelled() and self.is_closed:
                 raise ClosedError("the pool was shut down during the acquire")
-            if not task.done() or (task.cancelled() and now_ns() >= request.end_ns):
-                raise BusyError(
-                    f"cannot acquire a sandbox within total_timeout_ms ({total_ms}): "
-                    f"the acquire still waits for {request.step}"
-                )
+            if not task.done():
+                raise _too_slow(request)
         except BaseException:
             request.is_cancelled = True
             self._registry.spawn(_release_when_done(task))
@@ -160,9 +157,10 @@ class Acquirer:
         request.step = "connect"
         manager, timeout_ms = self._connect(entry.instance), self._config.backend_timeout_ms
         connection = Connection(self._registry.spawn, manager, timeout_ms)
-        handle = await connection.open((request.end_ns - now_ns()) / 1e9)
+        if not await connection.open((request.end_ns - now_ns()) / 1e9):
+            raise _too_slow(request)
         closer.push_async_callback(connection.close)
-        return handle
+        return connection.handle.result()
 
     async def _take(self, request: _Request) -> int | None:
         """Returns the token, or None during a teardown."""
@@ -247,7 +245,7 @@ class Acquirer:
             )
         if instance.incarnation in recorded:
             await self._stopper.clear_stale_record(instance)
-        entry.spec_digest = plan.spec.digest if self._backend.takes_spec() else None
+        entry.spec_digest = plan.spec.digest
         _log.info("created sandbox %s", request.id)
         return entry
 
@@ -329,6 +327,14 @@ class Acquirer:
 
 async def _release_when_done(task: asyncio.Task[AsyncSandbox]) -> None:
     await (await task).release()
+
+
+def _too_slow(request: _Request) -> BusyError:
+    total_ms = (request.end_ns - request.began_ns) // NS_PER_MS
+    return BusyError(
+        f"cannot acquire a sandbox within total_timeout_ms ({total_ms}): "
+        f"the acquire still waits for {request.step}"
+    )
 
 
 def _collision(request: _Request) -> IdentityError:

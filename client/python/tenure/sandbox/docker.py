@@ -23,7 +23,7 @@ from tenure.duration import Duration
 from tenure.sandbox.backend import Health, Instance, check_name
 from tenure.sandbox.config import invalid, milliseconds
 from tenure.sandbox.errors import BackendError
-from tenure.sandbox.http_client import probed
+from tenure.sandbox.http_client import check_path, probed
 from tenure.sandbox.spec import Mount, Spec
 
 _FORMAT = (
@@ -80,13 +80,12 @@ class DockerBackend:
     ) -> None:
         if port is not None and (type(port) is not int or not 1 <= port <= 65535):
             raise invalid("port", port, "must be an integer in 1..65535 or None")
-        if ready_path is not None and not re.fullmatch("/[!-~]*", str(ready_path)):
-            raise invalid("ready_path", ready_path, "must be a URL path or None")
         if network is not None and check_name("network", network) in ("host", "none"):
             raise invalid("network", network, "must give each container an address of its own")
         self._image, self._command = _check_image(image), _check_words("command", command)
         self._name = check_name("name", name)
-        self._port, self._host, self._ready_path = port, host, ready_path
+        self._port, self._host = port, host
+        self._ready_path = check_path("ready_path", ready_path)
         self._docker = _check_words("docker", docker)
         self._network, self._mounts = network, mounts
         self._stop_timeout_s = math.ceil(milliseconds("stop_timeout_ms", stop_timeout_ms, 0) / 1000)
@@ -121,7 +120,7 @@ class DockerBackend:
         self.check_spec(spec)
         name = f"{self._name}-{sandbox_id}"
         labels = {"pool": self._name, "id": sandbox_id, "identity": identity, "spec": spec.digest}
-        labels["mounts"] = "yes" if self._mounts else "no"
+        labels["mounts"] = "yes" if self._mounts and spec.mounts else "no"
         env_options, env_file = _env_options(spec)
         arguments = (
             *self._run_args,

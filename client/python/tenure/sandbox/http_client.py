@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import http.client
 import io
+import re
 import socket
 import ssl
 from dataclasses import replace
@@ -17,6 +18,7 @@ from typing import Mapping, cast
 from urllib.parse import urlsplit
 
 from tenure.sandbox.backend import Health, Instance
+from tenure.sandbox.config import invalid
 
 _RESPONSE_LEN_MAX = 64 << 20  # a list of 100,000 sandboxes takes less than half
 _PROBE_TIMEOUT_S = 2.0
@@ -75,6 +77,12 @@ async def request(
                 raise OSError(f"the response is longer than {_RESPONSE_LEN_MAX} bytes")
             with contextlib.suppress(_Incomplete):
                 return _parse(received, method, wants_body)
+
+
+def check_path(field: str, path: str | None) -> str | None:
+    if path is not None and not (isinstance(path, str) and re.fullmatch("/[!-~]*", path)):
+        raise invalid(field, path, "must be a URL path or None")
+    return path
 
 
 async def probed(instance: Instance, path: str) -> Instance:

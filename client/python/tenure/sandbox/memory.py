@@ -30,7 +30,7 @@ class MemoryBackend:
         incarnation = uuid.uuid4().hex
         created = Instance(self.scope, sandbox_id, incarnation, identity, f"memory://{incarnation}")
         if spec is not None:
-            created = replace(created, spec_digest=spec.digest, has_mounts=True)
+            created = replace(created, spec_digest=spec.digest, has_mounts=bool(spec.mounts))
         return self.instances.setdefault(sandbox_id, created)
 
     async def find(self, sandbox_id: str) -> Instance | None:

@@ -60,6 +60,8 @@ class Planner:
         if is_ignored and spec != Spec() and not self._has_warned:
             self._has_warned = True
             _log.warning("%s is too old for specifications, and ignores them", self._backend.scope)
+        if not self._backend.takes_spec():
+            spec = Spec()
         extra = (*versions, "" if known.has_labels else spec.digest, nonce)
         derived = derive_id(user, thread or "", *(extra if any(extra) else ()))
         identity = derived.identity.hex() if known.has_labels else derived.id * 2

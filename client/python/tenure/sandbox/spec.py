@@ -1,6 +1,6 @@
 """What one sandbox is made of: its mounts, its environment, and options for the backend.
 
-A ``Spec`` is checked when it is made and never changes, so a bad one fails before the pool has
+A ``Spec`` copies and checks its arguments when it is made, so a bad one fails before the pool has
 taken a lease or called the backend.
 """
 
@@ -12,7 +12,6 @@ import os
 import re
 from dataclasses import asdict, dataclass, field
 from pathlib import PurePath, PurePosixPath, PureWindowsPath
-from types import MappingProxyType
 from typing import Any, Mapping, Sequence
 
 from tenure.sandbox.config import invalid
@@ -70,8 +69,8 @@ class Spec:
             _check_read_only(path, mounts)
         vars(self).update(
             mounts=mounts,
-            env=MappingProxyType(_checked_env(self.env)),
-            options=MappingProxyType(_checked_options(self.options)),
+            env=_checked_env(self.env),
+            options=_checked_options(self.options),
             read_only=tuple(map(str, paths)),
         )
 

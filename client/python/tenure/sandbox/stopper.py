@@ -70,7 +70,9 @@ class Stopper:
                         return False
                     return await self._stop_under(teardown, entry)
             finally:
-                registry.abandon(entry)
+                entry.is_verified = False
+                if not entry.turns:  # else the marker was not granted, and the turns go on
+                    registry.abandon(entry)
                 registry.stopping.discard(sandbox_id)
 
     async def try_stop(self, entry: Entry, is_due: Callable[[Entry], bool]) -> bool:

@@ -63,17 +63,17 @@ class Connection:
 
     def __init__(self, spawn: Spawn, manager: AsyncContextManager[Any], timeout_ms: int) -> None:
         self._timeout_s = timeout_ms / 1000
-        self._handle: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self.handle: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._is_released = asyncio.Event()
         self._task = spawn(self._run(manager))
 
-    async def open(self, timeout_s: float) -> Any:
-        """Returns the handle, or raises what entering raised. CancelledError: it took too long."""
-        ends = (self._handle, self._task)
+    async def open(self, timeout_s: float) -> bool:
+        """True once ``handle`` has its value or its error. False: entering took too long."""
+        ends = (self.handle, self._task)
         await asyncio.wait(ends, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
-        if self._handle.cancel():
+        if self.handle.cancel():
             self._task.cancel()
-        return self._handle.result()
+        return not self.handle.cancelled()
 
     async def close(self) -> None:
         """A handle that does not close in time is cancelled, so that it keeps no turn alive."""
@@ -85,11 +85,11 @@ class Connection:
     async def _run(self, manager: AsyncContextManager[Any]) -> None:
         try:
             async with manager as handle:
-                if not self._handle.done():
-                    self._handle.set_result(handle)
+                if not self.handle.done():
+                    self.handle.set_result(handle)
                     await self._is_released.wait()
         except Exception as error:
-            if self._handle.done():
+            if self.handle.done():
                 _log.exception("cannot close the handle of a sandbox")
             else:
-                self._handle.set_exception(error)
+                self.handle.set_exception(error)

@@ -1,0 +1,237 @@
+"""The backend for DeerFlow's provisioner, which runs each sandbox as a Pod with a Service.
+
+That provisioner stores nothing of ours and knows a sandbox only by its name. So the name carries
+all that must be checked: the pool's name, and an id that covers user, thread, versions and
+specification. It has no incarnations; docs/sandbox-pool.md says what that leaves open.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import ssl
+from dataclasses import replace
+from typing import Any, Sequence
+
+from tenure import now_ns
+from tenure.sandbox import http_client
+from tenure.sandbox.backend import NO_INCARNATION, Capabilities, Health, Instance, Support
+from tenure.sandbox.config import invalid
+from tenure.sandbox.errors import BackendError
+from tenure.sandbox.layout import THREAD_TARGET, thread_key, thread_parts, user_key
+from tenure.sandbox.remote import check_headers, check_url, tls_for
+from tenure.sandbox.spec import Mount, Spec
+
+_NAME_OPTIONS = ("user_id", "thread_id")
+_FLAG_OPTIONS = ("include_legacy_skills", "provision_lark_cli_runtime", "provision_lark_cli_broker")
+_CONTRACT = "mount_contract_version"
+_NO_POD = "NotFound"  # the provisioner also says this when it cannot read the Pod
+_UNREAD_POD = "no verifiable Pod"  # a provisioner with contracts says the same in a 409
+_ENDED = ("Succeeded", "Failed")
+_TERMINATION_NS = 35 * 10**9  # Kubernetes gives a deleted Pod 30 s to exit
+_POLL_S = 0.5
+_DELETE_ATTEMPTS = 3
+
+
+class DeerFlowBackend:
+    """Args:
+        url: of the provisioner, such as ``http://provisioner:8002``.
+        api_key: its ``PROVISIONER_API_KEY``.
+        name: the prefix of this pool's sandboxes there. Other sandboxes are never touched.
+        mounts: True if the provisioner's volume holds the gateway's files. Otherwise a
+            specification's mounts are left out.
+        ready_path: a GET of it must return a status below 400. None: a running Pod is ready.
+        tls: for ``https://``. None: the system's CAs.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        api_key: str | None = None,
+        name: str = "tenure",
+        mounts: bool = False,
+        ready_path: str | None = "/v1/sandbox",
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        # The Service is called sandbox-NAME-ID-svc, and Kubernetes allows 63 characters.
+        if not isinstance(name, str) or not re.fullmatch("[a-z0-9][a-z0-9-]{0,17}", name):
+            raise invalid("name", name, "must be 1..18 of a-z 0-9 -, a letter or digit first")
+        self._url, self._tls = check_url(url), tls_for(url, tls)
+        self._headers = check_headers({} if api_key is None else {"X-API-Key": api_key})
+        self._name, self._wants_mounts = name, mounts
+        self._ready_path = http_client.check_path("ready_path", ready_path)
+        self._has_mounts = False
+        self._contract: object = None
+        self.scope = f"deerflow:{name}"
+
+    async def negotiate(self) -> Capabilities:
+        status, features = await self._ask("GET", "capabilities", also=(404,))
+        if status == 404:
+            if features.get("detail") != "Not Found":
+                raise BackendError(f"{self._url} is not a provisioner of DeerFlow: {features}")
+            self._contract, self._has_mounts = None, False
+            return Capabilities(Support.TOO_OLD, has_labels=False)
+        self._contract, self._has_mounts = features.get(_CONTRACT), self._wants_mounts
+        # The contract goes into the id, so a sandbox that is found has the mounts that it names.
+        contract = f"{self._contract or 0}{'+mounts' if self._has_mounts else ''}"
+        return Capabilities(Support.SUPPORTED, contract, features, has_labels=False)
+
+    def check_spec(self, spec: Spec) -> None:
+        """Raises InvalidError for what the provisioner would silently ignore."""
+        if spec.env:
+            raise invalid("env", [*spec.env], "must be empty: DeerFlow's provisioner sets none")
+        for name, value in spec.options.items():
+            if name in _NAME_OPTIONS:
+                if not isinstance(value, str) or not re.fullmatch("[A-Za-z0-9_-]{1,64}", value):
+                    raise invalid(name, value, "must be 1..64 of A-Z a-z 0-9 _ -")
+            elif name not in _FLAG_OPTIONS:
+                known = ", ".join(_NAME_OPTIONS + _FLAG_OPTIONS)
+                raise invalid("options", name, f"must be among {known}")
+            elif not isinstance(value, bool):
+                raise invalid(name, value, "must be True or False")
+
+    async def create(
+        self,
+        sandbox_id: str,
+        identity: str,
+        *,
+        user: str = "",
+        thread: str | None = None,
+        spec: Spec = Spec(),
+    ) -> Instance:
+        """A deleted Pod keeps its name while it terminates, and the provisioner takes it for the
+        new one. So unless the Pod is pending or answers, this waits for its end and asks again."""
+        fields = self._creation_fields(sandbox_id, user, thread, spec)
+        end_ns = now_ns() + _TERMINATION_NS
+        answer = await self._post(fields)
+        while True:
+            instance = await self._probe(self._parse(answer, sandbox_id), answer)
+            is_up = instance.health is Health.READY or instance.is_answering
+            if is_up or answer["status"] == "Pending" or now_ns() >= end_ns:
+                return instance
+            await asyncio.sleep(_POLL_S)
+            if answer["status"] in (_NO_POD, *_ENDED):
+                await self.stop(instance)
+                answer = await self._post(fields)
+            else:
+                answer = await self._get(sandbox_id) or await self._post(fields)
+
+    async def find(self, sandbox_id: str) -> Instance | None:
+        answer = await self._get(sandbox_id)
+        if answer is None:
+            return None
+        return await self._probe(self._parse(answer, sandbox_id), answer)
+
+    async def list(self) -> Sequence[Instance]:
+        listed = (await self._ask("GET", "sandboxes"))[1].get("sandboxes")
+        if not isinstance(listed, list):
+            raise BackendError(f"the provisioner sent no list of sandboxes: {listed!r:.200}")
+        pattern = re.compile(f"{self._name}-([0-9a-f]{{32}})")
+        matches = ((one, pattern.fullmatch(str(one.get("sandbox_id")))) for one in listed)
+        return [self._parse(one, match[1]) for one, match in matches if match]
+
+    async def stop(self, instance: Instance) -> None:
+        """Tries again after a failure: a Pod whose Service is gone appears in no list."""
+        for attempts_left in reversed(range(_DELETE_ATTEMPTS)):
+            try:
+                _, answer = await self._ask("DELETE", f"sandboxes/{self._name}-{instance.id}")
+                if answer.get("ok") is not True:
+                    raise BackendError(f"the provisioner did not confirm the deletion: {answer}")
+                return
+            except BackendError:
+                if not attempts_left:
+                    raise
+            await asyncio.sleep(_POLL_S)
+
+    async def explain(self, instance: Instance) -> str:
+        status = (await self._get(instance.id) or {}).get("status", _NO_POD)
+        return f"the Pod sandbox-{self._name}-{instance.id} is {status}, at {instance.url}"
+
+    def _creation_fields(
+        self, sandbox_id: str, user: str, thread: str | None, spec: Spec
+    ) -> dict[str, Any]:
+        self.check_spec(spec)
+        name = f"{self._name}-{sandbox_id}"
+        # The provisioner may choose the workspace by thread_id alone, so that must cover the user.
+        thread_id = name if thread is None else thread_key(user, thread)
+        fields = {"sandbox_id": name, "user_id": user_key(user), "thread_id": thread_id}
+        fields.update(spec.options)
+        own = "/".join(thread_parts(fields["user_id"], fields["thread_id"]))
+        mounts = [
+            {"host_path": one.source, "container_path": one.target, "read_only": one.read_only}
+            for one in spec.mounts
+            if self._has_mounts and not _is_part_of(one, own)
+        ]
+        return {**fields, "extra_mounts": mounts, f"required_{_CONTRACT}": self._contract}
+
+    async def _post(self, fields: dict[str, Any]) -> dict[str, Any]:
+        status, answer = await self._ask("POST", "sandboxes", json.dumps(fields).encode(), (409,))
+        if status == 409:
+            if _UNREAD_POD in str(answer):  # the terminating Pod has just ended
+                return _without_pod(fields["sandbox_id"])
+            raise BackendError(f"the provisioner refuses the sandbox: {answer!r:.300}")
+        if any(answer.get(key, fields[key]) != fields[key] for key in _NAME_OPTIONS):
+            raise BackendError(f"the provisioner made a sandbox for someone else: {answer}")
+        if answer.get(_CONTRACT) != fields[f"required_{_CONTRACT}"]:
+            raise BackendError(f"the provisioner has changed its {_CONTRACT}: {answer}")
+        return answer
+
+    async def _get(self, sandbox_id: str) -> dict[str, Any] | None:
+        name = f"{self._name}-{sandbox_id}"
+        status, answer = await self._ask("GET", f"sandboxes/{name}", also=(404, 409))
+        if status == 200:
+            return answer
+        detail = str(answer.get("detail"))
+        if status == 404 and name in detail:
+            return None
+        if _UNREAD_POD not in detail:
+            raise BackendError(f"status {status} for {name}: {answer!r:.200}")
+        # The Pod may be gone, or only unreadable. The list has the address, so a probe can tell.
+        urls = [one.url for one in await self.list() if one.id == sandbox_id]
+        return {**_without_pod(name), "sandbox_url": urls[0] if urls else None}
+
+    async def _ask(
+        self, method: str, path: str, body: bytes = b"", also: Sequence[int] = ()
+    ) -> tuple[int, dict[str, Any]]:
+        """Returns the status, which is 200 or one of ``also``, and the answer's JSON object."""
+        url = f"{self._url}/api/{path}"
+        try:
+            status, data = await http_client.request(method, url, body, self._headers, self._tls)
+        except OSError as error:
+            raise BackendError(f"{method} {url}: {error}") from error
+        try:
+            if status in (200, *also) and isinstance(answer := json.loads(data), dict):
+                return status, answer
+        except ValueError:
+            pass
+        hint = "; api_key must be its PROVISIONER_API_KEY" if status == 401 else ""
+        raise BackendError(f"{method} {url}: status {status}: {data[:300]!r}{hint}")
+
+    def _parse(self, answer: dict[str, Any], sandbox_id: str) -> Instance:
+        is_complete = "sandbox_url" in answer and "status" in answer
+        if answer.get("sandbox_id") != f"{self._name}-{sandbox_id}" or not is_complete:
+            raise BackendError(f"unverifiable sandbox: {answer!r:.200}")
+        health = Health.READY if answer["status"] == "Running" else Health.STARTING
+        if answer["status"] in _ENDED:
+            health = Health.DEAD
+        identity, url = sandbox_id * 2, answer["sandbox_url"]
+        instance = Instance(self.scope, sandbox_id, NO_INCARNATION, identity, url, health)
+        return replace(instance, has_mounts=self._has_mounts)
+
+    async def _probe(self, instance: Instance, answer: dict[str, Any]) -> Instance:
+        if self._ready_path is None or not instance.url or answer["status"] in ("Pending", *_ENDED):
+            return instance
+        return await http_client.probed(instance, self._ready_path)
+
+
+def _without_pod(name: str) -> dict[str, Any]:
+    return {"sandbox_id": name, "sandbox_url": None, "status": _NO_POD}
+
+
+def _is_part_of(mount: Mount, user_data: str) -> bool:
+    """True if the provisioner's own mount of the thread's user-data already contains this one."""
+    rest = mount.target.removeprefix(THREAD_TARGET)
+    source = mount.source.replace("\\", "/")
+    return not mount.read_only and rest != mount.target and source.endswith(f"/{user_data}{rest}")
