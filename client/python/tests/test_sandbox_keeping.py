@@ -260,12 +260,14 @@ async def test_a_sandbox_that_is_really_gone_loses_its_lease(bed):
 
 
 @both_faces
-async def test_a_find_that_misses_once_ends_no_turn(bed):
-    pool, find, misses = bed.pool(), bed.backend.find, [None]
+async def test_a_find_that_is_wrong_once_ends_no_turn(bed):
+    pool, find, wrong = bed.pool(), bed.backend.find, []
     turn = await pool.acquire(*PAIR)
-    bed.backend.find = lambda key: asyncio.sleep(0, misses.pop()) if misses else find(key)
-    await warm(pool)
-    assert turn.holds() and not turn.handle.is_closed
+    bed.backend.find = lambda key: asyncio.sleep(0, wrong.pop()) if wrong else find(key)
+    for answer in (None, dataclasses.replace(turn.instance, health=Health.DEAD)):
+        wrong.append(answer)
+        await warm(pool)
+        assert turn.holds() and not turn.handle.is_closed
 
 
 @both_faces

@@ -103,7 +103,7 @@ def test_the_digest_ignores_order_and_later_changes_and_no_message_shows_a_secre
 
 
 def test_the_layout_is_open_to_any_container_and_closed_to_the_host(tmp_path):
-    layout, umask = Layout(tmp_path / "new" / "root", read_only=["uploads"]), os.umask(0o077)
+    layout, umask = Layout(tmp_path / "new" / "top", read_only=["uploads"]), os.umask(0o077)
     try:
         mounts = targets(layout(*PAIR))
     finally:
@@ -111,9 +111,9 @@ def test_the_layout_is_open_to_any_container_and_closed_to_the_host(tmp_path):
     assert mounts == {
         **{f"/mnt/user-data/{name}": (str(layout.path(*PAIR, name)), name == "uploads")
            for name in ("workspace", "uploads", "outputs")},
-        "/mnt/shared": (f"{tmp_path}/new/root/users/alice/shared", False)}
+        "/mnt/shared": (f"{tmp_path}/new/top/users/alice/shared", False)}
     assert {mode_of(source) for source, _ in mounts.values()} == {0o777}
-    assert mode_of(tmp_path / "new" / "root") == 0o700
+    assert mode_of(tmp_path / "new" / "top") == 0o700
     os.chmod(layout.path(*PAIR, "outputs"), 0o700)  # as a container's root user can
     assert layout(*PAIR) and mode_of(layout.path(*PAIR, "outputs")) == 0o777
     with pytest.raises(InvalidError, match="read-only"):

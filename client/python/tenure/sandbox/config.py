@@ -18,7 +18,7 @@ _OPTIONAL = ("idle_timeout_ms", "turn_timeout_ms", "total_timeout_ms")
 _FOLLOWS: Any = object()  # the default of a field that follows another field
 
 
-@dataclass(frozen=True, init=False)
+@dataclass(frozen=True, kw_only=True, init=False)
 class Config:
     """Times are whole milliseconds or a timedelta, at most a day. A bad value raises InvalidError.
 

@@ -58,6 +58,8 @@ class DeerFlowBackend:
         # The Service is called sandbox-NAME-ID-svc, and Kubernetes allows 63 characters.
         if not isinstance(name, str) or not re.fullmatch("[a-z0-9][a-z0-9-]{0,17}", name):
             raise invalid("name", name, "must be 1..18 of a-z 0-9 -, a letter or digit first")
+        if api_key is not None and not (isinstance(api_key, str) and api_key.isprintable()):
+            raise invalid("api_key", type(api_key), "must be a string without a line break")
         self._url, self._tls = check_url(url), tls_for(url, tls)
         self._headers = check_headers({} if api_key is None else {"X-API-Key": api_key})
         self._name, self._wants_mounts = name, mounts

@@ -32,7 +32,7 @@ _FORMAT = (
 )
 # The options of a Spec that become one option of `docker run`, and the values that they take.
 _LIMITS = {
-    "memory": r"\d+(\.\d+)?[bkmgBKMG]?",
+    "memory": r"(?i)\d+(\.\d+)?([kmgt]i?)?b?",
     "cpus": r"\d+(\.\d+)?",
     "pids_limit": r"\d+",
     "user": r"[\w.-]+(:[\w.-]+)?",

@@ -1,8 +1,8 @@
 """Judges whether a sandbox lives. One failed check, probe or list is never a death.
 
-A sandbox is dead only if the backend says so, and gone only if the backend says so twice. One that
-was ready once lives as long as it answers HTTP at all. So that every gateway knows this, the first
-one that sees it ready writes the *ready record* ``ready/ID/INCARNATION``.
+A sandbox is dead or gone only if the backend says so twice. One that was ready once lives as long
+as it answers HTTP at all. So that every gateway knows this, the first one that sees it ready
+writes the *ready record* ``ready/ID/INCARNATION``.
 """
 
 from __future__ import annotations
@@ -55,7 +55,8 @@ class HealthChecker:
     async def find(self, sandbox_id: str, timeout_ms: int | None = None) -> Instance | None:
         entry = self._registry.entries.get(sandbox_id)
         found = await self._backend.find(sandbox_id, timeout_ms)
-        if found is None and entry is not None:
+        is_lost = entry is not None if found is None else found.health is Health.DEAD
+        if is_lost:
             found = await self._backend.find(sandbox_id, timeout_ms)
         if found is not None and found.health is Health.STARTING and found.is_answering:
             is_known = entry is not None and entry.is_verified and entry.is_for(found)
