@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import functools
 import inspect
+from collections.abc import AsyncGenerator, Generator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import timedelta
 from types import TracebackType
 from typing import Callable, Literal, ParamSpec, TypeVar, overload
@@ -16,6 +18,13 @@ from tenure._internal.rpc.threads import run
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+
+_RULE_FUNCTION = (
+    "must not be a generator, coroutine or context manager, whose body would run without the "
+    "lock; take the lock inside it"
+)
+_RULE_ON_LOST = "must not be `async`; for that, use tenure.aio"
+_SUSPENDED = (Generator, AsyncGenerator, AbstractContextManager, AbstractAsyncContextManager)
 
 
 class LockLease:
@@ -51,6 +60,8 @@ class Lock:
 
     def __init__(self, lock: core.Lock) -> None:
         """For the client."""
+        if _runs_later(lock._on_lost):
+            raise rules.wrong_type("on_lost", lock._on_lost, "a plain function", _RULE_ON_LOST)
         self._core = lock
 
     @overload
@@ -78,12 +89,19 @@ class Lock:
     def __call__(self, function: Callable[_P, _T]) -> Callable[_P, _T]:
         """Decorates a function, so that each call of it holds the lock."""
         if not callable(function) or _runs_later(function):
-            raise rules.wrong_type("function", function, "a plain function")
+            raise rules.wrong_type("function", function, "a plain function", _RULE_FUNCTION)
+        # Another decorator may hide such a function. Only its result shows whether the body ran.
+        may_suspend = _runs_later(inspect.unwrap(function))
 
         @functools.wraps(function)
         def locked(*arguments: _P.args, **options: _P.kwargs) -> _T:
             with self:
-                return function(*arguments, **options)
+                result = function(*arguments, **options)
+            if inspect.iscoroutine(result):
+                result.close()
+            elif not may_suspend or not isinstance(result, _SUSPENDED):
+                return result
+            raise rules.wrong_type("function", result, "a plain function", _RULE_FUNCTION)
 
         return locked
 

@@ -213,6 +213,7 @@ class _Acquisition:
     handle: Any
     stack: Stack
     is_block: bool
+    is_vacant: bool = False  # ``Lock.release`` has ended the lease, and the block still runs.
 
 
 class Lock:
@@ -318,17 +319,27 @@ class Lock:
     async def _acquire(
         self, stack: Stack, wrap: Callable[[LockLease], object], wait_ms: int | None, is_block: bool
     ) -> Any:
-        """Nothing is called after the grant, so no signal handler can make the caller miss it."""
+        """Nothing is called after the grant, so no signal handler can make the caller miss it.
+
+        A block that calls ``release`` and then ``acquire`` gets the new lease, and releases it at
+        its end, as it would a ``threading.Lock``.
+        """
+        block = None
         for one in list(self._entered):
             if one.lease._is_ending and not one.is_block:
                 self._entered.pop(one, None)
+            elif one.is_vacant and not is_block and one.stack and one.stack[0] in stack:
+                block = one
         owner = self._client._lock_owners.take(self._client.owner_id)
         lease = self._new_lease(self._ttl_ms, owner)
         lease._on_lost, lease._wrap = self._on_lost, wrap
         acquisition = _Acquisition(lease, wrap(lease), stack, is_block)
         lease._watch_handle(acquisition.handle)
         await lease.begin(wait_ms, self._meta)
-        self._entered[acquisition] = None
+        if block is None:
+            self._entered[acquisition] = None
+        else:
+            block.lease, block.handle, block.is_vacant = lease, acquisition.handle, False
         return acquisition.handle
 
     async def _release(self, stack: Stack) -> None:
@@ -336,7 +347,9 @@ class Lock:
         if not held:
             key = self._new_lease.args[2]
             raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
-        await held[find_caller([one.stack for one in held], stack, is_block=False)].lease.release()
+        own = held[find_caller([one.stack for one in held], stack, is_block=False)]
+        own.is_vacant = own.is_block
+        await own.lease.release()
 
     async def _leave(self, stack: Stack, error: BaseException | None) -> None:
         blocks = [one for one in list(self._entered) if one.is_block]

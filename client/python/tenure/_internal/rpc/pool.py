@@ -11,10 +11,13 @@ for renewals. They go on when the process has no descriptor left or the node acc
 
 from __future__ import annotations
 
+import contextlib
+import os
 import weakref
 from collections import deque
 from typing import Any, Protocol
 
+from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.rpc.connection import Connection, connection_count, open_connection
 from tenure._internal.rpc.runtime import Runtime
@@ -50,6 +53,7 @@ class Pool:
     def __init__(self, path: bytes, idle_max: int, runtime: Runtime = THREADS) -> None:
         self.runtime = runtime
         self._path = path
+        self._lane_path = path  # ``connect`` may replace the path, and the lanes must stay.
         self._idle_max = idle_max
         self._idle: deque[Connection] = deque()
         self._spare: deque[Connection] = deque()  # Only renewals take from here.
@@ -73,8 +77,15 @@ class Pool:
         return _take_fit(self._spare)
 
     def connect(self) -> Connection | TenureError:
-        """A new connection, or why there is none."""
-        return open_connection(self._path, self.runtime)
+        """A new connection, or why there is none. A relative path becomes absolute once it has
+        led to a node, so that a later change of directory cannot cut a holder off."""
+        connection = open_connection(self._path, self.runtime)
+        if isinstance(connection, Connection) and not os.path.isabs(self._path):
+            with contextlib.suppress(FileNotFoundError):  # The directory has been removed.
+                path = os.path.join(os.getcwdb(), self._path)
+                if len(path) <= rules.SOCKET_LEN_MAX:
+                    self._path = path
+        return connection
 
     def give(self, connection: Connection, has_grant: bool = False) -> None:
         """Takes a connection back, whatever it has been through."""
@@ -97,7 +108,7 @@ class Pool:
 
     def slot(self, lane: Lane) -> Slot:
         """A place in that lane of this node."""
-        return Slot(self.runtime, self._path, lane)
+        return Slot(self.runtime, self._lane_path, lane)
 
     def add_holder(self, holder: object) -> None:
         """From now on a grant sets a connection aside, until the last holder is removed."""
