@@ -92,6 +92,7 @@ from tenure._internal.rpc.threads import THREADS
 
 pairs = [socket.socketpair() for _ in range(int(sys.argv[1]))]
 connections = [Connection(ours, THREADS) for ours, _ in pairs]
+numbers = [ours.fileno() for ours, _ in pairs]
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
 try:
     while True:
@@ -100,7 +101,7 @@ except OSError:
     pass
 child = os.fork()
 if child == 0:
-    print(*(os.readlink(f"/proc/self/fd/{ours.fileno()}") for ours, _ in pairs), flush=True)
+    print(*(os.readlink(f"/proc/self/fd/{number}") for number in numbers), flush=True)
     os._exit(0)
 sys.exit(os.waitpid(child, 0)[1])
 """

@@ -42,8 +42,8 @@ connection_count = _sockets.__len__
 def _drop_copies() -> None:
     """In a child that was forked: a request that waits at the node would wait on when its process
     has died, and get the key for nobody, for as long as the child has a copy of the connection. Its
-    number stays taken, for whoever thinks that he has a socket there. The socket object gives the
-    number up: a daemon closes all that it inherited, and may then have a file of its own there."""
+    number stays taken, for whoever thinks that he has a socket there. The socket object forgets
+    the number: a daemon closes all that it inherited, and may then open its own file there."""
     sockets = [one for known in list(_sockets) if (one := known()) is not None]
     _sockets.clear()
     copies = [number for one in sockets if (number := one.detach()) >= 0]
