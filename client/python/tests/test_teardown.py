@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from client_bed import TIME_BOUNDS
 from fake_node import FakeNode, Peer
 from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, Gateway, outlast, wait_for
 from tenure import Client, InvalidError, Keeper, Kind, UnknownError, now_ns
@@ -165,7 +166,8 @@ def test_a_refresh_that_was_not_answered_comes_again_soon(fake: FakeNode) -> Non
         began_ns = now_ns()
         with client.teardown("box", ttl_ms=2 * KEPT_MS) as teardown:
             wait_for(lambda: len(fake.requests) > 3, "it is asked again")
-            assert teardown.holds() and now_ns() - began_ns < 2 * KEPT_MS * 900_000
+            assert teardown.holds()
+            assert not TIME_BOUNDS or now_ns() - began_ns < 2 * KEPT_MS * 900_000
 
 
 def test_it_ends_in_time_where_the_node_is_gone(fake: FakeNode) -> None:

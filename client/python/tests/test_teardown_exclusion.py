@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from client_bed import Stopwatch, in_threads
+from client_bed import TIME_BOUNDS, Stopwatch, in_threads
 from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, outlast, wait_for
 from relay import Relay
 from tenure import Client, Keeper, Kind, UnknownError
@@ -117,4 +117,4 @@ def test_a_refresh_that_hangs_does_not_hold_up_the_shutdown(fake):
         assert keeper.claim("box", ttl_ms=6000).ok  # a refresh may take 2 s
         assert client.shutdown(keeper, stop=stop, deadline_ms=1500) == 1
         watch.__exit__()
-    assert watch.ms < 1000
+    assert not TIME_BOUNDS or watch.ms < 1000
