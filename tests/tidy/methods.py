@@ -14,17 +14,14 @@ FILES = {
     "enum": ["client/protocol/methods.h"],
     "table": ["client/protocol/methods.c"],
     "manual": ["docs/protocol.md"],
-    "c": ["client/tenure.h", "client/tenure_admin.h"],
+    "c": ["client/tenure.h", "client/tenure_admin.h", "client/rpc/watch_stream.c"],
     "kinds": ["fsm/types.h"],
     "operations": ["fsm/operations.c"],
 }
 
-# Calls that a client leaves out on purpose.
-WITHOUT_CALL = {
-    ("C", "hello"),  # the library sends it by itself, to probe a watch's connection
-    ("Python", "snapshot"),  # backups are made by the command line
-}
-C_NAMES = {"watch": "watch_create"}
+# How the C client sends the methods that have no public call of their own name. The library sends
+# `hello` by itself, to probe a watch's connection, so that method needs no public call.
+C_SENDERS = {"watch": r"\btenure_watch_create\(", "hello": r"\.method = PROTO_METHOD_HELLO\b"}
 
 # (source, text in it, what stands there instead, a part of the finding)
 FAULTS = [
@@ -34,6 +31,7 @@ FAULTS = [
     ("manual", "`list`, `count`, `namespaces`", "`list`, `namespaces`", "count: no entry"),
     ("manual", "`purge`*", "`purge`", "purge: the star"),
     ("c", "TENURE_CALL(count)", "", "count: no call in the C"),
+    ("c", "PROTO_METHOD_HELLO", "0", "hello: no call in the C"),
     ("python", "def count(", "def other(", "count: no call in the Python"),
     ("operations", "[OP_KIND_LOSS]", "[0]", "OP_KIND_LOSS: no row"),
 ]
@@ -68,14 +66,12 @@ def method_findings(constant, sources):
         yield f"{name}: no entry in the list of methods of docs/protocol.md"
     if row and entry and bool(entry[1]) == bool(re.search("READERS|WRITERS|CALLER_LOCAL", row[1])):
         yield f"{name}: the star in docs/protocol.md does not match the callers of its row"
-    c_name = C_NAMES.get(name, name)
-    calls = {"C": re.search(rf"\btenure_{c_name}\(|TENURE_CALL\({c_name}\)", sources["c"]),
+    c_call = C_SENDERS.get(name, rf"\btenure_{name}\(|TENURE_CALL\({name}\)")
+    calls = {"C": re.search(c_call, sources["c"]),
              "Python": f"def {name}(" in sources["python"]}
     for client, has_call in calls.items():
-        if not has_call and (client, name) not in WITHOUT_CALL:
+        if not has_call:
             yield f"{name}: no call in the {client} client"
-        if has_call and (client, name) in WITHOUT_CALL:
-            yield f"{name}: the {client} client has the call; take it out of WITHOUT_CALL"
 
 
 def findings(sources):

@@ -188,6 +188,7 @@ class Client:
     metrics = blocking(BaseClient.metrics)
     members = blocking(BaseClient.members)
     purge = blocking(BaseClient.purge)
+    snapshot = blocking(BaseClient.snapshot)
     cluster_init = blocking(BaseClient.cluster_init)
     cluster_transfer = blocking(BaseClient.cluster_transfer)
     cluster_remove = blocking(BaseClient.cluster_remove)

@@ -20,6 +20,7 @@ MODULES = {
     "test_client_construction", "test_client_deadline", "test_client_replies", "test_client_retry",
     "test_client_verbs", "test_client_waiting", "test_keeper", "test_keeper_release", "test_lock",
     "test_reserve", "test_shutdown", "test_teardown", "test_teardown_exclusion", "test_watch",
+    "test_client_snapshot",
 }
 
 # Tests with these in their names are about signals, forks and threads. test_aio.py has what

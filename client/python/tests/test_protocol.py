@@ -16,6 +16,7 @@ from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import (
     Changes,
     Request,
+    SnapshotPart,
     decode_result,
     encode_request,
     parse_reply,
@@ -54,7 +55,6 @@ LONG_TEXT = (
 )
 ONE = (Item("sbx-1"),)
 U64_MAX = 2**64 - 1
-ELSEWHERE = {"snapshot"}  # what the command line alone asks for
 
 
 def golden(name: str) -> dict[str, bytes]:
@@ -145,6 +145,7 @@ REQUESTS = {
     "cluster_revoke": (23, None, Request("cluster_revoke", invite_id=U64_MAX)),
     "cluster_rotate_keys": (24, None, Request("cluster_rotate_keys")),
     "cluster_rotate_authority": (27, None, Request("cluster_rotate_authority")),
+    "snapshot": (26, None, Request("snapshot", snapshot=7, offset=1 << 20)),
     "cluster_init_own_authority": (
         25, None, Request("cluster_init", ca_cert="certificate", ca_key="key")
     ),
@@ -165,7 +166,7 @@ REQUESTS = {
 }
 
 
-@pytest.mark.parametrize("name", sorted(golden("protocol_requests.hex").keys() - ELSEWHERE))
+@pytest.mark.parametrize("name", sorted(golden("protocol_requests.hex")))
 def test_request_is_the_golden_bytes(name: str) -> None:
     number, deadline_ns, request = REQUESTS[name]
     assert encode_request(request, number, deadline_ns) == golden("protocol_requests.hex")[name]
@@ -279,6 +280,7 @@ REPLIES = {
     ),
     "cluster_revoke": (21, Request("cluster_revoke"), Count(1, False, Position(5, 2, 0))),
     "cluster_rotate_keys": (22, Request("cluster_rotate_keys"), Fields({}, ZERO)),
+    "snapshot": (23, Request("snapshot"), SnapshotPart(0, 0, b"TNRS\0")),
     "cluster_rotate_authority": (24, Request("cluster_rotate_authority"), Fields({}, ZERO)),
     "take_waiting": (
         26,
@@ -318,7 +320,7 @@ ERRORS = {
 GOLDEN_REPLIES = {**golden("protocol_replies.hex"), **golden("protocol_changes.hex")}
 
 
-@pytest.mark.parametrize("name", sorted(GOLDEN_REPLIES.keys() - ELSEWHERE))
+@pytest.mark.parametrize("name", sorted(GOLDEN_REPLIES))
 def test_golden_reply_is_understood(name: str) -> None:
     message = GOLDEN_REPLIES[name]
     reader = Reader()

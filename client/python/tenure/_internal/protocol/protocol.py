@@ -66,6 +66,15 @@ class NamespacePage:
     more: bool
 
 
+@dataclass(frozen=True)
+class SnapshotPart:
+    """One reply to ``snapshot``, with the number and the size of the whole snapshot."""
+
+    snapshot: int
+    total_len: int
+    data: bytes
+
+
 Result = Union[
     tuple[Outcome, ...],
     RenewAll,
@@ -76,6 +85,7 @@ Result = Union[
     Members,
     Changes,
     NamespacePage,
+    SnapshotPart,
 ]
 
 _KEYED = frozenset(("take", "claim", "renew", "heartbeat", "release"))
@@ -92,6 +102,7 @@ _READS = frozenset(
         "metrics",
         "cluster_settings",
         "cluster_invites",
+        "snapshot",
         "watch",
     )
 )
@@ -163,6 +174,8 @@ class Request:
     uses: int | None = None
     ephemeral: bool = False
     invite_id: int | None = None
+    snapshot: int | None = None
+    offset: int | None = None
     version: int | None = None
     clock_offset_ns: int = 0
     """Of the sender's time namespace, in which its deadline is given."""
@@ -358,6 +371,8 @@ _PLAIN = (
     "node_id",
     "uses",
     "invite_id",
+    "snapshot",
+    "offset",
 )
 
 
@@ -495,6 +510,8 @@ def decode_result(request: Request, result: object, sent_ns: int) -> Result:
         return _page(names, position)
     if request.method == "namespaces":
         return _namespace_page(names)
+    if request.method == "snapshot":
+        return _snapshot_part(names)
     if request.method in _ROWS:
         return tuple(_values(row) for row in _array(names, _ROWS[request.method]))
     if request.method in _FIELDS:
@@ -617,6 +634,13 @@ def _namespace_page(names: Wire) -> NamespacePage:
         for row in map(_wire_map, _array(names, b"namespaces"))
     )
     return NamespacePage(rows, _flag(names, b"more"))
+
+
+def _snapshot_part(names: Wire) -> SnapshotPart:
+    fields = _wire_map(names.get(b"fields"))
+    return SnapshotPart(
+        _number_or(fields, b"snapshot", 0), _number_or(fields, b"bytes", 0), _bytes(names, b"data")
+    )
 
 
 def _lease(value: object, position: Position) -> Lease:

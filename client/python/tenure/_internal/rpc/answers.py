@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TypeVar, Union
 
-from tenure._internal.protocol.protocol import NamespacePage, Result
+from tenure._internal.protocol.protocol import NamespacePage, Result, SnapshotPart
 from tenure._internal.rpc.session import no_answer
 from tenure.errors import UnavailableError
 from tenure.results import Count, Fields, Kind, Lease, Outcome, Outcomes, Page, RenewAll, Value
@@ -62,6 +62,11 @@ def page(result: Result) -> Page:
 def namespace_page(result: Result) -> NamespacePage:
     """Of that method."""
     return _expect(NamespacePage, result)
+
+
+def snapshot_part(result: Result) -> SnapshotPart:
+    """One part of a snapshot file."""
+    return _expect(SnapshotPart, result)
 
 
 def fields(result: Result) -> Fields:

@@ -33,6 +33,7 @@ from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.watch import Watch
 from tenure.duration import Duration, to_ms
+from tenure.errors import InternalError
 from tenure.results import (
     Count,
     Fields,
@@ -466,6 +467,21 @@ class BaseClient:
         """Administrator: ends every lease of a namespace, markers too."""
         request = Request("purge", rules.check_namespace(namespace))
         return await self._run(request, deadline_ms, answers.count)
+
+    async def snapshot(self, *, deadline_ms: Duration | None = None) -> bytes:
+        """Administrator: the whole table at one moment, as the bytes of a snapshot file.
+
+        The node answers in parts, which share the deadline.
+        """
+        began_ns, request, data = now_ns(), Request("snapshot"), bytearray()
+        while True:
+            part = await self._run(request, deadline_ms, answers.snapshot_part, began_ns)
+            data += part.data
+            if not part.data or len(data) > part.total_len:
+                raise InternalError(f"the node sent {len(data)} of {part.total_len} snapshot bytes")
+            if len(data) == part.total_len:
+                return bytes(data)
+            request = Request("snapshot", snapshot=part.snapshot, offset=len(data))
 
     async def cluster_init(
         self,
