@@ -31,8 +31,8 @@ struct tenure_cluster_call {
     uint64_t uses;      /* invite: how many nodes it lets in, 1..1024; 0: one */
     uint64_t ttl_ms;    /* invite: for how long, 1 s .. 30 days; 0: 1 h */
     uint64_t invite_id; /* revoke */
-    uint64_t snapshot; /* snapshot: the field of that name in the first reply; 0: begin */
-    uint64_t offset;   /* snapshot: how many bytes are here already */
+    uint64_t snapshot;  /* snapshot: the field of that name in the first reply; 0: begin */
+    uint64_t offset;    /* snapshot: how many bytes are here already */
 };
 
 /* Make a cluster of this node alone. Succeeds when it is on the node's disk, and again on a node

@@ -8,7 +8,7 @@
 #include "fsm/base/buf.h"
 
 #define RECORD_CAP_FIRST 64u
-#define NOWHERE ((size_t)-1) /* offset of an absent slice */
+#define NOWHERE          ((size_t)-1) /* offset of an absent slice */
 
 /* An entry of ENTRY_LEN_MAX bytes names fewer keys than it has bytes, and what it removes of due
  * leases and marked ones is a few slices: far below this. */

@@ -10,8 +10,9 @@
 
 #include "fsm/base/utf8.h"
 
-#define ENTRIES_MAX_MAX 100000000ull /* what a table may be told to hold: memory ends long before  \
-                                      */
+#define ENTRIES_MAX_MAX                                                                            \
+    100000000ull /* what a table may be told to hold: memory ends long before                      \
+                  */
 
 /* What a setting may be. */
 struct setting_range {
@@ -252,9 +253,8 @@ static enum status keys_validate(const struct op *op, uint32_t fields,
                                  struct violation *out_violation)
 {
     if ((fields & (OP_FIELD_KEY | OP_FIELD_KEYS | OP_FIELD_BARE_KEYS)) == 0) {
-        return op->key_count == 0
-                   ? STATUS_OK
-                   : refuse_u64("keys", op->key_count, RULE_NOT_HERE, out_violation);
+        return op->key_count == 0 ? STATUS_OK
+                                  : refuse_u64("keys", op->key_count, RULE_NOT_HERE, out_violation);
     }
     if ((fields & OP_FIELD_KEY) != 0 && op->key_count != 1) {
         return refuse_u64("keys", op->key_count, RULE_ONE_KEY, out_violation);

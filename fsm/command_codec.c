@@ -22,12 +22,12 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/mp_codec.h"
 
-#define HEADER_LEN 24u
-#define CRC_FROM 8u /* what the checksum covers starts here */
-#define ITEM_CAP_FIRST         64u
-#define FIELDS_OF_ITEM 4u
-#define FIELDS_OF_BARE_ITEM    2u
-#define KIND_FLAGGED           0x40u
+#define HEADER_LEN          24u
+#define CRC_FROM            8u /* what the checksum covers starts here */
+#define ITEM_CAP_FIRST      64u
+#define FIELDS_OF_ITEM      4u
+#define FIELDS_OF_BARE_ITEM 2u
+#define KIND_FLAGGED        0x40u
 
 static const uint8_t magic[4] = {'T', 'n', 'E', 'n'};
 
@@ -518,8 +518,7 @@ static enum status decode_commands(struct command_decoder *decoder, struct slice
             return st;
         }
     }
-    return mp_done(&reader) ? commands_finish(decoder, decoder->commands, count)
-                            : STATUS_MALFORMED;
+    return mp_done(&reader) ? commands_finish(decoder, decoder->commands, count) : STATUS_MALFORMED;
 }
 
 /* Up to a multiple of 8, as libraft wants its buffers. */

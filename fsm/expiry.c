@@ -6,11 +6,10 @@
 
 #include "fsm/base/check.h"
 
-#define CHILDREN 4u
+#define CHILDREN         4u
 #define EXPIRY_CAP_FIRST 16u
 
-static bool comes_before(const struct expiry *expiry, struct expiry_entry a,
-                         struct expiry_entry b);
+static bool comes_before(const struct expiry *expiry, struct expiry_entry a, struct expiry_entry b);
 static void place(struct expiry *expiry, size_t idx, struct expiry_entry entry);
 static void sift_up(struct expiry *expiry, size_t idx);
 static void sift_down(struct expiry *expiry, size_t idx);
@@ -126,8 +125,8 @@ bool expiry_sound(const struct expiry *expiry)
         if (expiry->entries[idx].node->idx != idx) {
             return false;
         }
-        if (idx > 0 && !comes_before(expiry, expiry->entries[(idx - 1) / CHILDREN],
-                                     expiry->entries[idx])) {
+        if (idx > 0 &&
+            !comes_before(expiry, expiry->entries[(idx - 1) / CHILDREN], expiry->entries[idx])) {
             return false;
         }
     }

@@ -245,8 +245,7 @@ static struct slice answer_numbered(struct fsm *fsm, const struct command *comma
     }
     struct origin_outcome *kept = origin_outcome_find(origin, command->sequence);
     if (kept != NULL) {
-        return kept->is_void ? answer_status(fsm, kind, STATUS_VOID)
-                             : origin_outcome_result(kept);
+        return kept->is_void ? answer_status(fsm, kind, STATUS_VOID) : origin_outcome_result(kept);
     }
     if (origin_full(origin)) {
         return answer_status(fsm, kind, STATUS_OVERLOADED);

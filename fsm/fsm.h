@@ -98,10 +98,10 @@ uint64_t fsm_query_unowned_since(const struct fsm *fsm, struct slice ns, struct 
 
 struct fsm_filter {
     struct slice ns;
-    struct slice prefix; /* of keys; absent: all */
-    struct slice owner;  /* absent: all */
+    struct slice prefix;    /* of keys; absent: all */
+    struct slice owner;     /* absent: all */
     enum lease_state state; /* 0: both */
-    struct slice after;  /* only keys greater than this; absent: from the first */
+    struct slice after;     /* only keys greater than this; absent: from the first */
 };
 
 /* Called for each match in the order of keys; return false to stop. */

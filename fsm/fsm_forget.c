@@ -36,11 +36,10 @@ static uint64_t past(uint64_t start_ms, uint64_t period_ms);
 void fsm_forget_advance(struct fsm *fsm)
 {
     const struct settings *settings = &fsm->settings;
-    fsm->forgotten_before_ms =
-        max_u64(fsm->forgotten_before_ms,
-                sub_or_zero_u64(fsm->clock_ms, settings->tombstone_retention_ms));
-    fsm->silent_before_ms = max_u64(
-        fsm->silent_before_ms, sub_or_zero_u64(fsm->clock_ms, settings->origin_retention_ms));
+    fsm->forgotten_before_ms = max_u64(
+        fsm->forgotten_before_ms, sub_or_zero_u64(fsm->clock_ms, settings->tombstone_retention_ms));
+    fsm->silent_before_ms = max_u64(fsm->silent_before_ms,
+                                    sub_or_zero_u64(fsm->clock_ms, settings->origin_retention_ms));
 }
 
 uint64_t fsm_next_due_ms(const struct fsm *fsm)
@@ -148,8 +147,8 @@ static void sweep_tombstones(struct fsm *fsm)
         }
         tombstone_forget(&fsm->table, tombstone);
     }
-    for (uint64_t i = 0; i < settings->removal_slice &&
-                         fsm->owners.departure_count > settings->tombstones_max;
+    for (uint64_t i = 0;
+         i < settings->removal_slice && fsm->owners.departure_count > settings->tombstones_max;
          i++) {
         owner_index_forget_departure(&fsm->owners);
     }

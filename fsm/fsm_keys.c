@@ -59,11 +59,11 @@ struct attempt {
     struct fsm *fsm;
     const struct op *op;
     enum row row;
-    struct space *space; /* NULL: nothing is known of the namespace */
+    struct space *space;       /* NULL: nothing is known of the namespace */
     const struct owner *owner; /* the caller; NULL: nothing is known of it */
     const struct key_item *item;
     const uint64_t *hash; /* of its key; NULL: not computed yet */
-    struct lease *lease; /* live, or NULL */
+    struct lease *lease;  /* live, or NULL */
     enum holding holding;
     struct outcome *outcome;
 };

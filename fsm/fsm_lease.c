@@ -23,8 +23,7 @@ struct tombstone_end fsm_dead_end(const struct lease *lease)
     return end;
 }
 
-void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
-                   uint64_t ended_ms)
+void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason, uint64_t ended_ms)
 {
     struct tombstone_end end = {
         .owner = owner_name(lease->owner),
@@ -139,8 +138,10 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
     owner_unlink(&fsm->owners, lease, fsm->clock_ms);
     lease_regrant(&fsm->table, lease, owner, &grant);
     owner_link(&fsm->owners, lease);
-    fsm_note(fsm, destroy ? CHANGE_KIND_TEARDOWN : self ? CHANGE_KIND_REGRANTED
-                                                        : CHANGE_KIND_TRANSFERRED,
+    fsm_note(fsm,
+             destroy ? CHANGE_KIND_TEARDOWN
+             : self  ? CHANGE_KIND_REGRANTED
+                     : CHANGE_KIND_TRANSFERRED,
              lease, previous);
 }
 

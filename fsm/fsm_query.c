@@ -29,8 +29,7 @@ static struct lease_view view_of(const struct lease *lease);
 static bool filter_passes(const struct fsm_filter *filter, const struct lease *lease);
 static bool find_owner(const struct space *space, const struct fsm_filter *filter,
                        const struct owner **out_owner);
-static uint64_t held(const struct space *space, const struct owner *owner,
-                     enum lease_state state);
+static uint64_t held(const struct space *space, const struct owner *owner, enum lease_state state);
 static uint64_t unmarked(const struct space *space, enum lease_state state);
 static uint64_t walk_steps(const struct space *space, const struct owner *owner,
                            const struct fsm_filter *filter);
@@ -150,8 +149,8 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
     if (space == NULL || !find_owner(space, filter, &owner)) {
         return;
     }
-    const struct lease *last = list_walked(space, owner, &listing,
-                                           walk_steps(space, owner, filter));
+    const struct lease *last =
+        list_walked(space, owner, &listing, walk_steps(space, owner, filter));
     if (last != NULL) {
         struct fsm_filter rest = *filter;
         rest.after = lease_key(last);

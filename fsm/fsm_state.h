@@ -116,8 +116,7 @@ static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease
 struct tombstone_end fsm_dead_end(const struct lease *lease);
 
 /* Ends a lease: change, departure, tombstone, mark; frees it. */
-void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
-                   uint64_t ended_ms);
+void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason, uint64_t ended_ms);
 void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease);
 
 /* The live lease of the key, or NULL. A dead one is ended, and a tombstone that is due forgotten,

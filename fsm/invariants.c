@@ -26,14 +26,12 @@ struct sums {
 static const char *check_scalars(const struct fsm *fsm);
 static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retention_ms);
 static const char *check_space(const struct fsm *fsm, struct space *space, struct sums *sums);
-static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
-                               struct sums *sums);
+static const char *check_lease(const struct fsm *fsm, const struct lease *lease, struct sums *sums);
 static const char *check_lease_structures(const struct space *space, uint64_t *digest);
 static const char *check_owner_lists(const struct owner *owner);
 static const char *check_token_order(const struct space *space);
 static const char *check_tombstone(const struct fsm *fsm, const struct tombstone *tombstone);
-static const char *check_owner(const struct fsm *fsm, const struct owner *owner,
-                               struct sums *sums);
+static const char *check_owner(const struct fsm *fsm, const struct owner *owner, struct sums *sums);
 static const char *check_departures(const struct owner *owner, struct sums *sums);
 static const char *check_departure_order(const struct fsm *fsm);
 static const char *check_marks(const struct fsm *fsm, uint64_t marked);
@@ -156,8 +154,7 @@ static const char *check_scalars(const struct fsm *fsm)
 /* As far back as the retention says, or less far where it was shorter once. */
 static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retention_ms)
 {
-    return before_ms <= fsm->clock_ms &&
-           before_ms >= sub_or_zero_u64(fsm->clock_ms, retention_ms);
+    return before_ms <= fsm->clock_ms && before_ms >= sub_or_zero_u64(fsm->clock_ms, retention_ms);
 }
 
 static const char *check_space(const struct fsm *fsm, struct space *space, struct sums *sums)
@@ -171,8 +168,8 @@ static const char *check_space(const struct fsm *fsm, struct space *space, struc
     }
     bool queued = expiry_contains(&space->due_node);
     if (queued != (space->leases.count > 0) ||
-        (queued && fsm->table.due.entries[space->due_node.idx].at_ms !=
-                       expiry_first_ms(&space->due))) {
+        (queued &&
+         fsm->table.due.entries[space->due_node.idx].at_ms != expiry_first_ms(&space->due))) {
         return "a namespace stands in the wrong place of the queue";
     }
     if (expiry_contains(&space->floor_node) != (space->purged_ms > 0) ||

@@ -14,7 +14,7 @@
 
 #include "fsm/base/check.h"
 
-#define BUCKETS_MIN 8u        /* a cache line; from the first insertion on */
+#define BUCKETS_MIN     8u    /* a cache line; from the first insertion on */
 #define SEGMENT_BUCKETS 4096u /* a power of two; 32 KiB */
 #define SEGMENTS_FIRST  4u
 #define FILL_AHEAD      16u /* about as many misses as a core has under way */
@@ -114,8 +114,7 @@ size_t key_index_memory(const struct key_index *index)
     if (count < SEGMENT_BUCKETS && count > 0) {
         buckets = mask_of(count) + 1;
     }
-    return index->segment_cap * sizeof *index->segments +
-           buckets * sizeof(struct key_index_bucket);
+    return index->segment_cap * sizeof *index->segments + buckets * sizeof(struct key_index_bucket);
 }
 
 bool key_index_sound(const struct key_index *index)

@@ -567,8 +567,7 @@ static void attach(struct lease_table *table, struct lease *lease, const struct 
         return;
     }
     struct slice meta = grant->meta.base != NULL ? grant->meta : lease_meta(lease);
-    struct slice identity =
-        grant->identity.base != NULL ? grant->identity : lease_identity(lease);
+    struct slice identity = grant->identity.base != NULL ? grant->identity : lease_identity(lease);
     CHECK(meta.len <= META_LEN_MAX && identity.len <= IDENTITY_LEN_MAX);
     struct attachment *attachment = malloc(sizeof *attachment + meta.len + identity.len);
     CHECK(attachment != NULL);

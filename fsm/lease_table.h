@@ -25,8 +25,8 @@ struct space {
     struct key_order leases;
     struct key_index keys; /* leases again, for finding one */
     struct tree tombstones;
-    struct tree owners; /* struct owner, by name */
-    struct expiry due;  /* leases by (expiry, key) */
+    struct tree owners;            /* struct owner, by name */
+    struct expiry due;             /* leases by (expiry, key) */
     struct expiry_node due_node;   /* in lease_table.due while it has leases */
     struct expiry_node floor_node; /* in lease_table.floors while purged_ms > 0 */
     struct list by_token;          /* leases, ascending */
@@ -126,7 +126,7 @@ struct lease_table {
     uint64_t own_count;
     uint64_t del_count;
     uint64_t tombstone_count;
-    uint64_t space_digest;     /* sums */
+    uint64_t space_digest; /* sums */
     uint64_t lease_digest;
     uint64_t tombstone_digest;
     struct forgotten forgotten; /* tombstones and purges that were removed as forgotten */
@@ -267,7 +267,7 @@ static inline struct slice tombstone_owner(const struct tombstone *tombstone)
     return slice_from(tombstone->bytes + tombstone->key_len, tombstone->owner_len);
 }
 
-uint64_t space_digest(const struct space *space);         /* computed anew */
+uint64_t space_digest(const struct space *space); /* computed anew */
 uint64_t tombstone_digest(const struct tombstone *tombstone);
 
 #endif

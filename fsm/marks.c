@@ -100,8 +100,8 @@ struct lease *space_first_marked(const struct space *space)
 uint64_t mark_digest(const struct mark *mark)
 {
     uint64_t digest = digest_slice(DIGEST_SEED_MARK, space_name(mark->space));
-    digest = digest_slice(digest,
-                          mark->owner == NULL ? slice_from(NULL, 0) : owner_name(mark->owner));
+    digest =
+        digest_slice(digest, mark->owner == NULL ? slice_from(NULL, 0) : owner_name(mark->owner));
     uint64_t numbers[] = {mark->upto, mark->set_ms};
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }

@@ -10,7 +10,7 @@
 #include "fsm/digest.h"
 
 #define OUTCOMES_CAP_FIRST 16u /* a power of two, as every capacity */
-#define GRANT_HEAD_LEN 10u     /* token 8, length of the key 2 */
+#define GRANT_HEAD_LEN     10u /* token 8, length of the key 2 */
 
 static void key_encode(uint64_t number, uint8_t out_key[ORIGIN_KEY_LEN]);
 static void set_at(struct origin *origin, size_t idx, struct origin_outcome *outcome);
@@ -199,15 +199,14 @@ bool origin_grant_next(struct slice *rest, struct origin_grant *out_grant)
         .token = token,
         .key = slice_from(rest->base + GRANT_HEAD_LEN, key_len),
     };
-    *rest = slice_from(rest->base + GRANT_HEAD_LEN + key_len,
-                       rest->len - GRANT_HEAD_LEN - key_len);
+    *rest = slice_from(rest->base + GRANT_HEAD_LEN + key_len, rest->len - GRANT_HEAD_LEN - key_len);
     return true;
 }
 
 uint64_t origin_digest(const struct origin *origin)
 {
-    uint64_t numbers[] = {origin->number, origin->confirmed, origin->heard_ms,
-                          origin->heard_index, origin->heard_place};
+    uint64_t numbers[] = {origin->number, origin->confirmed, origin->heard_ms, origin->heard_index,
+                          origin->heard_place};
     return digest_numbers(DIGEST_SEED_ORIGIN, numbers, sizeof numbers / sizeof numbers[0]);
 }
 

@@ -103,8 +103,7 @@ static inline struct slice origin_outcome_ns(const struct origin_outcome *outcom
 }
 static inline struct slice origin_outcome_grants(const struct origin_outcome *outcome)
 {
-    return slice_from(outcome->bytes + outcome->result_len + outcome->ns_len,
-                      outcome->grants_len);
+    return slice_from(outcome->bytes + outcome->result_len + outcome->ns_len, outcome->grants_len);
 }
 
 /* The idx-th outcome kept, 0 being the lowest sequence. */

@@ -70,8 +70,8 @@ struct owner *owner_get(struct owner_index *index, struct space *space, struct s
     expiry_node_init(&owner->idle_node);
     space_announce(space, RECORD_KIND_OWNER, owner, true);
     tree_insert(&space->owners, &owner->node, owner_name(owner));
-    owner->digest_name = digest_slice(digest_slice(DIGEST_SEED_OWNER, space_name(space)),
-                                      owner_name(owner));
+    owner->digest_name =
+        digest_slice(digest_slice(DIGEST_SEED_OWNER, space_name(space)), owner_name(owner));
     owner->digest = owner_digest(owner);
     index->owner_digest += owner->digest;
     index->owner_count++;
@@ -115,8 +115,7 @@ void owner_unlink(struct owner_index *index, struct lease *lease, uint64_t now_m
     }
 }
 
-void owner_depart(struct owner_index *index, struct owner *owner,
-                  const struct departing *departing)
+void owner_depart(struct owner_index *index, struct owner *owner, const struct departing *departing)
 {
     CHECK(departing->version > owner->set_version);
     announce_change(owner);
@@ -227,8 +226,8 @@ uint64_t owner_digest(const struct owner *owner)
 
 uint64_t departed_digest(const struct departed *departed)
 {
-    uint64_t digest = digest_slice(departed->owner->digest_name ^ DIGEST_SEED_DEPARTURE,
-                                   departed_key(departed));
+    uint64_t digest =
+        digest_slice(departed->owner->digest_name ^ DIGEST_SEED_DEPARTURE, departed_key(departed));
     uint64_t numbers[] = {departed->version, departed->token, (uint64_t)departed->reason};
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }

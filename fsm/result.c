@@ -20,21 +20,21 @@
 #include "fsm/base/mp_codec.h"
 #include "fsm/operations.h"
 
-#define HEAD_FIELDS 5u /* status kind index place clock */
-#define HOLDER_FIELDS 4u
+#define HEAD_FIELDS      5u /* status kind index place clock */
+#define HOLDER_FIELDS    4u
 #define DEPARTURE_FIELDS 3u
 
 /* Encoded lengths, for result_len_max: a u64 has at most 9 bytes, an array header 5, a bin header
  * of what we store 3. */
-#define LEN_U64 9u
-#define LEN_ARRAY 5u
+#define LEN_U64        9u
+#define LEN_ARRAY      5u
 #define LEN_BIN_HEADER 3u
-#define LEN_HEAD (LEN_ARRAY + 5u * LEN_U64)
-#define LEN_HOLDER (LEN_ARRAY + LEN_BIN_HEADER + OWNER_LEN_MAX + 3u * LEN_U64)
-#define LEN_OUTCOME (LEN_ARRAY + 4u * LEN_U64 + LEN_HOLDER)
-#define LEN_DEPARTURE (LEN_ARRAY + LEN_BIN_HEADER + KEY_LEN_MAX + 2u * LEN_U64)
+#define LEN_HEAD       (LEN_ARRAY + 5u * LEN_U64)
+#define LEN_HOLDER     (LEN_ARRAY + LEN_BIN_HEADER + OWNER_LEN_MAX + 3u * LEN_U64)
+#define LEN_OUTCOME    (LEN_ARRAY + 4u * LEN_U64 + LEN_HOLDER)
+#define LEN_DEPARTURE  (LEN_ARRAY + LEN_BIN_HEADER + KEY_LEN_MAX + 2u * LEN_U64)
 
-_Static_assert((size_t)KEYS_MAX * LEN_OUTCOME < MESSAGE_LEN_MAX,
+_Static_assert((size_t)KEYS_MAX *LEN_OUTCOME < MESSAGE_LEN_MAX,
                "the outcomes of a request with the most keys fit a message");
 _Static_assert(LEN_HEAD + LEN_ARRAY + 3u * LEN_U64 + DEPARTURES_MAX_MAX * LEN_DEPARTURE <
                    UNCONFIRMED_LEN_MAX,
@@ -327,8 +327,8 @@ static void decode_outcome(struct mp_reader *reader, struct outcome *out_outcome
 {
     *out_outcome = (struct outcome){0};
     uint32_t count = mp_read_array(reader);
-    out_outcome->kind = (enum outcome_kind)mp_read_u64_within(reader, OUTCOME_KIND_GRANTED,
-                                                              OUTCOME_KIND_UNKNOWN);
+    out_outcome->kind =
+        (enum outcome_kind)mp_read_u64_within(reader, OUTCOME_KIND_GRANTED, OUTCOME_KIND_UNKNOWN);
     if (count != outcome_field_count(out_outcome->kind)) {
         mp_fail(reader);
         return;
@@ -357,8 +357,8 @@ static void decode_outcome(struct mp_reader *reader, struct outcome *out_outcome
         out_outcome->grace_ms_left = mp_read_u64(reader);
         return;
     case OUTCOME_KIND_UNAVAILABLE:
-        out_outcome->limit = (enum limit_kind)mp_read_u64_within(
-            reader, LIMIT_KIND_NONE, LIMIT_KIND_LEASES_PER_NAMESPACE);
+        out_outcome->limit = (enum limit_kind)mp_read_u64_within(reader, LIMIT_KIND_NONE,
+                                                                 LIMIT_KIND_LEASES_PER_NAMESPACE);
         return;
     case OUTCOME_KIND_LAPSED:
     case OUTCOME_KIND_RELEASED:
@@ -405,8 +405,8 @@ static void decode_renew_all(struct result_decoder *decoder, struct mp_reader *r
         mp_read_array_of(reader, DEPARTURE_FIELDS);
         *departure = (struct departure){.key = mp_read_bin(reader)};
         departure->token = mp_read_u64(reader);
-        departure->reason = (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED,
-                                                                END_REASON_TEARDOWN);
+        departure->reason =
+            (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED, END_REASON_TEARDOWN);
     }
     out_result->departures = decoder->departures;
     out_result->departure_count = count;

@@ -14,7 +14,7 @@
 
 /* More than any record needs beside its bytes of text: some ten numbers of nine bytes, headers. */
 #define RECORD_LEN_MAX 160u
-#define HEAD_LEN_MAX 512u
+#define HEAD_LEN_MAX   512u
 
 /* A record that is skipped takes about as long as writing so many bytes. */
 #define ABSENT_LEN 64u
@@ -121,8 +121,8 @@ size_t snapshot_len_estimate(const struct fsm *fsm)
 {
     uint64_t records = fsm->table.spaces.count + fsm->owners.owner_count +
                        fsm->owners.departure_count + lease_table_count(&fsm->table) +
-                       fsm->table.tombstone_count + fsm->marks.count +
-                       fsm->origins.origins.count + fsm->origins.outcome_count;
+                       fsm->table.tombstone_count + fsm->marks.count + fsm->origins.origins.count +
+                       fsm->origins.outcome_count;
     uint64_t structures = fsm->table.spaces.count * sizeof(struct space) +
                           fsm->owners.owner_count * sizeof(struct owner) +
                           fsm->owners.departure_count * sizeof(struct departed) +

@@ -9,7 +9,7 @@
 #define SNAPSHOT_MAGIC 0x53524E54u
 
 #define SNAPSHOT_HEADER_LEN 24u
-#define SNAPSHOT_CRC_AT 16u /* magic 4, version 4, length of the body 8 */
+#define SNAPSHOT_CRC_AT     16u /* magic 4, version 4, length of the body 8 */
 
 enum snapshot_section {
     SNAPSHOT_SECTION_SPACES,

@@ -29,11 +29,11 @@ struct loader {
     struct mp_reader reader;
     struct result_decoder *decoder; /* owned */
     uint64_t counts[SNAPSHOT_SECTION_COUNT];
-    struct space **spaces;   /* owned array, by number */
-    struct owner **owners;   /* likewise */
+    struct space **spaces;       /* owned array, by number */
+    struct owner **owners;       /* likewise */
     struct loaded_lease *leases; /* likewise, then by token */
-    struct origin **origins; /* likewise, then by silence */
-    const char *why;         /* the first thing found wrong */
+    struct origin **origins;     /* likewise, then by silence */
+    const char *why;             /* the first thing found wrong */
 };
 
 /* Reads the fields of one record of a section; its number counts from 0. */
@@ -63,8 +63,7 @@ static void load_outcome(struct loader *loader, uint64_t number);
 static void load_invites(struct loader *loader);
 static bool grants_fine(struct slice ns, struct slice grants, uint64_t count);
 static void link_leases(struct loader *loader);
-static uint64_t count_covered(const struct space *space, const struct owner *owner,
-                              uint64_t upto);
+static uint64_t count_covered(const struct space *space, const struct owner *owner, uint64_t upto);
 static void link_silence(struct loader *loader);
 static int compare_tokens(const void *a, const void *b);
 static int compare_silence(const void *a, const void *b);
@@ -371,8 +370,8 @@ static void load_departure(struct loader *loader, uint64_t number)
     struct owner *owner = owner_at(loader);
     struct departing departing = {.version = mp_read_u64(reader)};
     departing.token = mp_read_u64(reader);
-    departing.reason = (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED,
-                                                           END_REASON_TEARDOWN);
+    departing.reason =
+        (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED, END_REASON_TEARDOWN);
     departing.key = mp_read_bin(reader);
     if (reader->failed || !text_fine(key_validate(departing.key, &violation))) {
         fail(loader, "a departure is malformed");
@@ -428,8 +427,8 @@ static void load_tombstone(struct loader *loader, uint64_t number)
     struct tombstone_end end = {.owner = mp_read_bin(reader)};
     end.state = (enum lease_state)mp_read_u64_within(reader, LEASE_STATE_OWN, LEASE_STATE_DEL);
     end.token = mp_read_u64(reader);
-    end.reason = (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED,
-                                                     END_REASON_RESTORED);
+    end.reason =
+        (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED, END_REASON_RESTORED);
     end.ended_ms = mp_read_u64(reader);
     if (reader->failed || !text_fine(key_validate(key, &violation)) ||
         !text_fine(owner_validate(end.owner, &violation))) {
@@ -487,8 +486,7 @@ static void load_origin(struct loader *loader, uint64_t number)
         fail(loader, "the origins are not in order");
         return;
     }
-    struct origin *origin =
-        origin_open(&loader->fsm->origins, origin_number, heard_ms, position);
+    struct origin *origin = origin_open(&loader->fsm->origins, origin_number, heard_ms, position);
     origin_hear(&loader->fsm->origins, origin, heard_ms, position, confirmed);
     loader->origins[number] = origin;
 }
@@ -511,15 +509,13 @@ static void load_outcome(struct loader *loader, uint64_t number)
     struct result result;
     if (reader->failed || at >= origins ||
         !grants_fine(record.ns, record.grants, record.grant_count) ||
-        (!record.is_void &&
-         result_decode(loader->decoder, record.result, &result) != STATUS_OK)) {
+        (!record.is_void && result_decode(loader->decoder, record.result, &result) != STATUS_OK)) {
         fail(loader, "an outcome is malformed");
         return;
     }
     struct origin *origin = loader->origins[at];
-    uint64_t last = origin->count == 0
-                        ? origin->confirmed
-                        : origin_outcome_at(origin, origin->count - 1)->sequence;
+    uint64_t last = origin->count == 0 ? origin->confirmed
+                                       : origin_outcome_at(origin, origin->count - 1)->sequence;
     if (record.sequence <= last || origin->count >= UNCONFIRMED_MAX) {
         fail(loader, "the outcomes of an origin are not in order");
         return;
@@ -590,8 +586,7 @@ static uint64_t count_covered(const struct space *space, const struct owner *own
         if (lease->token > upto) {
             break;
         }
-        bool in_scope = owner == NULL ||
-                        (lease->owner == owner && lease->state == LEASE_STATE_OWN);
+        bool in_scope = owner == NULL || (lease->owner == owner && lease->state == LEASE_STATE_OWN);
         count += in_scope && !lease_marked(lease);
     }
     return count;
@@ -621,7 +616,7 @@ static int compare_silence(const void *a, const void *b)
     if ((*x)->heard_index != (*y)->heard_index) {
         return (*x)->heard_index < (*y)->heard_index ? -1 : 1;
     }
-    return (*x)->heard_place < (*y)->heard_place ? -1
+    return (*x)->heard_place < (*y)->heard_place   ? -1
            : (*x)->heard_place > (*y)->heard_place ? 1
                                                    : 0;
 }

@@ -14,41 +14,41 @@
 #include "fsm/base/status.h"
 #include "fsm/base/units.h"
 
-#define NAMESPACE_LEN_MAX 64u /* bytes of [a-z0-9._:-] */
-#define NAMESPACE_DEFAULT "default"
-#define KEY_LEN_MAX 512u   /* bytes of UTF-8 without control characters, at least 1 */
-#define OWNER_LEN_MAX 255u /* the same rules */
-#define META_LEN_MAX 1024u
-#define IDENTITY_LEN_MAX 32u
-#define TTL_MS_MIN 10ull
-#define TTL_MS_MAX 86400000ull /* 24 h */
-#define KEYS_MAX 10000u        /* keys in one request */
-#define LIST_PAGE_MAX 1000u    /* leases in one page of a list */
+#define NAMESPACE_LEN_MAX   64u /* bytes of [a-z0-9._:-] */
+#define NAMESPACE_DEFAULT   "default"
+#define KEY_LEN_MAX         512u /* bytes of UTF-8 without control characters, at least 1 */
+#define OWNER_LEN_MAX       255u /* the same rules */
+#define META_LEN_MAX        1024u
+#define IDENTITY_LEN_MAX    32u
+#define TTL_MS_MIN          10ull
+#define TTL_MS_MAX          86400000ull /* 24 h */
+#define KEYS_MAX            10000u      /* keys in one request */
+#define LIST_PAGE_MAX       1000u       /* leases in one page of a list */
 #define DEADLINE_MS_DEFAULT 5000ull
-#define DEADLINE_MS_MIN 10ull
-#define DEADLINE_MS_MAX 60000ull
+#define DEADLINE_MS_MIN     10ull
+#define DEADLINE_MS_MAX     60000ull
 
-#define ENTRY_LEN_TARGET (32u * 1024u) /* bytes of commands that are put into one entry */
-#define ENTRY_LEN_MAX (64u * 1024u)    /* no entry is longer, padding included */
-#define MESSAGE_LEN_MAX (8u * 1024u * 1024u) /* a message on the API socket */
+#define ENTRY_LEN_TARGET (32u * 1024u)        /* bytes of commands that are put into one entry */
+#define ENTRY_LEN_MAX    (64u * 1024u)        /* no entry is longer, padding included */
+#define MESSAGE_LEN_MAX  (8u * 1024u * 1024u) /* a message on the API socket */
 
 /* The rules in the words of an INVALID error, the same on every path (hazard T5). */
-#define RULE_NAMESPACE "must be 1..64 bytes of [a-z0-9._:-]"
-#define RULE_KEY "must be 1..512 bytes of UTF-8 without control characters"
-#define RULE_OWNER "must be 1..255 bytes of UTF-8 without control characters"
-#define RULE_META "must be 0..1024 bytes"
-#define RULE_IDENTITY "must be 0..32 bytes"
-#define RULE_TTL_MS "must be a whole number of milliseconds in 10..86400000"
-#define RULE_GRACE_MS "must be a whole number of milliseconds in 0..the retention of tombstones"
-#define RULE_KEYS "must be 1..10000 keys"
-#define RULE_ONE_KEY "must be exactly one key"
-#define RULE_NOT_HERE "is not part of this operation"
-#define RULE_IF_TOKEN "goes with claim destroy, renew, heartbeat and release only"
-#define RULE_META_WHERE "goes with take, claim and renew reestablish only"
-#define RULE_ONLY_ADOPT "goes with adopt only"
-#define RULE_AT_LEAST_1 "must be at least 1"
-#define RULE_VOTERS "must be 1, 3 or 5"
-#define RULE_TOKEN_FLOOR "must be 0..2^62"
+#define RULE_NAMESPACE        "must be 1..64 bytes of [a-z0-9._:-]"
+#define RULE_KEY              "must be 1..512 bytes of UTF-8 without control characters"
+#define RULE_OWNER            "must be 1..255 bytes of UTF-8 without control characters"
+#define RULE_META             "must be 0..1024 bytes"
+#define RULE_IDENTITY         "must be 0..32 bytes"
+#define RULE_TTL_MS           "must be a whole number of milliseconds in 10..86400000"
+#define RULE_GRACE_MS         "must be a whole number of milliseconds in 0..the retention of tombstones"
+#define RULE_KEYS             "must be 1..10000 keys"
+#define RULE_ONE_KEY          "must be exactly one key"
+#define RULE_NOT_HERE         "is not part of this operation"
+#define RULE_IF_TOKEN         "goes with claim destroy, renew, heartbeat and release only"
+#define RULE_META_WHERE       "goes with take, claim and renew reestablish only"
+#define RULE_ONLY_ADOPT       "goes with adopt only"
+#define RULE_AT_LEAST_1       "must be at least 1"
+#define RULE_VOTERS           "must be 1, 3 or 5"
+#define RULE_TOKEN_FLOOR      "must be 0..2^62"
 #define RULE_STANDBYS         "must be 0..8"
 #define RULE_REPLACE_AFTER_MS "must be a whole number of milliseconds in 1000..86400000 (1s..24h)"
 #define RULE_INVITE_USES      "must be 1..1024"
@@ -61,23 +61,23 @@
     "redis:0..redis:15 belong to the Redis port; others may only read, watch, release and purge"
 
 /* Defaults of limits that belong to the replicated state. */
-#define LEASES_MAX_DEFAULT 1000000ull
-#define TOMBSTONES_MAX_DEFAULT 1000000ull
+#define LEASES_MAX_DEFAULT             1000000ull
+#define TOMBSTONES_MAX_DEFAULT         1000000ull
 #define TOMBSTONE_RETENTION_MS_DEFAULT 600000ull /* 10 minutes */
-#define DEPARTURES_MAX_DEFAULT 1024ull           /* per owner */
-#define ORIGINS_MAX_DEFAULT 4096ull
-#define ORIGIN_RETENTION_MS_DEFAULT 3600000ull /* 1 h */
-#define REMOVAL_SLICE_DEFAULT 1000ull          /* due things removed in one entry */
-#define VOTERS_WANTED_DEFAULT 3ull
+#define DEPARTURES_MAX_DEFAULT         1024ull   /* per owner */
+#define ORIGINS_MAX_DEFAULT            4096ull
+#define ORIGIN_RETENTION_MS_DEFAULT    3600000ull /* 1 h */
+#define REMOVAL_SLICE_DEFAULT          1000ull    /* due things removed in one entry */
+#define VOTERS_WANTED_DEFAULT          3ull
 #define STANDBYS_WANTED_DEFAULT        2ull
 #define REPLACE_AFTER_MS_DEFAULT       60000ull
 
 /* Bounds of what the replicated state may be told. Retention bounds the grace of an adoption;
  * departures bound the largest result (result.c). */
 #define TOMBSTONE_RETENTION_MS_MAX 86400000ull /* 24 h */
-#define DEPARTURES_MAX_MAX 1024ull
-#define CLOCK_MS_MAX (1ull << 53) /* 285,000 years: clock + TTL never overflows */
-#define TOKEN_FLOOR_MAX (1ull << 62) /* leaves as many tokens to draw above it */
+#define DEPARTURES_MAX_MAX         1024ull
+#define CLOCK_MS_MAX               (1ull << 53) /* 285,000 years: clock + TTL never overflows */
+#define TOKEN_FLOOR_MAX            (1ull << 62) /* leaves as many tokens to draw above it */
 #define STANDBYS_WANTED_MAX        8ull
 #define REPLACE_AFTER_MS_MIN       1000ull
 #define REPLACE_AFTER_MS_MAX       86400000ull /* 24 h */
@@ -105,7 +105,7 @@ static inline uint64_t node_id_ephemeral(uint64_t key_id)
 #define INVITE_TTL_S_MAX 2592000ull /* 30 days */
 
 /* Of one origin. */
-#define UNCONFIRMED_MAX 1024u
+#define UNCONFIRMED_MAX     1024u
 #define UNCONFIRMED_LEN_MAX (4u * 1024u * 1024u) /* bytes of outcomes */
 
 _Static_assert(KEY_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX + NAMESPACE_LEN_MAX <
@@ -184,9 +184,10 @@ struct settings {
     uint64_t replace_after_ms; /* a voter that was unreachable for so long is replaced */
 };
 
-#define SETTINGS_COUNT          (sizeof(struct settings) / sizeof(uint64_t))
-#define SETTINGS_AT_BIRTH_COUNT 9u /* the first ones; a cluster is born with defaults of the rest  \
-                                    */
+#define SETTINGS_COUNT (sizeof(struct settings) / sizeof(uint64_t))
+#define SETTINGS_AT_BIRTH_COUNT                                                                    \
+    9u /* the first ones; a cluster is born with defaults of the rest                              \
+        */
 
 #define CLUSTER_ID_LEN 16u
 
@@ -218,10 +219,10 @@ struct op {
     bool has_set_version; /* renew_all: the set version that the caller saw last */
     uint64_t set_version;
 
-    uint64_t node_id;         /* open_origin: who asks; admit: who comes */
-    uint64_t nonce;           /* open_origin: drawn anew for each asking */
-    uint64_t target_origin;   /* settle */
-    uint64_t target_sequence; /* settle */
+    uint64_t node_id;                 /* open_origin: who asks; admit: who comes */
+    uint64_t nonce;                   /* open_origin: drawn anew for each asking */
+    uint64_t target_origin;           /* settle */
+    uint64_t target_sequence;         /* settle */
     struct cluster_identity identity; /* birth, restore, recover */
     uint64_t token_floor; /* birth, restore, recover, loss: the token counter is at least this */
     struct settings settings; /* birth, configure */

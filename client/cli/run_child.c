@@ -22,7 +22,7 @@
 #define AHEAD_PARTS     6u   /* of the TTL */
 #define LOOK_PARTS      12u  /* of the TTL: a renewal comes each third */
 #define LOOK_MS_MAX     500u /* a teardown's deadline is only seen by looking */
-#define CODE_NOT_FOUND  127 /* as shells have it, like the next */
+#define CODE_NOT_FOUND  127  /* as shells have it, like the next */
 #define CODE_UNRUNNABLE 126
 
 struct run {

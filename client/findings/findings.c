@@ -142,9 +142,9 @@ static void report_warning(struct findings_report *report, const struct tenure_f
     char advice_name[FIELD_NAME_LEN];
     (void)snprintf(advice_name, sizeof advice_name, "advice_%s", name);
     const char *advice = findings_text(report->status, advice_name);
-    findings_add(report, &(struct finding){name, true, field->text,
-                                           advice[0] != '\0' ? advice : "Read the node's log.",
-                                           NULL});
+    findings_add(report,
+                 &(struct finding){name, true, field->text,
+                                   advice[0] != '\0' ? advice : "Read the node's log.", NULL});
 }
 
 /* The node may list the members that a rule concerns in the field `names_RULE`. */

@@ -45,9 +45,9 @@ struct held_lease_open {
 struct held_lease {
     enum held_lease_state state;
     enum held_lease_state told; /* by held_lease_news */
-    uint64_t told_token;     /* with that */
-    uint64_t lost_token;     /* of a loss that was not told yet, but may be over; 0: none */
-    bool is_final;           /* lost by a verdict: no renewal brings it back */
+    uint64_t told_token;        /* with that */
+    uint64_t lost_token;        /* of a loss that was not told yet, but may be over; 0: none */
+    bool is_final;              /* lost by a verdict: no renewal brings it back */
     uint64_t token;
     struct position position; /* of the newest answer */
     uint64_t until_ns;        /* by that answer */

@@ -24,8 +24,8 @@
 #define PROTO_RULE_LIMIT   "must be a whole number in 1..1000"
 #define PROTO_RULE_WAIT_MS                                                                         \
     "must be a whole number of milliseconds in 0..the deadline, and 0 with more than one key"
-#define PROTO_RULE_FROM    "must be what a node has said as resume"
-#define PROTO_PART_LEN_MAX (1024u * 1024u) /* of a snapshot, in one reply */
+#define PROTO_RULE_FROM      "must be what a node has said as resume"
+#define PROTO_PART_LEN_MAX   (1024u * 1024u) /* of a snapshot, in one reply */
 #define PROTO_NAMESPACES_MAX 64u             /* in one reply */
 
 struct proto_request {
@@ -50,8 +50,8 @@ struct proto_request {
 
     bool has_token_floor; /* cluster_init */
     uint64_t token_floor;
-    uint64_t voters_wanted;  /* cluster_init; 0: default */
-    struct slice ca_cert;    /* cluster_init: PEM, of an authority that people have; with its key */
+    uint64_t voters_wanted; /* cluster_init; 0: default */
+    struct slice ca_cert;   /* cluster_init: PEM, of an authority that people have; with its key */
     struct slice ca_key;
     uint64_t node_id;        /* cluster_transfer; 0: any. cluster_remove, cluster_replace */
     bool force;              /* cluster_remove */
@@ -94,7 +94,7 @@ struct proto_reply {
 
     struct position position; /* that the reply is true of; of several parts the highest */
     uint64_t clock_ms;
-    bool stale; /* a stale read; position and clock are the local table's */
+    bool stale;         /* a stale read; position and clock are the local table's */
     uint64_t waited_ms; /* take, claim: after its arrival until this outcome was first asked for */
 
     /* take .. release: one per key, in the order of the request, repeats included. */

@@ -50,13 +50,13 @@ struct param {
     const char *field; /* as errors call it */
     const char *rule;
     enum param_kind kind;
-    size_t offset;    /* of the value in its struct */
-    size_t flag;      /* of the bool that says it was there, or NO_FLAG */
-    uint64_t max;     /* of a 32-bit number, or of a slice's length; 0: checked elsewhere */
+    size_t offset; /* of the value in its struct */
+    size_t flag;   /* of the bool that says it was there, or NO_FLAG */
+    uint64_t max;  /* of a 32-bit number, or of a slice's length; 0: checked elsewhere */
 };
 
-#define NAME(name) (name), sizeof(name) - 1
-#define AT(member) offsetof(struct proto_request, member)
+#define NAME(name)      (name), sizeof(name) - 1
+#define AT(member)      offsetof(struct proto_request, member)
 #define ITEM_AT(member) offsetof(struct key_item, member)
 static const struct param params[PROTO_PARAM_COUNT] = {
     [PROTO_PARAM_KEYS] = {NAME("keys"), "keys", RULE_KEYS, PARAM_KIND_KEYS, 0, NO_FLAG, 0},

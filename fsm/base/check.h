@@ -15,11 +15,11 @@
 #define CHECK_QUOTE(text) #text
 #define CHECK_PLACE(line) CHECK_FILE ":" CHECK_QUOTE(line)
 
-#define CHECK(condition)                                       \
-    do {                                                       \
-        if (__builtin_expect(!(condition), 0)) {               \
-            check_fail(CHECK_PLACE(__LINE__) ": " #condition); \
-        }                                                      \
+#define CHECK(condition)                                                                           \
+    do {                                                                                           \
+        if (__builtin_expect(!(condition), 0)) {                                                   \
+            check_fail(CHECK_PLACE(__LINE__) ": " #condition);                                     \
+        }                                                                                          \
     } while (0)
 
 /* Writes one line with `what` to standard error, then traps (SIGILL on x86-64, SIGTRAP on arm64).

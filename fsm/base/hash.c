@@ -7,7 +7,7 @@
 #include "fsm/base/crc_table.h"
 
 #define FNV_OFFSET 0xcbf29ce484222325ull
-#define FNV_PRIME 0x100000001b3ull
+#define FNV_PRIME  0x100000001b3ull
 
 /* Of the reflected polynomial 0x82F63B78. */
 static const uint32_t crc32c_table[8][256] = {
@@ -45,7 +45,7 @@ static inline uint64_t load_word(const uint8_t *at)
 
 #if defined(__x86_64__)
 __attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const uint8_t *bytes,
-                                                                size_t len)
+                                                               size_t len)
 {
     uint64_t wide = crc;
     for (; len >= 8; bytes += 8, len -= 8) {

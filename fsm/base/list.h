@@ -16,12 +16,11 @@ struct list {
 };
 
 /* The element that contains `link` as its member. */
-#define CONTAINER_OF(link, type, member) \
-    ((type *)(void *)((char *)(link) - offsetof(type, member)))
+#define CONTAINER_OF(link, type, member) ((type *)(void *)((char *)(link)-offsetof(type, member)))
 
 /* The same where link and element are only looked at. */
-#define CONTAINER_OF_CONST(link, type, member) \
-    ((const type *)(const void *)((const char *)(link) - offsetof(type, member)))
+#define CONTAINER_OF_CONST(link, type, member)                                                     \
+    ((const type *)(const void *)((const char *)(link)-offsetof(type, member)))
 
 static inline void list_init(struct list *link)
 {
@@ -79,8 +78,8 @@ static inline struct list *list_pop(struct list *head)
 }
 
 /* `link` and `after` are struct list pointers; the body may remove `link`. */
-#define LIST_FOR_EACH(link, after, head)                                     \
-    for ((link) = (head)->next, (after) = (link)->next; (link) != (head); \
+#define LIST_FOR_EACH(link, after, head)                                                           \
+    for ((link) = (head)->next, (after) = (link)->next; (link) != (head);                          \
          (link) = (after), (after) = (link)->next)
 
 #endif

@@ -13,9 +13,9 @@
 #define MP_SCAN_DEPTH_MAX 16u
 
 struct mp_scan_limits {
-    uint32_t depth;   /* containers inside each other, at most MP_SCAN_DEPTH_MAX */
-    uint32_t items;   /* objects in all, containers and elements each count one */
-    size_t len;       /* bytes that the whole object may have */
+    uint32_t depth; /* containers inside each other, at most MP_SCAN_DEPTH_MAX */
+    uint32_t items; /* objects in all, containers and elements each count one */
+    size_t len;     /* bytes that the whole object may have */
 };
 
 enum mp_scan_verdict {

@@ -14,7 +14,7 @@ struct status_row {
 };
 
 static const struct status_row rows[STATUS_COUNT] = {
-#define STATUS_ROW(name_, class_name, error_name, text_) \
+#define STATUS_ROW(name_, class_name, error_name, text_)                                           \
     [STATUS_##name_] = {#name_, text_, STATUS_CLASS_##class_name, API_ERROR_##error_name},
     STATUS_TABLE(STATUS_ROW)
 #undef STATUS_ROW

@@ -13,8 +13,8 @@
 #define NS_PER_MS 1000000ull
 #define MS_PER_S  1000ull
 #define NS_PER_S  (MS_PER_S * NS_PER_MS)
-#define KIB 1024ull
-#define MIB (1024ull * 1024ull)
+#define KIB       1024ull
+#define MIB       (1024ull * 1024ull)
 
 /* Milliseconds to nanoseconds. The argument must be below 2^64 / 10^6 (584,942 years). */
 static inline uint64_t ms_to_ns(uint64_t ms)

@@ -2,7 +2,7 @@
 #include "fsm/base/utf8.h"
 
 #define HIGH_BITS 0x8080808080808080ull
-#define LOW_BITS 0x0101010101010101ull
+#define LOW_BITS  0x0101010101010101ull
 
 static bool is_plain(struct slice text);
 static uint64_t odd_bytes(const uint8_t *at);

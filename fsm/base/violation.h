@@ -8,7 +8,7 @@
 #define VIOLATION_VALUE_LEN_MAX 96u
 
 struct violation {
-    const char *field; /* static, e.g. "ttl_ms" */
+    const char *field;                   /* static, e.g. "ttl_ms" */
     char value[VIOLATION_VALUE_LEN_MAX]; /* NUL-terminated ASCII, escaped, cut with "..." */
     const char *rule; /* static, e.g. "must be a whole number of milliseconds in 10..86400000" */
 };

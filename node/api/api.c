@@ -36,9 +36,9 @@ struct api {
     struct port *port;
     struct log *log;
     uint32_t overflow_uid;
-    struct list direct;     /* connections without a socket */
-    struct list dirty;      /* have something to be flushed */
-    struct list held;       /* stopped reading, see has_room */
+    struct list direct;   /* connections without a socket */
+    struct list dirty;    /* have something to be flushed */
+    struct list held;     /* stopped reading, see has_room */
     struct buf busy;      /* what a connection over the limit is told */
     struct buf malformed; /* what is told before closing for malformed bytes */
     struct api_stats stats;
@@ -56,12 +56,12 @@ struct api_conn {
     struct api_peer peer;
     struct proto_scanner scanner; /* of the message that is not whole yet */
     struct list link;             /* in api->direct */
-    struct list dirty;      /* in api->dirty */
-    struct list held;       /* in api->held */
-    struct list calls;      /* unanswered */
-    struct list replied;    /* not wholly written, in the order of the stream */
-    uint32_t in_flight;     /* both lists */
-    size_t waiting_len;     /* of a whole message that there is no room to keep; 0: none */
+    struct list dirty;            /* in api->dirty */
+    struct list held;             /* in api->held */
+    struct list calls;            /* unanswered */
+    struct list replied;          /* not wholly written, in the order of the stream */
+    uint32_t in_flight;           /* both lists */
+    size_t waiting_len;           /* of a whole message that there is no room to keep; 0: none */
 };
 
 _Static_assert(offsetof(struct api_conn, client) == 0, "the port allocates the connection");

@@ -21,13 +21,13 @@
 #include "node/os/log.h"
 #include "node/os/loop.h"
 
-#define API_INPUT_LEN_MAX (64u * 1024u * 1024u)
-#define API_KEPT_LEN_MAX (64u * 1024u * 1024u)
-#define API_SMALL_LEN 4096u
-#define API_IN_FLIGHT_MAX 1024u
-#define API_CONNECTIONS_MAX 16384u
+#define API_INPUT_LEN_MAX      (64u * 1024u * 1024u)
+#define API_KEPT_LEN_MAX       (64u * 1024u * 1024u)
+#define API_SMALL_LEN          4096u
+#define API_IN_FLIGHT_MAX      1024u
+#define API_CONNECTIONS_MAX    16384u
 #define API_MESSAGE_AGE_MS_MAX 30000u
-#define API_UNREAD_MS_MAX 5000u
+#define API_UNREAD_MS_MAX      5000u
 
 struct api;
 struct api_conn;
@@ -71,9 +71,9 @@ struct api_callbacks {
 };
 
 struct api_config {
-    const char *path; /* of the unix socket, at most 107 bytes */
-    uint32_t mode;    /* 0600 by default */
-    int64_t gid;      /* group of the socket, -1: the process' own */
+    const char *path;         /* of the unix socket, at most 107 bytes */
+    uint32_t mode;            /* 0600 by default */
+    int64_t gid;              /* group of the socket, -1: the process' own */
     bool insecure_folder;     /* every user may write to the socket's folder */
     struct log *log;          /* borrowed; NULL: none */
     uint32_t connections_max; /* 0: API_CONNECTIONS_MAX */

@@ -9,7 +9,7 @@
 #include "node/api/api.h"
 
 #define API_SOCKET_PATH_LEN_MAX 107u /* sun_path less its NUL */
-#define API_SOCKET_WHY_LEN 256u
+#define API_SOCKET_WHY_LEN      256u
 #define API_SOCKET_LOOK_NS      (1000 * NS_PER_MS)
 
 struct api_file_id {
@@ -26,9 +26,9 @@ struct api_socket {
     bool exposed;         /* every user may replace the file */
     uint32_t folder_mode; /* with which a missing folder is made; likewise the next */
     int64_t folder_gid;
-    struct api_file_id file; /* that we made */
-    struct api_file_id seen; /* at the path, at the last look */
-    struct api_file_id cwd;  /* where a relative path begins */
+    struct api_file_id file;                  /* that we made */
+    struct api_file_id seen;                  /* at the path, at the last look */
+    struct api_file_id cwd;                   /* where a relative path begins */
     char why_unreachable[API_SOCKET_WHY_LEN]; /* of the last api_socket_restore(), or "" */
 };
 

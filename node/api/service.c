@@ -16,7 +16,7 @@
 #define PART_POLL_NS (5 * NS_PER_MS) /* a million leases take a hundred times as long */
 
 #define DETAIL_ENCODING "the table is too large to be encoded within the deadline; allow more time"
-#define DETAIL_INVITES "there are 64 invitations already; revoke one, or wait until one expires"
+#define DETAIL_INVITES  "there are 64 invitations already; revoke one, or wait until one expires"
 _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 
 #define INVITE_TTL_MS_DEFAULT 3600000u

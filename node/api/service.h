@@ -99,9 +99,9 @@ struct service_stats {
     uint64_t invalid;
     uint64_t denied;
     struct histogram durations; /* of lease calls that were taken and did not ask to wait */
-    uint64_t in_flight;       /* gauge */
-    uint64_t owners_shared;   /* gauge; see shared_owners.h */
-    const char *owner_shared; /* one of them, or ""; borrowed until the next message */
+    uint64_t in_flight;         /* gauge */
+    uint64_t owners_shared;     /* gauge; see shared_owners.h */
+    const char *owner_shared;   /* one of them, or ""; borrowed until the next message */
 };
 void service_stats(const struct service *service, struct service_stats *out_stats);
 

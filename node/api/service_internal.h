@@ -46,17 +46,17 @@ struct service_call {
     enum call_state state;
     int32_t pid; /* of the caller */
     uint64_t submitted_ns;
-    bool saves;      /* it asks for a snapshot, and at first for a point of the log */
-    bool dispatched; /* the dispatcher wants to hear whether the reply was written */
-    struct task *task; /* borrowed; NULL unless it waits for one */
+    bool saves;                    /* it asks for a snapshot, and at first for a point of the log */
+    bool dispatched;               /* the dispatcher wants to hear whether the reply was written */
+    struct task *task;             /* borrowed; NULL unless it waits for one */
     struct loop_timer *part_timer; /* owned; NULL unless it waits for a snapshot's first part */
-    struct watching *watching; /* owned; NULL unless it watches */
-    struct watching *told;     /* borrowed; of a message with changes: for whom */
+    struct watching *watching;     /* owned; NULL unless it watches */
+    struct watching *told;         /* borrowed; of a message with changes: for whom */
     size_t told_len;
     uint8_t invite[INVITE_HASH_LEN]; /* cluster_invite, cluster_revoke: what the operation names */
     struct buf join_token;           /* cluster_invite: the reply, once the cluster knows it */
-    uint8_t *message_long; /* owned; NULL where the inline bytes suffice */
-    struct key_item *keys; /* owned; NULL where the one inline suffices */
+    uint8_t *message_long;           /* owned; NULL where the inline bytes suffice */
+    struct key_item *keys;           /* owned; NULL where the one inline suffices */
     struct key_item key;
     uint8_t message[MESSAGE_INLINE_LEN];
 };

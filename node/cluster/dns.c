@@ -51,9 +51,9 @@ struct dns {
     uint64_t at_ns;                    /* when the timer is due; UINT64_MAX: it is off */
     struct host_name items[NAMES_MAX]; /* first this node's own, empty if it has none */
     unsigned count;
-    unsigned next;     /* in the round that is under way */
-    bool found_itself; /* at the last look-up of its own name */
-    uint64_t moved_ns; /* when the advertised address last changed */
+    unsigned next;        /* in the round that is under way */
+    bool found_itself;    /* at the last look-up of its own name */
+    uint64_t moved_ns;    /* when the advertised address last changed */
     bool listed_as_given; /* a seed is this node's address or advertised name */
     uint64_t list_due_ns; /* when the seeds are resolved next although a leader is known */
 };

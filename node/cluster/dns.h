@@ -8,8 +8,8 @@
 
 struct dns_callbacks {
     void *ctx;
-    void (*on_moved)(void *ctx);    /* the links advertise another address now */
-    bool (*wants_seeds)(void *ctx); /* false while dialling a seed would be of no use */
+    void (*on_moved)(void *ctx);      /* the links advertise another address now */
+    bool (*wants_seeds)(void *ctx);   /* false while dialling a seed would be of no use */
     bool (*misses_member)(void *ctx); /* true while a seed may lead to a member that has moved */
     /* With --bootstrap-expect: whether an address of --join leads to this node. May repeat. */
     void (*on_listed)(void *ctx, bool listed);

@@ -23,11 +23,11 @@
 #include "node/os/endpoint.h"
 
 #define FILE_NAME_SHOWN 256u
-#define FIELD_SHOWN 64u
+#define FIELD_SHOWN     64u
 #define NO              "no-" /* turns a switch off on the command line */
 #define NO_LEN          (sizeof NO - 1)
 
-#define DATA_DEFAULT "/var/lib/tenure"
+#define DATA_DEFAULT   "/var/lib/tenure"
 #define SOCKET_DEFAULT "/run/tenure/api.sock"
 #define LISTEN_DEFAULT "127.0.0.1:7420"
 #define VOTERS_DEFAULT 3u
@@ -287,7 +287,8 @@ enum status node_config_option(struct config *config, const char *option, const 
         say(out_error, where, 0, "needs a value");
         return STATUS_INVALID;
     }
-    struct value given = {.kind = VALUE_KIND_TEXT, .from_line = true,
+    struct value given = {.kind = VALUE_KIND_TEXT,
+                          .from_line = true,
                           .text = slice_text(value != NULL ? value : "true")};
     if (off) {
         given = (struct value){.kind = VALUE_KIND_BOOL};

@@ -21,9 +21,9 @@
 #define CONFIG_PATH_LEN_MAX 1023u
 /* libraft's paths have at most 1,024 bytes, of which it keeps 131 for a file's name, and its
  * directory is DATA/raft. */
-#define CONFIG_DATA_LEN_MAX   888u
-#define CONFIG_SOCKET_LEN_MAX 107u /* sun_path less its NUL */
-#define CONFIG_ADDRESS_LEN_MAX 63u
+#define CONFIG_DATA_LEN_MAX     888u
+#define CONFIG_SOCKET_LEN_MAX   107u /* sun_path less its NUL */
+#define CONFIG_ADDRESS_LEN_MAX  63u
 #define CONFIG_ENDPOINT_LEN_MAX 259u /* that of node/os/endpoint.h */
 #define CONFIG_NAME_LEN_MAX     64u
 #define CONFIG_ZONE_LEN_MAX     32u /* that of gossip */
@@ -50,7 +50,7 @@ struct config {
     char join_file[CONFIG_PATH_LEN_MAX + 1];   /* that has a token; empty: none */
     uint64_t bootstrap_expect;                 /* 0: off; else join_count */
     char bootstrap_secret_file[CONFIG_PATH_LEN_MAX + 1];
-    char name[CONFIG_NAME_LEN_MAX + 1];        /* for people; empty: the host's name */
+    char name[CONFIG_NAME_LEN_MAX + 1]; /* for people; empty: the host's name */
     char zone[CONFIG_ZONE_LEN_MAX + 1]; /* members of one zone may fail together; empty: alone */
     bool no_vote;                       /* never a voter, nor a standby */
     bool ephemeral;                     /* likewise, and it stores nothing */

@@ -1,9 +1,9 @@
 /* One pass with the lexical states of the file format. Line ends are LF or CR LF. */
 #include "node/config/config_scan.h"
 
-#define DIGITS_MAX 9u     /* any such number fits 31 bits */
+#define DIGITS_MAX     9u /* any such number fits 31 bits */
 #define HEX_DIGITS_MAX 7u /* likewise */
-#define DEPTH_MAX 2u
+#define DEPTH_MAX      2u
 
 enum scan_state {
     SCAN_STATE_CODE,
@@ -68,8 +68,8 @@ void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan
             scanner.at++;
         }
     }
-    if (scanner.why == NULL && (scanner.state == SCAN_STATE_STRING ||
-                                scanner.state == SCAN_STATE_BLOCK_COMMENT)) {
+    if (scanner.why == NULL &&
+        (scanner.state == SCAN_STATE_STRING || scanner.state == SCAN_STATE_BLOCK_COMMENT)) {
         scanner.why = "unterminated string or comment"; /* the parser would leak it */
     }
     *out_scan = (struct config_scan){

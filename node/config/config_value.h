@@ -9,17 +9,17 @@
 #include "node/config/config.h"
 
 enum kind {
-    KIND_PATH,      /* bytes without control characters, at least one */
-    KIND_NAME,      /* [A-Za-z0-9._-], may be empty */
-    KIND_MODE,      /* three or four octal digits, as text */
+    KIND_PATH, /* bytes without control characters, at least one */
+    KIND_NAME, /* [A-Za-z0-9._-], may be empty */
+    KIND_MODE, /* three or four octal digits, as text */
     KIND_ADDRESS,
     KIND_ENDPOINT,  /* may be empty */
     KIND_ENDPOINTS, /* separated by commas, or a list */
     KIND_HOSTS,     /* host names, likewise; may be empty */
     KIND_SWITCH,
-    KIND_WORD,      /* one of a few words; its index is kept */
-    KIND_DURATION,  /* text with a unit; milliseconds are kept */
-    KIND_SIZE,      /* text with a unit; bytes are kept */
+    KIND_WORD,     /* one of a few words; its index is kept */
+    KIND_DURATION, /* text with a unit; milliseconds are kept */
+    KIND_SIZE,     /* text with a unit; bytes are kept */
     KIND_COUNT,
 };
 

@@ -14,9 +14,9 @@
 #include "node/config/config_text.h"
 #include "node/net/tls/join_token.h"
 
-#define OPTIONS_MAX 64u
+#define OPTIONS_MAX  64u
 #define NAME_LEN_MAX 32u
-#define GROUP_LEN 1024u /* of what is known of a group, at first */
+#define GROUP_LEN    1024u /* of what is known of a group, at first */
 
 /* One option of the command line, cut into its parts. */
 struct option {

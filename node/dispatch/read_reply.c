@@ -96,10 +96,10 @@ static void make_owner(struct read_reply *answer, const struct fsm *fsm,
     make_room(answer, asked->op.key_count);
     for (uint32_t i = 0; i < asked->op.key_count; i++) {
         struct lease_view *view = &answer->leases[i];
-        bool there = fsm_query_owner(fsm, asked->op.ns, asked->op.keys[i].key,
-                                     fsm_clock_ms(fsm), view);
-        if (!there || (asked->op.owner.base != NULL &&
-                       !slice_equal(asked->op.owner, view->owner))) {
+        bool there =
+            fsm_query_owner(fsm, asked->op.ns, asked->op.keys[i].key, fsm_clock_ms(fsm), view);
+        if (!there ||
+            (asked->op.owner.base != NULL && !slice_equal(asked->op.owner, view->owner))) {
             *view = (struct lease_view){0};
         }
     }
@@ -110,8 +110,8 @@ static void make_owner(struct read_reply *answer, const struct fsm *fsm,
 static void make_list(struct read_reply *answer, const struct fsm *fsm,
                       const struct proto_request *asked, struct proto_reply *out_reply)
 {
-    uint32_t limit = asked->limit == 0 || asked->limit > LIST_PAGE_MAX ? LIST_PAGE_MAX
-                                                                       : asked->limit;
+    uint32_t limit =
+        asked->limit == 0 || asked->limit > LIST_PAGE_MAX ? LIST_PAGE_MAX : asked->limit;
     make_room(answer, limit);
     struct page page = {.answer = answer, .limit = limit};
     struct fsm_filter filter = filter_of(asked);

@@ -49,10 +49,10 @@ struct members_view {
     const struct swim *swim; /* NULL: no gossip, so that nothing but seats and links is known */
     uint64_t self_id;
     const struct members_seat *seats;
-    unsigned seat_count; /* at most MEMBERS_SEATS_MAX */
-    uint64_t last_index; /* of this node's log */
+    unsigned seat_count;   /* at most MEMBERS_SEATS_MAX */
+    uint64_t last_index;   /* of this node's log */
     uint64_t commit_index; /* for members_for_roles */
-    uint32_t format;     /* for members_for_roles: that the log and the state here have */
+    uint32_t format;       /* for members_for_roles: that the log and the state here have */
     uint64_t now_ns;
 };
 

@@ -13,7 +13,7 @@
 #include "node/net/gossip/packet.h"
 
 #define PEER_TABLE_MAX          1024u
-#define PEER_ADDRESS_LEN_MAX 128u /* with the NUL */
+#define PEER_ADDRESS_LEN_MAX    128u /* with the NUL */
 #define PEER_TABLE_FILE_LEN_MAX (512u * 1024u)
 #define PEER_TABLE_LIFE_MAX     (1ull << 40) /* the wall clock's 256ths of a second in 2106 */
 

@@ -163,8 +163,7 @@ static void judge_remove(const struct order *order, const struct roles_view *vie
     if (member == NULL && order->begun) {
         say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a member", order->id);
     } else if (member == NULL && order->term != 0) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do",
-            order->id);
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do", order->id);
     } else if (member == NULL) {
         refuse(out, RULE_MEMBER);
     } else if (member->id == view->self_id) {
@@ -187,16 +186,14 @@ static void judge_replace(const struct order *order, const struct roles_view *vi
         say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a voter; there are %u voters",
             order->id, rest.voters);
     } else if (!votes && order->term != 0) {
-        say(out, ORDER_STATE_DONE,
-            "%016" PRIx64 " is not a voter; there are %u voters",
-            order->id, rest.voters);
+        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a voter; there are %u voters", order->id,
+            rest.voters);
     } else if (!votes || member->id == view->self_id) {
         refuse(out, RULE_VOTER);
     } else if (roles_well(member) && !order->begun) {
         refuse(out, RULE_WELL);
     } else if (rest.heir == NULL && !order->begun) {
-        hinder(out,
-               "no standby is reachable and up to date, so none can replace it as a voter");
+        hinder(out, "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
         let_go(order, view, out);
     }
@@ -261,8 +258,8 @@ static void let_go(const struct order *order, const struct roles_view *view,
     out->step = ORDER_STEP_RELIEVE;
     if (alone) {
         say(out, ORDER_STATE_UNDER_WAY,
-            "%016" PRIx64 " is demoted without a replacement; voters that remain: %u",
-            member->id, left);
+            "%016" PRIx64 " is demoted without a replacement; voters that remain: %u", member->id,
+            left);
     } else if (rest.heir != NULL) {
         say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " becomes a voter in place of %016" PRIx64,
             rest.heir->id, member->id);

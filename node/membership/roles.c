@@ -7,7 +7,7 @@
 #include "fsm/base/units.h"
 
 struct census {
-    bool leaves; /* the leader itself */
+    bool leaves;          /* the leader itself */
     bool listed_may_come; /* a listed member has no vote, and could have one soon */
     unsigned voters;
     unsigned voters_well;

@@ -196,10 +196,10 @@ enum order_kind {
 
 struct order {
     enum order_kind kind;
-    uint64_t id;   /* of the member; transfer: 0 for whoever is best */
-    bool force;    /* remove: also one that is there */
-    bool dry_run;  /* only say what would be done */
-    bool begun;    /* an earlier asking was accepted */
+    uint64_t id;  /* of the member; transfer: 0 for whoever is best */
+    bool force;   /* remove: also one that is there */
+    bool dry_run; /* only say what would be done */
+    bool begun;   /* an earlier asking was accepted */
     /* Of the leader that was asked first. 0: nobody was, or whoever was has done nothing; of a
      * transfer only the former. */
     uint64_t term;

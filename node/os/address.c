@@ -144,8 +144,8 @@ static void format_v6(const uint8_t *ip, char out_text[ADDRESS_TEXT_LEN])
             continue;
         }
         bool first = i == 0 || (best_len > 0 && i == best + best_len);
-        int written = snprintf(out_text + len, ADDRESS_TEXT_LEN - len, "%s%x", first ? "" : ":",
-                               groups[i]);
+        int written =
+            snprintf(out_text + len, ADDRESS_TEXT_LEN - len, "%s%x", first ? "" : ":", groups[i]);
         CHECK(written > 0);
         len += (size_t)written;
     }

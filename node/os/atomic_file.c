@@ -13,7 +13,7 @@
 #include "fsm/base/check.h"
 
 #define SMALL_FILE_LEN_MAX (1024u * 1024u)
-#define PATH_LEN_MAX 4096u
+#define PATH_LEN_MAX       4096u
 
 struct atomic_file {
     struct loop *loop;

@@ -12,8 +12,8 @@
 #include "node/os/close_on_fork.h"
 
 #define CONN_KEEP_CAP 8192u /* a buffer that is empty keeps at most this much memory */
-#define LOOK_COUNT 64u       /* quiet connections looked at in one go */
-#define LOOK_NS (40 * NS_PER_MS)
+#define LOOK_COUNT    64u   /* quiet connections looked at in one go */
+#define LOOK_NS       (40 * NS_PER_MS)
 #define STALLED_NS    (50 * NS_PER_MS) /* a sender that is silent for so long loses the overdraft */
 #define BLOCK_LEN     8160u            /* with its header 8 KiB */
 #define WRITE_BLOCKS  64u              /* in one system call: more than a socket takes */
@@ -44,11 +44,11 @@ struct conn {
     uint64_t input_ns;   /* when the first message of `input` began */
     struct block *first; /* of the output; NULL: there is none */
     struct block *last;
-    size_t flying_len;   /* bytes of `first` that libuv is writing */
-    uint64_t sent;       /* position of the last byte sent */
-    uint64_t written;    /* position up to which the kernel has it */
-    bool reading;        /* wanted by the owner */
-    bool starved;        /* but there is no room */
+    size_t flying_len; /* bytes of `first` that libuv is writing */
+    uint64_t sent;     /* position of the last byte sent */
+    uint64_t written;  /* position up to which the kernel has it */
+    bool reading;      /* wanted by the owner */
+    bool starved;      /* but there is no room */
     bool writing;
     bool closing;
     bool ended;

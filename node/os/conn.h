@@ -26,7 +26,7 @@
 #include "fsm/base/status.h"
 #include "node/os/loop.h"
 
-#define CONN_READ_LEN 65536u
+#define CONN_READ_LEN  65536u
 #define CONN_SMALL_LEN 4096u
 
 struct uv_stream_s;
@@ -37,8 +37,8 @@ struct conn_pool {
     struct loop *loop;
     uint8_t *scratch; /* CONN_READ_LEN bytes */
     size_t input_len_max;
-    size_t input_len;  /* kept by all connections */
-    size_t output_len; /* memory of the output of all connections that are not closing */
+    size_t input_len;       /* kept by all connections */
+    size_t output_len;      /* memory of the output of all connections that are not closing */
     struct conn *overdrawn; /* may read although the pool is full; NULL: none */
     uint64_t overdrawn_ns;  /* when it was chosen, or last read anything */
     struct block *spare;    /* owned: blocks of output that are not in use */

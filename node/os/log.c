@@ -17,14 +17,14 @@
 #include "fsm/base/units.h"
 #include "node/os/json_text.h"
 
-#define LOG_SLOTS 128u
+#define LOG_SLOTS    128u
 #define LOG_LINE_END "...\n"
 #define LOG_JSON_END ",\"truncated\":true}\n"
 
 struct slot {
-    const char *event; /* that used the slot last; static */
-    uint64_t period_ns; /* when the present period began */
-    uint64_t lines;     /* written in it */
+    const char *event;   /* that used the slot last; static */
+    uint64_t period_ns;  /* when the present period began */
+    uint64_t lines;      /* written in it */
     uint64_t suppressed; /* since the last line */
 };
 
@@ -130,7 +130,8 @@ void log_destroy(struct log *log)
 {
     for (unsigned i = 0; i < LOG_SLOTS; i++) {
         if (log->slots[i].suppressed > 0) {
-            struct log_line line = {.level = LOG_LEVEL_WARN, .event = log->slots[i].event,
+            struct log_line line = {.level = LOG_LEVEL_WARN,
+                                    .event = log->slots[i].event,
                                     .suppressed = log->slots[i].suppressed};
             emit(log, &line);
         }
@@ -168,8 +169,11 @@ static void put(struct log *log, enum log_level level, const char *event,
         return;
     }
     slot->lines++;
-    struct log_line line = {.level = level, .event = event, .fields = fields,
-                            .field_count = count, .suppressed = slot->suppressed};
+    struct log_line line = {.level = level,
+                            .event = event,
+                            .fields = fields,
+                            .field_count = count,
+                            .suppressed = slot->suppressed};
     slot->suppressed = 0;
     emit(log, &line);
 }

@@ -18,10 +18,10 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 
-#define LOG_VALUE_LEN_MAX 320u /* bytes of a value before escaping; longer ones are cut */
-#define LOG_LINE_LEN_MAX 3072u /* below PIPE_BUF, so that lines of several writers never mix */
-#define LOG_BURST 20u
-#define LOG_PERIOD_NS 10000000000ull
+#define LOG_VALUE_LEN_MAX 320u  /* bytes of a value before escaping; longer ones are cut */
+#define LOG_LINE_LEN_MAX  3072u /* below PIPE_BUF, so that lines of several writers never mix */
+#define LOG_BURST         20u
+#define LOG_PERIOD_NS     10000000000ull
 
 enum log_level {
     LOG_LEVEL_ERROR = 0,

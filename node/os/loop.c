@@ -24,11 +24,12 @@
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 
-#define LOOP_TICK_NS (75 * NS_PER_MS) /* longer than any node of a cluster is left alone */
+#define LOOP_TICK_NS (75 * NS_PER_MS)  /* longer than any node of a cluster is left alone */
 #define LOOP_REST_NS (300 * NS_PER_MS) /* and than one of a quiet cluster */
-#define LOOP_LATE_NS (10 * NS_PER_MS) /* a wake-up later than this after its time-out is a stall */
+#define LOOP_LATE_NS (10 * NS_PER_MS)  /* a wake-up later than this after its time-out is a stall  \
+                                        */
 #define LOOP_TURN_ENDS_MAX 16u
-#define LOOP_OWN_HANDLES 5u
+#define LOOP_OWN_HANDLES   5u
 
 struct turn_end {
     void (*cb)(void *ctx, uint64_t now_ns);

@@ -62,7 +62,7 @@ uint64_t loop_stall_ns(struct loop *loop);
 struct loop_timer *loop_timer_create(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns),
                                      void *ctx);
 void loop_timer_set(struct loop_timer *timer, uint64_t at_ns); /* UINT64_MAX: off */
-void loop_timer_destroy(struct loop_timer *timer); /* also inside its own callback */
+void loop_timer_destroy(struct loop_timer *timer);             /* also inside its own callback */
 
 /* SIGTERM, SIGINT: cb on the loop for each. SIGPIPE is blocked for the thread. */
 void loop_catch_signals(struct loop *loop, void (*cb)(void *ctx, int signal_number), void *ctx);

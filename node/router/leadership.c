@@ -16,8 +16,7 @@ void leadership_init(struct leadership *leadership)
     *leadership = (struct leadership){0};
 }
 
-void leadership_set_replica(struct leadership *leadership,
-                            const struct leadership_replica *replica)
+void leadership_set_replica(struct leadership *leadership, const struct leadership_replica *replica)
 {
     if (replica->leader_id == 0 && leadership->replica.leader_id != 0) {
         leadership->reached_term = 0; /* the same leader may be far ahead when it is back */

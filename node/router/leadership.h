@@ -35,8 +35,8 @@ struct leadership_replica {
 struct leadership_progress {
     uint64_t target_index; /* a leader: its last index; others: the leader's commit index */
     uint64_t index;        /* applied; on a follower also on its disk */
-    bool leader_silent;  /* its heartbeats have stopped, though the link may be up */
-    bool append_refused; /* a leader: too few voters have room for an entry */
+    bool leader_silent;    /* its heartbeats have stopped, though the link may be up */
+    bool append_refused;   /* a leader: too few voters have room for an entry */
 };
 
 /* Where requests go. */

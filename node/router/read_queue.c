@@ -59,7 +59,8 @@ void read_queue_set_route(struct read_queue *reads, const struct route *route)
     }
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &reads->wanting) {
+    LIST_FOR_EACH(link, after, &reads->wanting)
+    {
         struct request *request = CONTAINER_OF(link, struct request, link);
         if (request->no_hop) {
             request->last_status = STATUS_NOT_LEADER;
@@ -214,7 +215,8 @@ struct request *read_queue_query_answered(struct read_queue *reads, uint64_t tic
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &reads->querying) {
+    LIST_FOR_EACH(link, after, &reads->querying)
+    {
         struct request *request = CONTAINER_OF(link, struct request, link);
         if (request->query_ticket != ticket) {
             continue;
@@ -272,14 +274,16 @@ void read_queue_tick(struct read_queue *reads, uint64_t now_ns)
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &reads->due) {
+    LIST_FOR_EACH(link, after, &reads->due)
+    {
         struct request *request = CONTAINER_OF(link, struct request, link);
         if (now_ns >= request->due_until_ns) {
             list_remove(link);
             list_append(&reads->answering, link);
         }
     }
-    LIST_FOR_EACH(link, after, &reads->querying) {
+    LIST_FOR_EACH(link, after, &reads->querying)
+    {
         struct request *request = CONTAINER_OF(link, struct request, link);
         if (now_ns >= request->query_ns + request->query_wait_ns) {
             see_unanswered(reads, request->query_wait_ns - READ_QUEUE_DUE_NS);
@@ -466,8 +470,8 @@ static void give_back(struct read_queue *reads, struct list *list, enum status s
 
 static void pause_before_retry(struct read_queue *reads, uint64_t now_ns)
 {
-    reads->pause_ns = reads->pause_ns == 0 ? PAUSE_NS_MIN
-                                           : min_u64(2 * reads->pause_ns, PAUSE_NS_MAX);
+    reads->pause_ns =
+        reads->pause_ns == 0 ? PAUSE_NS_MIN : min_u64(2 * reads->pause_ns, PAUSE_NS_MAX);
     reads->retry_at_ns = now_ns + reads->pause_ns;
 }
 

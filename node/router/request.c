@@ -13,14 +13,14 @@
 
 /* Upper bounds of encoded lengths (command_codec.c): numbers take at most 9 bytes, headers of bytes
  * and arrays at most 5. */
-#define NUMBER_LEN_MAX 9u
-#define HEAD_LEN_MAX (5u + 8u * NUMBER_LEN_MAX + 3u * 5u + NAMESPACE_LEN_MAX + OWNER_LEN_MAX)
-#define ITEM_HEAD_LEN 1u
+#define NUMBER_LEN_MAX     9u
+#define HEAD_LEN_MAX       (5u + 8u * NUMBER_LEN_MAX + 3u * 5u + NAMESPACE_LEN_MAX + OWNER_LEN_MAX)
+#define ITEM_HEAD_LEN      1u
 #define BYTES_HEAD_LEN_MAX 3u /* keys, metadata and identities are shorter than 64 KiB */
-#define ABSENT_LEN 1u
+#define ABSENT_LEN         1u
 
 #define JOIN_BY_HASH_FROM 8u /* fewer keys are compared one by one */
-#define NOWHERE UINT32_MAX
+#define NOWHERE           UINT32_MAX
 
 /* The bytes of a result go when the next one comes; what a refusal says is in here. */
 struct refusal {
@@ -206,8 +206,7 @@ void request_reply(struct request *request, struct proto_reply *out_reply)
     }
     fill_failed(request);
     const struct keyed_outcome *outcomes = outcomes_as_asked(request);
-    if (request->asked->op.key_count == 1 &&
-        outcomes[0].outcome.kind == OUTCOME_KIND_UNAVAILABLE) {
+    if (request->asked->op.key_count == 1 && outcomes[0].outcome.kind == OUTCOME_KIND_UNAVAILABLE) {
         struct proto_reply refused;
         request_error_reply(request, STATUS_LIMIT, &refused);
         refused.detail = slice_text(limit_kind_name(outcomes[0].outcome.limit));

@@ -50,19 +50,19 @@ struct request_part {
     uint32_t count;
     struct job *job; /* borrowed; NULL while unnumbered and after its number is done with */
     bool done;
-    bool granted; /* some key was granted that its owner did not hold before */
+    bool granted;       /* some key was granted that its owner did not hold before */
     enum status status; /* of a part that is done */
     uint8_t *bytes;     /* owned, or inline: the result that outcomes point into */
 };
 
 struct request {
-    struct list link;  /* in the router's list of its state, or of a read round */
+    struct list link;       /* in the router's list of its state, or of a read round */
     struct heap_node timer; /* its deadline */
     uint64_t timer_order;
     uint64_t deadline_ns;
     enum request_state state;
     const struct proto_request *asked; /* borrowed; NULL once answered or abandoned */
-    void *owner; /* whoever handed it in: the router does not look at it */
+    void *owner;                       /* whoever handed it in: the router does not look at it */
     bool read;
     bool no_hop; /* came from a peer: answer it here or not at all */
     bool fine;   /* set before it begins: a part has at most REQUEST_FINE_KEYS_MAX keys */
@@ -77,8 +77,8 @@ struct request {
     struct request_part *parts; /* owned, or inline */
     uint32_t part_count;
     uint32_t parts_done;
-    uint32_t parts_sending; /* parts that are with a leader or waiting for one */
-    uint32_t part_next;     /* the first one that was never made ready */
+    uint32_t parts_sending;  /* parts that are with a leader or waiting for one */
+    uint32_t part_next;      /* the first one that was never made ready */
     uint64_t result_len_max; /* of all parts together */
 
     struct keyed_outcome *outcomes; /* owned, or inline: one per joined key */
@@ -97,11 +97,11 @@ struct request {
     uint64_t waited_ms;      /* of the submission whose answer is the reply */
 
     /* Reads. */
-    uint64_t read_clock_ms; /* of its read point */
-    uint64_t due_until_ns;  /* it waits for a due lease until then; 0: not yet */
-    uint64_t query_ticket;  /* a node without a log asks the leader for the whole read */
-    uint64_t query_ns;      /* when it did */
-    uint64_t query_wait_ns; /* and how long before it asks again */
+    uint64_t read_clock_ms;  /* of its read point */
+    uint64_t due_until_ns;   /* it waits for a due lease until then; 0: not yet */
+    uint64_t query_ticket;   /* a node without a log asks the leader for the whole read */
+    uint64_t query_ns;       /* when it did */
+    uint64_t query_wait_ns;  /* and how long before it asks again */
     enum status last_status; /* why it is not answered yet; OK: nothing refused it */
 };
 

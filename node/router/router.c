@@ -271,7 +271,7 @@ void router_part_done(struct router *router, struct request *request)
 
 void router_expire(struct router *router, struct request *request, bool closing)
 {
-    enum status unsent_status = closing ? STATUS_CLOSING
+    enum status unsent_status = closing                                 ? STATUS_CLOSING
                                 : router->route.kind == ROUTE_KIND_NONE ? STATUS_NO_LEADER
                                                                         : STATUS_DEADLINE;
     if (request->read) {
@@ -281,8 +281,8 @@ void router_expire(struct router *router, struct request *request, bool closing)
             list_remove(&request->link);
         }
         if (closing || request->last_status == STATUS_OK) {
-            bool asked = request->state == REQUEST_STATE_READING &&
-                         unsent_status == STATUS_DEADLINE;
+            bool asked =
+                request->state == REQUEST_STATE_READING && unsent_status == STATUS_DEADLINE;
             request->last_status = asked ? STATUS_NO_QUORUM : unsent_status;
         }
         answered(router, request);
@@ -389,7 +389,8 @@ static void release_held(struct router *router)
     list_init(&free_now);
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &router->held) {
+    LIST_FOR_EACH(link, after, &router->held)
+    {
         struct request *request = CONTAINER_OF(link, struct request, link);
         if (is_held(router, request)) {
             continue;
@@ -439,8 +440,7 @@ static struct request *next_to_number(struct router *router)
     if (router->origin == 0 || !list_empty(&router->renumber)) {
         return NULL;
     }
-    bool large_first =
-        large != NULL && (small == NULL || large->timer_order < small->timer_order);
+    bool large_first = large != NULL && (small == NULL || large->timer_order < small->timer_order);
     if (large_first && fits(router, large)) {
         return large;
     }

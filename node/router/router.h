@@ -41,8 +41,8 @@
 #include "node/router/request.h"
 #include "node/router/waiters.h"
 
-#define ROUTER_WAITING_MAX 16384u  /* requests that are not numbered yet, and reads */
-#define ROUTER_PARTS_SENDING_MAX 4u /* of one request, so that large ones let others through */
+#define ROUTER_WAITING_MAX       16384u /* requests that are not numbered yet, and reads */
+#define ROUTER_PARTS_SENDING_MAX 4u     /* of one request, so that large ones let others through */
 
 /* Of a renewal that is not cut finely. It costs a replica a fraction of what grants do, so its
  * parts go together and share their writes to the disk. But only once a full part was answered
@@ -56,8 +56,8 @@
 
 /* Sending again. A refused sending waits from 5 ms up to 100 ms; an unanswered forward is taken for
  * lost after 500 ms, then 1, 2, 4 s. Another leader ends both at once. */
-#define ROUTER_PAUSE_NS_MIN (5u * NS_PER_MS)
-#define ROUTER_PAUSE_NS_MAX (100u * NS_PER_MS)
+#define ROUTER_PAUSE_NS_MIN   (5u * NS_PER_MS)
+#define ROUTER_PAUSE_NS_MAX   (100u * NS_PER_MS)
 #define ROUTER_SILENCE_NS_MIN (500u * NS_PER_MS)
 #define ROUTER_SILENCE_NS_MAX (4000u * NS_PER_MS)
 
@@ -118,8 +118,7 @@ NODISCARD enum status router_submit_query(struct router *router, const struct pr
 void router_await(struct router *router, struct request *request, uint64_t now_ns);
 
 /* After REPLY: wholly written, or not. The request is gone. */
-void router_delivered(struct router *router, struct request *request, bool wholly,
-                      uint64_t now_ns);
+void router_delivered(struct router *router, struct request *request, bool wholly, uint64_t now_ns);
 
 /* Before REPLY was taken: nobody wants the answer any more. The request is gone. */
 void router_abandon(struct router *router, struct request *request, uint64_t now_ns);
@@ -178,9 +177,9 @@ struct router_stats {
     uint64_t resubmissions;
     uint64_t settles;
     uint64_t origins;
-    uint64_t waiting;  /* gauge: not numbered yet, and reads */
-    uint64_t live;     /* gauge: requests in all */
-    uint64_t settling; /* gauge */
+    uint64_t waiting;     /* gauge: not numbered yet, and reads */
+    uint64_t live;        /* gauge: requests in all */
+    uint64_t settling;    /* gauge */
     uint64_t unconfirmed; /* gauge: numbers above the mark */
 };
 void router_stats(const struct router *router, struct router_stats *out_stats);

@@ -10,9 +10,10 @@
 #include "node/router/window.h"
 
 /* Numbers of this origin and of the one before, and the entry that opens one. */
-#define ROUTER_JOBS_MAX 4096u
-#define ROUTER_POOL_MAX 1024u /* free requests that are kept */
-#define ROUTER_LARGE_LEN (64u * 1024u) /* bytes of outcomes; more, or several parts: a large one */
+#define ROUTER_JOBS_MAX  4096u
+#define ROUTER_POOL_MAX  1024u         /* free requests that are kept */
+#define ROUTER_LARGE_LEN (64u * 1024u) /* bytes of outcomes; more, or several parts: a large one   \
+                                        */
 #define ROUTER_SENDINGS_TOLD_APART 64u /* bits of `open` */
 
 _Static_assert((ROUTER_JOBS_MAX & (ROUTER_JOBS_MAX - 1)) == 0, "a ticket's slot is a mask");
@@ -26,8 +27,8 @@ enum job_kind {
 
 enum job_state {
     JOB_STATE_FREE,
-    JOB_STATE_WAITING,  /* numbered; its request has enough others under way */
-    JOB_STATE_READY,    /* goes out as soon as a leader is known */
+    JOB_STATE_WAITING, /* numbered; its request has enough others under way */
+    JOB_STATE_READY,   /* goes out as soon as a leader is known */
     JOB_STATE_SENT,
     JOB_STATE_PAUSED,   /* refused or lost; goes out again at `timer_ns` or to another leader */
     JOB_STATE_RENUMBER, /* its origin was forgotten; wants a number of the next one */
@@ -45,11 +46,11 @@ struct job {
     uint64_t sequence;
     uint64_t nonce; /* OPEN */
 
-    uint32_t attempts; /* sendings so far */
+    uint32_t attempts;   /* sendings so far */
     uint64_t open;       /* a bit for each sending that may have been done */
     uint32_t open_first; /* which sending the lowest bit is of */
     bool untold;         /* an older one may have been done too; nobody remembers which */
-    uint64_t sent_peer; /* of the last sending; 0: here */
+    uint64_t sent_peer;  /* of the last sending; 0: here */
     uint64_t sent_term;
     uint64_t sent_ns;
     void *proposal; /* borrowed: of the last sending while the replica here has it, else NULL */

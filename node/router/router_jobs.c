@@ -164,12 +164,14 @@ void jobs_set_route(struct router *router)
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &router->paused) {
+    LIST_FOR_EACH(link, after, &router->paused)
+    {
         struct job *job = CONTAINER_OF(link, struct job, link);
         job->pause_ns = 0;
         job_move(router, job, JOB_STATE_READY);
     }
-    LIST_FOR_EACH(link, after, &router->sent) {
+    LIST_FOR_EACH(link, after, &router->sent)
+    {
         struct job *job = CONTAINER_OF(link, struct job, link);
         /* What the replica here was given it will complete, whatever happens. */
         if (job->sent_peer != 0 && sent_elsewhere(router, job)) {
@@ -253,7 +255,8 @@ void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns)
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &router->sent) {
+    LIST_FOR_EACH(link, after, &router->sent)
+    {
         struct job *job = CONTAINER_OF(link, struct job, link);
         if (job->sent_peer == peer_id) {
             sending_failed(router, job, job->attempts - 1, STATUS_LINK_LOST, now_ns);
@@ -564,8 +567,8 @@ static void job_again(struct router *router, struct job *job, uint64_t now_ns)
         job_move(router, job, JOB_STATE_READY);
         return;
     }
-    job->pause_ns = job->pause_ns == 0 ? ROUTER_PAUSE_NS_MIN
-                                       : min_u64(2 * job->pause_ns, ROUTER_PAUSE_NS_MAX);
+    job->pause_ns =
+        job->pause_ns == 0 ? ROUTER_PAUSE_NS_MIN : min_u64(2 * job->pause_ns, ROUTER_PAUSE_NS_MAX);
     job_move(router, job, JOB_STATE_PAUSED);
     /* Apart by chance, so that what was refused together does not come back together. */
     uint64_t jitter_ns = rng_below(&router->rng, job->pause_ns / 2 + 1);

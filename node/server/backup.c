@@ -17,7 +17,7 @@
 struct backup {
     struct context *context;
     struct table_copy *copy; /* owned */
-    uint64_t number; /* of the snapshot; 0: there is none */
+    uint64_t number;         /* of the snapshot; 0: there is none */
     uint64_t index;
     uint64_t clock_ms;
     uint64_t used_ns;

@@ -15,7 +15,7 @@ struct status_sources {
     const struct cluster *cluster;
     struct api *api;
     struct service *service;
-    const struct web *web; /* NULL: there is no HTTP port */
+    const struct web *web;   /* NULL: there is no HTTP port */
     const struct resp *resp; /* NULL: there is no Redis port */
 };
 

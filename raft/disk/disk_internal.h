@@ -45,11 +45,11 @@ struct disk {
     struct disk_identity owner; /* as loaded or stored; its node id is 0 before that */
     uint32_t watermark_tags[2]; /* of the valid slots, as found at the start; 0: none */
 
-    struct watermark watermark;  /* as stored */
-    uint64_t watermark_sequence; /* of the slot written last */
-    uint64_t noted;              /* the index that the next write will store */
-    atomic_bool segment_closed;  /* since the last write */
-    uint64_t behind_since_ns;    /* 0: not behind */
+    struct watermark watermark;   /* as stored */
+    uint64_t watermark_sequence;  /* of the slot written last */
+    uint64_t noted;               /* the index that the next write will store */
+    atomic_bool segment_closed;   /* since the last write */
+    uint64_t behind_since_ns;     /* 0: not behind */
     uint64_t configuration_index; /* the watermark follows up to here at once */
 
     bool started;
@@ -92,7 +92,7 @@ struct disk {
     struct sole_snapshot sole;
     struct sole_snapshot job_sole;
 
-    uint64_t snapshot_index;             /* these two: disk_snapshot_lost() */
+    uint64_t snapshot_index; /* these two: disk_snapshot_lost() */
     const char *snapshot_loss;
     struct snapshot_read *snapshot_read; /* in the pool; NULL: none */
     void (*close_after_read)(struct raft_io *io, raft_io_close_cb cb);

@@ -9,10 +9,10 @@
 #include <raft.h>
 
 enum trace_kind {
-    TRACE_KIND_FAILURE,        /* libraft goes on behind it all the same */
-    TRACE_KIND_WRITE_FAILURE,  /* so it does here, by a retry that crashes (L6) */
-    TRACE_KIND_SNAPSHOT_RETRY, /* no file could be made for one; it tries for ever */
-    TRACE_KIND_SNAPSHOT_STAYS, /* an old one can't be removed */
+    TRACE_KIND_FAILURE,          /* libraft goes on behind it all the same */
+    TRACE_KIND_WRITE_FAILURE,    /* so it does here, by a retry that crashes (L6) */
+    TRACE_KIND_SNAPSHOT_RETRY,   /* no file could be made for one; it tries for ever */
+    TRACE_KIND_SNAPSHOT_STAYS,   /* an old one can't be removed */
     TRACE_KIND_SNAPSHOT_FAILURE, /* a failure whose text is a number */
     TRACE_KIND_SEGMENT_RETRY,    /* none could be made; told on the loop, like the next */
     TRACE_KIND_SEGMENT_MADE,

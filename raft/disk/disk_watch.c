@@ -47,7 +47,7 @@ struct scan {
     struct disk_detail list_failure;
     struct file_lens lens;      /* of the last scan */
     struct file_lens lens_next; /* of this one */
-    struct disk_detail loss; /* empty: none */
+    struct disk_detail loss;    /* empty: none */
 };
 
 struct disk_watch {

@@ -81,7 +81,7 @@ struct guard {
 
     struct list puts;
     struct raft_buffer *sent_data; /* during on_send of a snapshot: libraft's, which it frees */
-    struct list gets; /* not handed to the backend yet */
+    struct list gets;              /* not handed to the backend yet */
     size_t get_count;
     struct guard_get *get_running;
     bool get_parked; /* get_running came back after the guard failed */

@@ -62,8 +62,8 @@ static bool guard_denies_committed(const struct guard *guard,
     }
     bool denies = guard_denies_entry(guard, append->prev_log_index, append->prev_log_term);
     for (unsigned idx = 0; idx < append->n_entries && !denies; idx++) {
-        denies = guard_denies_entry(guard, append->prev_log_index + 1 + idx,
-                                    append->entries[idx].term);
+        denies =
+            guard_denies_entry(guard, append->prev_log_index + 1 + idx, append->entries[idx].term);
     }
     return denies;
 }

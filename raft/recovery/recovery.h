@@ -28,14 +28,14 @@
 struct recovery_found {
     struct cluster_identity cluster;
     uint64_t node_id;
-    uint64_t term;  /* of the last entry */
-    uint64_t index; /* likewise */
+    uint64_t term;      /* of the last entry */
+    uint64_t index;     /* likewise */
     uint64_t term_seen; /* the latest that it has voted in: says nothing of what it holds */
-    uint64_t token; /* the last one that was drawn */
+    uint64_t token;     /* the last one that was drawn */
     uint64_t leases;
     unsigned repairs; /* files that a start would have mended or removed, and that were */
-    bool incomplete; /* the log may lack entries that this node has acknowledged */
-    bool member; /* of its cluster, by the last configuration that it knows */
+    bool incomplete;  /* the log may lack entries that this node has acknowledged */
+    bool member;      /* of its cluster, by the last configuration that it knows */
     unsigned voter_count;
     uint64_t voters[RECOVERY_VOTERS_MAX]; /* by the last configuration, committed or not */
 };

@@ -37,8 +37,7 @@ void batch_deinit(struct batch *batch)
     batch->spare_count = 0;
 }
 
-enum status batch_add(struct batch *batch, struct slice command,
-                      struct replica_proposal *proposal)
+enum status batch_add(struct batch *batch, struct slice command, struct replica_proposal *proposal)
 {
     CHECK(command.len > 0);
     if (entry_encoded_len(command.len) > ENTRY_LEN_MAX) {
@@ -94,8 +93,7 @@ bool batch_ready(const struct batch *batch, uint64_t now_ns)
     }
     /* Full: the next command went into another entry, or would have to. */
     struct list *first = list_first(&batch->waiting);
-    return first->next != &batch->waiting ||
-           entry_at(first)->commands.len >= ENTRY_LEN_TARGET;
+    return first->next != &batch->waiting || entry_at(first)->commands.len >= ENTRY_LEN_TARGET;
 }
 
 bool batch_waiting(const struct batch *batch)
@@ -132,7 +130,8 @@ bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposa
     size_t command_at = 0;
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &entry->proposals) {
+    LIST_FOR_EACH(link, after, &entry->proposals)
+    {
         struct replica_proposal *proposal = proposal_at(link);
         if (now_ns < proposal->deadline_ns) {
             command_at += proposal->command_len;
@@ -194,8 +193,8 @@ static struct batch_entry *collecting(const struct batch *batch, size_t command_
         return NULL;
     }
     struct batch_entry *last = entry_at(batch->waiting.prev);
-    bool fits = command_len <= ENTRY_LEN_TARGET &&
-                last->commands.len <= ENTRY_LEN_TARGET - command_len;
+    bool fits =
+        command_len <= ENTRY_LEN_TARGET && last->commands.len <= ENTRY_LEN_TARGET - command_len;
     return fits ? last : NULL;
 }
 

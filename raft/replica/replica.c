@@ -27,16 +27,16 @@
 #include "raft/replica/no_disk.h"
 #include "raft/wrap/log_memory.h"
 
-#define TICK_MS_DEFAULT 50u
-#define ELECTION_MS_DEFAULT 500u
+#define TICK_MS_DEFAULT          50u
+#define ELECTION_MS_DEFAULT      500u
 #define SNAPSHOT_ENTRIES_DEFAULT 8192u
 
 /* The log in memory is what was added since the last snapshot, and what trails behind it: below 16
  * MiB, but under large batches below 32 MiB (replica_snapshots.c). */
 #define SNAPSHOT_BYTES_DEFAULT (8u * 1024u * 1024u)
-#define TRAILING_BYTES (8u * 1024u * 1024u)
-#define TRAILING_ENTRIES_MIN 256u
-#define TRAILING_ENTRIES_MAX 8192u
+#define TRAILING_BYTES         (8u * 1024u * 1024u)
+#define TRAILING_ENTRIES_MIN   256u
+#define TRAILING_ENTRIES_MAX   8192u
 
 /* The log of a founder that has written libraft's configuration and not yet the birth. */
 #define UNBORN_INDEX_MAX 1u
@@ -401,8 +401,8 @@ static enum status start_or_stop(struct replica *replica, bool bootstrap)
 static enum status start(struct replica *replica, bool bootstrap, char *out_why)
 {
     replica->opening = true;
-    int len = snprintf(replica->address, sizeof replica->address, "%" PRIu64,
-                       replica->identity.node_id);
+    int len =
+        snprintf(replica->address, sizeof replica->address, "%" PRIu64, replica->identity.node_id);
     CHECK(len > 0 && (size_t)len < sizeof replica->address);
 
     struct raft_io *io = replica->config.backend;

@@ -46,10 +46,10 @@ struct replica_member {
 };
 
 enum replica_state {
-    REPLICA_STATE_EMPTY,   /* the data directory belongs to no cluster yet */
+    REPLICA_STATE_EMPTY, /* the data directory belongs to no cluster yet */
     REPLICA_STATE_RUNNING,
-    REPLICA_STATE_FAILED,  /* fail-stop; see on_fatal */
-    REPLICA_STATE_CLOSED,  /* or closing */
+    REPLICA_STATE_FAILED, /* fail-stop; see on_fatal */
+    REPLICA_STATE_CLOSED, /* or closing */
 };
 
 /* What the state here is worth, by comparison with that of the other voters. */
@@ -65,9 +65,9 @@ struct replica_view {
     uint64_t node_id; /* 0 while empty */
     struct cluster_identity identity;
     enum replica_member_role role; /* as far as this node knows */
-    bool leader;      /* leads in `term` */
-    bool serving;     /* leads, an entry of its own term is applied, and its state is sound: may
-                       * propose and read */
+    bool leader;                   /* leads in `term` */
+    bool serving; /* leads, an entry of its own term is applied, and its state is sound: may
+                   * propose and read */
     bool transferring;
     bool changing; /* the members that are shown are not committed yet */
     bool founding; /* a cluster was founded here, and its birth is not applied yet */
@@ -77,7 +77,7 @@ struct replica_view {
     uint64_t applied_index;
     uint64_t last_index;
     uint64_t stored_index; /* the last that is on disk; a follower may have applied later ones */
-    uint64_t last_term; /* of the last entry that is on disk; 0: there is none */
+    uint64_t last_term;    /* of the last entry that is on disk; 0: there is none */
     /* On a follower: the commit index in the last AppendEntries, and whether two election timeouts
      * have passed since that came. */
     uint64_t leader_commit_index;
@@ -104,20 +104,20 @@ struct replica_stats {
     uint64_t entries_appended; /* by this leader since start */
     uint64_t entries_applied;
     uint64_t commands_applied;
-    uint64_t stamps;           /* entries that carried no command */
+    uint64_t stamps; /* entries that carried no command */
     uint64_t read_rounds;
     uint64_t reads;
-    uint64_t snapshots_taken; /* and stored */
+    uint64_t snapshots_taken;    /* and stored */
     uint64_t snapshots_damaged;  /* found so on this disk, or missing */
     uint64_t snapshots_rejected; /* received damaged */
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
-    uint64_t elections;        /* terms in which this node became leader */
+    uint64_t elections; /* terms in which this node became leader */
     uint64_t messages_sent;
     uint64_t messages_received;
-    uint64_t messages_refused; /* malformed or from a stranger */
-    uint64_t guard_cures;      /* times that a cure of the guard changed something */
-    uint64_t batch_len_max;    /* commands in the largest entry */
+    uint64_t messages_refused;   /* malformed or from a stranger */
+    uint64_t guard_cures;        /* times that a cure of the guard changed something */
+    uint64_t batch_len_max;      /* commands in the largest entry */
     uint64_t disk_write_last_us; /* duration of the last log write */
     uint64_t disk_write_max_us;
     struct histogram disk_writes;
@@ -173,10 +173,10 @@ struct replica_config {
     void *backend_ctx;
     struct replica_backend_files *backend_files; /* borrowed, read and written; NULL: none */
 
-    uint64_t seed; /* of election timeouts */
+    uint64_t seed;            /* of election timeouts */
     struct hash_key hash_key; /* fsm_set_hash_key(): random; simulations can do with zero */
-    unsigned tick_ms;     /* 50 */
-    unsigned election_ms; /* 500 */
+    unsigned tick_ms;         /* 50 */
+    unsigned election_ms;     /* 500 */
     /* 1, 3 or 5; 0: the default. What a cluster that is born here is designed for; afterwards the
      * table says how many (fsm_settings), also where another node was told something else. */
     unsigned voters_wanted;
@@ -190,8 +190,8 @@ struct replica_config {
      * the default. */
     uint64_t snapshot_bytes;
     size_t snapshot_slice_len; /* bytes that are encoded in a millisecond; 0: the default */
-    uint64_t reserve_len; /* bytes kept free by a reserve file; 0: the default, 64 MiB */
-    bool owns_process;    /* there is no other replica in it, so the log gets memory of its own */
+    uint64_t reserve_len;      /* bytes kept free by a reserve file; 0: the default, 64 MiB */
+    bool owns_process; /* there is no other replica in it, so the log gets memory of its own */
 };
 
 /* Open the data directory: lock it, read the identity, check every file before libraft sees it,
@@ -390,8 +390,8 @@ void replica_read_cancel(struct replica *replica, struct replica_read *read);
 typedef void (*replica_change_cb)(void *ctx, enum status status);
 
 /* Add a node as spare; OK at once for one that is a member already. BUSY while a change runs. */
-NODISCARD enum status replica_admit(struct replica *replica, uint64_t node_id,
-                                    replica_change_cb cb, void *ctx);
+NODISCARD enum status replica_admit(struct replica *replica, uint64_t node_id, replica_change_cb cb,
+                                    void *ctx);
 
 /* Give another member another role, or take it out with NONE. From spare to voter and back it goes
  * by way of standby. BUSY while the ground is not quiet enough for this change: ask again. INVALID

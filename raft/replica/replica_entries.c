@@ -286,8 +286,7 @@ static bool stamp_due(struct replica *replica, uint64_t now_ns)
     if (now_ns >= replica->lead.closed_ns + STAMP_INTERVAL_NS) {
         return true;
     }
-    return fsm_next_due_ms(fsm) <=
-           cluster_clock_stamp(&replica->lead.clock, replica_now(replica));
+    return fsm_next_due_ms(fsm) <= cluster_clock_stamp(&replica->lead.clock, replica_now(replica));
 }
 
 /* Close the next entry and hand it to libraft. `now_ns` is the clock as it is, read when nothing
@@ -329,8 +328,7 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
         flight->index = flight->apply.index;
         replica->stats.entries_appended++;
         replica->stats.stamps += entry->command_count == 0 ? 1 : 0;
-        replica->stats.batch_len_max =
-            max_u64(replica->stats.batch_len_max, entry->command_count);
+        replica->stats.batch_len_max = max_u64(replica->stats.batch_len_max, entry->command_count);
         return STATUS_OK;
     }
     enum status status = status_from_raft(code);
@@ -464,7 +462,8 @@ void replica_entries_abandon(struct replica *replica)
     replica_entries_drop_waiting(replica, STATUS_LEADERSHIP_LOST);
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &replica->flights) {
+    LIST_FOR_EACH(link, after, &replica->flights)
+    {
         struct replica_flight *flight = CONTAINER_OF(link, struct replica_flight, link);
         struct list proposals;
         list_init(&proposals);
@@ -499,7 +498,8 @@ static bool on_begin(void *ctx, uint64_t index)
     replica->applying = NULL;
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &replica->flights) {
+    LIST_FOR_EACH(link, after, &replica->flights)
+    {
         struct replica_flight *flight = CONTAINER_OF(link, struct replica_flight, link);
         if (flight->index == index && !flight->applied && replica->raft.state == RAFT_LEADER &&
             flight->term == replica->raft.current_term) {
@@ -552,8 +552,8 @@ static void on_restored(void *ctx)
     struct replica *replica = ctx;
     if (!replica->opening) {
         replica->stats.snapshots_installed++;
-        replica->callbacks.on_applied(replica->callbacks.ctx,
-                                      fsm_index(replica->adapter.fsm), NULL);
+        replica->callbacks.on_applied(replica->callbacks.ctx, fsm_index(replica->adapter.fsm),
+                                      NULL);
     }
 }
 

@@ -36,7 +36,7 @@ _Static_assert(REPLICA_MEMBERS_MAX <= READ_INDEX_VOTERS_MAX, "every voter can be
 /* libraft's own settings that are not the user's: messages follow at once instead of
  * at the next tick, and a promotion that stalls is given up before the leader would step down. */
 #define REPLICA_HEARTBEAT_MS 5u
-#define REPLICA_CATCH_UP_MS 300u
+#define REPLICA_CATCH_UP_MS  300u
 
 /* Members and strangers whose links are up: a joining node talks before it is a member. */
 #define REPLICA_PEERS_MAX (REPLICA_MEMBERS_MAX + 16u)
@@ -70,9 +70,9 @@ struct replica_lead {
     uint64_t term; /* 0: does not lead, as far as the last turn noticed */
     bool barrier_sent;
     bool serving;
-    uint64_t retry_ns;  /* no stamp or barrier before: the last one was refused */
-    uint64_t full_try_ns; /* no entry goes to full disks before */
-    uint64_t closed_ns; /* when the last entry was closed */
+    uint64_t retry_ns;          /* no stamp or barrier before: the last one was refused */
+    uint64_t full_try_ns;       /* no entry goes to full disks before */
+    uint64_t closed_ns;         /* when the last entry was closed */
     struct cluster_clock clock; /* runs while serving */
 };
 
@@ -110,8 +110,8 @@ struct replica {
     struct raft_io no_disk; /* the backend, where there is no directory */
     struct fsm_adapter adapter;
     bool disk_started;
-    bool birth_due; /* the log of this founder has no birth yet, or is a simulator's */
-    bool opening; /* inside start(), or that failed: nothing is reported */
+    bool birth_due;             /* the log of this founder has no birth yet, or is a simulator's */
+    bool opening;               /* inside start(), or that failed: nothing is reported */
     enum status opening_status; /* what the guard said meanwhile */
     char opening_detail[256];
 
@@ -121,7 +121,7 @@ struct replica {
     replica_close_cb close_cb;
     void *close_ctx;
 
-    uint64_t now_ns; /* the largest time seen */
+    uint64_t now_ns;    /* the largest time seen */
     uint64_t ticked_ns; /* libraft's last tick */
     uint64_t watched_ns;
     uint64_t stirred_ns; /* when the log or the term was last seen to grow */

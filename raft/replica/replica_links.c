@@ -189,8 +189,7 @@ static void peer_drop_transfers(struct replica *replica, struct replica_peer *pe
 
 /* --- receiving */
 
-void replica_receive(struct replica *replica, uint64_t peer_id, struct slice bytes,
-                     uint64_t now_ns)
+void replica_receive(struct replica *replica, uint64_t peer_id, struct slice bytes, uint64_t now_ns)
 {
     if (!replica_running(replica) || replica->closing) {
         return;

@@ -294,8 +294,7 @@ static uint64_t best_heir(const struct replica *replica)
 
 static void on_transfer(struct raft_transfer *request)
 {
-    struct replica_transfer *transfer =
-        CONTAINER_OF(request, struct replica_transfer, request);
+    struct replica_transfer *transfer = CONTAINER_OF(request, struct replica_transfer, request);
     transfer->done = true;
 }
 

@@ -8,22 +8,22 @@
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 
-#define HEADER_LEN 8u /* format, kind, version, flags, checksum */
-#define CHECKSUM_AT 4u
-#define ENTRY_HEADER_LEN 16u
-#define CONFIGURATION_FORMAT 1u /* libraft's ENCODING_FORMAT */
+#define HEADER_LEN            8u /* format, kind, version, flags, checksum */
+#define CHECKSUM_AT           4u
+#define ENTRY_HEADER_LEN      16u
+#define CONFIGURATION_FORMAT  1u /* libraft's ENCODING_FORMAT */
 #define CONFIGURATION_LEN_MAX (64u * 1024u)
 
 /* No log gets there; a larger number is a mistake, and adding counts to it can't overflow. */
 #define INDEX_MAX (UINT64_MAX / 4)
 
 #define FLAG_DISRUPT_LEADER 1u /* request vote */
-#define FLAG_PRE_VOTE 2u       /* request vote and its result */
-#define FLAG_GRANTED 4u        /* request vote result */
-#define FLAG_OK 1u             /* read confirm result */
-#define FLAG_REFUSED 1u        /* snapshot ack */
-#define FLAG_VOTER 1u          /* log report */
-#define FLAG_REGRESSED 2u      /* log report */
+#define FLAG_PRE_VOTE       2u /* request vote and its result */
+#define FLAG_GRANTED        4u /* request vote result */
+#define FLAG_OK             1u /* read confirm result */
+#define FLAG_REFUSED        1u /* snapshot ack */
+#define FLAG_VOTER          1u /* log report */
+#define FLAG_REGRESSED      2u /* log report */
 
 struct reader {
     const uint8_t *at;
@@ -62,8 +62,7 @@ static enum status decode_append_entries(const struct header *header, struct rea
                                          struct raft_append_entries *out);
 static enum status decode_entries(struct reader *reader, struct raft_append_entries *args);
 static bool entry_valid(const struct raft_entry *entry, raft_term term);
-static enum status decode_append_entries_result(const struct header *header,
-                                                struct reader *reader,
+static enum status decode_append_entries_result(const struct header *header, struct reader *reader,
                                                 struct raft_append_entries_result *out);
 static enum status decode_request_vote(const struct header *header, struct reader *reader,
                                        struct raft_request_vote *out);
@@ -322,8 +321,8 @@ static void encode_append_entries_result(const struct raft_append_entries_result
 
 static void encode_request_vote(const struct raft_request_vote *args, struct buf *out)
 {
-    unsigned flags = (args->disrupt_leader ? FLAG_DISRUPT_LEADER : 0) |
-                     (args->pre_vote ? FLAG_PRE_VOTE : 0);
+    unsigned flags =
+        (args->disrupt_leader ? FLAG_DISRUPT_LEADER : 0) | (args->pre_vote ? FLAG_PRE_VOTE : 0);
     put_header(out, MESSAGE_KIND_REQUEST_VOTE, args->version, flags);
     buf_append_u64(out, args->term);
     buf_append_u64(out, args->candidate_id);
@@ -331,11 +330,9 @@ static void encode_request_vote(const struct raft_request_vote *args, struct buf
     buf_append_u64(out, args->last_log_term);
 }
 
-static void encode_request_vote_result(const struct raft_request_vote_result *args,
-                                       struct buf *out)
+static void encode_request_vote_result(const struct raft_request_vote_result *args, struct buf *out)
 {
-    unsigned flags = (args->pre_vote ? FLAG_PRE_VOTE : 0) |
-                     (args->vote_granted ? FLAG_GRANTED : 0);
+    unsigned flags = (args->pre_vote ? FLAG_PRE_VOTE : 0) | (args->vote_granted ? FLAG_GRANTED : 0);
     put_header(out, MESSAGE_KIND_REQUEST_VOTE_RESULT, args->version, flags);
     buf_append_u64(out, args->term);
     buf_append_u16(out, args->features);
@@ -517,8 +514,7 @@ static bool entry_valid(const struct raft_entry *entry, raft_term term)
            message_configuration_valid(slice_from(entry->buf.base, entry->buf.len));
 }
 
-static enum status decode_append_entries_result(const struct header *header,
-                                                struct reader *reader,
+static enum status decode_append_entries_result(const struct header *header, struct reader *reader,
                                                 struct raft_append_entries_result *out)
 {
     out->version = header->version;
@@ -632,8 +628,7 @@ static enum status decode_chunk(const struct header *header, struct reader *read
     out->transfer = read_number(reader, 8);
     out->offset = read_number(reader, 8);
     if (reader->short_of || header->version != 0 || header->flags != 0 || reader->left == 0 ||
-        reader->left > MESSAGE_CHUNK_LEN_MAX ||
-        out->offset > MESSAGE_SNAPSHOT_LEN_MAX) {
+        reader->left > MESSAGE_CHUNK_LEN_MAX || out->offset > MESSAGE_SNAPSHOT_LEN_MAX) {
         return STATUS_MALFORMED;
     }
     out->bytes = slice_from(reader->at, reader->left);
@@ -646,8 +641,7 @@ static enum status decode_ack(const struct header *header, struct reader *reader
     out->transfer = read_number(reader, 8);
     out->received = read_number(reader, 8);
     out->refused = (header->flags & FLAG_REFUSED) != 0;
-    bool valid = read_whole(reader) && header->version == 0 &&
-                 (header->flags & ~FLAG_REFUSED) == 0;
+    bool valid = read_whole(reader) && header->version == 0 && (header->flags & ~FLAG_REFUSED) == 0;
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 

@@ -31,7 +31,7 @@
 #define MESSAGE_MEMBERS_MAX 64u
 
 #define MESSAGE_SNAPSHOT_LEN_MAX (1024ull * 1024 * 1024)
-#define MESSAGE_CHUNK_LEN_MAX (64u * 1024u)
+#define MESSAGE_CHUNK_LEN_MAX    (64u * 1024u)
 
 /* No message is longer: a full one of entries, and room for its headers. */
 #define MESSAGE_PEER_LEN_MAX (MESSAGE_ENTRIES_MAX * (ENTRY_LEN_MAX + 16u) + 64u)

@@ -176,9 +176,9 @@ void snapshot_receiver_begin(struct snapshot_receiver *receiver, struct message 
     receiver->received = 0;
 }
 
-bool snapshot_receiver_chunk(struct snapshot_receiver *receiver,
-                             const struct message_chunk *chunk, struct message *out_message,
-                             struct message_ack *out_ack, bool *out_send_ack)
+bool snapshot_receiver_chunk(struct snapshot_receiver *receiver, const struct message_chunk *chunk,
+                             struct message *out_message, struct message_ack *out_ack,
+                             bool *out_send_ack)
 {
     *out_ack = (struct message_ack){.transfer = chunk->transfer};
     *out_send_ack = true;

@@ -96,8 +96,8 @@ void snapshot_receiver_begin(struct snapshot_receiver *receiver, struct message 
 
 /* A chunk. True when the snapshot is whole: *out_message is the InstallSnapshot, for libraft or
  * message_release(). *out_send_ack says whether *out_ack is to be sent. */
-bool snapshot_receiver_chunk(struct snapshot_receiver *receiver,
-                             const struct message_chunk *chunk, struct message *out_message,
-                             struct message_ack *out_ack, bool *out_send_ack);
+bool snapshot_receiver_chunk(struct snapshot_receiver *receiver, const struct message_chunk *chunk,
+                             struct message *out_message, struct message_ack *out_ack,
+                             bool *out_send_ack);
 
 #endif

@@ -10,8 +10,8 @@
 #include "client/cli/screen.h"
 #include "client/cli/wait_notice.h"
 
-#define ID_LEN      16u /* hex digits, as members shows them */
-#define COLUMNS_MAX 32u /* of a table */
+#define ID_LEN      16u   /* hex digits, as members shows them */
+#define COLUMNS_MAX 32u   /* of a table */
 #define PEM_LEN_MAX 8192u /* as nodes take it */
 
 /* A standby may have to take a vote over first, and catch up before. */

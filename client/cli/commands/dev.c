@@ -56,7 +56,7 @@ struct node {
     bool started; /* by this process */
     bool joins;   /* it belongs to no cluster yet, and is not the first */
     char address[TEXT_LEN_MAX];
-    char http[TEXT_LEN_MAX]; /* "": it was started without */
+    char http[TEXT_LEN_MAX];  /* "": it was started without */
     char redis[TEXT_LEN_MAX]; /* "": none is asked for */
     struct tenure_client *client;
 };

@@ -17,11 +17,11 @@
 #include "client/cli/run_child.h"
 #include "client/cli/wait_notice.h"
 
-#define ASK_MS_MIN     10u /* where the holder's time is over, and its lease not gone yet */
-#define ASK_MS_MAX     100u
-#define ANSWER_MS_MIN  1000u  /* for a call at the end of the wait */
-#define WAIT_MS_MAX    55000u /* in one call, which has 5 s more to get its answer */
-#define END_MS_MIN     100u
+#define ASK_MS_MIN    10u /* where the holder's time is over, and its lease not gone yet */
+#define ASK_MS_MAX    100u
+#define ANSWER_MS_MIN 1000u  /* for a call at the end of the wait */
+#define WAIT_MS_MAX   55000u /* in one call, which has 5 s more to get its answer */
+#define END_MS_MIN    100u
 
 /* A key that we want or have: through a keeper, or as the marker of a teardown. */
 struct held {

@@ -72,8 +72,8 @@ static enum status sign_own(struct credentials *credentials, const struct certif
     struct buf request;
     buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
     credentials_request(credentials, &request);
-    enum status st = certificate_sign(authority, buf_slice(&request), self,
-                                      &credentials->certificate, out_why);
+    enum status st =
+        certificate_sign(authority, buf_slice(&request), self, &credentials->certificate, out_why);
     buf_deinit(&request);
     if (st == STATUS_OK) {
         replace(&credentials->authorities, authority->certificate);

@@ -9,8 +9,8 @@ uint64_t majority_clock_s(const uint64_t *clocks_s, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         unsigned agreeing = 0;
         for (unsigned j = 0; j < count; j++) {
-            uint64_t apart_s = clocks_s[i] > clocks_s[j] ? clocks_s[i] - clocks_s[j]
-                                                         : clocks_s[j] - clocks_s[i];
+            uint64_t apart_s =
+                clocks_s[i] > clocks_s[j] ? clocks_s[i] - clocks_s[j] : clocks_s[j] - clocks_s[i];
             agreeing += apart_s <= MAJORITY_CLOCK_SKEW_S ? 1 : 0;
         }
         if (2 * agreeing > count) {

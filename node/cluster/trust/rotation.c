@@ -53,7 +53,7 @@ struct rotation {
     struct peer_table *peers;        /* the address book's */
     struct credentials *credentials; /* the keyring's */
     struct pending pending[ROTATION_KIND_COUNT];
-    uint64_t spread_ns; /* when this node last told all of a change */
+    uint64_t spread_ns;      /* when this node last told all of a change */
     uint64_t version_before; /* that change */
     uint64_t joiner_ns; /* when a joining node may last have got a certificate, here or elsewhere */
 };

@@ -24,14 +24,14 @@ struct entry {
     struct list suspect; /* linked while suspected */
     uint64_t accusers[ACCUSERS_MAX];
     unsigned accuser_count;
-    uint64_t by_id;   /* who is named in the rumour about it */
-    uint64_t gone_ns; /* since when others say that it is dead; 0: they don't */
-    bool unanswered;  /* this node has asked in vain */
-    unsigned misses;  /* packets that asked it in vain, one after the other */
-    bool accused;     /* others suspect this incarnation, we know better and tell it so */
-    bool knows_us;    /* it has answered a packet that said who we are */
-    bool introduced;  /* by itself, over its link */
-    uint64_t heard_ns; /* its last packet */
+    uint64_t by_id;      /* who is named in the rumour about it */
+    uint64_t gone_ns;    /* since when others say that it is dead; 0: they don't */
+    bool unanswered;     /* this node has asked in vain */
+    unsigned misses;     /* packets that asked it in vain, one after the other */
+    bool accused;        /* others suspect this incarnation, we know better and tell it so */
+    bool knows_us;       /* it has answered a packet that said who we are */
+    bool introduced;     /* by itself, over its link */
+    uint64_t heard_ns;   /* its last packet */
     uint64_t voucher_id; /* who said last that it reaches it, and is asked again; 0: nobody */
 };
 
@@ -75,7 +75,7 @@ struct swim {
     uint64_t news_ns;
     uint64_t exchange_ns;
     uint64_t revive_ns;
-    uint64_t judged_ns; /* when this node looked last whether it is isolated */
+    uint64_t judged_ns;    /* when this node looked last whether it is isolated */
     uint64_t wrong_for_ns; /* for so long the others have been told the wrong thing of that */
 
     struct buf bytes; /* of the effect that was taken last */

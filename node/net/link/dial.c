@@ -13,12 +13,12 @@
 #include "node/os/close_on_fork.h"
 #include "node/os/nonlocal_bind.h"
 
-#define WHY_LEN 256u
-#define DIAL_NS (500 * NS_PER_MS)     /* to be connected */
-#define WELCOME_NS (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
-#define HELLO_NS (5000 * NS_PER_MS)   /* from accepted to UP */
+#define WHY_LEN       256u
+#define DIAL_NS       (500 * NS_PER_MS)  /* to be connected */
+#define WELCOME_NS    (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
+#define HELLO_NS      (5000 * NS_PER_MS) /* from accepted to UP */
 #define STRANGERS_MAX 64u
-#define NOTSENT_LEN (128u * 1024u)
+#define NOTSENT_LEN   (128u * 1024u)
 
 /* The pause between two twin probes is a quarter of the uptime, within these bounds. */
 #define PROBE_PART   4u
@@ -137,8 +137,7 @@ void links_step_twin_probe(struct links *links, uint64_t now_ns)
     links_wake(links, probe->dial != NULL ? probe->dial->deadline_ns : links->twin_probe_at_ns);
 }
 
-static enum status refuse_open(char *out_why, enum status status, const char *what,
-                               const char *why)
+static enum status refuse_open(char *out_why, enum status status, const char *what, const char *why)
 {
     (void)snprintf(out_why, WHY_LEN, "%.80s: %s", what, why);
     return status;

@@ -7,16 +7,16 @@
 
 #include "fsm/base/check.h"
 
-#define MAGIC "TNRL"
-#define MAGIC_LEN 4u
+#define MAGIC         "TNRL"
+#define MAGIC_LEN     4u
 #define SMALL_LEN_MAX 4096u
 
 /* A command is at most an entry; a batch that is forwarded whole may be some of them. */
-#define FORWARD_LEN_MAX (1024u * 1024u)
+#define FORWARD_LEN_MAX       (1024u * 1024u)
 #define FORWARD_REPLY_LEN_MAX (UNCONFIRMED_LEN_MAX + SMALL_LEN_MAX)
-#define PEERS_LEN_MAX (256u * 1024u)
-#define GOSSIP_LEN_MAX (257u * 1024u) /* a table of 256 KiB and what comes before it */
-#define TRUST_LEN_MAX (80u * 1024u)   /* credentials, a certificate, and little else */
+#define PEERS_LEN_MAX         (256u * 1024u)
+#define GOSSIP_LEN_MAX        (257u * 1024u) /* a table of 256 KiB and what comes before it */
+#define TRUST_LEN_MAX         (80u * 1024u)  /* credentials, a certificate, and little else */
 
 _Static_assert(FORWARD_LEN_MAX > ENTRY_LEN_MAX, "what fits an entry can be forwarded");
 _Static_assert(MESSAGE_LEN_MAX + SMALL_LEN_MAX <= FRAME_LEN_MAX, "a request fits a query");

@@ -25,12 +25,12 @@
 #include "fsm/types.h"
 #include "node/net/transport.h"
 
-#define LINK_FRAME_HEADER_LEN 8u
-#define LINK_FRAME_VERSION_MIN 1u
-#define LINK_FRAME_VERSION_MAX 1u
-#define LINK_FRAME_HELLO_LEN_MAX 1024u /* a stranger may send no more than one of these */
+#define LINK_FRAME_HEADER_LEN      8u
+#define LINK_FRAME_VERSION_MIN     1u
+#define LINK_FRAME_VERSION_MAX     1u
+#define LINK_FRAME_HELLO_LEN_MAX   1024u /* a stranger may send no more than one of these */
 #define LINK_FRAME_ADDRESS_LEN_MAX 63u
-#define LINK_FRAME_WHY_LEN_MAX 400u
+#define LINK_FRAME_WHY_LEN_MAX     400u
 
 enum link_frame_verdict {
     LINK_FRAME_VERDICT_WHOLE,
@@ -90,7 +90,7 @@ enum link_refusal {
 };
 
 struct link_refused {
-    enum link_refusal code; /* may be a number of a later version */
+    enum link_refusal code;               /* may be a number of a later version */
     char why[LINK_FRAME_WHY_LEN_MAX + 1]; /* printable ASCII */
 };
 

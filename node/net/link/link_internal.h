@@ -26,7 +26,7 @@
 
 /* The first byte of a TLS connection (RFC 8446, section 5.1), and of no greeting. */
 #define LINK_TLS_FIRST 22u
-#define LINK_DEAD_NS (2000 * NS_PER_MS) /* of silence: the link is broken */
+#define LINK_DEAD_NS   (2000 * NS_PER_MS) /* of silence: the link is broken */
 
 /* The higher id lets the lower one dial first: both at once is legal, but costs a connection. */
 #define LINK_YIELD_NS (100 * NS_PER_MS)
@@ -56,13 +56,13 @@ struct link {
     struct list stranger;       /* in links->strangers */
     struct list bulk;           /* frames that wait behind all others */
     size_t bulk_len;
-    uint64_t guest;         /* number of a stranger that has sent its JOIN; else 0 */
-    uint64_t peer_id;       /* while UP */
-    uint64_t peer_instance; /* while UP */
-    uint64_t deadline_ns;   /* of everything before UP, and of LEAVING */
-    uint64_t received_ns;   /* when bytes came last */
-    uint64_t sent_ns;       /* when bytes were sent last */
-    uint64_t written;       /* position in the stream, to count bytes */
+    uint64_t guest;                  /* number of a stranger that has sent its JOIN; else 0 */
+    uint64_t peer_id;                /* while UP */
+    uint64_t peer_instance;          /* while UP */
+    uint64_t deadline_ns;            /* of everything before UP, and of LEAVING */
+    uint64_t received_ns;            /* when bytes came last */
+    uint64_t sent_ns;                /* when bytes were sent last */
+    uint64_t written;                /* position in the stream, to count bytes */
     struct twin_incumbent incumbent; /* while UP, as the next */
     bool takes_twin_frames;
     bool silence_told;
@@ -94,15 +94,15 @@ struct links {
     struct link_self self;
     struct buf join;     /* payload; empty: greet */
     uint64_t last_guest; /* numbers of strangers */
-    uint64_t instance; /* random, of this run: tells a restarted peer from one that dials twice */
+    uint64_t instance;   /* random, of this run: tells a restarted peer from one that dials twice */
     char address[ADDRESS_TEXT_LEN]; /* empty: see links_move() */
     struct link_targets targets;
     struct link_target twin_probe; /* `wanted` while it is dialled; in no list of `targets` */
     uint64_t twin_probe_at_ns;
     struct link_twin_frame twin_notice; /* the last twin that this node has noticed */
     uint64_t twin_notice_until_ns;      /* links that come up until then are told, too */
-    uint64_t started_ns; /* the uptime counts from then */
-    bool held;           /* see links_hold() */
+    uint64_t started_ns;                /* the uptime counts from then */
+    bool held;                          /* see links_hold() */
     struct list all;
     struct list dirty;
     struct list strangers; /* accepted, not UP; oldest first */
@@ -211,8 +211,7 @@ void link_write(struct link *link);
 
 /* At the end of a turn: whoever has heard nothing of us for a while hears that we live. */
 void links_ping(struct links *links, uint64_t now_ns);
-bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk,
-                struct slice payload);
+bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk, struct slice payload);
 bool links_wait(void *ctx, uint64_t peer_id);
 
 #endif

@@ -15,9 +15,9 @@
 #include "fsm/base/units.h"
 #include "node/net/link/link_internal.h"
 
-#define BULK_SLICE (64u * 1024u)
-#define BULK_TURN (1024u * 1024u) /* of one link in one turn */
-#define PING_NS (60 * NS_PER_MS)  /* a leader and its followers speak each 50 ms anyway */
+#define BULK_SLICE   (64u * 1024u)
+#define BULK_TURN    (1024u * 1024u)   /* of one link in one turn */
+#define PING_NS      (60 * NS_PER_MS)  /* a leader and its followers speak each 50 ms anyway */
 #define REST_PING_NS (200 * NS_PER_MS) /* and in a quiet cluster each 250 ms */
 
 static size_t on_bytes(void *ctx, struct slice bytes);
@@ -38,8 +38,7 @@ const struct conn_callbacks link_conn_callbacks = {
     .on_closed = on_closed,
 };
 
-bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk,
-                struct slice payload)
+bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk, struct slice payload)
 {
     struct links *links = ctx;
     CHECK(link_frame_for_owner(type));
@@ -226,8 +225,7 @@ static void take_frame(struct link *link, const struct link_frame *frame)
     if (link->state != LINK_STATE_UP || frame->type == FRAME_TYPE_REFUSED) {
         link_greet(link, frame);
     } else if (link_frame_for_owner(frame->type)) {
-        links->callbacks.on_frame(links->callbacks.ctx, link->peer_id, frame->type,
-                                  frame->payload);
+        links->callbacks.on_frame(links->callbacks.ctx, link->peer_id, frame->type, frame->payload);
     } else if (frame->type == FRAME_TYPE_TWIN) {
         link_take_twin_frame(link, frame->payload);
     } else if (frame->type != FRAME_TYPE_PING && frame->type != FRAME_TYPE_REST) {

@@ -16,7 +16,7 @@
 #include "node/net/link/link_internal.h"
 #include "node/os/close_on_fork.h"
 
-#define SILENT_NS (300 * NS_PER_MS)
+#define SILENT_NS      (300 * NS_PER_MS)
 #define REST_SILENT_NS (600 * NS_PER_MS) /* of a peer that rests */
 #define STALL_NS       (200 * NS_PER_MS) /* a turn that comes later was kept from running */
 #define REST_STALL_NS  (450 * NS_PER_MS) /* while this node rests */

@@ -31,8 +31,8 @@
 #include "node/os/loop.h"
 
 #define LINK_ADDRESS_LEN_MAX 128u
-#define LINK_QUEUE_LEN_MAX (64u * 1024u * 1024u) /* bytes per peer; beyond: send says false */
-#define LINK_PEERS_MAX 1024u
+#define LINK_QUEUE_LEN_MAX   (64u * 1024u * 1024u) /* bytes per peer; beyond: send says false */
+#define LINK_PEERS_MAX       1024u
 
 struct links;
 struct tls;
@@ -40,8 +40,8 @@ struct tls_secret;
 
 /* Who this node says it is. */
 struct link_self {
-    uint64_t node_id;                 /* 0: none yet (a joiner that does not know itself) */
-    struct cluster_identity identity; /* all zero: none yet */
+    uint64_t node_id;                   /* 0: none yet (a joiner that does not know itself) */
+    struct cluster_identity identity;   /* all zero: none yet */
     char address[LINK_ADDRESS_LEN_MAX]; /* host:port where others reach it */
 };
 

@@ -123,8 +123,7 @@ void link_target_found(struct link_target *target, const struct address *at)
     }
 }
 
-void link_target_failed(struct link_target *target, bool refused, struct rng *rng,
-                        uint64_t now_ns)
+void link_target_failed(struct link_target *target, bool refused, struct rng *rng, uint64_t now_ns)
 {
     uint64_t most_ms = target->up != NULL ? LINK_RETRY_MS_LINKED : LINK_RETRY_MS_MAX;
     uint64_t wait_ms = LINK_RETRY_MS_FIRST;

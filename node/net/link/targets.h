@@ -9,7 +9,7 @@
 #include "fsm/base/rng.h"
 #include "node/os/address.h"
 
-#define LINK_SEEDS_MAX 16u
+#define LINK_SEEDS_MAX   16u
 #define LINK_REFUSAL_LEN 256u
 #define LINK_TARGETS_MAX 1024u
 
@@ -17,10 +17,10 @@
  * dial's own 500 ms it is there within a second of whatever was in its way. Who was refused waits
  * longer: that takes a person. So does a peer that is linked and not found where it says it is: its
  * waits go on doubling, up to 15..30 s, for as long as the link lasts. */
-#define LINK_RETRY_MS_FIRST 50u
-#define LINK_RETRY_MS_MAX 400u
+#define LINK_RETRY_MS_FIRST   50u
+#define LINK_RETRY_MS_MAX     400u
 #define LINK_RETRY_MS_REFUSED 1000u
-#define LINK_RETRY_MS_LINKED 30000u
+#define LINK_RETRY_MS_LINKED  30000u
 
 struct link;
 
@@ -76,7 +76,6 @@ bool link_targets_taken(const struct link_targets *targets, const struct link_ta
 void link_target_found(struct link_target *target, const struct address *at);
 
 /* After a failure: count it and say when to dial again. */
-void link_target_failed(struct link_target *target, bool refused, struct rng *rng,
-                        uint64_t now_ns);
+void link_target_failed(struct link_target *target, bool refused, struct rng *rng, uint64_t now_ns);
 
 #endif

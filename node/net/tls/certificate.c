@@ -478,8 +478,7 @@ bool certificate_has_key(struct slice text, struct slice key_text)
 {
     X509 *certificate = certificate_take(&text);
     EVP_PKEY *key = certificate_take_key(&key_text);
-    bool fits =
-        certificate != NULL && key != NULL && X509_check_private_key(certificate, key) == 1;
+    bool fits = certificate != NULL && key != NULL && X509_check_private_key(certificate, key) == 1;
     X509_free(certificate);
     EVP_PKEY_free(key);
     ERR_clear_error();

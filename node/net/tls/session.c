@@ -24,7 +24,7 @@
 #define SECURITY_LEVEL_MAX 3 /* 128 bits, which P-256, X25519 and AES-128 have */
 #define HANDSHAKE_LEN_MAX  (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
 
-#define SECRET_NAME "tenure bootstrap 1" /* the key's identity, which travels in clear */
+#define SECRET_NAME  "tenure bootstrap 1" /* the key's identity, which travels in clear */
 #define DECODED_NAME "tenure bootstrap 2" /* the identity of the secret's decoded key */
 
 #define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
@@ -562,8 +562,8 @@ bool tls_try_handshake(const struct tls_options *options, struct certificate_why
     }
     bool good = tls_session_ready(ends[0]) && tls_session_ready(ends[1]);
     if (!good) {
-        (void)snprintf(out_why->text, sizeof out_why->text,
-                       "nodes would reject each other: %.128s", last->why.text);
+        (void)snprintf(out_why->text, sizeof out_why->text, "nodes would reject each other: %.128s",
+                       last->why.text);
     }
     for (unsigned i = 0; i < 2; i++) {
         tls_session_destroy(ends[i]);
