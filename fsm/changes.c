@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/buf.h"
 
 #define RECORD_CAP_FIRST 64u
@@ -39,8 +40,7 @@ static struct slice resolve(const struct changes *changes, struct place_of place
 
 struct changes *changes_create(void)
 {
-    struct changes *changes = calloc(1, sizeof *changes);
-    CHECK(changes != NULL);
+    struct changes *changes = xcalloc(1, sizeof *changes);
     buf_init(&changes->bytes, BYTES_LEN_MAX);
     return changes;
 }
@@ -66,8 +66,7 @@ void changes_add(struct changes *changes, const struct change *change)
     if (changes->count == changes->cap) {
         CHECK(changes->cap <= UINT32_MAX / 2);
         uint32_t cap = changes->cap == 0 ? RECORD_CAP_FIRST : changes->cap * 2;
-        struct record *records = realloc(changes->records, cap * sizeof *records);
-        CHECK(records != NULL);
+        struct record *records = xrealloc(changes->records, cap * sizeof *records);
         changes->records = records;
         changes->cap = cap;
     }

@@ -18,6 +18,7 @@
 #include <stddef.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/mp_codec.h"
@@ -108,8 +109,7 @@ void command_encode(const struct command *command, struct buf *out)
 
 struct command_decoder *command_decoder_create(void)
 {
-    struct command_decoder *decoder = calloc(1, sizeof *decoder);
-    CHECK(decoder != NULL);
+    struct command_decoder *decoder = xcalloc(1, sizeof *decoder);
     return decoder;
 }
 
@@ -467,8 +467,7 @@ static struct key_item *items_add(struct command_decoder *decoder, size_t count)
     size_t needed = decoder->item_count + count;
     if (needed > decoder->item_cap || decoder->items == NULL) {
         size_t cap = max_u64(needed, max_u64(ITEM_CAP_FIRST, decoder->item_cap * 2));
-        struct key_item *items = realloc(decoder->items, cap * sizeof *items);
-        CHECK(items != NULL);
+        struct key_item *items = xrealloc(decoder->items, cap * sizeof *items);
         decoder->items = items;
         decoder->item_cap = cap;
     }
@@ -506,8 +505,7 @@ static enum status decode_commands(struct command_decoder *decoder, struct slice
         return STATUS_MALFORMED;
     }
     if (count > decoder->command_cap) {
-        struct command *commands = realloc(decoder->commands, count * sizeof *commands);
-        CHECK(commands != NULL);
+        struct command *commands = xrealloc(decoder->commands, count * sizeof *commands);
         decoder->commands = commands;
         decoder->command_cap = count;
     }

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 #define CHILDREN         4u
@@ -36,8 +37,7 @@ void expiry_insert_ranked(struct expiry *expiry, struct expiry_node *node, uint6
     CHECK(!expiry_contains(node) && expiry->count < EXPIRY_NOWHERE);
     if (expiry->count == expiry->cap) {
         size_t cap = expiry->cap == 0 ? EXPIRY_CAP_FIRST : expiry->cap * 2;
-        struct expiry_entry *entries = realloc(expiry->entries, cap * sizeof *entries);
-        CHECK(entries != NULL);
+        struct expiry_entry *entries = xrealloc(expiry->entries, cap * sizeof *entries);
         expiry->entries = entries;
         expiry->cap = cap;
     }

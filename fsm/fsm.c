@@ -11,6 +11,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/digest.h"
 #include "fsm/fsm_state.h"
 
@@ -31,8 +32,7 @@ static void tidy(struct fsm *fsm);
 
 struct fsm *fsm_create(void)
 {
-    struct fsm *fsm = calloc(1, sizeof *fsm);
-    CHECK(fsm != NULL);
+    struct fsm *fsm = xcalloc(1, sizeof *fsm);
     fsm->format = FORMAT_FIRST;
     fsm->settings = settings_default();
     lease_table_init(&fsm->table);

@@ -5,6 +5,7 @@
  * one is refused. */
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/fsm_state.h"
 
 /* How a key stands to the caller. */
@@ -94,8 +95,7 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
         return;
     }
     if (op->key_count > fsm->outcome_cap) {
-        struct outcome *outcomes = realloc(fsm->outcomes, op->key_count * sizeof *outcomes);
-        CHECK(outcomes != NULL);
+        struct outcome *outcomes = xrealloc(fsm->outcomes, op->key_count * sizeof *outcomes);
         fsm->outcomes = outcomes;
         fsm->outcome_cap = op->key_count;
     }

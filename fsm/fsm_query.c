@@ -2,6 +2,7 @@
  * said about its end is the same as after its removal. */
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/fsm_state.h"
 
 /* So many steps of a walk over keys cost about what a lease costs that is collected and sorted. */
@@ -320,8 +321,7 @@ static void list_sorted(const struct space *space, const struct owner *owner,
     if (room == 0) {
         return;
     }
-    const struct lease **leases = malloc(room * sizeof(const struct lease *));
-    CHECK(leases != NULL);
+    const struct lease **leases = xmalloc(room * sizeof(const struct lease *));
     size_t count = 0;
     if (owner != NULL) {
         count = collect(owner, filter, listing->now_ms, leases);

@@ -1,6 +1,7 @@
 /* Operations on everything that an owner or a namespace has: renew_all, release_all, purge. */
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/fsm_state.h"
 
 static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms);
@@ -118,8 +119,7 @@ static void name_departures(struct fsm *fsm, const struct owner *owner, const st
     }
     if (owner->departure_count > fsm->departure_cap) {
         struct departure *departures =
-            realloc(fsm->departures, owner->departure_count * sizeof *departures);
-        CHECK(departures != NULL);
+            xrealloc(fsm->departures, owner->departure_count * sizeof *departures);
         fsm->departures = departures;
         fsm->departure_cap = owner->departure_count;
     }

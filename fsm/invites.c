@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/digest.h"
 
 #define INVITE_FIELDS 4u
@@ -99,8 +100,7 @@ enum status invites_add(struct invites *invites, const uint8_t hash[INVITE_HASH_
         return STATUS_LIMIT;
     }
     if (invites->items == NULL) {
-        invites->items = calloc(INVITES_MAX, sizeof *invites->items);
-        CHECK(invites->items != NULL);
+        invites->items = xcalloc(INVITES_MAX, sizeof *invites->items);
     }
     struct invite *invite = &invites->items[place];
     memmove(invite + 1, invite, (invites->count - place) * sizeof *invite);
@@ -147,8 +147,7 @@ enum status invites_admit(struct invites *invites, const uint8_t hash[INVITE_HAS
         return STATUS_OK;
     }
     invites->digest -= digest_of(invite);
-    invite->nodes = realloc(invite->nodes, (invite->node_count + 1) * sizeof *invite->nodes);
-    CHECK(invite->nodes != NULL);
+    invite->nodes = xrealloc(invite->nodes, (invite->node_count + 1) * sizeof *invite->nodes);
     memmove(&invite->nodes[at + 1], &invite->nodes[at],
             (invite->node_count - at) * sizeof *invite->nodes);
     invite->nodes[at] = node_id;

@@ -12,6 +12,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 #define BUCKETS_MIN     8u    /* a cache line; from the first insertion on */
@@ -165,8 +166,7 @@ static struct key_index_bucket *bucket_of(const struct key_index *index, uint64_
 
 static void begin(struct key_index *index)
 {
-    index->segments = calloc(SEGMENTS_FIRST, sizeof *index->segments);
-    CHECK(index->segments != NULL);
+    index->segments = xcalloc(SEGMENTS_FIRST, sizeof *index->segments);
     index->segment_cap = SEGMENTS_FIRST;
     resize_first(index, 0, BUCKETS_MIN);
     index->bucket_count = BUCKETS_MIN;
@@ -237,13 +237,11 @@ static void make_room(struct key_index *index)
     }
     if (segment == index->segment_cap) {
         size_t cap = 2 * index->segment_cap;
-        struct key_index_bucket **segments = realloc(index->segments, cap * sizeof *segments);
-        CHECK(segments != NULL);
+        struct key_index_bucket **segments = xrealloc(index->segments, cap * sizeof *segments);
         index->segments = segments;
         index->segment_cap = cap;
     }
-    index->segments[segment] = malloc(SEGMENT_BUCKETS * sizeof **index->segments);
-    CHECK(index->segments[segment] != NULL);
+    index->segments[segment] = xmalloc(SEGMENT_BUCKETS * sizeof **index->segments);
 }
 
 /* The memory that a bucket which was taken away leaves unused. */
@@ -261,8 +259,7 @@ static void give_back(struct key_index *index)
 
 static void resize_first(struct key_index *index, size_t from, size_t to)
 {
-    struct key_index_bucket *buckets = realloc(index->segments[0], to * sizeof *buckets);
-    CHECK(buckets != NULL);
+    struct key_index_bucket *buckets = xrealloc(index->segments[0], to * sizeof *buckets);
     for (size_t i = from; i < to; i++) {
         buckets[i].first = NULL;
     }

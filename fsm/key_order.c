@@ -5,6 +5,8 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
+
 #define RUN_COUNT_MAX 64u /* the pointers of a run fill eight cache lines */
 
 /* A walk asks for so many elements ahead, and for so much of each: a lease with a key of 40. */
@@ -192,8 +194,7 @@ static size_t run_search(const struct key_order *order, const struct run *run, s
 /* Empty, and behind the run with this link. */
 static struct run *run_create(struct key_order *order, struct list *before, struct slice bound)
 {
-    struct run *run = malloc(sizeof *run + bound.len);
-    CHECK(run != NULL);
+    struct run *run = xmalloc(sizeof *run + bound.len);
     run->count = 0;
     if (bound.len > 0) {
         memcpy(run->bound, bound.base, bound.len);

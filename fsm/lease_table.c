@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/digest.h"
 #include "fsm/owner_index.h"
 
@@ -86,8 +87,7 @@ struct space *space_get(struct lease_table *table, struct slice name)
         return space;
     }
     CHECK(name.len >= 1 && name.len <= NAMESPACE_LEN_MAX);
-    space = calloc(1, sizeof *space + name.len);
-    CHECK(space != NULL);
+    space = xcalloc(1, sizeof *space + name.len);
     memcpy(space->name, name.base, name.len);
     space->name_len = name.len;
     key_order_init(&space->leases, key_of_lease);
@@ -197,8 +197,7 @@ struct lease *lease_add_unindexed(struct lease_table *table, struct slice key, s
 {
     CHECK(key.len >= 1 && key.len <= KEY_LEN_MAX);
     struct space *space = owner->space;
-    struct lease *lease = malloc(sizeof *lease + key.len);
-    CHECK(lease != NULL);
+    struct lease *lease = xmalloc(sizeof *lease + key.len);
     *lease = (struct lease){.owner = owner, .key_len = (uint16_t)key.len};
     memcpy(lease->key, key.base, key.len);
     expiry_node_init(&lease->due_node);
@@ -220,8 +219,7 @@ void space_index_leases(struct lease_table *table, struct space *space)
     if (count == 0) {
         return;
     }
-    struct key_index_node **nodes = calloc(count, sizeof(struct key_index_node *));
-    CHECK(nodes != NULL);
+    struct key_index_node **nodes = xcalloc(count, sizeof(struct key_index_node *));
     struct key_order_walk walk = key_order_all(&space->leases);
     for (size_t i = 0; i < count; i++) {
         nodes[i] = &((struct lease *)key_order_next(&walk))->key_node;
@@ -341,8 +339,7 @@ void tombstone_add(struct lease_table *table, struct space *space, struct slice 
                    const struct tombstone_end *end)
 {
     size_t len = sizeof(struct tombstone) + key.len + end->owner.len;
-    struct tombstone *tombstone = calloc(1, len);
-    CHECK(tombstone != NULL);
+    struct tombstone *tombstone = xcalloc(1, len);
     memcpy(tombstone->bytes, key.base, key.len);
     memcpy(tombstone->bytes + key.len, end->owner.base, end->owner.len);
     tombstone->key_len = key.len;
@@ -569,8 +566,7 @@ static void attach(struct lease_table *table, struct lease *lease, const struct 
     struct slice meta = grant->meta.base != NULL ? grant->meta : lease_meta(lease);
     struct slice identity = grant->identity.base != NULL ? grant->identity : lease_identity(lease);
     CHECK(meta.len <= META_LEN_MAX && identity.len <= IDENTITY_LEN_MAX);
-    struct attachment *attachment = malloc(sizeof *attachment + meta.len + identity.len);
-    CHECK(attachment != NULL);
+    struct attachment *attachment = xmalloc(sizeof *attachment + meta.len + identity.len);
     attachment->has_meta = meta.base != NULL;
     attachment->has_identity = identity.base != NULL;
     attachment->meta_len = (uint16_t)meta.len;

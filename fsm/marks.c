@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/digest.h"
 
 static struct lease *first_lease(const struct mark *mark);
@@ -27,8 +28,7 @@ void marks_deinit(struct marks *marks)
 void marks_set(struct marks *marks, const struct mark_scope *scope)
 {
     CHECK(scope->remaining > 0);
-    struct mark *mark = calloc(1, sizeof *mark);
-    CHECK(mark != NULL);
+    struct mark *mark = xcalloc(1, sizeof *mark);
     mark->space = scope->space;
     mark->owner = scope->owner;
     mark->upto = scope->upto;

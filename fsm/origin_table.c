@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/buf.h"
 #include "fsm/base/bytes.h"
 #include "fsm/digest.h"
@@ -43,8 +44,7 @@ struct origin *origin_find(const struct origin_table *table, uint64_t number)
 struct origin *origin_open(struct origin_table *table, uint64_t number, uint64_t now_ms,
                            struct position position)
 {
-    struct origin *origin = calloc(1, sizeof *origin);
-    CHECK(origin != NULL);
+    struct origin *origin = xcalloc(1, sizeof *origin);
     origin->number = number;
     key_encode(number, origin->key);
     list_init(&origin->silence);
@@ -120,8 +120,7 @@ void origin_keep(struct origin_table *table, struct origin *origin,
 {
     CHECK(record->sequence > origin->confirmed && origin->count < UNCONFIRMED_MAX);
     size_t len = record->result.len + record->ns.len + record->grants.len;
-    struct origin_outcome *outcome = malloc(sizeof *outcome + len);
-    CHECK(outcome != NULL);
+    struct origin_outcome *outcome = xmalloc(sizeof *outcome + len);
     *outcome = (struct origin_outcome){
         .sequence = record->sequence,
         .index = record->position.index,
@@ -259,8 +258,7 @@ static void make_room(struct origin *origin)
         return;
     }
     size_t cap = origin->cap == 0 ? OUTCOMES_CAP_FIRST : origin->cap * 2;
-    struct origin_outcome **outcomes = malloc(cap * sizeof(struct origin_outcome *));
-    CHECK(outcomes != NULL);
+    struct origin_outcome **outcomes = xmalloc(cap * sizeof(struct origin_outcome *));
     for (size_t i = 0; i < origin->count; i++) {
         outcomes[i] = origin_outcome_at(origin, i);
     }

@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/digest.h"
 
 static bool idle_before(const struct expiry_node *a, const struct expiry_node *b);
@@ -55,8 +56,7 @@ struct owner *owner_get(struct owner_index *index, struct space *space, struct s
         return owner;
     }
     CHECK(name.len >= 1 && name.len <= OWNER_LEN_MAX);
-    owner = calloc(1, sizeof *owner + name.len);
-    CHECK(owner != NULL);
+    owner = xcalloc(1, sizeof *owner + name.len);
     memcpy(owner->name, name.base, name.len);
     owner->name_len = name.len;
     owner->space = space;
@@ -198,8 +198,7 @@ void owner_restore(struct owner_index *index, struct owner *owner,
 void owner_restore_departure(struct owner_index *index, struct owner *owner,
                              const struct departing *departing)
 {
-    struct departed *departed = calloc(1, sizeof *departed + departing->key.len);
-    CHECK(departed != NULL);
+    struct departed *departed = xcalloc(1, sizeof *departed + departing->key.len);
     memcpy(departed->key, departing->key.base, departing->key.len);
     departed->key_len = departing->key.len;
     departed->owner = owner;

@@ -17,6 +17,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/mp_codec.h"
 #include "fsm/operations.h"
 
@@ -88,8 +89,7 @@ void result_encode(const struct result *result, struct buf *out)
 
 struct result_decoder *result_decoder_create(void)
 {
-    struct result_decoder *decoder = calloc(1, sizeof *decoder);
-    CHECK(decoder != NULL);
+    struct result_decoder *decoder = xcalloc(1, sizeof *decoder);
     return decoder;
 }
 
@@ -311,8 +311,7 @@ static void decode_outcomes(struct result_decoder *decoder, struct mp_reader *re
         return;
     }
     if (count > decoder->outcome_cap) {
-        struct outcome *outcomes = realloc(decoder->outcomes, count * sizeof *outcomes);
-        CHECK(outcomes != NULL);
+        struct outcome *outcomes = xrealloc(decoder->outcomes, count * sizeof *outcomes);
         decoder->outcomes = outcomes;
         decoder->outcome_cap = count;
     }
@@ -395,8 +394,7 @@ static void decode_renew_all(struct result_decoder *decoder, struct mp_reader *r
         return;
     }
     if (count > decoder->departure_cap) {
-        struct departure *departures = realloc(decoder->departures, count * sizeof *departures);
-        CHECK(departures != NULL);
+        struct departure *departures = xrealloc(decoder->departures, count * sizeof *departures);
         decoder->departures = departures;
         decoder->departure_cap = count;
     }

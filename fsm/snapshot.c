@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 #include "fsm/base/mp_codec.h"
 #include "fsm/snapshot_format.h"
@@ -55,8 +56,7 @@ void snapshot_encode(const struct fsm *fsm, struct buf *out)
 
 struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf *out)
 {
-    struct snapshot_writer *writer = malloc(sizeof *writer);
-    CHECK(writer != NULL);
+    struct snapshot_writer *writer = xmalloc(sizeof *writer);
     *writer = (struct snapshot_writer){
         .out = out,
         .start = out->len,

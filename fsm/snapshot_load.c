@@ -5,6 +5,7 @@
  * the end. Lists in the order of tokens are linked when all leases are known. */
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 #include "fsm/base/mp_codec.h"
 #include "fsm/invariants.h"
@@ -309,12 +310,10 @@ static void load_counts(struct loader *loader)
 static void allocate(struct loader *loader)
 {
     const uint64_t *counts = loader->counts;
-    loader->spaces = calloc(counts[SNAPSHOT_SECTION_SPACES] + 1, sizeof(struct space *));
-    loader->owners = calloc(counts[SNAPSHOT_SECTION_OWNERS] + 1, sizeof(struct owner *));
-    loader->leases = calloc(counts[SNAPSHOT_SECTION_LEASES] + 1, sizeof *loader->leases);
-    loader->origins = calloc(counts[SNAPSHOT_SECTION_ORIGINS] + 1, sizeof(struct origin *));
-    CHECK(loader->spaces != NULL && loader->owners != NULL && loader->leases != NULL &&
-          loader->origins != NULL);
+    loader->spaces = xcalloc(counts[SNAPSHOT_SECTION_SPACES] + 1, sizeof(struct space *));
+    loader->owners = xcalloc(counts[SNAPSHOT_SECTION_OWNERS] + 1, sizeof(struct owner *));
+    loader->leases = xcalloc(counts[SNAPSHOT_SECTION_LEASES] + 1, sizeof *loader->leases);
+    loader->origins = xcalloc(counts[SNAPSHOT_SECTION_ORIGINS] + 1, sizeof(struct origin *));
 }
 
 static void load_space(struct loader *loader, uint64_t number)

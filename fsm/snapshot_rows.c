@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/mp_codec.h"
 
 #define TOKEN_KEY_LEN  8u
@@ -79,8 +80,7 @@ static struct slice copy_slice(uint8_t **at, struct slice bytes);
 
 struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
 {
-    struct snapshot_rows *rows = malloc(sizeof *rows);
-    CHECK(rows != NULL);
+    struct snapshot_rows *rows = xmalloc(sizeof *rows);
     *rows = (struct snapshot_rows){
         .parts = calloc(fsm->table.spaces.count + 1, sizeof *rows->parts),
         .departures.left = fsm->owners.departure_count,
@@ -211,8 +211,7 @@ static void copy_marks(struct snapshot_rows *rows, const struct fsm *fsm)
 
 static void copy_keep(struct range *range, struct slice key, const struct row *row, uint64_t digest)
 {
-    struct copy *copy = malloc(sizeof *copy + key.len + row->owner.len + row->fields.len);
-    CHECK(copy != NULL);
+    struct copy *copy = xmalloc(sizeof *copy + key.len + row->owner.len + row->fields.len);
     uint8_t *at = copy->bytes;
     tree_insert(&range->copies, &copy->node, copy_slice(&at, key));
     copy->row = *row;

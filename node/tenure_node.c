@@ -19,6 +19,7 @@
 #include "client/rpc/client.h"
 #include "client/rpc/reply.h"
 #include "client/rpc/sleeper.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/api/inproc.h"
 #include "node/cluster/base/context.h"
@@ -164,8 +165,7 @@ static bool read_arguments(const char *const *arguments, struct config *out_conf
     while (arguments != NULL && arguments[count] != NULL) {
         count++;
     }
-    char **words = calloc((size_t)count + 1, sizeof *words);
-    CHECK(words != NULL);
+    char **words = xcalloc((size_t)count + 1, sizeof *words);
     for (int i = 0; i < count; i++) {
         words[i + 1] = (char *)(uintptr_t)arguments[i]; /* which are only read */
     }
@@ -195,8 +195,7 @@ static void say_failure(struct tenure_failure *out_failure, enum status status, 
 
 static struct tenure_node *create(const struct tenure_node_options *options)
 {
-    struct tenure_node *node = calloc(1, sizeof *node);
-    CHECK(node != NULL);
+    struct tenure_node *node = xcalloc(1, sizeof *node);
     exit_hook_begin();
     node->options = *options;
     node->pid = getpid();

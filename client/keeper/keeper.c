@@ -11,6 +11,7 @@
 #include "client/rpc/client.h"
 #include "client/rpc/process.h"
 #include "client/rpc/reply.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 #define CANCEL_NS    (50 * NS_PER_MS) /* a condition can't wait for a file, too: look that often */
@@ -252,8 +253,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     init_condition(&keeper->changed);
     lease_set_init(&keeper->keeping);
     keeper->threads = KEEPER_THREADS;
-    keeper->due = calloc(LEASE_SET_BATCH_MAX, sizeof *keeper->due);
-    CHECK(keeper->due != NULL);
+    keeper->due = xcalloc(LEASE_SET_BATCH_MAX, sizeof *keeper->due);
     bool files = sleeper_init(&keeper->renewer_sleeper);
     files = sleeper_init(&keeper->teller_sleeper) && files;
     files = sleeper_init(&keeper->watcher_sleeper) && files;
@@ -329,15 +329,13 @@ struct part {
 
 static struct part *make_parts(const struct tenure_call *call)
 {
-    struct part *parts = calloc(call->item_count + 1, sizeof *parts);
-    CHECK(parts != NULL);
+    struct part *parts = xcalloc(call->item_count + 1, sizeof *parts);
     return parts;
 }
 
 static bool *make_reserved(const struct tenure_call *call)
 {
-    bool *reserved = calloc(call->item_count + 1, sizeof *reserved);
-    CHECK(reserved != NULL);
+    bool *reserved = xcalloc(call->item_count + 1, sizeof *reserved);
     return reserved;
 }
 

@@ -7,6 +7,7 @@
 #include "client/keeper/partial_call.h"
 #include "client/lease/lease_release.h"
 #include "client/rpc/reply.h"
+#include "fsm/base/alloc.h"
 
 /* One call while it runs; each array has an element for each of its items. */
 struct release_call {
@@ -145,10 +146,9 @@ enum tenure_error tenure_keeper_release(struct tenure_keeper *keeper,
     if (call->item_count > KEYS_MAX) {
         return tenure_release(keeper->client, call, out_reply, out_failure); /* which refuses it */
     }
-    run.releases = calloc(call->item_count + 1, sizeof *run.releases);
-    run.items = calloc(call->item_count + 1, sizeof *run.items);
-    run.skipped = calloc(call->item_count + 1, sizeof *run.skipped);
-    CHECK(run.releases != NULL && run.items != NULL && run.skipped != NULL);
+    run.releases = xcalloc(call->item_count + 1, sizeof *run.releases);
+    run.items = xcalloc(call->item_count + 1, sizeof *run.items);
+    run.skipped = xcalloc(call->item_count + 1, sizeof *run.skipped);
     int cancel_state = keeper_defer_cancel();
     if (begin_releases(&run)) {
         error = send_releases(&run, out_reply, out_failure);

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 
 static size_t text_size(const char *text)
 {
@@ -35,8 +35,7 @@ static struct tenure_reply *join(const struct partial_call *partial,
     for (size_t i = 0; i < answered->outcome_count; i++) {
         len += text_size(answered->outcomes[i].holder.owner);
     }
-    struct tenure_reply *reply = calloc(1, len + text_size(owner));
-    CHECK(reply != NULL);
+    struct tenure_reply *reply = xcalloc(1, len + text_size(owner));
     struct tenure_outcome *outcomes = (struct tenure_outcome *)(reply + 1);
     char *at = (char *)(outcomes + call->item_count);
     const char *own = copy_text(&at, owner);
@@ -64,8 +63,7 @@ enum tenure_error partial_call_ask(const struct partial_call *partial,
                                    struct tenure_failure *out_failure)
 {
     const struct tenure_call *call = partial->call;
-    struct tenure_item *items = calloc(call->item_count + 1, sizeof *items);
-    CHECK(items != NULL);
+    struct tenure_item *items = xcalloc(call->item_count + 1, sizeof *items);
     struct tenure_call rest = *call;
     rest.items = items;
     rest.item_count = 0;

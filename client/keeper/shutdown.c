@@ -7,6 +7,7 @@
 #include "client/rpc/client.h"
 #include "client/rpc/pipeline.h"
 #include "client/rpc/process.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 #define PAUSE_NS (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
@@ -158,9 +159,8 @@ static void release_all(struct ending *ending, struct kept **leases, size_t coun
 {
     const struct io *io = ending->client->io;
     struct releases releases = {.ending = ending, .leases = leases, .count = count};
-    releases.items = calloc(count + 1, sizeof *releases.items);
-    releases.calls = calloc(count + 1, sizeof *releases.calls);
-    CHECK(releases.items != NULL && releases.calls != NULL);
+    releases.items = xcalloc(count + 1, sizeof *releases.items);
+    releases.calls = xcalloc(count + 1, sizeof *releases.calls);
     for (size_t i = 0; i < count; i++) {
         releases.items[i] = (struct tenure_item){.key = (const char *)leases[i]->key.base,
                                                  .has_if_token = true,
@@ -185,8 +185,7 @@ static void release_all(struct ending *ending, struct kept **leases, size_t coun
 /* What is held now, in the order of namespaces. The lock is held. */
 static struct kept **list_held(const struct lease_set *keeping, size_t *out_count)
 {
-    struct kept **leases = calloc(keeping->all.count + 1, sizeof(struct kept *));
-    CHECK(leases != NULL);
+    struct kept **leases = xcalloc(keeping->all.count + 1, sizeof(struct kept *));
     size_t count = 0;
     uint64_t now_ns = tenure_now_ns();
     for (struct tree_node *node = tree_first(&keeping->all); node != NULL; node = tree_next(node)) {

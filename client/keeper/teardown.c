@@ -13,6 +13,7 @@
 #include "client/rpc/process.h"
 #include "client/rpc/reply.h"
 #include "client/rpc/sleeper.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 #define RULE_ITEMS  "must be one key"
@@ -163,8 +164,7 @@ static void free_all(struct tenure_teardown *teardown)
 
 static struct tenure_teardown *create(struct tenure_client *client, const struct tenure_call *call)
 {
-    struct tenure_teardown *teardown = calloc(1, sizeof *teardown);
-    CHECK(teardown != NULL);
+    struct tenure_teardown *teardown = xcalloc(1, sizeof *teardown);
     teardown->client = client;
     teardown->process = process_stamp();
     teardown->ns = strdup(call->ns != NULL ? call->ns : client->ns);

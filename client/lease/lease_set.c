@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "client/lease/renew_batch.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 #define RETRY_PARTS 20u  /* of the TTL */
@@ -79,8 +80,7 @@ static struct kept *find_or_create(struct lease_set *keeping, struct slice ns, s
     if (kept != NULL) {
         return kept;
     }
-    kept = calloc(1, sizeof *kept);
-    CHECK(kept != NULL);
+    kept = xcalloc(1, sizeof *kept);
     held_lease_init(&kept->holding);
     buf_init(&kept->id, ns.len + key.len + 2);
     buf_init(&kept->meta, SIZE_MAX / 2);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 static bool due_before(const struct heap_node *a, const struct heap_node *b)
@@ -74,8 +75,7 @@ void renew_batch_join(struct lease_set *keeping, struct kept *kept, uint64_t ttl
     renew_batch_leave(keeping, kept);
     struct kept_group *group = find_group(keeping, kept->ns, ttl_ms);
     if (group == NULL) {
-        group = calloc(1, sizeof *group);
-        CHECK(group != NULL);
+        group = xcalloc(1, sizeof *group);
         group->ttl_ms = ttl_ms;
         group->id = group_id(kept->ns, ttl_ms);
         heap_init(&group->due, due_before);

@@ -10,6 +10,7 @@
 #include <msgpack.h>
 
 #include "client/protocol/protocol_internal.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/mp_scan.h"
 
 #define ZONE_CHUNK_LEN (16u * 1024u) /* holds the objects of any request on a few keys */
@@ -76,8 +77,7 @@ static enum proto_verdict begin_scan(struct proto_scanner *scanner, struct slice
 
 struct proto_decoder *proto_decoder_create(void)
 {
-    struct proto_decoder *decoder = calloc(1, sizeof *decoder);
-    CHECK(decoder != NULL);
+    struct proto_decoder *decoder = xcalloc(1, sizeof *decoder);
     decoder->zone = msgpack_zone_new(ZONE_CHUNK_LEN);
     CHECK(decoder->zone != NULL);
     return decoder;
@@ -115,8 +115,7 @@ void *proto_room(void *array, uint32_t *cap, uint32_t count, size_t size)
         return array;
     }
     free(array);
-    void *room = calloc(count, size);
-    CHECK(room != NULL);
+    void *room = xcalloc(count, size);
     *cap = count;
     return room;
 }

@@ -14,6 +14,7 @@
 #include "client/rpc/reply.h"
 #include "client/rpc/retry.h"
 #include "client/tenure_admin.h"
+#include "fsm/base/alloc.h"
 
 #define HOST_LEN_MAX     200u /* of a host's name in an owner */
 #define UUID_LEN         36u
@@ -616,8 +617,7 @@ static const char *owner_of_process(struct tenure_client *client)
 /* HOST:UUID, the UUID random (RFC 9562, version 4). */
 static struct made_owner *owner_make(void)
 {
-    struct made_owner *owner = calloc(1, sizeof *owner);
-    CHECK(owner != NULL);
+    struct made_owner *owner = xcalloc(1, sizeof *owner);
     char host[HOST_LEN_MAX + 1] = "host";
     if (gethostname(host, sizeof host - 1) != 0 || host[0] == '\0') {
         memcpy(host, "host", sizeof "host");

@@ -9,6 +9,7 @@
 #include "client/rpc/pooled_conn.h"
 #include "client/rpc/reply.h"
 #include "client/rpc/retry.h"
+#include "fsm/base/alloc.h"
 
 #define WINDOW_CALLS   1024u
 #define WINDOW_KEYS    2048u /* an outcome has less than 512 bytes; one call alone may have more */
@@ -264,9 +265,9 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
     for (size_t i = 0; i < count; i++) {
         key_count += calls[i].call.item_count;
     }
-    struct key_item *keys = calloc(key_count + 1, sizeof *keys);
-    pipeline.flights = calloc(count + 1, sizeof *pipeline.flights);
-    CHECK(keys != NULL && pipeline.flights != NULL && count < UINT32_MAX);
+    struct key_item *keys = xcalloc(key_count + 1, sizeof *keys);
+    pipeline.flights = xcalloc(count + 1, sizeof *pipeline.flights);
+    CHECK(count < UINT32_MAX);
     uint32_t first_id = client_draw_ids(client, (uint32_t)count);
     uint64_t now_ns = pipeline_now(&pipeline);
     for (size_t i = 0, at = 0; i < count; at += calls[i++].call.item_count) {

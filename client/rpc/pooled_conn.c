@@ -3,6 +3,7 @@
 #include "client/rpc/pooled_conn.h"
 #include "client/rpc/process.h"
 #include "client/rpc/time_namespace.h"
+#include "fsm/base/alloc.h"
 
 #include <stdlib.h>
 
@@ -101,8 +102,7 @@ void seats_clear(struct tenure_client *client)
 
 static struct pooled_conn *seat_create(void)
 {
-    struct pooled_conn *seat = calloc(1, sizeof *seat);
-    CHECK(seat != NULL);
+    struct pooled_conn *seat = xcalloc(1, sizeof *seat);
     seat->conn = -1;
     buf_init(&seat->out, MESSAGE_LEN_MAX);
     buf_init(&seat->in, MESSAGE_LEN_MAX);

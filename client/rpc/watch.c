@@ -8,6 +8,7 @@
 #include "client/rpc/reply.h"
 #include "client/rpc/retry.h"
 #include "client/rpc/watch_stream.h"
+#include "fsm/base/alloc.h"
 
 #define RULE_PREFIX "must not be given beside a key"
 #define RULE_FROM   "must be what an earlier watch has said as resume"
@@ -85,8 +86,7 @@ enum tenure_error tenure_watch_create(struct tenure_client *client,
         buf_deinit(&from);
         return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
     }
-    struct tenure_watch *watch = calloc(1, sizeof *watch);
-    CHECK(watch != NULL);
+    struct tenure_watch *watch = xcalloc(1, sizeof *watch);
     watch->client = client;
     watch->cancel_fd = given->cancel_fd;
     watch->conn = -1;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 
 #define BUF_CAP_FIRST 256u
@@ -102,8 +103,7 @@ static bool make_room(struct buf *buf, size_t len)
         while (cap < needed) {
             cap *= 2;
         }
-        uint8_t *base = realloc(buf->base, cap);
-        CHECK(base != NULL);
+        uint8_t *base = xrealloc(buf->base, cap);
         buf->base = base;
         buf->cap = cap;
     }

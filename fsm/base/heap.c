@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 #define HEAP_CAP_FIRST 64u
@@ -42,8 +43,7 @@ void heap_insert(struct heap *heap, struct heap_node *node)
     CHECK(!heap_contains(node));
     if (heap->count == heap->cap) {
         size_t cap = heap->cap == 0 ? HEAP_CAP_FIRST : heap->cap * 2;
-        struct heap_node **nodes = realloc(heap->nodes, cap * sizeof *nodes);
-        CHECK(nodes != NULL);
+        struct heap_node **nodes = xrealloc(heap->nodes, cap * sizeof *nodes);
         heap->nodes = nodes;
         heap->cap = cap;
     }

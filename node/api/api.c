@@ -21,6 +21,7 @@
 
 #include "client/protocol/protocol.h"
 #include "client/rpc/time_namespace.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/api/api_peer.h"
 #include "node/api/port.h"
@@ -106,8 +107,7 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     if (st != STATUS_OK) {
         return st;
     }
-    struct api *api = calloc(1, sizeof *api);
-    CHECK(api != NULL);
+    struct api *api = xcalloc(1, sizeof *api);
     api->loop = loop;
     api->callbacks = *callbacks;
     api->socket = socket;
@@ -194,8 +194,7 @@ void api_conn_refuse(struct api_conn *conn)
 
 struct api_conn *api_direct_open(struct api *api, const struct api_direct *direct)
 {
-    struct api_conn *conn = calloc(1, sizeof *conn);
-    CHECK(conn != NULL);
+    struct api_conn *conn = xcalloc(1, sizeof *conn);
     init_conn(api, conn);
     conn->direct = *direct;
     conn->peer = (struct api_peer){.uid = geteuid(), .gid = getegid(), .pid = getpid()};

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 #define FIELDS_CAP_FIRST 64u
@@ -49,8 +50,7 @@ void fields_add_text(struct fields *fields, const char *name, const char *text)
 void fields_add_histogram(struct fields *fields, const char *name, const struct histogram *values)
 {
     struct field_histogram *histograms =
-        realloc(fields->histograms, (fields->histogram_count + 1) * sizeof *histograms);
-    CHECK(histograms != NULL);
+        xrealloc(fields->histograms, (fields->histogram_count + 1) * sizeof *histograms);
     histograms[fields->histogram_count++] = (struct field_histogram){name, *values};
     fields->histograms = histograms;
 }
@@ -78,8 +78,7 @@ static struct proto_field *append(struct fields *fields, const char *name,
     CHECK(fields->count < FIELDS_MAX);
     if (fields->count == fields->cap) {
         uint32_t cap = fields->cap == 0 ? FIELDS_CAP_FIRST : fields->cap * 2;
-        struct proto_field *items = realloc(fields->items, cap * sizeof *items);
-        CHECK(items != NULL);
+        struct proto_field *items = xrealloc(fields->items, cap * sizeof *items);
         fields->items = items;
         fields->cap = cap;
     }

@@ -29,6 +29,7 @@
 
 #include "client/protocol/protocol.h"
 #include "client/rpc/process.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 
@@ -104,8 +105,7 @@ static void shrink(struct buf *buf);
 
 struct inproc *inproc_create(struct loop *loop, struct api *api)
 {
-    struct inproc *direct = calloc(1, sizeof *direct);
-    CHECK(direct != NULL);
+    struct inproc *direct = xcalloc(1, sizeof *direct);
     direct->io = *io_system(); /* the clock */
     direct->io.ctx = direct;
     direct->io.connect = direct_connect;
@@ -518,8 +518,7 @@ static void on_end(void *ctx)
 
 static struct direct_conn *conn_create(struct inproc *direct)
 {
-    struct direct_conn *conn = calloc(1, sizeof *conn);
-    CHECK(conn != NULL);
+    struct direct_conn *conn = xcalloc(1, sizeof *conn);
     conn->direct = direct;
     conn->heard_fd = -1;
     list_init(&conn->link);

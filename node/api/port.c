@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "node/net/tls/server_tls.h"
 #include "node/os/close_on_fork.h"
 
@@ -71,8 +72,8 @@ static void release_handle(struct port *port);
 
 struct port *port_open(const struct port_config *config)
 {
-    struct port *port = calloc(1, sizeof *port);
-    CHECK(port != NULL && config->client_size >= sizeof(struct port_client));
+    struct port *port = xcalloc(1, sizeof *port);
+    CHECK(config->client_size >= sizeof(struct port_client));
     port->config = *config;
     port->conn_callbacks = (struct conn_callbacks){
         .on_bytes = on_bytes,
@@ -203,8 +204,7 @@ static void start_listening(struct port *port)
 {
     uv_loop_t *loop = loop_uv(port->config.loop);
     int fd = port->config.socket != NULL ? port->config.socket->fd : port->config.tcp_fd;
-    port->server = malloc(sizeof *port->server);
-    CHECK(port->server != NULL);
+    port->server = xmalloc(sizeof *port->server);
     if (port->config.socket != NULL) {
         CHECK(uv_pipe_init(loop, &port->server->pipe, 0) == 0);
         CHECK(uv_pipe_open(&port->server->pipe, fd) == 0);
@@ -267,8 +267,7 @@ static void accept_client(struct port *port)
 {
     const struct port_config *config = &port->config;
     enum conn_kind kind = config->socket != NULL ? CONN_KIND_UNIX : CONN_KIND_TCP;
-    struct port_client *client = calloc(1, config->client_size);
-    CHECK(client != NULL);
+    struct port_client *client = xcalloc(1, config->client_size);
     client->port = port;
     client->conn = conn_create(&port->pool, kind, &port->conn_callbacks, client);
     list_init(&client->link);

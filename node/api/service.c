@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "client/rpc/time_namespace.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/command.h"
 #include "node/api/front_end.h"
@@ -46,8 +47,7 @@ static void on_part_timer(void *ctx, uint64_t now_ns);
 
 struct service *service_create(const struct service_config *config)
 {
-    struct service *service = calloc(1, sizeof *service);
-    CHECK(service != NULL);
+    struct service *service = xcalloc(1, sizeof *service);
     service->config = *config;
     service->decoder = proto_decoder_create();
     buf_init(&service->reply, REPLY_LEN_MAX);

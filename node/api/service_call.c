@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "node/api/service_internal.h"
 
@@ -15,8 +16,7 @@ struct service_call *call_take(struct service *service)
         service->pool_count--;
         call = CONTAINER_OF(link, struct service_call, free_link);
     } else {
-        call = malloc(sizeof *call);
-        CHECK(call != NULL);
+        call = xmalloc(sizeof *call);
     }
     /* Not the inline message: clearing 2 KiB for each call would cost more than decoding it. */
     memset(call, 0, offsetof(struct service_call, message));
@@ -44,8 +44,7 @@ struct slice call_keep_message(struct service_call *call, struct slice message)
 {
     uint8_t *into = call->message;
     if (message.len > MESSAGE_INLINE_LEN) {
-        call->message_long = malloc(message.len);
-        CHECK(call->message_long != NULL);
+        call->message_long = xmalloc(message.len);
         into = call->message_long;
     }
     memcpy(into, message.base, message.len);
@@ -63,8 +62,7 @@ size_t call_keep_keys(struct service_call *call)
         op->keys = &call->key;
     } else {
         len = op->key_count * sizeof *call->keys;
-        call->keys = malloc(len);
-        CHECK(call->keys != NULL);
+        call->keys = xmalloc(len);
         memcpy(call->keys, op->keys, len);
         op->keys = call->keys;
     }

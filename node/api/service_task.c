@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "node/api/service_internal.h"
 
@@ -30,8 +31,7 @@ void call_ask_task(struct service_call *call)
         call_answer_error(call, STATUS_DEADLINE, NULL, NULL);
         return;
     }
-    struct task *task = calloc(1, sizeof *task);
-    CHECK(task != NULL);
+    struct task *task = xcalloc(1, sizeof *task);
     *task = (struct task){
         .service = service,
         .call = call,

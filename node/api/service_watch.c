@@ -3,6 +3,7 @@
  * call. */
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "node/api/service_internal.h"
 
@@ -20,8 +21,7 @@ void call_watch(struct service_call *call)
         call_answer_error(call, STATUS_INVALID, NULL, &violation);
         return;
     }
-    struct watching *watching = calloc(1, sizeof *watching);
-    CHECK(watching != NULL);
+    struct watching *watching = xcalloc(1, sizeof *watching);
     *watching = (struct watching){
         .watch = {.on_changes = on_changes, .on_end = on_watch_end},
         .call = call,

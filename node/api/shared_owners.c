@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/types.h"
 
 #define ID_LEN_MAX (OWNER_LEN_MAX + 1u + NAMESPACE_LEN_MAX)
@@ -84,8 +85,7 @@ static struct writer *find_or_create(struct shared_owners *owners, struct slice 
     if (owners->all.count == SHARED_OWNERS_MAX) {
         forget_oldest(owners);
     }
-    struct writer *writer = calloc(1, sizeof *writer);
-    CHECK(writer != NULL);
+    struct writer *writer = xcalloc(1, sizeof *writer);
     memcpy(writer->id, id.base, id.len);
     list_init(&writer->link);
     tree_insert(&owners->all, &writer->node, slice_from(writer->id, id.len));

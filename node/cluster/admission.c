@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/invites.h"
@@ -59,8 +60,7 @@ struct admission *admission_create(struct context *context, struct address_book 
                                    struct roster *roster, struct keyring *keyring,
                                    struct rotation *rotation)
 {
-    struct admission *admission = malloc(sizeof *admission);
-    CHECK(admission != NULL);
+    struct admission *admission = xmalloc(sizeof *admission);
     *admission = (struct admission){.context = context,
                                     .roster = roster,
                                     .keyring = keyring,
@@ -93,8 +93,7 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
                   "later");
         return;
     }
-    struct guest *guest = calloc(1, sizeof *guest);
-    CHECK(guest != NULL);
+    struct guest *guest = xcalloc(1, sizeof *guest);
     guest->admission = admission;
     guest->number = number;
     buf_init(&guest->wish, PEER_FRAME_REQUEST_LEN_MAX);
@@ -296,8 +295,7 @@ void admission_on_admit(struct admission *admission, uint64_t peer_id, struct sl
         admit_reply(admission, peer_id, STATUS_NOT_LEADER);
         return;
     }
-    struct admit_call *call = calloc(1, sizeof *call);
-    CHECK(call != NULL);
+    struct admit_call *call = xcalloc(1, sizeof *call);
     *call = (struct admit_call){.admission = admission, .peer_id = peer_id};
     enum status st = replica_admit(admission->context->replica, peer_id, on_added, call);
     if (st == STATUS_LIMIT) {

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "node/os/wall_clock.h"
 
@@ -37,8 +38,7 @@ static void answer_all(struct bootstrap *bootstrap, enum status status);
 struct bootstrap *bootstrap_create(struct context *context, struct keyring *keyring,
                                    struct seeds *seeds, struct member_claims *claims)
 {
-    struct bootstrap *bootstrap = malloc(sizeof *bootstrap);
-    CHECK(bootstrap != NULL);
+    struct bootstrap *bootstrap = xmalloc(sizeof *bootstrap);
     *bootstrap = (struct bootstrap){
         .context = context, .keyring = keyring, .seeds = seeds, .claims = claims};
     list_init(&bootstrap->callers);
@@ -74,8 +74,7 @@ enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct pro
             return st;
         }
     }
-    struct founder *founder = calloc(1, sizeof *founder);
-    CHECK(founder != NULL);
+    struct founder *founder = xcalloc(1, sizeof *founder);
     *founder = (struct founder){.cb = cb, .call = call, .late = late};
     list_init(&founder->link);
     list_append(&bootstrap->callers, &founder->link);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
@@ -21,8 +22,7 @@ static void on_entered(void *ctx);
 struct cluster *cluster_create(struct context *context)
 {
     CHECK(context->loop != NULL && context->tick != NULL && context->stop != NULL);
-    struct cluster *cluster = calloc(1, sizeof *cluster);
-    CHECK(cluster != NULL);
+    struct cluster *cluster = xcalloc(1, sizeof *cluster);
     struct dns_callbacks callbacks = {.ctx = cluster,
                                       .on_moved = on_moved,
                                       .wants_seeds = wants_seeds,

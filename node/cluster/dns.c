@@ -21,6 +21,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/os/resolver.h"
@@ -82,8 +83,7 @@ static void complain(struct dns *dns, struct host_name *name, const char *why);
 struct dns *dns_create(struct context *context, struct address_book *book,
                        const struct dns_callbacks *callbacks)
 {
-    struct dns *dns = malloc(sizeof *dns);
-    CHECK(dns != NULL);
+    struct dns *dns = xmalloc(sizeof *dns);
     *dns = (struct dns){.context = context, .book = book, .callbacks = *callbacks};
     dns->resolver = resolver_create(context->loop, on_found, dns);
     dns->timer = loop_timer_create(context->loop, on_timer, dns);

@@ -14,6 +14,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/cluster/superseded.h"
@@ -43,8 +44,7 @@ static void on_loss_noted(struct dispatch_call *call, const struct proto_reply *
 struct generation *generation_create(struct context *context, struct roster *roster,
                                      struct seeds *seeds)
 {
-    struct generation *generation = malloc(sizeof *generation);
-    CHECK(generation != NULL);
+    struct generation *generation = xmalloc(sizeof *generation);
     *generation = (struct generation){.context = context, .roster = roster, .seeds = seeds};
     return generation;
 }

@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/net/link/link_frame.h"
@@ -85,8 +86,7 @@ static enum status enter_cluster(struct join *join, const struct cluster_identit
 struct join *join_create(struct context *context, struct address_book *book, struct roster *roster,
                          struct keyring *keyring, struct seeds *seeds)
 {
-    struct join *join = malloc(sizeof *join);
-    CHECK(join != NULL);
+    struct join *join = xmalloc(sizeof *join);
     *join = (struct join){.context = context,
                           .book = book,
                           .roster = roster,

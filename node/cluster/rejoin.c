@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 /* Refusals without a leader that last so long are not those of a node that is starting. */
@@ -32,8 +32,7 @@ struct rejoin *rejoin_create(struct context *context, struct roster *roster,
                              struct discovery *discovery, struct keyring *keyring,
                              struct join *join)
 {
-    struct rejoin *rejoin = malloc(sizeof *rejoin);
-    CHECK(rejoin != NULL);
+    struct rejoin *rejoin = xmalloc(sizeof *rejoin);
     *rejoin = (struct rejoin){.context = context,
                               .roster = roster,
                               .discovery = discovery,

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/config/config_text.h"
@@ -36,8 +37,7 @@ static void append_address(const char *address, size_t *len, char *out_text);
 struct seeds *seeds_create(struct context *context, struct address_book *book,
                            struct discovery *discovery, struct keyring *keyring, struct dns *dns)
 {
-    struct seeds *seeds = malloc(sizeof *seeds);
-    CHECK(seeds != NULL);
+    struct seeds *seeds = xmalloc(sizeof *seeds);
     *seeds = (struct seeds){.context = context,
                             .discovery = discovery,
                             .keyring = keyring,

@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/os/address.h"
@@ -37,8 +38,7 @@ static bool read_mark(const char *path, char out_address[PEER_ADDRESS_LEN_MAX]);
 struct twin_guard *twin_guard_create(struct context *context, struct address_book *book,
                                      struct keyring *keyring)
 {
-    struct twin_guard *twin_guard = malloc(sizeof *twin_guard);
-    CHECK(twin_guard != NULL);
+    struct twin_guard *twin_guard = xmalloc(sizeof *twin_guard);
     *twin_guard = (struct twin_guard){.context = context, .book = book, .keyring = keyring};
     return twin_guard;
 }

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 #include "node/config/config_text.h"
 #include "node/net/tls/join_token.h"
 
@@ -129,8 +129,7 @@ static bool find_group(const char *name, int64_t *out_gid)
     int error = ERANGE;
     for (size_t len = GROUP_LEN; error == ERANGE; len *= 2) {
         free(text);
-        text = malloc(len);
-        CHECK(text != NULL);
+        text = xmalloc(len);
         error = getgrnam_r(name, &group, text, len, &found);
     }
     if (found != NULL) {

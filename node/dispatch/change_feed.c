@@ -16,6 +16,8 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
+
 #define PATIENCE_NS_MIN (500u * NS_PER_MS)
 #define PATIENCE_NS_MAX (8000ull * NS_PER_MS)
 #define PATIENCE_TIMES  4u /* as long as the last answer took */
@@ -66,8 +68,7 @@ static void feed_watchers(struct change_feed *feed, uint64_t index);
 struct change_feed *change_feed_create(const struct dispatch_deps *deps, struct watch_hub *hub,
                                        uint64_t ticket)
 {
-    struct change_feed *feed = calloc(1, sizeof *feed);
-    CHECK(feed != NULL);
+    struct change_feed *feed = xcalloc(1, sizeof *feed);
     feed->deps = *deps;
     feed->hub = hub;
     list_init(&feed->feedings);
@@ -104,8 +105,7 @@ enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
             feeding_end(older);
         }
     }
-    struct feeding *feeding = calloc(1, sizeof *feeding);
-    CHECK(feeding != NULL);
+    struct feeding *feeding = xcalloc(1, sizeof *feeding);
     *feeding = (struct feeding){
         .watch = {.on_changes = on_changes, .on_end = on_end, .peer = true},
         .feed = feed,

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
 
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
@@ -31,8 +32,7 @@ static void hand_over(struct consistency *consistency);
 
 struct consistency *consistency_create(const struct dispatch_deps *deps)
 {
-    struct consistency *consistency = calloc(1, sizeof *consistency);
-    CHECK(consistency != NULL);
+    struct consistency *consistency = xcalloc(1, sizeof *consistency);
     consistency->deps = *deps;
     const struct fsm *fsm = replica_fsm(deps->replica);
     digest_vote_init(&consistency->agreement, fsm == NULL ? 0 : fsm_index(fsm));

@@ -11,6 +11,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/rng.h"
 #include "node/dispatch/proposer.h"
 #include "node/dispatch/reader.h"
@@ -59,8 +60,7 @@ static void drain_turn(struct dispatch *dispatch);
 
 struct dispatch *dispatch_create(const struct dispatch_config *config)
 {
-    struct dispatch *dispatch = calloc(1, sizeof *dispatch);
-    CHECK(dispatch != NULL);
+    struct dispatch *dispatch = xcalloc(1, sizeof *dispatch);
     dispatch->replica = config->replica;
     struct rng rng;
     rng_init(&rng, config->seed);

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 struct forwarder_peer {
@@ -29,8 +30,7 @@ static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_i
 
 struct forward_gate *forward_gate_create(void)
 {
-    struct forward_gate *forwarder = calloc(1, sizeof *forwarder);
-    CHECK(forwarder != NULL);
+    struct forward_gate *forwarder = xcalloc(1, sizeof *forwarder);
     forwarder->decoder = command_decoder_create();
     return forwarder;
 }

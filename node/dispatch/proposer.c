@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/command_codec.h"
 
 #define POOL_MAX 4096u /* free proposals that are kept */
@@ -38,8 +39,7 @@ static void proposal_put(struct proposer *proposer, struct proposal *proposal);
 
 struct proposer *proposer_create(const struct dispatch_deps *deps, uint64_t forward_number)
 {
-    struct proposer *proposer = calloc(1, sizeof *proposer);
-    CHECK(proposer != NULL);
+    struct proposer *proposer = xcalloc(1, sizeof *proposer);
     proposer->deps = *deps;
     proposer->forward_number = forward_number;
     list_init(&proposer->free_proposals);
@@ -258,8 +258,7 @@ static struct proposal *proposal_take(struct proposer *proposer)
         proposal = CONTAINER_OF(link, struct proposal, link);
         proposer->free_proposal_count--;
     } else {
-        proposal = calloc(1, sizeof *proposal);
-        CHECK(proposal != NULL);
+        proposal = xcalloc(1, sizeof *proposal);
         list_init(&proposal->link);
         proposal->replica.cb = on_proposal;
     }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/invites.h"
 
 #define NAMESPACE_ROW_LEN 3u
@@ -217,8 +218,7 @@ static struct fsm_filter filter_of(const struct proto_request *asked)
 static void make_room(struct read_reply *answer, uint32_t count)
 {
     if (count > answer->cap) {
-        struct lease_view *leases = realloc(answer->leases, count * sizeof *leases);
-        CHECK(leases != NULL);
+        struct lease_view *leases = xrealloc(answer->leases, count * sizeof *leases);
         answer->leases = leases;
         answer->cap = count;
     }

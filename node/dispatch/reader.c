@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/dispatch/proposer.h"
 #include "node/dispatch/read_reply.h"
 
@@ -74,8 +75,7 @@ static void send_query_reply(struct reader *reader, uint64_t peer_id,
 struct reader *reader_create(const struct dispatch_deps *deps,
                              const struct consistency *consistency, struct change_feed *feed)
 {
-    struct reader *reader = calloc(1, sizeof *reader);
-    CHECK(reader != NULL);
+    struct reader *reader = xcalloc(1, sizeof *reader);
     reader->deps = *deps;
     reader->consistency = consistency;
     reader->feed = feed;
@@ -179,8 +179,7 @@ void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice 
         if (link != NULL) {
             remote = CONTAINER_OF(link, struct remote_point, link);
         } else {
-            remote = calloc(1, sizeof *remote);
-            CHECK(remote != NULL);
+            remote = xcalloc(1, sizeof *remote);
             list_init(&remote->link);
             list_init(&remote->read.link);
         }
@@ -390,15 +389,13 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
         frame->request.len > QUERIES_LEN_MAX - reader->queries_len) {
         return STATUS_OVERLOADED;
     }
-    struct remote_query *query = calloc(1, sizeof *query);
-    CHECK(query != NULL);
+    struct remote_query *query = xcalloc(1, sizeof *query);
     list_init(&query->link);
     query->reader = reader;
     query->peer_id = peer_id;
     query->ticket = frame->ticket;
     query->len = frame->request.len;
-    query->bytes = malloc(query->len);
-    CHECK(query->bytes != NULL);
+    query->bytes = xmalloc(query->len);
     memcpy(query->bytes, frame->request.base, query->len);
     list_append(&reader->queries, &query->link);
     reader->query_count++;
@@ -420,8 +417,7 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
     }
     if (query->request.op.key_count > 0) {
         size_t len = query->request.op.key_count * sizeof *query->keys;
-        query->keys = malloc(len);
-        CHECK(query->keys != NULL);
+        query->keys = xmalloc(len);
         memcpy(query->keys, query->request.op.keys, len);
         query->request.op.keys = query->keys;
     }

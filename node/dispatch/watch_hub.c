@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
 
 #define KEPT_NS (600u * NS_PER_S) /* the history, while nobody watches */
@@ -29,8 +30,7 @@ static void carry(struct watch_hub *hub, enum watch_step step, const struct watc
 struct watch_hub *watch_hub_create(const struct dispatch_deps *deps,
                                    const struct consistency *consistency)
 {
-    struct watch_hub *hub = calloc(1, sizeof *hub);
-    CHECK(hub != NULL);
+    struct watch_hub *hub = xcalloc(1, sizeof *hub);
     hub->deps = *deps;
     hub->consistency = consistency;
     return hub;

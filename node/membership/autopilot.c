@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
 #include "node/membership/reconfig_plan.h"
 
@@ -62,8 +63,7 @@ static enum replica_member_role role_to_replica(enum role role);
 struct autopilot *autopilot_create(struct replica *replica, struct outbox *outbox,
                                    struct view *view)
 {
-    struct autopilot *autopilot = calloc(1, sizeof *autopilot);
-    CHECK(autopilot != NULL);
+    struct autopilot *autopilot = xcalloc(1, sizeof *autopilot);
     autopilot->replica = replica;
     autopilot->outbox = outbox;
     autopilot->view = view;

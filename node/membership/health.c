@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 
 #define TICK_NS   (100u * NS_PER_MS)
 #define REPEAT_NS (2 * NS_PER_S)
@@ -36,8 +36,7 @@ static uint64_t best_connected(const struct health *health, const struct roles_v
 
 struct health *health_create(void)
 {
-    struct health *health = calloc(1, sizeof *health);
-    CHECK(health != NULL);
+    struct health *health = xcalloc(1, sizeof *health);
     return health;
 }
 

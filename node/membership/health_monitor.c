@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/membership/autopilot.h"
 
 struct health_monitor {
@@ -26,8 +27,7 @@ static void send_report(const struct health_monitor *monitor, uint64_t peer_id,
 struct health_monitor *health_monitor_create(struct replica *replica, struct outbox *outbox,
                                              struct view *view, struct autopilot *autopilot)
 {
-    struct health_monitor *monitor = calloc(1, sizeof *monitor);
-    CHECK(monitor != NULL);
+    struct health_monitor *monitor = xcalloc(1, sizeof *monitor);
     monitor->replica = replica;
     monitor->outbox = outbox;
     monitor->view = view;

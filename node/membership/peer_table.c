@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/types.h"
 
@@ -36,8 +37,7 @@ static bool address_plain(struct slice address);
 void peer_table_init(struct peer_table *peers)
 {
     *peers = (struct peer_table){0};
-    peers->items = calloc(PEER_TABLE_MAX, sizeof *peers->items);
-    CHECK(peers->items != NULL);
+    peers->items = xcalloc(PEER_TABLE_MAX, sizeof *peers->items);
 }
 
 void peer_table_deinit(struct peer_table *peers)

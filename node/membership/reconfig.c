@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/membership/autopilot.h"
 #include "node/membership/health_monitor.h"
 #include "node/membership/role_notice.h"
@@ -45,8 +46,7 @@ static void on_step_done(void *ctx, enum status status);
 
 struct reconfig *reconfig_create(const struct reconfig_deps *deps)
 {
-    struct reconfig *reconfig = calloc(1, sizeof *reconfig);
-    CHECK(reconfig != NULL);
+    struct reconfig *reconfig = xcalloc(1, sizeof *reconfig);
     reconfig->deps = *deps;
     list_init(&reconfig->orders);
     return reconfig;

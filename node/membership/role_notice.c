@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/net/peer_frame.h"
 
 /* A spare hears of its leader this often; below LEADERSHIP_HEARD_NS / 2. */
@@ -40,8 +41,7 @@ static void on_leads(struct replica_read *read, enum status status, struct read_
 struct role_notice *role_notice_create(struct replica *replica, struct outbox *outbox,
                                        struct view *view)
 {
-    struct role_notice *notice = calloc(1, sizeof *notice);
-    CHECK(notice != NULL);
+    struct role_notice *notice = xcalloc(1, sizeof *notice);
     notice->replica = replica;
     notice->outbox = outbox;
     notice->view = view;

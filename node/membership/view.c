@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
 #include "node/net/gossip/swim.h"
 #include "node/net/peer_frame.h"
@@ -24,8 +25,7 @@ static void on_transferred(void *ctx, enum status status);
 struct view *view_create(const struct view_config *config)
 {
     CHECK(config->refresh != NULL);
-    struct view *view = calloc(1, sizeof *view);
-    CHECK(view != NULL);
+    struct view *view = xcalloc(1, sizeof *view);
     view->config = *config;
     view->stale = true;
     view->format = FORMAT_VERSION;

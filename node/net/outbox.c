@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
+
 #define PEERS_UP_MAX       1024u
 #define FRAME_OVERHEAD_MAX 64u
 
@@ -16,8 +18,7 @@ struct outbox {
 
 struct outbox *outbox_create(const struct transport *transport)
 {
-    struct outbox *outbox = calloc(1, sizeof *outbox);
-    CHECK(outbox != NULL);
+    struct outbox *outbox = xcalloc(1, sizeof *outbox);
     outbox->transport = *transport;
     buf_init(&outbox->frame, FRAME_LEN_MAX);
     buf_init(&outbox->message, FRAME_LEN_MAX - FRAME_OVERHEAD_MAX);

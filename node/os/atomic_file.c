@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 #define SMALL_FILE_LEN_MAX (1024u * 1024u)
@@ -94,8 +95,7 @@ struct atomic_file *atomic_file_create(struct loop *loop, const char *path,
                                        void (*on_written)(void *ctx, int error), void *ctx)
 {
     CHECK(strlen(path) + sizeof ".tmp" <= PATH_LEN_MAX);
-    struct atomic_file *file = calloc(1, sizeof *file);
-    CHECK(file != NULL);
+    struct atomic_file *file = xcalloc(1, sizeof *file);
     file->loop = loop;
     file->on_written = on_written;
     file->written_ctx = ctx;

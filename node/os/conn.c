@@ -8,6 +8,7 @@
 #include <string.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/os/close_on_fork.h"
 
@@ -78,8 +79,7 @@ static void shrink(struct buf *buf);
 void conn_pool_init(struct conn_pool *pool, struct loop *loop, size_t input_len_max)
 {
     *pool = (struct conn_pool){.loop = loop, .input_len_max = input_len_max};
-    pool->scratch = malloc(CONN_READ_LEN);
-    CHECK(pool->scratch != NULL);
+    pool->scratch = xmalloc(CONN_READ_LEN);
     list_init(&pool->quiet);
 }
 
@@ -123,8 +123,7 @@ void conn_pool_turn(struct conn_pool *pool)
 struct conn *conn_create(struct conn_pool *pool, enum conn_kind kind,
                          const struct conn_callbacks *callbacks, void *ctx)
 {
-    struct conn *conn = calloc(1, sizeof *conn);
-    CHECK(conn != NULL);
+    struct conn *conn = xcalloc(1, sizeof *conn);
     conn->pool = pool;
     conn->callbacks = *callbacks;
     conn->ctx = ctx;
@@ -473,8 +472,7 @@ static struct block *block_take(struct conn_pool *pool)
         pool->spare = block->next;
         pool->spare_count--;
     } else {
-        block = malloc(sizeof *block);
-        CHECK(block != NULL);
+        block = xmalloc(sizeof *block);
     }
     block->next = NULL;
     block->from = 0;

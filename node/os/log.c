@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
@@ -119,8 +120,7 @@ void log_format_json(const struct log_line *line, struct buf *out)
 
 struct log *log_create(const struct log_config *config)
 {
-    struct log *log = calloc(1, sizeof *log);
-    CHECK(log != NULL);
+    struct log *log = xcalloc(1, sizeof *log);
     log->config = *config;
     buf_init(&log->line, LOG_LINE_LEN_MAX + 1);
     return log;

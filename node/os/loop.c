@@ -20,14 +20,16 @@
 #include <time.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/heap.h"
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 
 #define LOOP_TICK_NS (75 * NS_PER_MS)  /* longer than any node of a cluster is left alone */
 #define LOOP_REST_NS (300 * NS_PER_MS) /* and than one of a quiet cluster */
-#define LOOP_LATE_NS (10 * NS_PER_MS)  /* a wake-up later than this after its time-out is a stall  \
-                                        */
+#define LOOP_LATE_NS                                                                               \
+    (10 * NS_PER_MS) /* a wake-up later than this after its time-out is a stall                    \
+                      */
 #define LOOP_TURN_ENDS_MAX 16u
 #define LOOP_OWN_HANDLES   5u
 
@@ -93,9 +95,8 @@ static void block_sigpipe(void);
 
 enum status loop_create(struct loop **out_loop)
 {
-    struct loop *loop = calloc(1, sizeof *loop);
-    struct loop_clock *clock = calloc(1, sizeof *clock);
-    CHECK(loop != NULL && clock != NULL);
+    struct loop *loop = xcalloc(1, sizeof *loop);
+    struct loop_clock *clock = xcalloc(1, sizeof *clock);
     loop->clock = clock;
     if (uv_loop_init(&loop->uv) != 0) {
         free(clock);
@@ -192,8 +193,7 @@ uint64_t loop_stall_ns(struct loop *loop)
 struct loop_timer *loop_timer_create(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns),
                                      void *ctx)
 {
-    struct loop_timer *timer = calloc(1, sizeof *timer);
-    CHECK(timer != NULL);
+    struct loop_timer *timer = xcalloc(1, sizeof *timer);
     heap_node_init(&timer->node);
     timer->loop = loop;
     timer->cb = cb;

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 struct look_up {
@@ -40,8 +41,7 @@ static void on_closed(uv_handle_t *handle);
 
 struct resolver *resolver_create(struct loop *loop, resolver_cb on_found, void *ctx)
 {
-    struct resolver *resolver = calloc(1, sizeof *resolver);
-    CHECK(resolver != NULL);
+    struct resolver *resolver = xcalloc(1, sizeof *resolver);
     resolver->on_found = on_found;
     resolver->ctx = ctx;
     CHECK(uv_async_init(loop_uv(loop), &resolver->bell, on_bell) == 0);
@@ -53,8 +53,8 @@ struct resolver *resolver_create(struct loop *loop, resolver_cb on_found, void *
 void resolver_look_up(struct resolver *resolver, const struct endpoint *endpoint)
 {
     CHECK(resolver->look_up == NULL && endpoint->name[0] != '\0');
-    struct look_up *look_up = calloc(1, sizeof *look_up);
-    CHECK(look_up != NULL && pthread_mutex_init(&look_up->mutex, NULL) == 0);
+    struct look_up *look_up = xcalloc(1, sizeof *look_up);
+    CHECK(pthread_mutex_init(&look_up->mutex, NULL) == 0);
     look_up->endpoint = *endpoint;
     look_up->resolver = resolver;
     resolver->look_up = look_up;

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 
@@ -55,8 +56,7 @@ void hold_make(struct hold *hold, const struct op *op)
     };
     if (op->key_count > 1) {
         hold->more_count = op->key_count - 1;
-        hold->more = calloc(hold->more_count, sizeof *hold->more);
-        CHECK(hold->more != NULL);
+        hold->more = xcalloc(hold->more_count, sizeof *hold->more);
         for (uint32_t i = 0; i < hold->more_count; i++) {
             hold->more[i] = name_hash(NAME_KIND_KEY, op->ns, op->keys[i + 1].key);
         }

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 #include "fsm/command.h"
@@ -160,8 +161,7 @@ void request_keep_refusal(struct request *request)
     struct request_part *part = &request->part_one;
     CHECK(request->part_count == 1 && request->key_count == 1 && part->done && part->job == NULL);
     if (request->refusal == NULL) {
-        request->refusal = calloc(1, sizeof *request->refusal);
-        CHECK(request->refusal != NULL);
+        request->refusal = xcalloc(1, sizeof *request->refusal);
     }
     struct refusal *refusal = request->refusal;
     refusal->keyed = request->outcome_one;
@@ -241,8 +241,7 @@ static bool keys_repeat(const struct key_item *keys, uint32_t count, struct join
             joiner->mask = joiner->mask * 2 + 1;
         }
     }
-    joiner->slots = malloc(((size_t)joiner->mask + 1) * sizeof *joiner->slots);
-    CHECK(joiner->slots != NULL);
+    joiner->slots = xmalloc(((size_t)joiner->mask + 1) * sizeof *joiner->slots);
     memset(joiner->slots, 0xff, ((size_t)joiner->mask + 1) * sizeof *joiner->slots);
     for (uint32_t i = 0; i < count; i++) {
         if (joiner_find_or_add(joiner, keys, keys[i].key, i) != i) {
@@ -254,9 +253,8 @@ static bool keys_repeat(const struct key_item *keys, uint32_t count, struct join
 
 static void join_keys(struct request *request, const struct op *op, struct joiner *joiner)
 {
-    request->joined = calloc(op->key_count, sizeof *request->joined);
-    request->joined_of = calloc(op->key_count, sizeof *request->joined_of);
-    CHECK(request->joined != NULL && request->joined_of != NULL);
+    request->joined = xcalloc(op->key_count, sizeof *request->joined);
+    request->joined_of = xcalloc(op->key_count, sizeof *request->joined_of);
     memset(joiner->slots, 0xff, ((size_t)joiner->mask + 1) * sizeof *joiner->slots);
     uint32_t count = 0;
     for (uint32_t i = 0; i < op->key_count; i++) {
@@ -290,12 +288,10 @@ static void cut_parts(struct request *request, const struct op *op)
     request->parts = &request->part_one;
     request->outcomes = &request->outcome_one;
     if (request->part_count > 1) {
-        request->parts = calloc(request->part_count, sizeof *request->parts);
-        CHECK(request->parts != NULL);
+        request->parts = xcalloc(request->part_count, sizeof *request->parts);
     }
     if (request->key_count > 1) {
-        request->outcomes = calloc(request->key_count, sizeof *request->outcomes);
-        CHECK(request->outcomes != NULL);
+        request->outcomes = xcalloc(request->key_count, sizeof *request->outcomes);
     }
     uint32_t first = 0;
     struct op of_part = *op;
@@ -358,8 +354,7 @@ static struct slice keep_bytes(struct request *request, uint32_t idx, struct sli
         part->bytes = request->bytes_one;
         request->bytes_one_used = true;
     } else {
-        part->bytes = malloc(bytes.len + 1);
-        CHECK(part->bytes != NULL);
+        part->bytes = xmalloc(bytes.len + 1);
     }
     if (bytes.len > 0) {
         memcpy(part->bytes, bytes.base, bytes.len);
@@ -399,8 +394,7 @@ static void take_result(struct request *request, uint32_t idx, const struct resu
 static void take_departures(struct request *request, const struct result *result)
 {
     CHECK(request->departures == NULL);
-    request->departures = calloc(result->departure_count, sizeof *request->departures);
-    CHECK(request->departures != NULL);
+    request->departures = xcalloc(result->departure_count, sizeof *request->departures);
     memcpy(request->departures, result->departures,
            result->departure_count * sizeof *request->departures);
     request->merged.departures = request->departures;
@@ -481,8 +475,7 @@ static const struct keyed_outcome *outcomes_as_asked(struct request *request)
         return request->outcomes;
     }
     uint32_t count = request->asked->op.key_count;
-    request->expanded = calloc(count, sizeof *request->expanded);
-    CHECK(request->expanded != NULL);
+    request->expanded = xcalloc(count, sizeof *request->expanded);
     for (uint32_t i = 0; i < count; i++) {
         request->expanded[i] = request->outcomes[request->joined_of[i]];
     }

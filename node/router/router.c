@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/router/router_internal.h"
 
 static enum status submit(struct router *router, const struct proto_request *asked,
@@ -35,8 +36,7 @@ static bool unsent(const struct request *request);
 
 struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *ctx)
 {
-    struct router *router = calloc(1, sizeof *router);
-    CHECK(router != NULL);
+    struct router *router = xcalloc(1, sizeof *router);
     router->withdraw = withdraw;
     router->withdraw_ctx = ctx;
     list_init(&router->queue);
@@ -330,8 +330,7 @@ static struct request *request_take(struct router *router)
         router->pool_count--;
         return CONTAINER_OF(link, struct request, link);
     }
-    struct request *request = calloc(1, sizeof *request);
-    CHECK(request != NULL);
+    struct request *request = xcalloc(1, sizeof *request);
     request_init(request);
     return request;
 }

@@ -8,6 +8,7 @@
  * number stays `untold`, which is "may have been done" for good. */
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/router/router_internal.h"
 
 static void sending_failed(struct router *router, struct job *job, uint32_t attempt,
@@ -303,8 +304,7 @@ static struct job *job_take(struct router *router, enum job_kind kind)
         job = CONTAINER_OF(link, struct job, link);
     } else {
         CHECK(router->slot_count < ROUTER_JOBS_MAX);
-        job = calloc(1, sizeof *job);
-        CHECK(job != NULL);
+        job = xcalloc(1, sizeof *job);
         list_init(&job->link);
         heap_node_init(&job->timer);
         job->id = router->slot_count;

@@ -17,6 +17,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/heap.h"
 #include "fsm/base/list.h"
 #include "fsm/base/tree.h"
@@ -111,8 +112,7 @@ static void put_big_endian(uint8_t *out, uint64_t value, unsigned len);
 
 struct waiters *waiters_create(void)
 {
-    struct waiters *waiters = calloc(1, sizeof *waiters);
-    CHECK(waiters != NULL);
+    struct waiters *waiters = xcalloc(1, sizeof *waiters);
     tree_init(&waiters->queues);
     list_init(&waiters->changed);
     heap_init(&waiters->timers, timer_before);
@@ -142,8 +142,7 @@ struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_
     if (waiters->stats.waiting >= WAITERS_MAX) {
         return NULL;
     }
-    struct waiter *waiter = calloc(1, sizeof *waiter + op->owner.len + KIN_LEN_REST);
-    CHECK(waiter != NULL);
+    struct waiter *waiter = xcalloc(1, sizeof *waiter + op->owner.len + KIN_LEN_REST);
     waiter->queue = queue_get(waiters, op->ns, op->keys[0].key);
     waiter->request = request;
     waiter->arrived_ns = now_ns;
@@ -330,8 +329,7 @@ static struct queue *queue_get(struct waiters *waiters, struct slice ns, struct 
     }
     uint8_t bytes[NAME_LEN_MAX];
     struct slice name = queue_name(ns, key, bytes);
-    queue = calloc(1, sizeof *queue + name.len);
-    CHECK(queue != NULL);
+    queue = xcalloc(1, sizeof *queue + name.len);
     list_init(&queue->changed);
     list_init(&queue->waiters);
     memcpy(queue->name, name.base, name.len);

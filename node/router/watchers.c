@@ -8,6 +8,8 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
+
 #define LOOK_MAX     16384u /* changes that one step compares; well below a millisecond */
 #define PROGRESS_PER 4u     /* told how far the log is after this part of the history */
 
@@ -68,8 +70,7 @@ static void tell(struct watchers *watchers, struct watcher *watcher, uint32_t co
 
 struct watchers *watchers_create(void)
 {
-    struct watchers *watchers = calloc(1, sizeof *watchers);
-    CHECK(watchers != NULL);
+    struct watchers *watchers = xcalloc(1, sizeof *watchers);
     watchers->first = 1;
     watchers->next = 1;
     list_init(&watchers->busy);
@@ -169,8 +170,7 @@ struct watcher *watchers_add(struct watchers *watchers, struct watch_reader *rea
         return NULL;
     }
     struct watcher *watcher =
-        calloc(1, sizeof *watcher + watch->ns.len + watch->prefix.len + watch->owner.len);
-    CHECK(watcher != NULL);
+        xcalloc(1, sizeof *watcher + watch->ns.len + watch->prefix.len + watch->owner.len);
     uint8_t *names = (uint8_t *)(watcher + 1);
     watcher->ns = keep_name(&names, watch->ns);
     watcher->prefix = keep_name(&names, watch->prefix);
@@ -315,8 +315,7 @@ static size_t entry_len(const struct changes *changes)
 
 static struct entry *entry_create(uint64_t index, const struct changes *changes, size_t len)
 {
-    struct entry *entry = malloc(len);
-    CHECK(entry != NULL);
+    struct entry *entry = xmalloc(len);
     entry->index = index;
     entry->count = changes_count(changes);
     entry->len = len;

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 #define PAUSE_NS (2000 * NS_PER_MS)
@@ -28,8 +28,7 @@ static enum status begin(struct backup *backup, uint64_t index);
 
 struct backup *backup_create(struct context *context)
 {
-    struct backup *backup = malloc(sizeof *backup);
-    CHECK(backup != NULL);
+    struct backup *backup = xmalloc(sizeof *backup);
     *backup = (struct backup){.context = context};
     return backup;
 }

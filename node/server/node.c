@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/api/api_socket.h"
@@ -96,8 +97,7 @@ static struct service_node service_node_of(struct node *node);
 enum node_exit node_create(const struct config *config, const struct node_callbacks *callbacks,
                            struct node **out_node)
 {
-    struct node *node = calloc(1, sizeof *node);
-    CHECK(node != NULL);
+    struct node *node = xcalloc(1, sizeof *node);
     node->context.config = *config;
     if (config->ephemeral) {
         node->context.config.data[0] = '\0';

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/dispatch/digest_vote.h"
@@ -151,8 +152,7 @@ const char *status_role_name(enum replica_member_role role)
 
 struct status_log *status_log_create(struct context *context)
 {
-    struct status_log *status_log = malloc(sizeof *status_log);
-    CHECK(status_log != NULL);
+    struct status_log *status_log = xmalloc(sizeof *status_log);
     *status_log = (struct status_log){.context = context};
     return status_log;
 }

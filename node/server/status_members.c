@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/membership/name_conflict.h"
 
@@ -160,8 +160,7 @@ static void roll_call(const struct status_sources *sources, struct roll *out_rol
     struct members_seat seats[MEMBERS_SEATS_MAX];
     struct members_view view;
     discovery_members(sources->cluster->discovery, seats, &view);
-    out_roll->rows = calloc(ROWS_MAX, sizeof *out_roll->rows);
-    CHECK(out_roll->rows != NULL);
+    out_roll->rows = xcalloc(ROWS_MAX, sizeof *out_roll->rows);
     unsigned count = members_list(&view, out_roll->rows, ROWS_MAX);
     for (unsigned i = 0; i < count; i++) {
         struct members_row row = out_roll->rows[i];

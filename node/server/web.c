@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/api/dashboard/dashboard.h"
 #include "node/api/http/metrics.h"
 #include "node/api/http/probes.h"
@@ -33,8 +34,7 @@ enum status web_open(struct context *context, const struct service_node *node,
     if (st != STATUS_OK) {
         return st;
     }
-    struct web *web = malloc(sizeof *web);
-    CHECK(web != NULL);
+    struct web *web = xmalloc(sizeof *web);
     *web = (struct web){.http = http, .node = *node};
     probes_add_routes(http, &web->node);
     metrics_add_route(http, &web->node);

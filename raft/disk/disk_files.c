@@ -22,6 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
@@ -549,8 +550,7 @@ static enum status disk_open_dir(struct disk *disk, struct disk_detail *detail)
 
 enum status disk_open(const char *dir, struct disk **out_disk, struct disk_detail *out_detail)
 {
-    struct disk *disk = calloc(1, sizeof(*disk));
-    CHECK(disk != NULL);
+    struct disk *disk = xcalloc(1, sizeof(*disk));
     disk->dir_fd = -1;
     disk->lock_fd = -1;
     disk->watermark_fd = -1;

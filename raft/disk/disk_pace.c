@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 
 #define SCORE_PER_SLOW_WRITE 2u /* a quick one takes 1 off: every other write slow is too many */
 #define SCORE_MAX            6u
@@ -36,8 +36,7 @@ static const char *const work_names[DISK_WORK_COUNT] = {
 
 struct disk_pace *disk_pace_create(void)
 {
-    struct disk_pace *pace = calloc(1, sizeof *pace);
-    CHECK(pace != NULL);
+    struct disk_pace *pace = xcalloc(1, sizeof *pace);
     return pace;
 }
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "raft/fsck/disk_error.h"
 
 struct disk_retries {
@@ -24,8 +25,7 @@ static void log_line(const struct disk_retries *retries, const struct disk_detai
 
 struct disk_retries *disk_retries_create(const struct disk_options *options)
 {
-    struct disk_retries *retries = calloc(1, sizeof *retries);
-    CHECK(retries != NULL);
+    struct disk_retries *retries = xcalloc(1, sizeof *retries);
     retries->options = options;
     return retries;
 }

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 #include "fsm/base/list.h"
 #include "raft/disk/disk_internal.h"
@@ -164,8 +165,7 @@ static int get_snapshot(struct raft_io *io, struct raft_io_snapshot_get *request
 {
     struct disk *disk = CONTAINER_OF(io, struct disk, io);
     CHECK(disk->snapshot_read == NULL);
-    struct snapshot_read *read = calloc(1, sizeof *read);
-    CHECK(read != NULL);
+    struct snapshot_read *read = xcalloc(1, sizeof *read);
     read->snapshot = raft_calloc(1, sizeof *read->snapshot);
     CHECK(read->snapshot != NULL);
     read->snapshot->bufs = raft_calloc(1, sizeof *read->snapshot->bufs);

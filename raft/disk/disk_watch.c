@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 #include "raft/disk/disk_internal.h"
@@ -78,8 +79,7 @@ struct disk_watch *disk_watch_create(struct disk *disk)
     if (raft_fd < 0) {
         return NULL;
     }
-    struct disk_watch *watch = calloc(1, sizeof *watch);
-    CHECK(watch != NULL);
+    struct disk_watch *watch = xcalloc(1, sizeof *watch);
     watch->disk = disk;
     watch->raft_fd = raft_fd;
     for (size_t idx = 0; idx < LASTING_COUNT; idx++) {

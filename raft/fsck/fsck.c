@@ -31,6 +31,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 #include "fsm/base/units.h"
 #include "raft/wrap/crc32.h"
@@ -342,8 +343,7 @@ static void wait_for_writes(const struct check *check)
 enum status fsck(const char *dir, const struct fsck_options *options, struct disk_state *out_state,
                  struct disk_detail *out_detail)
 {
-    struct check *check = calloc(1, sizeof(*check));
-    CHECK(check != NULL);
+    struct check *check = xcalloc(1, sizeof(*check));
     check->options = options;
     check->detail = out_detail;
     check->write_len_max =

@@ -10,6 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
+
 enum status check_corrupt(struct check *check, const char *name, uint64_t offset, const char *why)
 {
     disk_say(check->detail, "%s: offset %llu: %s", name, (unsigned long long)offset, why);
@@ -36,8 +38,7 @@ void *check_room(void *base, size_t count, size_t size)
     if ((count & (count - 1)) != 0) { /* full at 0, 1, 2, 4, 8 ... */
         return base;
     }
-    void *room = realloc(base, (count == 0 ? 1 : count * 2) * size);
-    CHECK(room != NULL);
+    void *room = xrealloc(base, (count == 0 ? 1 : count * 2) * size);
     return room;
 }
 

@@ -24,6 +24,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "raft/guard/status_map.h"
 
@@ -31,8 +32,7 @@
 
 void *guard_alloc(size_t len)
 {
-    void *memory = calloc(1, len);
-    CHECK(memory != NULL);
+    void *memory = xcalloc(1, len);
     return memory;
 }
 

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
+
 #define ANSWER_FRESH_MS 5u /* far less than a tick, after which a follower counts as silent */
 
 void guard_link_lost(struct guard *guard, raft_id peer_id)
@@ -180,8 +182,7 @@ static void guard_queue_send(struct guard *guard, struct raft_io_send *req)
 {
     if (guard->send_count == guard->send_cap) {
         size_t cap = guard->send_cap == 0 ? 64 : guard->send_cap * 2;
-        struct raft_io_send **grown = realloc(guard->sends, cap * sizeof(*grown));
-        CHECK(grown != NULL);
+        struct raft_io_send **grown = xrealloc(guard->sends, cap * sizeof(*grown));
         guard->sends = grown;
         guard->send_cap = cap;
     }

@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
@@ -26,8 +27,7 @@ static uint32_t fingerprint_entry(const struct raft_entry *entry);
 
 struct log_history *log_history_create(void)
 {
-    struct log_history *history = malloc(sizeof *history);
-    CHECK(history != NULL);
+    struct log_history *history = xmalloc(sizeof *history);
     history->first = 0;
     history->next = 0;
     return history;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/command_codec.h"
 
@@ -205,8 +206,7 @@ static struct batch_entry *entry_take(struct batch *batch)
         batch->spare_count--;
         return entry_at(link);
     }
-    struct batch_entry *entry = malloc(sizeof *entry);
-    CHECK(entry != NULL);
+    struct batch_entry *entry = xmalloc(sizeof *entry);
     list_init(&entry->link);
     list_init(&entry->proposals);
     buf_init(&entry->commands, ENTRY_LEN_MAX);

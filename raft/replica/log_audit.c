@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "raft/replica/replica_internal.h"
 
 /* Between two queries to the voters; well within an election time-out. */
@@ -56,8 +57,7 @@ static uint32_t audit_fingerprint(const struct log_audit *audit, raft_index inde
 
 struct log_audit *log_audit_create(struct replica *replica)
 {
-    struct log_audit *audit = calloc(1, sizeof *audit);
-    CHECK(audit != NULL);
+    struct log_audit *audit = xcalloc(1, sizeof *audit);
     audit->replica = replica;
     return audit;
 }

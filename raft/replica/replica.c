@@ -22,6 +22,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/snapshot.h"
 #include "raft/replica/no_disk.h"
@@ -82,8 +83,7 @@ enum status replica_open(const struct replica_config *config,
         log_memory_enable();
     }
 #endif
-    struct replica *replica = calloc(1, sizeof *replica);
-    CHECK(replica != NULL);
+    struct replica *replica = xcalloc(1, sizeof *replica);
     replica->config = *config;
     config_default(&replica->config);
     replica->snapshots_stretch = config->snapshot_entries == 0 && config->snapshot_bytes == 0;

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/command_codec.h"
 
@@ -392,8 +393,7 @@ static struct replica_flight *flight_take(struct replica *replica)
     if (link != NULL) {
         return CONTAINER_OF(link, struct replica_flight, link);
     }
-    struct replica_flight *flight = calloc(1, sizeof *flight);
-    CHECK(flight != NULL);
+    struct replica_flight *flight = xcalloc(1, sizeof *flight);
     list_init(&flight->link);
     flight->replica = replica;
     buf_init(&flight->results, RESULTS_LEN_MAX);

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
 /* Bytes of entries in one message. libraft knows no such limit, and MESSAGE_ENTRIES_MAX of the
@@ -166,8 +167,7 @@ static struct replica_peer *peer_get(struct replica *replica, uint64_t peer_id)
         }
     }
     if (peer == NULL && replica->peer_count < REPLICA_PEERS_MAX) {
-        peer = malloc(sizeof *peer);
-        CHECK(peer != NULL);
+        peer = xmalloc(sizeof *peer);
         replica->peers[replica->peer_count++] = peer;
     }
     if (peer != NULL) {

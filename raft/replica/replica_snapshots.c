@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/snapshot.h"
 #include "raft/guard/guard_internal.h"
 #include "raft/replica/replica_internal.h"
@@ -96,8 +97,7 @@ static void raise_problem(struct replica_snapshots *snapshots, enum replica_prob
 
 struct replica_snapshots *replica_snapshots_create(struct replica *replica)
 {
-    struct replica_snapshots *snapshots = calloc(1, sizeof *snapshots);
-    CHECK(snapshots != NULL);
+    struct replica_snapshots *snapshots = xcalloc(1, sizeof *snapshots);
     snapshots->replica = replica;
     snapshots->entry_len = 1;
     return snapshots;

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "fsm/snapshot.h"
 
@@ -42,8 +43,7 @@ void table_copies_init(struct table_copies *copies, size_t slice_len)
 struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm,
                                      bool urgent)
 {
-    struct table_copy *copy = calloc(1, sizeof *copy);
-    CHECK(copy != NULL);
+    struct table_copy *copy = xcalloc(1, sizeof *copy);
     buf_init(&copy->bytes, snapshot_len_estimate(fsm));
     copy->writer = snapshot_writer_create(fsm, &copy->bytes);
     copy->urgent = urgent;

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/api/dashboard/dashboard_json.h"
 #include "node/api/dashboard/event_feed.h"
 #include "node/api/dashboard/lease_search.h"
@@ -28,8 +29,7 @@ struct dashboard *dashboard_create(struct http *http, struct loop *loop, struct 
     size_t file_count = 0;
     const struct page_file *files = page_files(&file_count);
     struct dashboard *dashboard =
-        calloc(1, sizeof *dashboard + file_count * sizeof dashboard->files[0]);
-    CHECK(dashboard != NULL);
+        xcalloc(1, sizeof *dashboard + file_count * sizeof dashboard->files[0]);
     dashboard->dispatch = dispatch;
     dashboard->node = *node;
     dashboard->searches = lease_searches_create(loop, dispatch);

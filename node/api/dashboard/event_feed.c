@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "node/api/authorize.h"
 #include "node/api/dashboard/dashboard_json.h"
 
@@ -41,8 +42,7 @@ static void send_event(struct event_feed *feed, const char *head, json_t *data);
 
 struct event_feed *event_feed_create(struct loop *loop, struct dispatch *dispatch)
 {
-    struct event_feed *feed = calloc(1, sizeof *feed);
-    CHECK(feed != NULL);
+    struct event_feed *feed = xcalloc(1, sizeof *feed);
     feed->loop = loop;
     feed->dispatch = dispatch;
     feed->why_not_watching = "";
@@ -58,8 +58,7 @@ void event_feed_destroy(struct event_feed *feed)
 
 void event_feed_add(struct event_feed *feed, struct http_request *request)
 {
-    struct stream *stream = malloc(sizeof *stream);
-    CHECK(stream != NULL);
+    struct stream *stream = xmalloc(sizeof *stream);
     *stream = (struct stream){.feed = feed, .request = request};
     if (!http_stream_open(request,
                           &(struct http_callbacks){.ctx = stream, .on_gone = on_stream_gone})) {

@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/command.h"
 #include "node/api/dashboard/dashboard_json.h"
 #include "node/api/front_end.h"
@@ -69,8 +70,7 @@ static void search_destroy(void *ctx);
 
 struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch)
 {
-    struct lease_searches *searches = malloc(sizeof *searches);
-    CHECK(searches != NULL);
+    struct lease_searches *searches = xmalloc(sizeof *searches);
     *searches = (struct lease_searches){.loop = loop, .dispatch = dispatch};
     return searches;
 }
@@ -87,8 +87,7 @@ void lease_searches_start(struct lease_searches *searches, struct http_request *
         http_reply_text(request, 503, "too many searches are under way");
         return;
     }
-    struct search *search = calloc(1, sizeof *search);
-    CHECK(search != NULL);
+    struct search *search = xcalloc(1, sizeof *search);
     const char *why = read_query(search, request);
     why = why != NULL ? why : read_cursor(search, request);
     if (why != NULL) {

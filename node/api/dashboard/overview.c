@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "client/findings/findings.h"
+#include "fsm/base/alloc.h"
 #include "node/api/dashboard/dashboard_json.h"
 
 /* Names an owner without its namespace, so it may be the value of a Redis lock. */
@@ -83,8 +84,7 @@ static json_t *list_members(const struct service_node *node, const struct dispat
 
 static json_t *list_findings(const struct fields *status)
 {
-    struct tenure_field *fields = calloc(status->count, sizeof *fields);
-    CHECK(fields != NULL);
+    struct tenure_field *fields = xcalloc(status->count, sizeof *fields);
     for (uint32_t i = 0; i < status->count; i++) {
         const struct proto_field *item = &status->items[i];
         fields[i] = (struct tenure_field){

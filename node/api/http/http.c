@@ -11,6 +11,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/api/http/http_internal.h"
 #include "node/api/listener.h"
@@ -39,8 +40,7 @@ enum status http_open(struct loop *loop, const struct http_config *config,
                       char out_why[HTTP_WHY_LEN], struct http **out_http)
 {
     CHECK(config->connections_max >= 2);
-    struct http *http = calloc(1, sizeof *http);
-    CHECK(http != NULL);
+    struct http *http = xcalloc(1, sizeof *http);
     http->loop = loop;
     http->connections_max = config->connections_max;
     http->request_ns = ms_to_ns(config->request_ms > 0 ? config->request_ms : HTTP_REQUEST_MS);
@@ -72,8 +72,7 @@ enum status http_open(struct loop *loop, const struct http_config *config,
 
 enum status http_check(const struct http_config *config, char out_why[HTTP_WHY_LEN])
 {
-    struct http *http = calloc(1, sizeof *http);
-    CHECK(http != NULL);
+    struct http *http = xcalloc(1, sizeof *http);
     enum status st = prepare_server(http, config, out_why);
     if (st == STATUS_OK) {
         (void)close(http->listen_fd);

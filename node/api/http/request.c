@@ -8,6 +8,7 @@
 #include <strings.h>
 #include <sys/socket.h>
 
+#include "fsm/base/alloc.h"
 #include "node/api/http/http_internal.h"
 #include "node/os/close_on_fork.h"
 
@@ -248,8 +249,7 @@ void request_take_back(struct http_request *request)
 /* At its limit libmicrohttpd accepts nobody, so the last place is kept free. */
 static void open_connection(struct http *http, struct MHD_Connection *connection, void **socket_ctx)
 {
-    struct http_request *request = malloc(sizeof *request);
-    CHECK(request != NULL);
+    struct http_request *request = xmalloc(sizeof *request);
     *request = (struct http_request){
         .http = http,
         .connection = connection,

@@ -8,6 +8,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "node/api/listener.h"
 #include "node/api/resp/client.h"
 #include "node/config/options.h"
@@ -129,8 +130,7 @@ void resp_close(struct resp *resp, void (*cb)(void *ctx), void *ctx)
 
 static enum status prepare_port(const struct config *options, char *out_why, struct resp **out_resp)
 {
-    struct resp *resp = calloc(1, sizeof *resp);
-    CHECK(resp != NULL);
+    struct resp *resp = xcalloc(1, sizeof *resp);
     resp->config.options = options;
     const char *why = judge_options(options, resp);
     if (why != NULL) {

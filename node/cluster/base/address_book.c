@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
@@ -24,8 +25,7 @@ static void on_peers_written(void *ctx, int error);
 
 struct address_book *address_book_create(struct context *context)
 {
-    struct address_book *book = malloc(sizeof *book);
-    CHECK(book != NULL);
+    struct address_book *book = xmalloc(sizeof *book);
     *book = (struct address_book){.context = context};
     peer_table_init(&book->peers);
     return book;

@@ -15,6 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/command.h"
@@ -92,8 +93,7 @@ static const struct swim_member *namesake(const struct discovery *discovery, uin
 struct discovery *discovery_create(struct context *context, struct address_book *book,
                                    struct roster *roster)
 {
-    struct discovery *discovery = malloc(sizeof *discovery);
-    CHECK(discovery != NULL);
+    struct discovery *discovery = xmalloc(sizeof *discovery);
     *discovery = (struct discovery){
         .context = context, .book = book, .roster = roster, .peers = address_book_peers(book)};
     return discovery;

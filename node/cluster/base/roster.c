@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/membership/view.h"
@@ -63,8 +64,7 @@ static void on_order_done(struct dispatch_order *order, enum status status, cons
 
 struct roster *roster_create(struct context *context, struct address_book *book)
 {
-    struct roster *roster = malloc(sizeof *roster);
-    CHECK(roster != NULL);
+    struct roster *roster = xmalloc(sizeof *roster);
     *roster = (struct roster){.context = context, .book = book, .peers = address_book_peers(book)};
     return roster;
 }
@@ -232,8 +232,7 @@ enum status roster_make_room(struct roster *roster, uint64_t newcomer_id)
         roster_log_full(roster, newcomer_id);
         return STATUS_LIMIT;
     }
-    struct removal *removal = calloc(1, sizeof *removal);
-    CHECK(removal != NULL);
+    struct removal *removal = xcalloc(1, sizeof *removal);
     *removal =
         (struct removal){.roster = roster, .removed_id = dead_id, .newcomer_id = newcomer_id};
     if (replica_assign(roster->context->replica, dead_id, REPLICA_MEMBER_ROLE_NONE, on_removed,
@@ -278,8 +277,7 @@ void roster_announce_to(struct roster *roster, uint64_t peer_id)
     }
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned member_count = replica_members(roster->context->replica, members);
-    struct frame_peer *known = calloc(PEER_TABLE_MAX + 1, sizeof *known);
-    CHECK(known != NULL);
+    struct frame_peer *known = xcalloc(PEER_TABLE_MAX + 1, sizeof *known);
     uint32_t count = 0;
     known[count++] = (struct frame_peer){
         .id = view.node_id,
@@ -304,8 +302,7 @@ void roster_announce_to(struct roster *roster, uint64_t peer_id)
 
 void roster_receive(struct roster *roster, struct slice payload)
 {
-    struct frame_peer *told = calloc(PEER_TABLE_MAX, sizeof *told);
-    CHECK(told != NULL);
+    struct frame_peer *told = xcalloc(PEER_TABLE_MAX, sizeof *told);
     uint32_t count = 0;
     if (frame_peers_decode(payload, PEER_TABLE_MAX, told, &count) != STATUS_OK) {
         count = 0;
@@ -349,8 +346,7 @@ enum status roster_reconfigure(struct roster *roster, const struct order *order,
     if (roster->context->phase != NODE_PHASE_RUNNING) {
         return STATUS_CLOSING;
     }
-    struct wish *wish = calloc(1, sizeof *wish);
-    CHECK(wish != NULL);
+    struct wish *wish = xcalloc(1, sizeof *wish);
     *wish = (struct wish){
         .order = {.order = *order,
                   .deadline_ns = sub_or_zero_u64(deadline_ns, ORDER_MARGIN_NS),

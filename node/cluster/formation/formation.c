@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 #include "node/cluster/formation/founding.h"
@@ -67,8 +68,8 @@ struct formation *formation_create(struct context *context, struct address_book 
                                    struct keyring *keyring, struct member_claims *claims,
                                    struct formation_callback callback)
 {
-    struct formation *formation = malloc(sizeof *formation);
-    CHECK(formation != NULL && context->config.bootstrap_expect == context->config.join_count);
+    struct formation *formation = xmalloc(sizeof *formation);
+    CHECK(context->config.bootstrap_expect == context->config.join_count);
     *formation = (struct formation){.context = context,
                                     .keyring = keyring,
                                     .founding = founding_create(context, book, keyring),

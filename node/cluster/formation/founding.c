@@ -7,6 +7,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "node/os/wall_clock.h"
 
 #define FILE_NAME "charter"
@@ -35,8 +36,7 @@ static void forget_charter(struct founding *founding);
 struct founding *founding_create(struct context *context, struct address_book *book,
                                  struct keyring *keyring)
 {
-    struct founding *founding = malloc(sizeof *founding);
-    CHECK(founding != NULL);
+    struct founding *founding = xmalloc(sizeof *founding);
     *founding = (struct founding){.context = context,
                                   .book = book,
                                   .keyring = keyring,

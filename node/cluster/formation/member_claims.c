@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
+
 #define TEXT_LEN 256u
 
 /* A longer gap between two calls may be a pause of the process, in which it heard nothing. */
@@ -26,8 +28,7 @@ static void note_conflict(struct member_claims *claims);
 
 struct member_claims *member_claims_create(struct context *context, struct roster *roster)
 {
-    struct member_claims *claims = malloc(sizeof *claims);
-    CHECK(claims != NULL);
+    struct member_claims *claims = xmalloc(sizeof *claims);
     *claims = (struct member_claims){
         .context = context, .roster = roster, .listen_left_ns = MEMBER_CLAIMS_LISTEN_NS};
     return claims;

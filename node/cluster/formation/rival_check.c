@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "node/cluster/formation/roll_call.h"
 
 #define TEXT_LEN 480u
@@ -39,8 +40,7 @@ static void describe_rival(struct rival_check *check, unsigned idx);
 struct rival_check *rival_check_create(struct context *context, struct roster *roster,
                                        const struct tls_secret *secret)
 {
-    struct rival_check *check = malloc(sizeof *check);
-    CHECK(check != NULL);
+    struct rival_check *check = xmalloc(sizeof *check);
     *check = (struct rival_check){.context = context, .roster = roster, .secret = secret};
     buf_init(&check->question, TEXT_LEN);
     charter_question_encode(&(struct charter_question){.list = CHARTER_LIST_NONE},

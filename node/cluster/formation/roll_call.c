@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/cluster/trust/credentials.h"
 #include "node/net/link/inquiry.h"
@@ -48,8 +49,8 @@ static void hang_up(struct listing *entry);
 struct roll_call *roll_call_create(struct context *context, const struct tls_secret *secret,
                                    void (*on_done)(void *ctx), void *ctx)
 {
-    struct roll_call *roll_call = malloc(sizeof *roll_call);
-    CHECK(roll_call != NULL && context->config.join_count <= MUSTER_SEATS_MAX);
+    struct roll_call *roll_call = xmalloc(sizeof *roll_call);
+    CHECK(context->config.join_count <= MUSTER_SEATS_MAX);
     *roll_call = (struct roll_call){.context = context,
                                     .secret = *secret,
                                     .on_done = on_done,

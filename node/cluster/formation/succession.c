@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
 #define ORDER_NS (10 * NS_PER_S) /* then it is given anew */
@@ -22,8 +23,7 @@ static void on_done(void *call, enum status status, const char *text);
 struct succession *succession_create(struct context *context, struct roster *roster,
                                      struct discovery *discovery)
 {
-    struct succession *succession = malloc(sizeof *succession);
-    CHECK(succession != NULL);
+    struct succession *succession = xmalloc(sizeof *succession);
     *succession = (struct succession){.context = context, .roster = roster, .discovery = discovery};
     return succession;
 }

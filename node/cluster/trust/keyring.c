@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/cluster/trust/majority_clock.h"
@@ -54,8 +55,7 @@ static bool take_certificate(struct keyring *keyring, const struct replica_view 
 struct keyring *keyring_create(struct context *context, struct address_book *book,
                                struct discovery *discovery)
 {
-    struct keyring *keyring = malloc(sizeof *keyring);
-    CHECK(keyring != NULL);
+    struct keyring *keyring = xmalloc(sizeof *keyring);
     *keyring = (struct keyring){.context = context,
                                 .book = book,
                                 .discovery = discovery,

@@ -16,6 +16,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/invites.h"
@@ -75,8 +76,7 @@ struct rotation *rotation_create(struct context *context, struct address_book *b
                                  struct roster *roster, struct discovery *discovery,
                                  struct keyring *keyring)
 {
-    struct rotation *rotation = malloc(sizeof *rotation);
-    CHECK(rotation != NULL);
+    struct rotation *rotation = xmalloc(sizeof *rotation);
     *rotation = (struct rotation){.context = context,
                                   .roster = roster,
                                   .discovery = discovery,
@@ -124,8 +124,7 @@ enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
         *out_detail = "a key rotation is in progress, and 64 requests already wait for it";
         return STATUS_OVERLOADED;
     }
-    struct caller *waiting = malloc(sizeof *waiting);
-    CHECK(waiting != NULL);
+    struct caller *waiting = xmalloc(sizeof *waiting);
     *waiting = (struct caller){.cb = cb, .call = call};
     list_init(&waiting->link);
     list_append(&pending->callers, &waiting->link);

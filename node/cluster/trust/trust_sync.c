@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-#include "fsm/base/check.h"
+#include "fsm/base/alloc.h"
 #include "node/net/peer_frame.h"
 
 struct trust_sync {
@@ -21,8 +21,7 @@ static void ask(struct trust_sync *trust_sync, uint64_t peer_id);
 struct trust_sync *trust_sync_create(struct context *context, struct roster *roster,
                                      struct keyring *keyring, struct rotation *rotation)
 {
-    struct trust_sync *trust_sync = malloc(sizeof *trust_sync);
-    CHECK(trust_sync != NULL);
+    struct trust_sync *trust_sync = xmalloc(sizeof *trust_sync);
     *trust_sync = (struct trust_sync){.context = context,
                                       .roster = roster,
                                       .keyring = keyring,

@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "node/os/address.h"
 #include "node/os/close_on_fork.h"
 #include "node/os/nonlocal_bind.h"
@@ -116,8 +117,7 @@ enum status gossip_open(struct loop *loop, const char *listen,
                         const struct gossip_callbacks *callbacks, char *out_why,
                         struct gossip **out_gossip)
 {
-    struct gossip *gossip = calloc(1, sizeof *gossip);
-    CHECK(gossip != NULL);
+    struct gossip *gossip = xcalloc(1, sizeof *gossip);
     gossip->loop = loop;
     gossip->callbacks = *callbacks;
     buf_init(&gossip->output, DATAGRAM_LEN_MAX);

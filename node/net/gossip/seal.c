@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 
 #define SEAL_VERSION 1u
@@ -50,8 +51,7 @@ struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_
     if (sodium_init() < 0) {
         return NULL;
     }
-    struct seal *seal = calloc(1, sizeof *seal);
-    CHECK(seal != NULL);
+    struct seal *seal = xcalloc(1, sizeof *seal);
     seal->self_id = self_id;
     seal->life = life;
     seal->bound[0] = SEAL_VERSION;

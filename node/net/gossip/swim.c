@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/types.h"
 #include "node/net/gossip/swim_internal.h"
 
@@ -42,8 +43,7 @@ static void write_news(struct swim *swim, uint64_t now_ns);
 struct swim *swim_create(const struct swim_config *config, uint64_t now_ns)
 {
     CHECK(config->self_id != 0 && config->about.address[0] != '\0');
-    struct swim *swim = calloc(1, sizeof *swim);
-    CHECK(swim != NULL);
+    struct swim *swim = xcalloc(1, sizeof *swim);
     swim_members_init(swim);
     rng_init(&swim->rng, config->seed);
     /* Each start numbers its probes differently, so that no old answer matches a new probe. */

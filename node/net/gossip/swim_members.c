@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/types.h"
 #include "node/net/gossip/swim_internal.h"
 
@@ -36,9 +37,8 @@ static uint64_t suspicion_ns(const struct swim *swim, const struct entry *entry)
 
 void swim_members_init(struct swim *swim)
 {
-    swim->entries = calloc(SWIM_MEMBERS_MAX, sizeof *swim->entries);
-    swim->order = calloc(SWIM_MEMBERS_MAX, sizeof *swim->order);
-    CHECK(swim->entries != NULL && swim->order != NULL);
+    swim->entries = xcalloc(SWIM_MEMBERS_MAX, sizeof *swim->entries);
+    swim->order = xcalloc(SWIM_MEMBERS_MAX, sizeof *swim->order);
     list_init(&swim->news);
     list_init(&swim->changed);
     list_init(&swim->suspects);
@@ -305,8 +305,7 @@ static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
         }
         forget(swim, oldest);
     }
-    struct entry *entry = calloc(1, sizeof *entry);
-    CHECK(entry != NULL);
+    struct entry *entry = xcalloc(1, sizeof *entry);
     entry->member = (struct swim_member){
         .id = id,
         .state = MEMBER_STATE_ALIVE,

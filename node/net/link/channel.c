@@ -4,6 +4,8 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/alloc.h"
+
 #define KEEP_CAP     65536u     /* a buffer that is empty keeps at most this much memory */
 #define SEAL_LEN_MAX (1u << 20) /* in one go: half a millisecond */
 
@@ -44,8 +46,7 @@ struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dia
         .on_end = on_end,
         .on_closed = on_closed,
     };
-    struct channel *channel = calloc(1, sizeof *channel);
-    CHECK(channel != NULL);
+    struct channel *channel = xcalloc(1, sizeof *channel);
     channel->conn = conn_create(pool, CONN_KIND_TCP, &below, channel);
     channel->session = tls != NULL ? tls_session_create(tls, dialled) : NULL;
     channel->dialled = dialled;

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/net/link/link_internal.h"
@@ -211,8 +212,7 @@ static bool find_descriptor(struct links *links, const char *address, bool diall
 
 static struct link *create_link(struct links *links, enum link_state state, struct tls *tls)
 {
-    struct link *link = calloc(1, sizeof *link);
-    CHECK(link != NULL);
+    struct link *link = xcalloc(1, sizeof *link);
     link->links = links;
     link->state = state;
     list_init(&link->link);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <uv.h>
 
+#include "fsm/base/alloc.h"
 #include "node/net/link/link_internal.h"
 
 struct inquiry {
@@ -33,8 +34,7 @@ struct inquiry *inquiry_open(struct loop *loop, const struct inquiry_options *op
     static const struct conn_callbacks callbacks = {
         .on_bytes = on_bytes, .on_end = on_end, .on_closed = on_closed};
     CHECK(options->question.len <= LINK_FRAME_HELLO_LEN_MAX);
-    struct inquiry *inquiry = malloc(sizeof *inquiry);
-    CHECK(inquiry != NULL);
+    struct inquiry *inquiry = xmalloc(sizeof *inquiry);
     *inquiry = (struct inquiry){.on_reply = options->on_reply,
                                 .ctx = options->ctx,
                                 .loop = loop,

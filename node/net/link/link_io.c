@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/net/link/link_internal.h"
@@ -56,8 +57,7 @@ bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk, st
         channel_send(link->channel, buf_slice(&links->scratch));
         channel_send(link->channel, payload);
     } else {
-        struct bulk_frame *frame = malloc(sizeof *frame + len);
-        CHECK(frame != NULL);
+        struct bulk_frame *frame = xmalloc(sizeof *frame + len);
         frame->len = len;
         memcpy(frame->bytes, links->scratch.base, LINK_FRAME_HEADER_LEN);
         if (payload.len > 0) {

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/random.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/net/link/link_internal.h"
@@ -35,8 +36,7 @@ enum status links_open(struct loop *loop, const struct link_config *config,
                        const struct link_callbacks *callbacks, char *out_why,
                        struct links **out_links)
 {
-    struct links *links = calloc(1, sizeof *links);
-    CHECK(links != NULL);
+    struct links *links = xcalloc(1, sizeof *links);
     links->loop = loop;
     links->callbacks = *callbacks;
     links->sealed = config->sealed;

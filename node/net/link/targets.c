@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
@@ -155,8 +156,7 @@ static unsigned place_of(const struct link_targets *targets, uint64_t id)
 
 static struct link_target *create(uint64_t id, const struct address *address, uint64_t now_ns)
 {
-    struct link_target *target = calloc(1, sizeof *target);
-    CHECK(target != NULL);
+    struct link_target *target = xcalloc(1, sizeof *target);
     target->id = id;
     target->dial_at_ns = now_ns;
     set_address(target, address);

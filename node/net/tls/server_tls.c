@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
@@ -40,8 +41,7 @@ static void take_sealed(SSL *ssl, struct buf *out);
 struct server_tls *server_tls_create(const char *certificate_path, const char *key_path,
                                      char out_why[SERVER_TLS_WHY_LEN])
 {
-    struct server_tls *tls = calloc(1, sizeof *tls);
-    CHECK(tls != NULL);
+    struct server_tls *tls = xcalloc(1, sizeof *tls);
     tls->certificate_path = certificate_path;
     tls->key_path = key_path;
     tls->stamp = stamp_files(tls);

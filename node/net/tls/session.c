@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/net/tls/certificate_internal.h"
 #include "node/net/tls/key_screen.h"
@@ -361,8 +362,7 @@ static const char *set_up_context(SSL_CTX *context)
 
 static struct tls *new_tls(const struct tls_options *options)
 {
-    struct tls *tls = calloc(1, sizeof *tls);
-    CHECK(tls != NULL);
+    struct tls *tls = xcalloc(1, sizeof *tls);
     tls->users = 1;
     tls->stream = new_stream_method();
     memcpy(tls->cluster_id, options->cluster_id, CLUSTER_ID_LEN);
@@ -578,8 +578,7 @@ bool tls_try_handshake(const struct tls_options *options, struct certificate_why
 
 struct tls_session *tls_session_create(struct tls *tls, bool dialled)
 {
-    struct tls_session *session = calloc(1, sizeof *session);
-    CHECK(session != NULL);
+    struct tls_session *session = xcalloc(1, sizeof *session);
     session->tls = tls;
     tls->users++;
     BIO *stream = BIO_new(tls->stream);
