@@ -39,7 +39,7 @@ tenure_library(node-tls SOURCES
     net/tls/self_test.c
     net/tls/server_tls.c
     net/tls/session.c
-    LIBS fsm-base PkgConfig::OPENSSL
+    LIBS fsm-base PkgConfig::OPENSSL PkgConfig::SODIUM
 )
 tenure_library(node-gossip SOURCES
     net/gossip/gossip.c

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "client/cli/command_table.h"
+#include "fsm/base/digits.h"
 #include "fsm/base/suggest.h"
 
 #define AT(member)         offsetof(struct options, member)
@@ -200,18 +201,7 @@ bool no_args(const struct cli *cli)
 
 bool parse_u64(const char *text, uint64_t *out_value)
 {
-    uint64_t value = 0;
-    if (text[0] == '\0') {
-        return false;
-    }
-    for (const char *at = text; *at != '\0'; at++) {
-        if (*at < '0' || *at > '9' || __builtin_mul_overflow(value, 10u, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(*at - '0'), &value)) {
-            return false;
-        }
-    }
-    *out_value = value;
-    return true;
+    return decimal_parse(slice_text(text), out_value);
 }
 
 static bool read_option(struct reader *reader)

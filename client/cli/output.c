@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "client/cli/wait_notice.h"
+#include "fsm/base/digits.h"
 
 /* Readers that hold numbers as doubles, such as jq and JavaScript, round larger ones. */
 #define JSON_EXACT_MAX (1ull << 53)
@@ -182,9 +183,7 @@ void json_set_bytes(json_t *object, const char *name, const void *bytes, size_t 
         complain("out of memory", NULL);
         exit(EXIT_CODE_INTERNAL);
     }
-    for (size_t i = 0; i < len; i++) {
-        (void)snprintf(hex + 2 * i, 3, "%02x", ((const unsigned char *)bytes)[i]);
-    }
+    hex_encode(bytes, len, hex);
     char hex_name[64];
     (void)snprintf(hex_name, sizeof hex_name, "%s_hex", name);
     json_set(object, hex_name, json_text(hex));

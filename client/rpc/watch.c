@@ -9,6 +9,7 @@
 #include "client/rpc/retry.h"
 #include "client/rpc/watch_stream.h"
 #include "fsm/base/alloc.h"
+#include "fsm/base/digits.h"
 
 #define RULE_PREFIX "must not be given beside a key"
 #define RULE_FROM   "must be what an earlier watch has said as resume"
@@ -145,12 +146,12 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
 
 const char *tenure_watch_resume(struct tenure_watch *watch)
 {
-    static const char digits[] = "0123456789abcdef";
     struct slice bytes = buf_slice(&watch->watching.resume);
     buf_clear(&watch->resume);
     for (size_t i = 0; i < bytes.len; i++) {
-        buf_append_u8(&watch->resume, (uint8_t)digits[bytes.base[i] >> 4]);
-        buf_append_u8(&watch->resume, (uint8_t)digits[bytes.base[i] & 0xf]);
+        char hex[3];
+        hex_encode(&bytes.base[i], 1, hex);
+        buf_append(&watch->resume, hex, 2);
     }
     buf_append_u8(&watch->resume, 0);
     return bytes.len > 0 ? (const char *)watch->resume.base : NULL;

@@ -1,12 +1,13 @@
 /* Escaping is done by hand: no formatting functions here, so that the state machine needs none. */
 #include "fsm/base/violation.h"
 
+#include "fsm/base/digits.h"
+
 #define ELLIPSIS "..."
 
 void violation_set(struct violation *violation, const char *field, struct slice value,
                    const char *rule)
 {
-    static const char digits[] = "0123456789abcdef";
     size_t room = VIOLATION_VALUE_LEN_MAX - sizeof ELLIPSIS; /* room for the ellipsis is kept */
     size_t at = 0;
     size_t i = 0;
@@ -22,8 +23,8 @@ void violation_set(struct violation *violation, const char *field, struct slice 
         } else {
             violation->value[at++] = '\\';
             violation->value[at++] = 'x';
-            violation->value[at++] = digits[byte >> 4];
-            violation->value[at++] = digits[byte & 15u];
+            hex_encode(&byte, 1, violation->value + at);
+            at += 2;
         }
     }
     if (i < value.len) {

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "fsm/base/digits.h"
 #include "fsm/base/duration.h"
 #include "fsm/base/units.h"
 #include "node/config/config_text.h"
@@ -252,18 +253,7 @@ static bool set_endpoints(struct config *config, struct slice text)
 /* Digits only, no leading zero but "0" itself. */
 static bool parse_number(struct slice text, uint64_t *out_number)
 {
-    uint64_t number = 0;
-    if (text.len == 0 || text.len > DIGITS_MAX || (text.len > 1 && text.base[0] == '0')) {
-        return false;
-    }
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.base[i] < '0' || text.base[i] > '9') {
-            return false;
-        }
-        number = number * 10 + (uint64_t)(text.base[i] - '0');
-    }
-    *out_number = number;
-    return true;
+    return text.len <= DIGITS_MAX && decimal_parse_strict(text, out_number);
 }
 
 static bool parse_quantity(struct slice text, const struct unit *units, uint64_t *out_number)

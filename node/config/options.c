@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/digits.h"
 #include "node/config/config_text.h"
 #include "node/net/tls/join_token.h"
 
@@ -103,12 +104,9 @@ enum status options_group(const struct config *config, int64_t *out_gid,
         *out_gid = -1;
         return STATUS_OK;
     }
-    if (name[strspn(name, "0123456789")] == '\0' && strlen(name) <= 9) {
-        int64_t gid = 0;
-        for (const char *at = name; *at != '\0'; at++) {
-            gid = gid * 10 + (*at - '0');
-        }
-        *out_gid = gid;
+    uint64_t gid = 0;
+    if (strlen(name) <= 9 && decimal_parse(slice_text(name), &gid)) {
+        *out_gid = (int64_t)gid;
         return STATUS_OK;
     }
     /* Before the loop runs: the only place where this may block. */

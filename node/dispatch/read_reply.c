@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/digits.h"
 #include "fsm/invites.h"
 
 #define NAMESPACE_ROW_LEN 3u
@@ -141,9 +142,7 @@ static void make_invites(struct read_reply *answer, const struct fsm *fsm,
     struct proto_field *field = answer->fields;
     for (unsigned i = 0; i < invites->count; i++) {
         const struct invite *invite = &invites->items[i];
-        for (unsigned at = 0; at < INVITE_ID_LEN; at++) {
-            (void)snprintf(&answer->ids[i][2 * at], 3, "%02x", invite->hash[at]);
-        }
+        hex_encode(invite->hash, INVITE_ID_LEN, answer->ids[i]);
         *field++ = (struct proto_field){
             .name = slice_text("invite_id"),
             .kind = PROTO_VALUE_KIND_TEXT,

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "fsm/base/digits.h"
 
 #define GROUPS 8u
 
@@ -54,18 +55,12 @@ enum status address_parse(struct slice text, struct address *out_address)
 /* Digits only, no sign, no leading zero but "0" itself. */
 bool address_parse_port(struct slice text, uint16_t *out_port)
 {
-    uint32_t port = 0;
-    if (text.len == 0 || text.len > 5 || (text.len > 1 && text.base[0] == '0')) {
+    uint64_t port = 0;
+    if (!decimal_parse_strict(text, &port) || port > UINT16_MAX) {
         return false;
     }
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.base[i] < '0' || text.base[i] > '9') {
-            return false;
-        }
-        port = port * 10 + (uint32_t)(text.base[i] - '0');
-    }
     *out_port = (uint16_t)port;
-    return port <= UINT16_MAX;
+    return true;
 }
 
 void address_format(const struct address *address, char out_text[ADDRESS_TEXT_LEN])

@@ -1,6 +1,7 @@
 /* RFC 8259, section 7. */
 #include "node/os/json_text.h"
 
+#include "fsm/base/digits.h"
 #include "fsm/base/utf8.h"
 
 #define REPLACEMENT_CHARACTER 0xfffdu
@@ -33,12 +34,7 @@ void json_append_text(struct buf *out, struct slice text)
 
 static void append_utf16_unit(struct buf *out, uint32_t unit)
 {
-    static const char digits[] = "0123456789abcdef";
-    const char escape[] = {'\\',
-                           'u',
-                           digits[unit >> 12],
-                           digits[unit >> 8 & 15],
-                           digits[unit >> 4 & 15],
-                           digits[unit & 15]};
-    buf_append(out, escape, sizeof escape);
+    char escape[7] = "\\u";
+    hex_encode((const uint8_t[]){(uint8_t)(unit >> 8), (uint8_t)unit}, 2, escape + 2);
+    buf_append(out, escape, 6);
 }

@@ -14,6 +14,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
+#include "fsm/base/digits.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 #include "node/os/json_text.h"
@@ -282,7 +283,6 @@ static void format_value(const struct log_field *field, struct buf *out)
 /* Bare where nothing in it could be misread, else in quotes with escapes. */
 static void format_text(struct slice text, struct buf *out)
 {
-    static const char digits[] = "0123456789abcdef";
     if (is_bare(text)) {
         buf_append(out, text.base, text.len);
         return;
@@ -297,9 +297,9 @@ static void format_text(struct slice text, struct buf *out)
         } else if (byte >= 0x20 && byte < 0x7f) {
             buf_append_u8(out, byte);
         } else {
-            append_text(out, "\\x");
-            buf_append_u8(out, (uint8_t)digits[byte >> 4]);
-            buf_append_u8(out, (uint8_t)digits[byte & 15u]);
+            char escape[5] = "\\x";
+            hex_encode(&byte, 1, escape + 2);
+            append_text(out, escape);
         }
     }
     if (len < text.len) {

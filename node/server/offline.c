@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "fsm/base/check.h"
+#include "fsm/base/digits.h"
 #include "fsm/snapshot.h"
 #include "node/cluster/superseded.h"
 #include "node/cluster/trust/credentials.h"
@@ -234,15 +235,9 @@ static enum status judge(struct asked *asked, struct disk_detail *detail)
 
 static bool read_number(const char *text, uint64_t *out_number)
 {
-    uint64_t number = 0;
-    for (const char *at = text; *at != '\0'; at++) {
-        if (*at < '0' || *at > '9' || __builtin_mul_overflow(number, 10u, &number) ||
-            __builtin_add_overflow(number, (uint64_t)(*at - '0'), &number)) {
-            return false;
-        }
-    }
-    *out_number = number;
-    return number <= TOKEN_FLOOR_MAX;
+    *out_number = 0;
+    return text[0] == '\0' ||
+           (decimal_parse(slice_text(text), out_number) && *out_number <= TOKEN_FLOOR_MAX);
 }
 
 /* That is the user's mistake, and no internal error. Of --data only the parent must exist. */
@@ -618,9 +613,7 @@ static void tell_directory(const struct recovery_found *found, struct offline_re
 static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *findings)
 {
     char id[2 * CLUSTER_ID_LEN + 1];
-    for (size_t i = 0; i < CLUSTER_ID_LEN; i++) {
-        (void)snprintf(id + 2 * i, 3, "%02x", cluster->id[i]);
-    }
+    hex_encode(cluster->id, CLUSTER_ID_LEN, id);
     fields_add_text(&findings->fields, "cluster_id", id);
     fields_add_u64(&findings->fields, "generation", cluster->generation);
 }

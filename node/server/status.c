@@ -8,6 +8,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
+#include "fsm/base/digits.h"
 #include "fsm/base/units.h"
 #include "node/dispatch/digest_vote.h"
 #include "node/server/redis_port.h"
@@ -398,9 +399,7 @@ static void add_identity(const struct status_sources *sources, const struct repl
 {
     (void)sources;
     char cluster[2 * CLUSTER_ID_LEN + 1];
-    for (unsigned i = 0; i < CLUSTER_ID_LEN; i++) {
-        (void)snprintf(cluster + (size_t)2 * i, 3, "%02x", view->identity.id[i]);
-    }
+    hex_encode(view->identity.id, CLUSTER_ID_LEN, cluster);
     bool born = view->state != REPLICA_STATE_EMPTY;
     fields_add_text(out, "cluster_id", born ? cluster : "");
     fields_add_u64(out, "generation", view->identity.generation);

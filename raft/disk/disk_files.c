@@ -24,6 +24,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
+#include "fsm/base/digits.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
@@ -114,9 +115,7 @@ static size_t identity_encode(const struct disk_identity *identity,
                               char out_text[IDENTITY_TEXT_LEN_MAX])
 {
     char id[2 * CLUSTER_ID_LEN + 1];
-    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
-        (void)snprintf(id + 2 * idx, 3, "%02x", identity->cluster.id[idx]);
-    }
+    hex_encode(identity->cluster.id, CLUSTER_ID_LEN, id);
     unsigned version = identity->founding.ids[0] != 0   ? DISK_IDENTITY_VERSION_FOUNDERS
                        : identity->founding.voters != 0 ? DISK_IDENTITY_VERSION_FOUNDER
                                                         : DISK_IDENTITY_VERSION;

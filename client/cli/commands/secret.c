@@ -11,6 +11,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/digits.h"
+
 #define SECRET_LEN 32u                  /* random bytes */
 #define TEXT_LEN   (2 * SECRET_LEN + 1) /* in hexadecimal, and a line end */
 
@@ -55,9 +57,8 @@ static bool draw_secret(char out_text[TEXT_LEN + 1])
     if (getrandom(bytes, sizeof bytes, 0) != (ssize_t)sizeof bytes) {
         return false;
     }
-    for (size_t i = 0; i < SECRET_LEN; i++) {
-        (void)snprintf(out_text + 2 * i, 4, "%02x\n", bytes[i]);
-    }
+    hex_encode(bytes, SECRET_LEN, out_text);
+    memcpy(out_text + 2 * SECRET_LEN, "\n", 2);
     return true;
 }
 

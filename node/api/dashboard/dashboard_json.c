@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "fsm/base/digits.h"
 #include "fsm/base/utf8.h"
 
 #define HIDDEN_PREFIX "redis:"
@@ -134,13 +135,9 @@ static json_t *name_lease(struct slice ns, struct slice key, enum lease_state st
 
 static void set_hex(json_t *object, const char *name, struct slice bytes)
 {
-    static const char digits[] = "0123456789abcdef";
-    char hex[2 * META_LEN_MAX];
+    char hex[2 * META_LEN_MAX + 1];
     size_t len = min_u64(bytes.len, META_LEN_MAX);
-    for (size_t i = 0; i < len; i++) {
-        hex[2 * i] = digits[bytes.base[i] >> 4];
-        hex[2 * i + 1] = digits[bytes.base[i] & 0xf];
-    }
+    hex_encode(bytes.base, len, hex);
     if (len > 0) {
         dashboard_json_set(object, name, json_stringn_nocheck(hex, 2 * len));
     }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/digits.h"
 #include "fsm/command.h"
 #include "node/api/dashboard/dashboard_json.h"
 #include "node/api/front_end.h"
@@ -120,15 +121,11 @@ static const char *read_query(struct search *search, const struct http_request *
     }
     search->limit = LEASE_SEARCH_LIMIT_MAX;
     if (http_query(request, "limit", &value)) {
-        uint32_t limit = 0;
-        for (size_t i = 0; i < value.len && limit <= LEASE_SEARCH_LIMIT_MAX; i++) {
-            bool is_digit = value.base[i] >= '0' && value.base[i] <= '9';
-            limit = is_digit ? limit * 10 + (uint32_t)(value.base[i] - '0') : UINT32_MAX;
-        }
-        if (limit < 1 || limit > LEASE_SEARCH_LIMIT_MAX) {
+        uint64_t limit = 0;
+        if (!decimal_parse(value, &limit) || limit < 1 || limit > LEASE_SEARCH_LIMIT_MAX) {
             return "limit must be a whole number in 1..100";
         }
-        search->limit = limit;
+        search->limit = (uint32_t)limit;
     }
     return NULL;
 }

@@ -5,6 +5,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "fsm/base/digits.h"
+
 #define DIGITS_MAX    18u
 #define ERROR_LEN_MAX 512u
 
@@ -54,18 +56,7 @@ bool resp_is(struct slice arg, const char *word)
 
 bool resp_number(struct slice arg, uint64_t *out_number)
 {
-    if (arg.len == 0 || arg.len > DIGITS_MAX || (arg.len > 1 && arg.base[0] == '0')) {
-        return false;
-    }
-    uint64_t number = 0;
-    for (size_t at = 0; at < arg.len; at++) {
-        if (arg.base[at] < '0' || arg.base[at] > '9') {
-            return false;
-        }
-        number = number * 10 + (uint64_t)(arg.base[at] - '0');
-    }
-    *out_number = number;
-    return true;
+    return arg.len <= DIGITS_MAX && decimal_parse_strict(arg, out_number);
 }
 
 void resp_put_status(struct resp_writer *writer, const char *text)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/digits.h"
 
 #define TEXT_LEN 256u
 
@@ -77,9 +78,7 @@ void member_claims_on_claimed(struct member_claims *claims,
         return;
     }
     char id[2 * CLUSTER_ID_LEN + 1];
-    for (size_t i = 0; i < CLUSTER_ID_LEN; i++) {
-        (void)snprintf(id + 2 * i, 3, "%02x", cluster_id[i]);
-    }
+    hex_encode(cluster_id, CLUSTER_ID_LEN, id);
     host = host[0] != '\0' ? host : "another host";
     if (view.state != REPLICA_STATE_EMPTY) {
         (void)snprintf(claims->conflict, sizeof claims->conflict,

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "fsm/base/digits.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 #include "node/net/tls/session.h"
@@ -238,21 +239,16 @@ void credentials_write(const struct credentials *credentials, unsigned parts, st
 static bool take_line(struct slice *text, const char *name, uint64_t *out_number)
 {
     size_t at = strlen(name);
-    uint64_t number = 0;
-    size_t digits = 0;
     if (!slice_starts_with(*text, slice_text(name))) {
         return false;
     }
-    for (; at < text->len && text->base[at] >= '0' && text->base[at] <= '9' && digits < DIGITS_MAX;
-         at++) {
-        number = number * 10 + (uint64_t)(text->base[at] - '0');
-        digits++;
-    }
-    if (digits == 0 || at == text->len || text->base[at] != '\n') {
+    const uint8_t *end = memchr(text->base + at, '\n', text->len - at);
+    struct slice digits =
+        slice_from(text->base + at, end == NULL ? 0 : (size_t)(end - text->base) - at);
+    if (digits.len > DIGITS_MAX || !decimal_parse(digits, out_number)) {
         return false;
     }
-    *text = slice_from(text->base + at + 1, text->len - at - 1);
-    *out_number = number;
+    *text = slice_from(end + 1, text->len - at - digits.len - 1);
     return true;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "fsm/base/digits.h"
 
 #define MAGIC         "TNRL"
 #define MAGIC_LEN     4u
@@ -222,12 +223,8 @@ enum status link_frame_read_twin(struct slice payload, struct link_twin_frame *o
 void link_identity_text(const struct cluster_identity *identity,
                         char out_text[LINK_IDENTITY_TEXT_LEN])
 {
-    size_t len = 0;
-    for (unsigned i = 0; i < CLUSTER_ID_LEN; i++) {
-        (void)snprintf(out_text + len, LINK_IDENTITY_TEXT_LEN - len, "%02x",
-                       (unsigned)identity->id[i]);
-        len += 2;
-    }
+    const size_t len = 2 * CLUSTER_ID_LEN;
+    hex_encode(identity->id, CLUSTER_ID_LEN, out_text);
     (void)snprintf(out_text + len, LINK_IDENTITY_TEXT_LEN - len, ".%" PRIu64 ".%016" PRIx64,
                    identity->generation, identity->generation_random);
 }

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "fsm/base/digits.h"
 #include "fsm/base/units.h"
 #include "node/net/tls/certificate_internal.h"
 #include "node/net/tls/key_screen.h"
@@ -112,11 +113,9 @@ static X509_REQ *take_request(struct slice text)
 static void write_name(const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t node_id,
                        char out_name[NAME_LEN + 1])
 {
-    size_t len = (size_t)snprintf(out_name, NAME_LEN + 1, "tenure://");
-    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
-        len += (size_t)snprintf(out_name + len, NAME_LEN + 1 - len, "%02x", cluster_id[idx]);
-    }
-    len += (size_t)snprintf(out_name + len, NAME_LEN + 1 - len, "/%016" PRIx64, node_id);
+    char id[2 * CLUSTER_ID_LEN + 1];
+    hex_encode(cluster_id, CLUSTER_ID_LEN, id);
+    int len = snprintf(out_name, NAME_LEN + 1, "tenure://%s/%016" PRIx64, id, node_id);
     CHECK(len == NAME_LEN);
 }
 

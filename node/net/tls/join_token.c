@@ -1,11 +1,12 @@
-/* OpenSSL's base64 is the common one, and forgiving: a text counts only when it is what would have
- * been written. */
+/* libsodium's base64 decoder refuses padding and unused bits, so a token has one spelling. */
 #include "node/net/tls/join_token.h"
 
 #include <openssl/evp.h>
 #include <openssl/rand.h>
+#include <sodium.h>
 #include <string.h>
 
+#include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
 #include "node/net/tls/certificate_internal.h"
 
@@ -14,51 +15,12 @@
 #define EPHEMERAL "e" /* before the version */
 #define FIXED_LEN (CLUSTER_ID_LEN + CERTIFICATE_FINGERPRINT_LEN + JOIN_TOKEN_SECRET_LEN)
 #define CRC_LEN   4u
+#define BASE64    sodium_base64_VARIANT_URLSAFE_NO_PADDING
 #define BYTES_MAX (JOIN_TOKEN_TEXT_LEN_MAX / 4u * 3u)
 
 _Static_assert(FIXED_LEN + JOIN_TOKEN_ADDRESSES_LEN_MAX + CRC_LEN <
                    (JOIN_TOKEN_TEXT_LEN_MAX - sizeof PREFIX EPHEMERAL VERSION) / 4u * 3u,
                "the longest token fits");
-
-/* base64url without padding of at most BYTES_MAX bytes. */
-static void encode(struct slice bytes, struct buf *out)
-{
-    uint8_t text[JOIN_TOKEN_TEXT_LEN_MAX + 4];
-    CHECK(bytes.len <= BYTES_MAX);
-    int len = EVP_EncodeBlock(text, bytes.base, (int)bytes.len);
-    for (int at = 0; at < len && text[at] != '='; at++) {
-        uint8_t letter = text[at] == '+' ? '-' : text[at] == '/' ? '_' : text[at];
-        buf_append_u8(out, letter);
-    }
-}
-
-/* The bytes of a text that encode() made; 0: it did not. */
-static size_t decode(struct slice text, uint8_t out_bytes[BYTES_MAX + 4])
-{
-    uint8_t common[JOIN_TOKEN_TEXT_LEN_MAX + 4];
-    size_t len = 0;
-    if (text.len == 0 || text.len > JOIN_TOKEN_TEXT_LEN_MAX || text.len % 4 == 1) {
-        return 0;
-    }
-    for (; len < text.len; len++) {
-        uint8_t letter = text.base[len];
-        common[len] = letter == '-' ? '+' : letter == '_' ? '/' : letter;
-    }
-    while (len % 4 != 0) {
-        common[len++] = '=';
-    }
-    int decoded = EVP_DecodeBlock(out_bytes, common, (int)len);
-    if (decoded < 0) {
-        return 0;
-    }
-    size_t bytes_len = (size_t)decoded - (len - text.len);
-    struct buf again;
-    buf_init(&again, JOIN_TOKEN_TEXT_LEN_MAX);
-    encode(slice_from(out_bytes, bytes_len), &again);
-    bool same = slice_equal(buf_slice(&again), text);
-    buf_deinit(&again);
-    return same ? bytes_len : 0;
-}
 
 void join_token_write(const struct join_token *token, struct buf *out)
 {
@@ -72,7 +34,9 @@ void join_token_write(const struct join_token *token, struct buf *out)
     CHECK(!buf_overflown(&bytes));
     const char *start = token->ephemeral ? PREFIX EPHEMERAL VERSION : PREFIX VERSION;
     buf_append(out, start, strlen(start));
-    encode(buf_slice(&bytes), out);
+    char text[JOIN_TOKEN_TEXT_LEN_MAX + 1];
+    (void)sodium_bin2base64(text, sizeof text, bytes.base, bytes.len, BASE64);
+    buf_append(out, text, strlen(text));
     buf_deinit(&bytes);
 }
 
@@ -124,15 +88,12 @@ enum status join_token_read(struct slice text, struct join_token *out_token,
                       "the join token has a version that this node does not support");
     }
     text = slice_from(text.base + strlen(version), text.len - strlen(version));
-    uint8_t bytes[BYTES_MAX + 4];
-    size_t len = decode(text, bytes);
-    struct buf crc;
-    buf_init(&crc, CRC_LEN);
-    if (len > FIXED_LEN + CRC_LEN) {
-        buf_append_u32(&crc, crc32c(0, bytes, len - CRC_LEN));
-    }
-    bool whole = crc.len == CRC_LEN && memcmp(crc.base, bytes + len - CRC_LEN, CRC_LEN) == 0;
-    buf_deinit(&crc);
+    uint8_t bytes[BYTES_MAX];
+    size_t len = 0;
+    bool whole = sodium_base642bin(bytes, sizeof bytes, (const char *)text.base, text.len, NULL,
+                                   &len, NULL, BASE64) == 0 &&
+                 len > FIXED_LEN + CRC_LEN &&
+                 bytes_load_u32(bytes + len - CRC_LEN) == crc32c(0, bytes, len - CRC_LEN);
     if (!whole) {
         return refuse(out_why, STATUS_MALFORMED,
                       "the join token is incomplete or was altered; copy it again");

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/digits.h"
 #include "fsm/base/units.h"
 #include "node/net/tls/certificate_internal.h"
 #include "node/net/tls/key_screen.h"
@@ -199,10 +200,8 @@ static void set_time(const struct tls *tls, X509_STORE_CTX *store, uint64_t node
 static void say_foreign(struct tls_session *session, const struct certificate_about *about)
 {
     char ids[2][2 * CLUSTER_ID_LEN + 1];
-    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
-        (void)snprintf(ids[0] + 2 * idx, 3, "%02x", about->cluster_id[idx]);
-        (void)snprintf(ids[1] + 2 * idx, 3, "%02x", session->tls->cluster_id[idx]);
-    }
+    hex_encode(about->cluster_id, CLUSTER_ID_LEN, ids[0]);
+    hex_encode(session->tls->cluster_id, CLUSTER_ID_LEN, ids[1]);
     (void)snprintf(session->why.text, sizeof session->why.text,
                    "its certificate is for another cluster: %s, and this node's is %s", ids[0],
                    ids[1]);
@@ -685,9 +684,7 @@ bool tls_session_proves_secret(const struct tls_session *session)
 void tls_session_claim(struct tls_session *session, const uint8_t cluster_id[CLUSTER_ID_LEN])
 {
     char name[CLAIM_ID_LEN + sizeof CLAIM_SUFFIX];
-    for (size_t idx = 0; idx < CLUSTER_ID_LEN; idx++) {
-        (void)snprintf(name + 2 * idx, 3, "%02x", cluster_id[idx]);
-    }
+    hex_encode(cluster_id, CLUSTER_ID_LEN, name);
     memcpy(name + CLAIM_ID_LEN, CLAIM_SUFFIX, sizeof CLAIM_SUFFIX);
     CHECK(SSL_set_tlsext_host_name(session->ssl, name) == 1);
 }
