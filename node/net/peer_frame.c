@@ -25,13 +25,12 @@
  *
  * An address is one byte of length and so many bytes, a certificate two bytes and so many.
  *
- * One reader that remembers whether anything failed, so that each decoder is a list of fields and
- * one question at its end.
- *
  * Statuses have numbers of their own on the wire, since those of enum status move when its table
  * grows. A number that this version does not know becomes STATUS_UNKNOWN: whatever a newer node
  * meant, "may have been done" is the answer that is never wrong. */
 #include "node/net/peer_frame.h"
+
+#include "fsm/base/byte_cursor.h"
 
 #define ORDER_FORCE   1u
 #define ORDER_DRY_RUN 2u
@@ -39,11 +38,6 @@
 
 #define WISH_OTHER_KEY       1u
 #define WISH_OTHER_AUTHORITY 2u
-
-struct reader {
-    struct slice rest;
-    bool failed;
-};
 
 struct wire_status {
     uint16_t number;
@@ -84,18 +78,16 @@ static const struct wire_status wire_statuses[] = {
 static void append_status(struct buf *out, enum status status);
 static void append_address(struct buf *out, struct slice address);
 static void append_certificate(struct buf *out, struct slice certificate);
-static struct slice read_certificate(struct reader *reader);
-static uint64_t read_number(struct reader *reader, size_t len);
-static uint16_t read_u16(struct reader *reader);
-static uint32_t read_u32(struct reader *reader);
-static uint64_t read_u64(struct reader *reader);
-static bool read_bool(struct reader *reader);
-static enum status read_status(struct reader *reader);
-static struct slice read_bytes(struct reader *reader, size_t len);
-static struct slice read_rest(struct reader *reader, size_t len_max);
-static struct slice read_address(struct reader *reader);
-static struct slice check_printable(struct reader *reader, struct slice text, uint8_t first);
-static enum status verdict(const struct reader *reader);
+static struct slice read_certificate(struct byte_cursor *cursor);
+static uint16_t read_u16(struct byte_cursor *cursor);
+static uint32_t read_u32(struct byte_cursor *cursor);
+static uint64_t read_u64(struct byte_cursor *cursor);
+static bool read_bool(struct byte_cursor *cursor);
+static enum status read_status(struct byte_cursor *cursor);
+static struct slice read_rest(struct byte_cursor *cursor, size_t len_max);
+static struct slice read_address(struct byte_cursor *cursor);
+static struct slice check_printable(struct byte_cursor *cursor, struct slice text, uint8_t first);
+static enum status verdict(const struct byte_cursor *cursor);
 
 void frame_forward_encode(const struct frame_forward *frame, struct buf *out)
 {
@@ -110,20 +102,20 @@ void frame_forward_encode(const struct frame_forward *frame, struct buf *out)
 
 enum status frame_forward_decode(struct slice payload, struct frame_forward *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_forward frame = {.number = read_u64(&reader)};
-    frame.ticket = read_u64(&reader);
-    frame.attempt = read_u32(&reader);
-    frame.term = read_u64(&reader);
-    frame.left_ms = read_u32(&reader);
-    frame.command = read_rest(&reader, PEER_FRAME_COMMAND_LEN_MAX);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_forward frame = {.number = read_u64(&cursor)};
+    frame.ticket = read_u64(&cursor);
+    frame.attempt = read_u32(&cursor);
+    frame.term = read_u64(&cursor);
+    frame.left_ms = read_u32(&cursor);
+    frame.command = read_rest(&cursor, PEER_FRAME_COMMAND_LEN_MAX);
     if (frame.command.len == 0 || frame.term == 0) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    if (!reader.failed) {
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_forward_reply_encode(const struct frame_forward_reply *frame, struct buf *out)
@@ -139,18 +131,18 @@ void frame_forward_reply_encode(const struct frame_forward_reply *frame, struct 
 
 enum status frame_forward_reply_decode(struct slice payload, struct frame_forward_reply *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_forward_reply frame = {.ticket = read_u64(&reader)};
-    frame.attempt = read_u32(&reader);
-    frame.status = read_status(&reader);
-    frame.result = read_rest(&reader, PEER_FRAME_MESSAGE_LEN_MAX);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_forward_reply frame = {.ticket = read_u64(&cursor)};
+    frame.attempt = read_u32(&cursor);
+    frame.status = read_status(&cursor);
+    frame.result = read_rest(&cursor, PEER_FRAME_MESSAGE_LEN_MAX);
     if ((frame.status == STATUS_OK) != (frame.result.len > 0)) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    if (!reader.failed) {
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_read_point_encode(const struct frame_read_point *frame, struct buf *out)
@@ -161,13 +153,13 @@ void frame_read_point_encode(const struct frame_read_point *frame, struct buf *o
 
 enum status frame_read_point_decode(struct slice payload, struct frame_read_point *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_read_point frame = {.ticket = read_u64(&reader)};
-    frame.term = read_u64(&reader);
-    if (!reader.failed) {
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_read_point frame = {.ticket = read_u64(&cursor)};
+    frame.term = read_u64(&cursor);
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_read_point_reply_encode(const struct frame_read_point_reply *frame, struct buf *out)
@@ -181,18 +173,18 @@ void frame_read_point_reply_encode(const struct frame_read_point_reply *frame, s
 enum status frame_read_point_reply_decode(struct slice payload,
                                           struct frame_read_point_reply *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_read_point_reply frame = {.ticket = read_u64(&reader)};
-    frame.status = read_status(&reader);
-    frame.index = read_u64(&reader);
-    frame.clock_ms = read_u64(&reader);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_read_point_reply frame = {.ticket = read_u64(&cursor)};
+    frame.status = read_status(&cursor);
+    frame.index = read_u64(&cursor);
+    frame.clock_ms = read_u64(&cursor);
     if (frame.clock_ms > CLOCK_MS_MAX) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    if (!reader.failed) {
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_query_encode(const struct frame_query *frame, struct buf *out)
@@ -206,18 +198,18 @@ void frame_query_encode(const struct frame_query *frame, struct buf *out)
 
 enum status frame_query_decode(struct slice payload, struct frame_query *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_query frame = {.ticket = read_u64(&reader)};
-    frame.term = read_u64(&reader);
-    frame.left_ms = read_u32(&reader);
-    frame.request = read_rest(&reader, PEER_FRAME_MESSAGE_LEN_MAX);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_query frame = {.ticket = read_u64(&cursor)};
+    frame.term = read_u64(&cursor);
+    frame.left_ms = read_u32(&cursor);
+    frame.request = read_rest(&cursor, PEER_FRAME_MESSAGE_LEN_MAX);
     if (frame.request.len == 0) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    if (!reader.failed) {
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_query_reply_encode(const struct frame_query_reply *frame, struct buf *out)
@@ -232,17 +224,17 @@ void frame_query_reply_encode(const struct frame_query_reply *frame, struct buf 
 
 enum status frame_query_reply_decode(struct slice payload, struct frame_query_reply *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_query_reply frame = {.ticket = read_u64(&reader)};
-    frame.status = read_status(&reader);
-    frame.reply = read_rest(&reader, PEER_FRAME_MESSAGE_LEN_MAX);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_query_reply frame = {.ticket = read_u64(&cursor)};
+    frame.status = read_status(&cursor);
+    frame.reply = read_rest(&cursor, PEER_FRAME_MESSAGE_LEN_MAX);
     if ((frame.status == STATUS_OK) != (frame.reply.len > 0)) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    if (!reader.failed) {
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_leader_encode(const struct frame_leader *frame, struct buf *out)
@@ -254,14 +246,14 @@ void frame_leader_encode(const struct frame_leader *frame, struct buf *out)
 
 enum status frame_leader_decode(struct slice payload, struct frame_leader *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_leader frame = {.term = read_u64(&reader)};
-    frame.leader_id = read_u64(&reader);
-    frame.serving = read_bool(&reader);
-    if (!reader.failed) {
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_leader frame = {.term = read_u64(&cursor)};
+    frame.leader_id = read_u64(&cursor);
+    frame.serving = read_bool(&cursor);
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_health_encode(const struct frame_health *frame, struct buf *out)
@@ -281,23 +273,23 @@ void frame_health_encode(const struct frame_health *frame, struct buf *out)
 
 enum status frame_health_decode(struct slice payload, struct frame_health *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_health frame = {.term = read_u64(&reader)};
-    frame.leader_id = read_u64(&reader);
-    frame.stalled = read_bool(&reader);
-    frame.unfit = read_bool(&reader);
-    frame.voters_missing = (uint8_t)read_number(&reader, 1);
-    frame.voters_linked = (uint8_t)read_number(&reader, 1);
-    frame.members_linked = (uint8_t)read_number(&reader, 1);
-    frame.extended = reader.rest.len > 0;
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_health frame = {.term = read_u64(&cursor)};
+    frame.leader_id = read_u64(&cursor);
+    frame.stalled = read_bool(&cursor);
+    frame.unfit = read_bool(&cursor);
+    frame.voters_missing = (uint8_t)cursor_number(&cursor, 1);
+    frame.voters_linked = (uint8_t)cursor_number(&cursor, 1);
+    frame.members_linked = (uint8_t)cursor_number(&cursor, 1);
+    frame.extended = cursor.rest.len > 0;
     if (frame.extended) {
-        frame.conditions = (uint16_t)read_number(&reader, 2);
-        frame.voters_wanted = (uint8_t)read_number(&reader, 1);
+        frame.conditions = (uint16_t)cursor_number(&cursor, 2);
+        frame.voters_wanted = (uint8_t)cursor_number(&cursor, 1);
     }
-    if (!reader.failed) {
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 void frame_peers_encode(const struct frame_peer *peers, uint32_t count, struct buf *out)
@@ -315,20 +307,20 @@ void frame_peers_encode(const struct frame_peer *peers, uint32_t count, struct b
 enum status frame_peers_decode(struct slice payload, uint32_t count_max,
                                struct frame_peer *out_peers, uint32_t *out_count)
 {
-    struct reader reader = {.rest = payload};
-    uint32_t count = read_u16(&reader);
+    struct byte_cursor cursor = {.rest = payload};
+    uint32_t count = read_u16(&cursor);
     if (count > count_max || count > PEER_FRAME_PEERS_MAX) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    for (uint32_t i = 0; i < count && !reader.failed; i++) {
-        out_peers[i].id = read_u64(&reader);
-        out_peers[i].role = (uint8_t)read_number(&reader, 1);
-        out_peers[i].address = read_address(&reader);
+    for (uint32_t i = 0; i < count && !cursor.failed; i++) {
+        out_peers[i].id = read_u64(&cursor);
+        out_peers[i].role = (uint8_t)cursor_number(&cursor, 1);
+        out_peers[i].address = read_address(&cursor);
         if (out_peers[i].id == 0 || out_peers[i].address.len == 0) {
-            reader.failed = true;
+            cursor.failed = true;
         }
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_count = count;
     }
@@ -344,13 +336,13 @@ void frame_admit_encode(const struct frame_admit *frame, struct buf *out)
 
 enum status frame_admit_decode(struct slice payload, struct frame_admit *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_admit frame = {.node_id = read_u64(&reader)};
-    frame.address = read_address(&reader);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_admit frame = {.node_id = read_u64(&cursor)};
+    frame.address = read_address(&cursor);
     if (frame.node_id == 0 || frame.address.len == 0) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -366,11 +358,11 @@ void frame_admit_reply_encode(const struct frame_admit_reply *frame, struct buf 
 
 enum status frame_admit_reply_decode(struct slice payload, struct frame_admit_reply *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_admit_reply frame = {.status = read_status(&reader)};
-    frame.leader_id = read_u64(&reader);
-    frame.address = read_address(&reader);
-    enum status st = verdict(&reader);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_admit_reply frame = {.status = read_status(&cursor)};
+    frame.leader_id = read_u64(&cursor);
+    frame.address = read_address(&cursor);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -386,13 +378,13 @@ void frame_digest_encode(const struct frame_digest *frame, struct buf *out)
 
 enum status frame_digest_decode(struct slice payload, struct frame_digest *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_digest frame = {.index = read_u64(&reader)};
-    frame.digest = read_u64(&reader);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_digest frame = {.index = read_u64(&cursor)};
+    frame.digest = read_u64(&cursor);
     if (frame.index == 0) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -411,13 +403,13 @@ void frame_gossip_encode(const struct frame_gossip *frame, struct buf *out)
 
 enum status frame_gossip_decode(struct slice payload, struct frame_gossip *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_gossip frame = {.answer = read_bool(&reader)};
-    frame.wall_ms = read_u64(&reader);
-    frame.uptime_ms = read_u64(&reader);
-    frame.trust_version = read_u64(&reader);
-    frame.table = read_rest(&reader, PEER_FRAME_TABLE_LEN_MAX);
-    enum status st = verdict(&reader);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_gossip frame = {.answer = read_bool(&cursor)};
+    frame.wall_ms = read_u64(&cursor);
+    frame.uptime_ms = read_u64(&cursor);
+    frame.trust_version = read_u64(&cursor);
+    frame.table = read_rest(&cursor, PEER_FRAME_TABLE_LEN_MAX);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -434,17 +426,17 @@ void frame_join_encode(const struct frame_join *frame, struct buf *out)
 
 enum status frame_join_decode(struct slice payload, struct frame_join *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_join frame = {.version = read_u16(&reader)};
-    if (!reader.failed && frame.version != PEER_FRAME_JOIN_VERSION) {
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_join frame = {.version = read_u16(&cursor)};
+    if (!cursor.failed && frame.version != PEER_FRAME_JOIN_VERSION) {
         return STATUS_INCOMPATIBLE;
     }
-    frame.secret = read_bytes(&reader, PEER_FRAME_SECRET_LEN).base;
-    frame.request = read_rest(&reader, PEER_FRAME_REQUEST_LEN_MAX);
+    frame.secret = cursor_bytes(&cursor, PEER_FRAME_SECRET_LEN).base;
+    frame.request = read_rest(&cursor, PEER_FRAME_REQUEST_LEN_MAX);
     if (frame.request.len == 0) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -471,22 +463,22 @@ void frame_join_reply_encode(const struct frame_join_reply *frame, struct buf *o
 
 enum status frame_join_reply_decode(struct slice payload, struct frame_join_reply *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_join_reply frame = {.status = read_status(&reader)};
-    frame.leader_id = read_u64(&reader);
-    frame.address = read_address(&reader);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_join_reply frame = {.status = read_status(&cursor)};
+    frame.leader_id = read_u64(&cursor);
+    frame.address = read_address(&cursor);
     if (frame.status != STATUS_OK) {
-        frame.why = check_printable(&reader, read_rest(&reader, PEER_FRAME_WHY_LEN_MAX), ' ');
+        frame.why = check_printable(&cursor, read_rest(&cursor, PEER_FRAME_WHY_LEN_MAX), ' ');
     } else {
-        struct slice id = read_bytes(&reader, CLUSTER_ID_LEN);
+        struct slice id = cursor_bytes(&cursor, CLUSTER_ID_LEN);
         memcpy(frame.identity.id, id.base, id.len);
-        frame.identity.generation = read_u64(&reader);
-        frame.identity.generation_random = read_u64(&reader);
-        frame.certificate = read_certificate(&reader);
-        frame.trust = read_rest(&reader, PEER_FRAME_TRUST_LEN_MAX);
-        reader.failed |= frame.certificate.len == 0 || frame.trust.len == 0;
+        frame.identity.generation = read_u64(&cursor);
+        frame.identity.generation_random = read_u64(&cursor);
+        frame.certificate = read_certificate(&cursor);
+        frame.trust = read_rest(&cursor, PEER_FRAME_TRUST_LEN_MAX);
+        cursor.failed |= frame.certificate.len == 0 || frame.trust.len == 0;
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -505,15 +497,15 @@ void frame_trust_ask_encode(const struct frame_trust_ask *frame, struct buf *out
 
 enum status frame_trust_ask_decode(struct slice payload, struct frame_trust_ask *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_trust_ask frame = {.version = read_u64(&reader)};
-    frame.signs = read_bool(&reader);
-    uint64_t wishes = read_number(&reader, 1);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_trust_ask frame = {.version = read_u64(&cursor)};
+    frame.signs = read_bool(&cursor);
+    uint64_t wishes = cursor_number(&cursor, 1);
     frame.other_key = (wishes & WISH_OTHER_KEY) != 0;
     frame.other_authority = (wishes & WISH_OTHER_AUTHORITY) != 0;
-    reader.failed |= wishes > (WISH_OTHER_KEY | WISH_OTHER_AUTHORITY);
-    frame.request = read_rest(&reader, PEER_FRAME_REQUEST_LEN_MAX);
-    enum status st = verdict(&reader);
+    cursor.failed |= wishes > (WISH_OTHER_KEY | WISH_OTHER_AUTHORITY);
+    frame.request = read_rest(&cursor, PEER_FRAME_REQUEST_LEN_MAX);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -529,13 +521,13 @@ void frame_trust_encode(const struct frame_trust *frame, struct buf *out)
 
 enum status frame_trust_decode(struct slice payload, struct frame_trust *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_trust frame = {.certificate = read_certificate(&reader)};
-    frame.trust = read_rest(&reader, PEER_FRAME_TRUST_LEN_MAX);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_trust frame = {.certificate = read_certificate(&cursor)};
+    frame.trust = read_rest(&cursor, PEER_FRAME_TRUST_LEN_MAX);
     if (frame.trust.len == 0) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -549,13 +541,13 @@ static void append_certificate(struct buf *out, struct slice certificate)
     buf_append(out, certificate.base, certificate.len);
 }
 
-static struct slice read_certificate(struct reader *reader)
+static struct slice read_certificate(struct byte_cursor *cursor)
 {
-    size_t len = read_u16(reader);
+    size_t len = read_u16(cursor);
     if (len > PEER_FRAME_CERTIFICATE_LEN_MAX) {
-        reader->failed = true;
+        cursor->failed = true;
     }
-    return read_bytes(reader, len);
+    return cursor_bytes(cursor, len);
 }
 
 void frame_order_encode(const struct frame_order *frame, struct buf *out)
@@ -573,23 +565,23 @@ void frame_order_encode(const struct frame_order *frame, struct buf *out)
 /* A flag that this version does not know may change what is meant. */
 enum status frame_order_decode(struct slice payload, struct frame_order *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_order frame = {.ticket = read_u64(&reader)};
-    uint64_t kind = read_number(&reader, 1);
-    uint64_t flags = read_number(&reader, 1);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_order frame = {.ticket = read_u64(&cursor)};
+    uint64_t kind = cursor_number(&cursor, 1);
+    uint64_t flags = cursor_number(&cursor, 1);
     frame.order = (struct order){
         .kind = (enum order_kind)kind,
         .force = (flags & ORDER_FORCE) != 0,
         .dry_run = (flags & ORDER_DRY_RUN) != 0,
         .begun = (flags & ORDER_BEGUN) != 0,
     };
-    frame.order.id = read_u64(&reader);
-    frame.order.term = read_u64(&reader);
+    frame.order.id = read_u64(&cursor);
+    frame.order.term = read_u64(&cursor);
     if (kind < ORDER_KIND_TRANSFER || kind > ORDER_KIND_LEAVE ||
         flags > (ORDER_FORCE | ORDER_DRY_RUN | ORDER_BEGUN)) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -607,17 +599,17 @@ void frame_order_reply_encode(const struct frame_order_reply *frame, struct buf 
 
 enum status frame_order_reply_decode(struct slice payload, struct frame_order_reply *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_order_reply frame = {.ticket = read_u64(&reader)};
-    frame.status = read_status(&reader);
-    uint64_t state = read_number(&reader, 1);
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_order_reply frame = {.ticket = read_u64(&cursor)};
+    frame.status = read_status(&cursor);
+    uint64_t state = cursor_number(&cursor, 1);
     frame.state = (enum order_state)state;
-    frame.text = check_printable(&reader, read_rest(&reader, ORDER_TEXT_LEN - 1), ' ');
+    frame.text = check_printable(&cursor, read_rest(&cursor, ORDER_TEXT_LEN - 1), ' ');
     if (frame.status == STATUS_OK ? state < ORDER_STATE_DONE || state > ORDER_STATE_UNDER_WAY
                                   : state != 0) {
-        reader.failed = true;
+        cursor.failed = true;
     }
-    enum status st = verdict(&reader);
+    enum status st = verdict(&cursor);
     if (st == STATUS_OK) {
         *out_frame = frame;
     }
@@ -632,13 +624,13 @@ void frame_role_encode(const struct frame_role_told *frame, struct buf *out)
 
 enum status frame_role_decode(struct slice payload, struct frame_role_told *out_frame)
 {
-    struct reader reader = {.rest = payload};
-    struct frame_role_told frame = {.term = read_u64(&reader)};
-    frame.member = read_bool(&reader);
-    if (!reader.failed) {
+    struct byte_cursor cursor = {.rest = payload};
+    struct frame_role_told frame = {.term = read_u64(&cursor)};
+    frame.member = read_bool(&cursor);
+    if (!cursor.failed) {
         *out_frame = frame;
     }
-    return verdict(&reader);
+    return verdict(&cursor);
 }
 
 static void append_status(struct buf *out, enum status status)
@@ -660,43 +652,33 @@ static void append_address(struct buf *out, struct slice address)
     buf_append(out, address.base, address.len);
 }
 
-static uint64_t read_number(struct reader *reader, size_t len)
+static uint16_t read_u16(struct byte_cursor *cursor)
 {
-    struct slice bytes = read_bytes(reader, len);
-    uint64_t value = 0;
-    for (size_t i = 0; i < bytes.len; i++) {
-        value |= (uint64_t)bytes.base[i] << (8 * i);
-    }
-    return value;
+    return (uint16_t)cursor_number(cursor, 2);
 }
 
-static uint16_t read_u16(struct reader *reader)
+static uint32_t read_u32(struct byte_cursor *cursor)
 {
-    return (uint16_t)read_number(reader, 2);
+    return (uint32_t)cursor_number(cursor, 4);
 }
 
-static uint32_t read_u32(struct reader *reader)
+static uint64_t read_u64(struct byte_cursor *cursor)
 {
-    return (uint32_t)read_number(reader, 4);
+    return cursor_number(cursor, 8);
 }
 
-static uint64_t read_u64(struct reader *reader)
+static bool read_bool(struct byte_cursor *cursor)
 {
-    return read_number(reader, 8);
-}
-
-static bool read_bool(struct reader *reader)
-{
-    uint64_t value = read_number(reader, 1);
+    uint64_t value = cursor_number(cursor, 1);
     if (value > 1) {
-        reader->failed = true;
+        cursor->failed = true;
     }
     return value == 1;
 }
 
-static enum status read_status(struct reader *reader)
+static enum status read_status(struct byte_cursor *cursor)
 {
-    uint16_t number = read_u16(reader);
+    uint16_t number = read_u16(cursor);
     for (size_t i = 0; i < WIRE_STATUS_COUNT; i++) {
         if (wire_statuses[i].number == number) {
             return wire_statuses[i].status;
@@ -705,50 +687,36 @@ static enum status read_status(struct reader *reader)
     return STATUS_UNKNOWN;
 }
 
-/* The next `len` bytes; none and failed when there are not as many. */
-static struct slice read_bytes(struct reader *reader, size_t len)
+static struct slice read_rest(struct byte_cursor *cursor, size_t len_max)
 {
-    if (reader->failed || reader->rest.len < len) {
-        reader->failed = true;
-        return slice_from("", 0);
+    if (cursor->rest.len > len_max) {
+        cursor->failed = true;
     }
-    struct slice bytes = slice_from(reader->rest.base, len);
-    if (len > 0) {
-        reader->rest = slice_from(reader->rest.base + len, reader->rest.len - len);
-    }
-    return bytes;
-}
-
-static struct slice read_rest(struct reader *reader, size_t len_max)
-{
-    if (reader->rest.len > len_max) {
-        reader->failed = true;
-    }
-    return read_bytes(reader, reader->rest.len);
+    return cursor_bytes(cursor, cursor->rest.len);
 }
 
 /* Printable ASCII without blanks, so that it can go into a line of a file or a log as it is. */
-static struct slice read_address(struct reader *reader)
+static struct slice read_address(struct byte_cursor *cursor)
 {
-    size_t len = (size_t)read_number(reader, 1);
+    size_t len = (size_t)cursor_number(cursor, 1);
     if (len > PEER_FRAME_ADDRESS_LEN_MAX) {
-        reader->failed = true;
+        cursor->failed = true;
     }
-    return check_printable(reader, read_bytes(reader, len), '!');
+    return check_printable(cursor, cursor_bytes(cursor, len), '!');
 }
 
 /* ASCII from `first` on, without controls. */
-static struct slice check_printable(struct reader *reader, struct slice text, uint8_t first)
+static struct slice check_printable(struct byte_cursor *cursor, struct slice text, uint8_t first)
 {
     for (size_t i = 0; i < text.len; i++) {
         if (text.base[i] < first || text.base[i] >= 0x7f) {
-            reader->failed = true;
+            cursor->failed = true;
         }
     }
     return text;
 }
 
-static enum status verdict(const struct reader *reader)
+static enum status verdict(const struct byte_cursor *cursor)
 {
-    return reader->failed || reader->rest.len > 0 ? STATUS_MALFORMED : STATUS_OK;
+    return cursor->failed || cursor->rest.len > 0 ? STATUS_MALFORMED : STATUS_OK;
 }

@@ -1,10 +1,11 @@
-/* A reader that remembers whether it ever ran short, and one function per kind and direction. */
+/* One function for each kind of message and each direction. */
 #include "raft/wire/message_codec.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "fsm/base/byte_cursor.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 
@@ -25,12 +26,6 @@
 #define FLAG_VOTER          1u /* log report */
 #define FLAG_REGRESSED      2u /* log report */
 
-struct reader {
-    const uint8_t *at;
-    size_t left;
-    bool short_of; /* something was not there */
-};
-
 struct header {
     uint8_t format;
     uint8_t kind;
@@ -38,9 +33,7 @@ struct header {
     uint8_t flags;
 };
 
-static uint64_t read_number(struct reader *reader, unsigned len);
-static const uint8_t *read_bytes(struct reader *reader, size_t len);
-static bool read_whole(const struct reader *reader);
+static bool read_whole(const struct byte_cursor *cursor);
 
 static uint32_t checksum(const uint8_t *bytes, size_t len);
 static void put_header(struct buf *out, enum message_kind kind, uint8_t version, unsigned flags);
@@ -56,31 +49,33 @@ static void encode_timeout_now(const struct raft_timeout_now *args, struct buf *
 static void encode_ours(const struct message *message, struct buf *out);
 static void encode_log_report(const struct message_log_report *report, struct buf *out);
 
-static enum status decode_body(const struct header *header, struct reader *reader,
+static enum status decode_body(const struct header *header, struct byte_cursor *cursor,
                                struct message *out);
-static enum status decode_append_entries(const struct header *header, struct reader *reader,
+static enum status decode_append_entries(const struct header *header, struct byte_cursor *cursor,
                                          struct raft_append_entries *out);
-static enum status decode_entries(struct reader *reader, struct raft_append_entries *args);
+static enum status decode_entries(struct byte_cursor *cursor, struct raft_append_entries *args);
 static bool entry_valid(const struct raft_entry *entry, raft_term term);
-static enum status decode_append_entries_result(const struct header *header, struct reader *reader,
+static enum status decode_append_entries_result(const struct header *header,
+                                                struct byte_cursor *cursor,
                                                 struct raft_append_entries_result *out);
-static enum status decode_request_vote(const struct header *header, struct reader *reader,
+static enum status decode_request_vote(const struct header *header, struct byte_cursor *cursor,
                                        struct raft_request_vote *out);
-static enum status decode_request_vote_result(const struct header *header, struct reader *reader,
+static enum status decode_request_vote_result(const struct header *header,
+                                              struct byte_cursor *cursor,
                                               struct raft_request_vote_result *out);
-static enum status decode_snapshot_begin(const struct header *header, struct reader *reader,
+static enum status decode_snapshot_begin(const struct header *header, struct byte_cursor *cursor,
                                          struct message *out);
-static enum status decode_timeout_now(const struct header *header, struct reader *reader,
+static enum status decode_timeout_now(const struct header *header, struct byte_cursor *cursor,
                                       struct raft_timeout_now *out);
-static enum status decode_confirm(const struct header *header, struct reader *reader,
+static enum status decode_confirm(const struct header *header, struct byte_cursor *cursor,
                                   struct message_confirm *out);
-static enum status decode_chunk(const struct header *header, struct reader *reader,
+static enum status decode_chunk(const struct header *header, struct byte_cursor *cursor,
                                 struct message_chunk *out);
-static enum status decode_ack(const struct header *header, struct reader *reader,
+static enum status decode_ack(const struct header *header, struct byte_cursor *cursor,
                               struct message_ack *out);
-static enum status decode_log_query(const struct header *header, struct reader *reader,
+static enum status decode_log_query(const struct header *header, struct byte_cursor *cursor,
                                     struct message_log_query *out);
-static enum status decode_log_report(const struct header *header, struct reader *reader,
+static enum status decode_log_report(const struct header *header, struct byte_cursor *cursor,
                                      struct message_log_report *out);
 static bool position_valid(raft_index index, raft_term index_term, raft_term term);
 
@@ -158,14 +153,14 @@ static void encode_body(const struct message *message, struct buf *out)
 
 enum status message_decode(struct slice bytes, struct message *out_message)
 {
-    struct reader reader = {.at = bytes.base, .left = bytes.len};
+    struct byte_cursor cursor = {.rest = bytes};
     struct header header = {0};
-    header.format = (uint8_t)read_number(&reader, 1);
-    header.kind = (uint8_t)read_number(&reader, 1);
-    header.version = (uint8_t)read_number(&reader, 1);
-    header.flags = (uint8_t)read_number(&reader, 1);
-    uint64_t crc = read_number(&reader, 4);
-    if (reader.short_of || bytes.len > MESSAGE_PEER_LEN_MAX) {
+    header.format = (uint8_t)cursor_number(&cursor, 1);
+    header.kind = (uint8_t)cursor_number(&cursor, 1);
+    header.version = (uint8_t)cursor_number(&cursor, 1);
+    header.flags = (uint8_t)cursor_number(&cursor, 1);
+    uint64_t crc = cursor_number(&cursor, 4);
+    if (cursor.failed || bytes.len > MESSAGE_PEER_LEN_MAX) {
         return STATUS_MALFORMED;
     }
     if (header.format != MESSAGE_FORMAT_VERSION) {
@@ -178,7 +173,7 @@ enum status message_decode(struct slice bytes, struct message *out_message)
     struct message message;
     memset(&message, 0, sizeof message);
     message.kind = (enum message_kind)header.kind;
-    enum status status = decode_body(&header, &reader, &message);
+    enum status status = decode_body(&header, &cursor, &message);
     if (status == STATUS_OK) {
         *out_message = message;
     }
@@ -204,22 +199,22 @@ void message_release(struct message *message)
 
 bool message_configuration_valid(struct slice bytes)
 {
-    struct reader reader = {.at = bytes.base, .left = bytes.len};
-    uint64_t format = read_number(&reader, 1);
-    uint64_t count = read_number(&reader, 8);
-    if (reader.short_of || format != CONFIGURATION_FORMAT || count == 0 ||
+    struct byte_cursor cursor = {.rest = bytes};
+    uint64_t format = cursor_number(&cursor, 1);
+    uint64_t count = cursor_number(&cursor, 8);
+    if (cursor.failed || format != CONFIGURATION_FORMAT || count == 0 ||
         count > MESSAGE_MEMBERS_MAX || bytes.len % 8 != 0) {
         return false;
     }
     uint64_t ids[MESSAGE_MEMBERS_MAX];
     for (uint64_t i = 0; i < count; i++) {
-        ids[i] = read_number(&reader, 8);
+        ids[i] = cursor_number(&cursor, 8);
         char address[24];
         int len = snprintf(address, sizeof address, "%" PRIu64, ids[i]);
         CHECK(len > 0 && (size_t)len < sizeof address);
-        const uint8_t *text = read_bytes(&reader, (size_t)len + 1);
-        uint64_t role = read_number(&reader, 1);
-        if (reader.short_of || ids[i] == 0 || memcmp(text, address, (size_t)len + 1) != 0 ||
+        const uint8_t *text = cursor_bytes(&cursor, (size_t)len + 1).base;
+        uint64_t role = cursor_number(&cursor, 1);
+        if (cursor.failed || ids[i] == 0 || memcmp(text, address, (size_t)len + 1) != 0 ||
             (role != RAFT_STANDBY && role != RAFT_VOTER && role != RAFT_SPARE)) {
             return false;
         }
@@ -230,42 +225,20 @@ bool message_configuration_valid(struct slice bytes)
         }
     }
     /* Padded with zeros to a multiple of 8, and not further. */
-    for (size_t i = 0; i < reader.left; i++) {
-        if (reader.at[i] != 0) {
+    for (size_t i = 0; i < cursor.rest.len; i++) {
+        if (cursor.rest.base[i] != 0) {
             return false;
         }
     }
-    return reader.left < 8;
+    return cursor.rest.len < 8;
 }
 
 /* --- reading */
 
-static uint64_t read_number(struct reader *reader, unsigned len)
-{
-    const uint8_t *bytes = read_bytes(reader, len);
-    uint64_t value = 0;
-    for (unsigned i = len; bytes != NULL && i > 0; i--) {
-        value = value << 8 | bytes[i - 1];
-    }
-    return value;
-}
-
-static const uint8_t *read_bytes(struct reader *reader, size_t len)
-{
-    if (reader->short_of || len > reader->left) {
-        reader->short_of = true;
-        return NULL;
-    }
-    const uint8_t *bytes = reader->at;
-    reader->at += len;
-    reader->left -= len;
-    return bytes;
-}
-
 /* Everything was there, and nothing is left over. */
-static bool read_whole(const struct reader *reader)
+static bool read_whole(const struct byte_cursor *cursor)
 {
-    return !reader->short_of && reader->left == 0;
+    return !cursor->failed && cursor->rest.len == 0;
 }
 
 /* --- encoding */
@@ -398,77 +371,77 @@ static void encode_log_report(const struct message_log_report *report, struct bu
 
 /* --- decoding */
 
-static enum status decode_body(const struct header *header, struct reader *reader,
+static enum status decode_body(const struct header *header, struct byte_cursor *cursor,
                                struct message *out)
 {
     switch (out->kind) {
     case MESSAGE_KIND_APPEND_ENTRIES:
         out->raft.type = RAFT_APPEND_ENTRIES;
-        return decode_append_entries(header, reader, &out->raft.append_entries);
+        return decode_append_entries(header, cursor, &out->raft.append_entries);
     case MESSAGE_KIND_APPEND_ENTRIES_RESULT:
         out->raft.type = RAFT_APPEND_ENTRIES_RESULT;
-        return decode_append_entries_result(header, reader, &out->raft.append_entries_result);
+        return decode_append_entries_result(header, cursor, &out->raft.append_entries_result);
     case MESSAGE_KIND_REQUEST_VOTE:
         out->raft.type = RAFT_REQUEST_VOTE;
-        return decode_request_vote(header, reader, &out->raft.request_vote);
+        return decode_request_vote(header, cursor, &out->raft.request_vote);
     case MESSAGE_KIND_REQUEST_VOTE_RESULT:
         out->raft.type = RAFT_REQUEST_VOTE_RESULT;
-        return decode_request_vote_result(header, reader, &out->raft.request_vote_result);
+        return decode_request_vote_result(header, cursor, &out->raft.request_vote_result);
     case MESSAGE_KIND_SNAPSHOT_BEGIN:
         out->raft.type = RAFT_INSTALL_SNAPSHOT;
-        return decode_snapshot_begin(header, reader, out);
+        return decode_snapshot_begin(header, cursor, out);
     case MESSAGE_KIND_TIMEOUT_NOW:
         out->raft.type = RAFT_TIMEOUT_NOW;
-        return decode_timeout_now(header, reader, &out->raft.timeout_now);
+        return decode_timeout_now(header, cursor, &out->raft.timeout_now);
     case MESSAGE_KIND_READ_CONFIRM:
     case MESSAGE_KIND_READ_CONFIRM_RESULT:
-        return decode_confirm(header, reader, &out->confirm);
+        return decode_confirm(header, cursor, &out->confirm);
     case MESSAGE_KIND_SNAPSHOT_CHUNK:
-        return decode_chunk(header, reader, &out->chunk);
+        return decode_chunk(header, cursor, &out->chunk);
     case MESSAGE_KIND_SNAPSHOT_ACK:
-        return decode_ack(header, reader, &out->ack);
+        return decode_ack(header, cursor, &out->ack);
     case MESSAGE_KIND_LOG_QUERY:
-        return decode_log_query(header, reader, &out->log_query);
+        return decode_log_query(header, cursor, &out->log_query);
     case MESSAGE_KIND_LOG_REPORT:
-        return decode_log_report(header, reader, &out->log_report);
+        return decode_log_report(header, cursor, &out->log_report);
     }
     return STATUS_MALFORMED;
 }
 
-static enum status decode_append_entries(const struct header *header, struct reader *reader,
+static enum status decode_append_entries(const struct header *header, struct byte_cursor *cursor,
                                          struct raft_append_entries *out)
 {
     out->version = header->version;
-    out->term = read_number(reader, 8);
-    out->prev_log_index = read_number(reader, 8);
-    out->prev_log_term = read_number(reader, 8);
-    out->leader_commit = read_number(reader, 8);
-    uint64_t count = read_number(reader, 4);
-    if (reader->short_of || header->flags != 0 || count > MESSAGE_ENTRIES_MAX ||
+    out->term = cursor_number(cursor, 8);
+    out->prev_log_index = cursor_number(cursor, 8);
+    out->prev_log_term = cursor_number(cursor, 8);
+    out->leader_commit = cursor_number(cursor, 8);
+    uint64_t count = cursor_number(cursor, 4);
+    if (cursor->failed || header->flags != 0 || count > MESSAGE_ENTRIES_MAX ||
         out->leader_commit > INDEX_MAX ||
         !position_valid(out->prev_log_index, out->prev_log_term, out->term) ||
-        count * ENTRY_HEADER_LEN > reader->left) {
+        count * ENTRY_HEADER_LEN > cursor->rest.len) {
         return STATUS_MALFORMED;
     }
     out->n_entries = (unsigned)count;
     if (count == 0) {
-        return read_whole(reader) ? STATUS_OK : STATUS_MALFORMED;
+        return read_whole(cursor) ? STATUS_OK : STATUS_MALFORMED;
     }
-    return decode_entries(reader, out);
+    return decode_entries(cursor, out);
 }
 
 /* The headers of all entries come first, so that the length of the batch is known, and compared
  * with what is there, before memory is asked for it. */
-static enum status decode_entries(struct reader *reader, struct raft_append_entries *args)
+static enum status decode_entries(struct byte_cursor *cursor, struct raft_append_entries *args)
 {
     unsigned count = args->n_entries;
     struct raft_entry entries[MESSAGE_ENTRIES_MAX];
     memset(entries, 0, sizeof entries);
     size_t batch_len = 0;
     for (unsigned i = 0; i < count; i++) {
-        entries[i].term = read_number(reader, 8);
-        uint64_t type = read_number(reader, 4);
-        uint64_t len = read_number(reader, 4);
+        entries[i].term = cursor_number(cursor, 8);
+        uint64_t type = cursor_number(cursor, 4);
+        uint64_t len = cursor_number(cursor, 4);
         if (type < RAFT_COMMAND || type > RAFT_CHANGE || len == 0 || len % 8 != 0 ||
             len > ENTRY_LEN_MAX) {
             return STATUS_MALFORMED;
@@ -477,8 +450,8 @@ static enum status decode_entries(struct reader *reader, struct raft_append_entr
         entries[i].buf.len = (size_t)len;
         batch_len += (size_t)len;
     }
-    const uint8_t *bytes = read_bytes(reader, batch_len);
-    if (bytes == NULL || !read_whole(reader)) {
+    const uint8_t *bytes = cursor_bytes(cursor, batch_len).base;
+    if (!read_whole(cursor)) {
         return STATUS_MALFORMED;
     }
 
@@ -514,71 +487,73 @@ static bool entry_valid(const struct raft_entry *entry, raft_term term)
            message_configuration_valid(slice_from(entry->buf.base, entry->buf.len));
 }
 
-static enum status decode_append_entries_result(const struct header *header, struct reader *reader,
+static enum status decode_append_entries_result(const struct header *header,
+                                                struct byte_cursor *cursor,
                                                 struct raft_append_entries_result *out)
 {
     out->version = header->version;
-    out->term = read_number(reader, 8);
-    out->rejected = read_number(reader, 8);
-    out->last_log_index = read_number(reader, 8);
-    out->features = (unsigned short)read_number(reader, 2);
-    out->capacity = (unsigned short)read_number(reader, 2);
-    bool valid = read_whole(reader) && header->flags == 0 && out->term <= INDEX_MAX &&
+    out->term = cursor_number(cursor, 8);
+    out->rejected = cursor_number(cursor, 8);
+    out->last_log_index = cursor_number(cursor, 8);
+    out->features = (unsigned short)cursor_number(cursor, 2);
+    out->capacity = (unsigned short)cursor_number(cursor, 2);
+    bool valid = read_whole(cursor) && header->flags == 0 && out->term <= INDEX_MAX &&
                  out->rejected <= INDEX_MAX;
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-static enum status decode_request_vote(const struct header *header, struct reader *reader,
+static enum status decode_request_vote(const struct header *header, struct byte_cursor *cursor,
                                        struct raft_request_vote *out)
 {
     out->version = header->version;
-    out->term = read_number(reader, 8);
-    out->candidate_id = read_number(reader, 8);
-    out->last_log_index = read_number(reader, 8);
-    out->last_log_term = read_number(reader, 8);
+    out->term = cursor_number(cursor, 8);
+    out->candidate_id = cursor_number(cursor, 8);
+    out->last_log_index = cursor_number(cursor, 8);
+    out->last_log_term = cursor_number(cursor, 8);
     out->disrupt_leader = (header->flags & FLAG_DISRUPT_LEADER) != 0;
     out->pre_vote = (header->flags & FLAG_PRE_VOTE) != 0;
-    bool valid = read_whole(reader) &&
+    bool valid = read_whole(cursor) &&
                  (header->flags & ~(FLAG_DISRUPT_LEADER | FLAG_PRE_VOTE)) == 0 &&
                  out->candidate_id != 0 &&
                  position_valid(out->last_log_index, out->last_log_term, out->term);
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-static enum status decode_request_vote_result(const struct header *header, struct reader *reader,
+static enum status decode_request_vote_result(const struct header *header,
+                                              struct byte_cursor *cursor,
                                               struct raft_request_vote_result *out)
 {
     out->version = header->version;
-    out->term = read_number(reader, 8);
-    out->features = (unsigned short)read_number(reader, 2);
-    out->capacity = (unsigned short)read_number(reader, 2);
+    out->term = cursor_number(cursor, 8);
+    out->features = (unsigned short)cursor_number(cursor, 2);
+    out->capacity = (unsigned short)cursor_number(cursor, 2);
     out->vote_granted = (header->flags & FLAG_GRANTED) != 0;
     out->pre_vote = (header->flags & FLAG_PRE_VOTE) != 0;
-    bool valid = read_whole(reader) && (header->flags & ~(FLAG_GRANTED | FLAG_PRE_VOTE)) == 0 &&
+    bool valid = read_whole(cursor) && (header->flags & ~(FLAG_GRANTED | FLAG_PRE_VOTE)) == 0 &&
                  out->term <= INDEX_MAX;
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-static enum status decode_snapshot_begin(const struct header *header, struct reader *reader,
+static enum status decode_snapshot_begin(const struct header *header, struct byte_cursor *cursor,
                                          struct message *out)
 {
     struct raft_install_snapshot *args = &out->raft.install_snapshot;
     args->version = header->version;
-    out->transfer = read_number(reader, 8);
-    args->term = read_number(reader, 8);
-    args->last_index = read_number(reader, 8);
-    args->last_term = read_number(reader, 8);
-    args->conf_index = read_number(reader, 8);
-    uint64_t data_len = read_number(reader, 8);
-    uint64_t conf_len = read_number(reader, 4);
-    if (reader->short_of || header->flags != 0 || args->last_index == 0 ||
+    out->transfer = cursor_number(cursor, 8);
+    args->term = cursor_number(cursor, 8);
+    args->last_index = cursor_number(cursor, 8);
+    args->last_term = cursor_number(cursor, 8);
+    args->conf_index = cursor_number(cursor, 8);
+    uint64_t data_len = cursor_number(cursor, 8);
+    uint64_t conf_len = cursor_number(cursor, 4);
+    if (cursor->failed || header->flags != 0 || args->last_index == 0 ||
         !position_valid(args->last_index, args->last_term, args->term) || args->conf_index == 0 ||
         args->conf_index > args->last_index || data_len == 0 ||
         data_len > MESSAGE_SNAPSHOT_LEN_MAX || conf_len > CONFIGURATION_LEN_MAX) {
         return STATUS_MALFORMED;
     }
-    const uint8_t *conf = read_bytes(reader, (size_t)conf_len);
-    if (conf == NULL || !read_whole(reader) ||
+    const uint8_t *conf = cursor_bytes(cursor, (size_t)conf_len).base;
+    if (conf == NULL || !read_whole(cursor) ||
         !message_configuration_valid(slice_from(conf, (size_t)conf_len))) {
         return STATUS_MALFORMED;
     }
@@ -599,74 +574,74 @@ static enum status decode_snapshot_begin(const struct header *header, struct rea
     return STATUS_OK;
 }
 
-static enum status decode_timeout_now(const struct header *header, struct reader *reader,
+static enum status decode_timeout_now(const struct header *header, struct byte_cursor *cursor,
                                       struct raft_timeout_now *out)
 {
     out->version = header->version;
-    out->term = read_number(reader, 8);
-    out->last_log_index = read_number(reader, 8);
-    out->last_log_term = read_number(reader, 8);
-    bool valid = read_whole(reader) && header->flags == 0 &&
+    out->term = cursor_number(cursor, 8);
+    out->last_log_index = cursor_number(cursor, 8);
+    out->last_log_term = cursor_number(cursor, 8);
+    bool valid = read_whole(cursor) && header->flags == 0 &&
                  position_valid(out->last_log_index, out->last_log_term, out->term);
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-static enum status decode_confirm(const struct header *header, struct reader *reader,
+static enum status decode_confirm(const struct header *header, struct byte_cursor *cursor,
                                   struct message_confirm *out)
 {
-    out->term = read_number(reader, 8);
-    out->nonce = read_number(reader, 8);
+    out->term = cursor_number(cursor, 8);
+    out->nonce = cursor_number(cursor, 8);
     out->ok = (header->flags & FLAG_OK) != 0;
     unsigned allowed = header->kind == MESSAGE_KIND_READ_CONFIRM_RESULT ? FLAG_OK : 0;
-    bool valid = read_whole(reader) && header->version == 0 && (header->flags & ~allowed) == 0;
+    bool valid = read_whole(cursor) && header->version == 0 && (header->flags & ~allowed) == 0;
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-static enum status decode_chunk(const struct header *header, struct reader *reader,
+static enum status decode_chunk(const struct header *header, struct byte_cursor *cursor,
                                 struct message_chunk *out)
 {
-    out->transfer = read_number(reader, 8);
-    out->offset = read_number(reader, 8);
-    if (reader->short_of || header->version != 0 || header->flags != 0 || reader->left == 0 ||
-        reader->left > MESSAGE_CHUNK_LEN_MAX || out->offset > MESSAGE_SNAPSHOT_LEN_MAX) {
+    out->transfer = cursor_number(cursor, 8);
+    out->offset = cursor_number(cursor, 8);
+    if (cursor->failed || header->version != 0 || header->flags != 0 || cursor->rest.len == 0 ||
+        cursor->rest.len > MESSAGE_CHUNK_LEN_MAX || out->offset > MESSAGE_SNAPSHOT_LEN_MAX) {
         return STATUS_MALFORMED;
     }
-    out->bytes = slice_from(reader->at, reader->left);
+    out->bytes = slice_from(cursor->rest.base, cursor->rest.len);
     return STATUS_OK;
 }
 
-static enum status decode_ack(const struct header *header, struct reader *reader,
+static enum status decode_ack(const struct header *header, struct byte_cursor *cursor,
                               struct message_ack *out)
 {
-    out->transfer = read_number(reader, 8);
-    out->received = read_number(reader, 8);
+    out->transfer = cursor_number(cursor, 8);
+    out->received = cursor_number(cursor, 8);
     out->refused = (header->flags & FLAG_REFUSED) != 0;
-    bool valid = read_whole(reader) && header->version == 0 && (header->flags & ~FLAG_REFUSED) == 0;
+    bool valid = read_whole(cursor) && header->version == 0 && (header->flags & ~FLAG_REFUSED) == 0;
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-static enum status decode_log_query(const struct header *header, struct reader *reader,
+static enum status decode_log_query(const struct header *header, struct byte_cursor *cursor,
                                     struct message_log_query *out)
 {
-    out->term = read_number(reader, 8);
-    out->index = read_number(reader, 8);
-    bool valid = read_whole(reader) && header->version == 0 && header->flags == 0 &&
+    out->term = cursor_number(cursor, 8);
+    out->index = cursor_number(cursor, 8);
+    bool valid = read_whole(cursor) && header->version == 0 && header->flags == 0 &&
                  out->term <= INDEX_MAX && out->index <= INDEX_MAX;
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-static enum status decode_log_report(const struct header *header, struct reader *reader,
+static enum status decode_log_report(const struct header *header, struct byte_cursor *cursor,
                                      struct message_log_report *out)
 {
-    out->last_term = read_number(reader, 8);
-    out->last_index = read_number(reader, 8);
-    out->index = read_number(reader, 8);
+    out->last_term = cursor_number(cursor, 8);
+    out->last_index = cursor_number(cursor, 8);
+    out->index = cursor_number(cursor, 8);
     for (unsigned i = 0; i < MESSAGE_FINGERPRINTS; i++) {
-        out->fingerprints[i] = (uint32_t)read_number(reader, 4);
+        out->fingerprints[i] = (uint32_t)cursor_number(cursor, 4);
     }
     out->voter = (header->flags & FLAG_VOTER) != 0;
     out->regressed = (header->flags & FLAG_REGRESSED) != 0;
-    bool valid = read_whole(reader) && header->version == 0 &&
+    bool valid = read_whole(cursor) && header->version == 0 &&
                  (header->flags & ~(FLAG_VOTER | FLAG_REGRESSED)) == 0 && out->index <= INDEX_MAX &&
                  position_valid(out->last_index, out->last_term, INDEX_MAX);
     return valid ? STATUS_OK : STATUS_MALFORMED;

@@ -1,10 +1,11 @@
-/* A cursor that remembers whether it ran out stands in for a check at every field. */
+/* Encodes and decodes the frames of a link, and those of its handshake. */
 #include "node/net/link/link_frame.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "fsm/base/byte_cursor.h"
 #include "fsm/base/check.h"
 #include "fsm/base/digits.h"
 
@@ -22,16 +23,8 @@
 _Static_assert(FORWARD_LEN_MAX > ENTRY_LEN_MAX, "what fits an entry can be forwarded");
 _Static_assert(MESSAGE_LEN_MAX + SMALL_LEN_MAX <= FRAME_LEN_MAX, "a request fits a query");
 
-struct cursor {
-    const uint8_t *base;
-    size_t len;
-    bool short_; /* something did not fit */
-};
-
-static const uint8_t *take(struct cursor *cursor, size_t len);
-static uint64_t take_number(struct cursor *cursor, unsigned width);
-static void take_printable(struct cursor *cursor, size_t len, char *out_text, size_t len_max);
-static bool take_magic(struct cursor *cursor);
+static void take_printable(struct byte_cursor *cursor, size_t len, char *out_text, size_t len_max);
+static bool take_magic(struct byte_cursor *cursor);
 
 size_t link_frame_len_max(enum frame_type type)
 {
@@ -88,19 +81,19 @@ enum link_frame_verdict link_frame_scan(struct slice bytes, struct link_frame *o
     if (bytes.len < LINK_FRAME_HEADER_LEN) {
         return LINK_FRAME_VERDICT_MORE;
     }
-    struct cursor cursor = {.base = bytes.base, .len = bytes.len};
-    size_t len = (size_t)take_number(&cursor, 4);
-    enum frame_type type = (enum frame_type)take_number(&cursor, 1);
-    uint64_t rest = take_number(&cursor, 3); /* flags and reserved */
+    struct byte_cursor cursor = {.rest = bytes};
+    size_t len = (size_t)cursor_number(&cursor, 4);
+    enum frame_type type = (enum frame_type)cursor_number(&cursor, 1);
+    uint64_t rest = cursor_number(&cursor, 3); /* flags and reserved */
     bool empty = type == FRAME_TYPE_PING || type == FRAME_TYPE_REST;
     bool known = empty || link_frame_len_max(type) > 0;
     if (!known || rest != 0 || len > link_frame_len_max(type)) {
         return LINK_FRAME_VERDICT_REFUSED;
     }
-    if (cursor.len < len) {
+    if (cursor.rest.len < len) {
         return LINK_FRAME_VERDICT_MORE;
     }
-    *out_frame = (struct link_frame){.type = type, .payload = slice_from(cursor.base, len)};
+    *out_frame = (struct link_frame){.type = type, .payload = slice_from(cursor.rest.base, len)};
     *out_len = LINK_FRAME_HEADER_LEN + len;
     return LINK_FRAME_VERDICT_WHOLE;
 }
@@ -142,29 +135,29 @@ void link_frame_greet(enum frame_type type, const struct link_greeting *greeting
 
 enum status link_frame_read_greeting(struct slice payload, struct link_greeting *out_greeting)
 {
-    struct cursor cursor = {.base = payload.base, .len = payload.len};
+    struct byte_cursor cursor = {.rest = payload};
     struct link_greeting greeting = {0};
     if (!take_magic(&cursor)) {
         return STATUS_MALFORMED;
     }
-    greeting.version_min = (uint16_t)take_number(&cursor, 2);
-    greeting.version_max = (uint16_t)take_number(&cursor, 2);
-    const uint8_t *id = take(&cursor, CLUSTER_ID_LEN);
-    if (id != NULL) {
+    greeting.version_min = (uint16_t)cursor_number(&cursor, 2);
+    greeting.version_max = (uint16_t)cursor_number(&cursor, 2);
+    const uint8_t *id = cursor_bytes(&cursor, CLUSTER_ID_LEN).base;
+    if (!cursor.failed) {
         memcpy(greeting.identity.id, id, CLUSTER_ID_LEN);
     }
-    greeting.identity.generation = take_number(&cursor, 8);
-    greeting.identity.generation_random = take_number(&cursor, 8);
-    greeting.node_id = take_number(&cursor, 8);
-    greeting.instance = take_number(&cursor, 8);
-    size_t address_len = (size_t)take_number(&cursor, 1);
+    greeting.identity.generation = cursor_number(&cursor, 8);
+    greeting.identity.generation_random = cursor_number(&cursor, 8);
+    greeting.node_id = cursor_number(&cursor, 8);
+    greeting.instance = cursor_number(&cursor, 8);
+    size_t address_len = (size_t)cursor_number(&cursor, 1);
     take_printable(&cursor, address_len, greeting.address, LINK_FRAME_ADDRESS_LEN_MAX);
-    if (cursor.short_ || greeting.version_min > greeting.version_max) {
+    if (cursor.failed || greeting.version_min > greeting.version_max) {
         return STATUS_MALFORMED;
     }
-    greeting.has_uptime = cursor.len >= 8;
-    greeting.uptime_ns = take_number(&cursor, 8);
-    greeting.claims = greeting.has_uptime && take_number(&cursor, 1) == 1;
+    greeting.has_uptime = cursor.rest.len >= 8;
+    greeting.uptime_ns = cursor_number(&cursor, 8);
+    greeting.claims = greeting.has_uptime && cursor_number(&cursor, 1) == 1;
     *out_greeting = greeting;
     return STATUS_OK;
 }
@@ -181,15 +174,15 @@ void link_frame_refuse(enum link_refusal code, const char *why, struct buf *out)
 
 enum status link_frame_read_refused(struct slice payload, struct link_refused *out_refused)
 {
-    struct cursor cursor = {.base = payload.base, .len = payload.len};
+    struct byte_cursor cursor = {.rest = payload};
     struct link_refused refused = {0};
     if (!take_magic(&cursor)) {
         return STATUS_MALFORMED;
     }
-    refused.code = (enum link_refusal)take_number(&cursor, 1);
-    size_t why_len = (size_t)take_number(&cursor, 2);
+    refused.code = (enum link_refusal)cursor_number(&cursor, 1);
+    size_t why_len = (size_t)cursor_number(&cursor, 2);
     take_printable(&cursor, why_len, refused.why, LINK_FRAME_WHY_LEN_MAX);
-    if (cursor.short_) {
+    if (cursor.failed) {
         return STATUS_MALFORMED;
     }
     *out_refused = refused;
@@ -208,12 +201,12 @@ void link_frame_twin(const struct link_twin_frame *frame, struct buf *out)
 
 enum status link_frame_read_twin(struct slice payload, struct link_twin_frame *out_frame)
 {
-    struct cursor cursor = {.base = payload.base, .len = payload.len};
-    struct link_twin_frame frame = {.kind = (enum link_twin_kind)take_number(&cursor, 1)};
-    frame.node_id = take_number(&cursor, 8);
-    size_t address_len = (size_t)take_number(&cursor, 1);
+    struct byte_cursor cursor = {.rest = payload};
+    struct link_twin_frame frame = {.kind = (enum link_twin_kind)cursor_number(&cursor, 1)};
+    frame.node_id = cursor_number(&cursor, 8);
+    size_t address_len = (size_t)cursor_number(&cursor, 1);
     take_printable(&cursor, address_len, frame.address, LINK_FRAME_ADDRESS_LEN_MAX);
-    if (cursor.short_) {
+    if (cursor.failed) {
         return STATUS_MALFORMED;
     }
     *out_frame = frame;
@@ -241,45 +234,23 @@ bool link_identity_none(const struct cluster_identity *identity)
     return link_identity_equal(identity, &none);
 }
 
-static const uint8_t *take(struct cursor *cursor, size_t len)
-{
-    if (cursor->short_ || len > cursor->len) {
-        cursor->short_ = true;
-        return NULL;
-    }
-    const uint8_t *at = cursor->base;
-    cursor->base += len;
-    cursor->len -= len;
-    return at;
-}
-
-static uint64_t take_number(struct cursor *cursor, unsigned width)
-{
-    const uint8_t *bytes = take(cursor, width);
-    uint64_t number = 0;
-    for (unsigned i = 0; bytes != NULL && i < width; i++) {
-        number |= (uint64_t)bytes[i] << (8 * i);
-    }
-    return number;
-}
-
 /* Anything that is not printable, or longer than may be, counts as missing. */
-static void take_printable(struct cursor *cursor, size_t len, char *out_text, size_t len_max)
+static void take_printable(struct byte_cursor *cursor, size_t len, char *out_text, size_t len_max)
 {
-    const uint8_t *bytes = take(cursor, len);
-    if (bytes == NULL || len > len_max) {
-        cursor->short_ = true;
+    const uint8_t *bytes = cursor_bytes(cursor, len).base;
+    if (cursor->failed || len > len_max) {
+        cursor->failed = true;
         return;
     }
     for (size_t i = 0; i < len; i++) {
-        cursor->short_ |= bytes[i] < 0x20 || bytes[i] >= 0x7f;
+        cursor->failed |= bytes[i] < 0x20 || bytes[i] >= 0x7f;
         out_text[i] = (char)bytes[i];
     }
     out_text[len] = '\0';
 }
 
-static bool take_magic(struct cursor *cursor)
+static bool take_magic(struct byte_cursor *cursor)
 {
-    const uint8_t *magic = take(cursor, MAGIC_LEN);
-    return magic != NULL && memcmp(magic, MAGIC, MAGIC_LEN) == 0;
+    const uint8_t *magic = cursor_bytes(cursor, MAGIC_LEN).base;
+    return !cursor->failed && memcmp(magic, MAGIC, MAGIC_LEN) == 0;
 }
