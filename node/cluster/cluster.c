@@ -237,7 +237,7 @@ void cluster_tick(struct cluster *cluster, uint64_t now_ns)
     generation_tick(cluster->generation, now_ns);
     struct replica_view view;
     replica_view(context->replica, &view);
-    bool member = view.role != REPLICA_MEMBER_ROLE_NONE || roster_is_admitted(cluster->roster);
+    bool member = view.role != ROLE_NONE || roster_is_admitted(cluster->roster);
     if (view.state == REPLICA_STATE_RUNNING && !member && discovery_may_join(cluster->discovery)) {
         join_request_admission(cluster->join);
     }

@@ -62,7 +62,7 @@ void consistency_update_voters(struct consistency *consistency)
     uint64_t voters[REPLICA_MEMBERS_MAX];
     uint32_t voter_count = 0;
     for (unsigned i = 0; i < member_count; i++) {
-        if (members[i].role == REPLICA_MEMBER_ROLE_VOTER) {
+        if (members[i].role == ROLE_VOTER) {
             voters[voter_count++] = members[i].id;
         }
     }
@@ -160,7 +160,7 @@ static void tell_members(struct consistency *consistency, const struct digest_vo
     unsigned member_count = replica_members(consistency->deps.replica, members);
     for (unsigned i = 0; i < member_count; i++) {
         if (members[i].id != view_replica(consistency->deps.view)->node_id &&
-            members[i].role != REPLICA_MEMBER_ROLE_SPARE) {
+            members[i].role != ROLE_SPARE) {
             tell(consistency, members[i].id, word);
         }
     }

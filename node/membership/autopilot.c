@@ -57,8 +57,6 @@ static bool waits_for_standby(const struct roles_view *view);
 static bool take_step(struct autopilot *autopilot, const struct roles_view *view,
                       const struct roles_step *step);
 static void on_changed(void *ctx, enum status status);
-static enum role role_from_replica(enum replica_member_role role);
-static enum replica_member_role role_to_replica(enum role role);
 
 struct autopilot *autopilot_create(struct replica *replica, struct outbox *outbox,
                                    struct view *view)
@@ -120,7 +118,7 @@ void autopilot_members(struct autopilot *autopilot,
     for (unsigned i = 0; i < count; i++) {
         seats[i] = (struct members_seat){
             .id = members[i].id,
-            .role = role_from_replica(members[i].role),
+            .role = members[i].role,
             .match_index = members[i].match_index,
             .link_up = members[i].link_up,
             .one_way = outbox_is_one_way(autopilot->outbox, members[i].id),
@@ -202,8 +200,7 @@ static void look(struct autopilot *autopilot)
     bool soon = step.id != 0 ? !take_step(autopilot, &view, &step) : waits_for_standby(&view);
     uint64_t dead_id = order_dead_ephemeral(&view);
     if (dead_id != 0) { /* refused while a step is under way, whose end brings the next look */
-        (void)!replica_assign(autopilot->replica, dead_id, REPLICA_MEMBER_ROLE_NONE, on_changed,
-                              autopilot);
+        (void)!replica_assign(autopilot->replica, dead_id, ROLE_NONE, on_changed, autopilot);
     }
     autopilot->look_at_ns = min_u64(view_now_ns(autopilot->view) + (soon ? LOOK_SOON_NS : LOOK_NS),
                                     roles_timer_ns(&autopilot->roles, &view));
@@ -251,8 +248,7 @@ static bool take_step(struct autopilot *autopilot, const struct roles_view *view
             role = ROLE_STANDBY;
         }
     }
-    return replica_assign(autopilot->replica, step->id, role_to_replica(role), on_changed,
-                          autopilot) == STATUS_OK;
+    return replica_assign(autopilot->replica, step->id, role, on_changed, autopilot) == STATUS_OK;
 }
 
 /* Whether it was done shows in the members. */
@@ -261,18 +257,4 @@ static void on_changed(void *ctx, enum status status)
     struct autopilot *autopilot = ctx;
     (void)status;
     autopilot->look_at_ns = 0;
-}
-
-static enum role role_from_replica(enum replica_member_role role)
-{
-    return role == REPLICA_MEMBER_ROLE_VOTER     ? ROLE_VOTER
-           : role == REPLICA_MEMBER_ROLE_STANDBY ? ROLE_STANDBY
-                                                 : ROLE_SPARE;
-}
-
-static enum replica_member_role role_to_replica(enum role role)
-{
-    return role == ROLE_VOTER     ? REPLICA_MEMBER_ROLE_VOTER
-           : role == ROLE_STANDBY ? REPLICA_MEMBER_ROLE_STANDBY
-                                  : REPLICA_MEMBER_ROLE_SPARE;
 }

@@ -71,7 +71,7 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
                  view_leadership(monitor->view)->lag.behind,
         .conditions = own_conditions(monitor, &replica),
     };
-    if (replica.role == REPLICA_MEMBER_ROLE_VOTER) {
+    if (replica.role == ROLE_VOTER) {
         add_connectivity(monitor, &own);
     }
     bool transferring = false;
@@ -159,7 +159,7 @@ static void add_connectivity(const struct health_monitor *monitor, struct frame_
         if (members[i].link_up) {
             report->members_linked++;
         }
-        if (members[i].link_up && members[i].role == REPLICA_MEMBER_ROLE_VOTER) {
+        if (members[i].link_up && members[i].role == ROLE_VOTER) {
             report->voters_linked++;
         }
     }

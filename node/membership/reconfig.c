@@ -354,8 +354,7 @@ static void take_step(struct reconfig *reconfig, const struct order *order,
         autopilot_demote(reconfig->deps.autopilot, order->id);
         return;
     case ORDER_STEP_TAKE_OUT:
-        (void)!replica_assign(reconfig->deps.replica, order->id, REPLICA_MEMBER_ROLE_NONE,
-                              on_step_done, reconfig);
+        (void)!replica_assign(reconfig->deps.replica, order->id, ROLE_NONE, on_step_done, reconfig);
         return;
     case ORDER_STEP_TELL:
         role_notice_send_removed(reconfig->deps.notice, order->id);

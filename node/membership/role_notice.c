@@ -148,7 +148,7 @@ bool role_notice_has_joined(const struct role_notice *notice)
 {
     struct replica_view view;
     replica_view(notice->replica, &view);
-    return notice->admitted || view.role != REPLICA_MEMBER_ROLE_NONE;
+    return notice->admitted || view.role != ROLE_NONE;
 }
 
 bool role_notice_is_spare(const struct role_notice *notice)
@@ -172,10 +172,10 @@ static void tell_peers(struct role_notice *notice)
     notice->tell_at_ns = UINT64_MAX;
     for (uint32_t i = 0; i < outbox_peer_count(notice->outbox); i++) {
         uint64_t peer_id = outbox_peer(notice->outbox, i);
-        enum replica_member_role role = view_role_of(members, member_count, peer_id);
-        if (role == REPLICA_MEMBER_ROLE_NONE || role == REPLICA_MEMBER_ROLE_SPARE) {
+        enum role role = view_role_of(members, member_count, peer_id);
+        if (role == ROLE_NONE || role == ROLE_SPARE) {
             view_send_leader(notice->view, peer_id);
-            tell_role(notice, peer_id, role == REPLICA_MEMBER_ROLE_SPARE);
+            tell_role(notice, peer_id, role == ROLE_SPARE);
             notice->tell_at_ns = view_now_ns(notice->view) + TELL_NS;
         }
     }
@@ -230,7 +230,7 @@ static void on_leads(struct replica_read *read, enum status status, struct read_
     replica_view(notice->replica, &view);
     struct frame_role_told frame = {.term = view.term};
     for (uint32_t i = 0; i < strangers->count && status == STATUS_OK && !view.changing; i++) {
-        if (view_role_of(members, member_count, strangers->ids[i]) == REPLICA_MEMBER_ROLE_NONE) {
+        if (view_role_of(members, member_count, strangers->ids[i]) == ROLE_NONE) {
             frame_role_encode(&frame, outbox_frame(notice->outbox));
             (void)outbox_send(notice->outbox, strangers->ids[i], FRAME_TYPE_ROLE, false);
         }

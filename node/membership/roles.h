@@ -34,6 +34,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "fsm/role.h"
+
 #define ROLES_REPLACE_AFTER_NS (60ull * 1000000000ull) /* by default */
 
 /* How long an even number of voters may last while somebody is about to make it odd. */
@@ -47,12 +49,6 @@
 #define ROLES_ASKED_NS   2000000000ull
 #define ROLES_PASSED_NS  10000000000ull
 #define ROLES_PASSED_MAX 4u
-
-enum role {
-    ROLE_SPARE,
-    ROLE_STANDBY,
-    ROLE_VOTER,
-};
 
 struct roles_member {
     uint64_t id;

@@ -73,9 +73,7 @@ void view_load_replica(struct view *view, bool spare)
     struct leadership_replica replica = {
         .node_id = told->node_id,
         .running = told->state == REPLICA_STATE_RUNNING,
-        .has_table = (told->role == REPLICA_MEMBER_ROLE_VOTER ||
-                      told->role == REPLICA_MEMBER_ROLE_STANDBY) &&
-                     !spare,
+        .has_table = (told->role == ROLE_VOTER || told->role == ROLE_STANDBY) && !spare,
         .leader = told->leader,
         .serving = told->serving && !told->transferring,
         .term = told->term,
@@ -166,13 +164,12 @@ static void on_transferred(void *ctx, enum status status)
     view_invalidate(ctx);
 }
 
-enum replica_member_role view_role_of(const struct replica_member *members, unsigned count,
-                                      uint64_t id)
+enum role view_role_of(const struct replica_member *members, unsigned count, uint64_t id)
 {
     for (unsigned i = 0; i < count; i++) {
         if (members[i].id == id) {
             return members[i].role;
         }
     }
-    return REPLICA_MEMBER_ROLE_NONE;
+    return ROLE_NONE;
 }

@@ -69,7 +69,6 @@ void view_send_leader(struct view *view, uint64_t peer_id);
 NODISCARD enum status view_transfer_leadership(struct view *view, uint64_t target_id);
 
 /* The role of a node among these members; NONE if it is not one of them. */
-enum replica_member_role view_role_of(const struct replica_member *members, unsigned count,
-                                      uint64_t id);
+enum role view_role_of(const struct replica_member *members, unsigned count, uint64_t id);
 
 #endif

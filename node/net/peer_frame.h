@@ -12,6 +12,7 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
+#include "fsm/role.h"
 #include "fsm/types.h"
 
 /* A forwarded command is one part of a request and fits an entry. */
@@ -102,16 +103,9 @@ struct frame_health {
 };
 
 /* PEERS: from a leader, what each node is to the cluster, and where it is. */
-enum frame_role {
-    FRAME_ROLE_UNKNOWN = 0, /* not a member */
-    FRAME_ROLE_SPARE = 1,
-    FRAME_ROLE_STANDBY = 2,
-    FRAME_ROLE_VOTER = 3,
-};
-
 struct frame_peer {
     uint64_t id;
-    uint8_t role; /* enum frame_role; any other number is a newer node's and as good as unknown */
+    uint8_t role;         /* enum role; any other number is a newer node's and as good as unknown */
     struct slice address; /* 1..PEER_FRAME_ADDRESS_LEN_MAX bytes */
 };
 

@@ -136,16 +136,16 @@ void status_report_metrics(const struct status_sources *sources, struct fields *
     status_add_warning_metrics(sources, out_fields);
 }
 
-const char *status_role_name(enum replica_member_role role)
+const char *status_role_name(enum role role)
 {
     switch (role) {
-    case REPLICA_MEMBER_ROLE_NONE:
+    case ROLE_NONE:
         return "none";
-    case REPLICA_MEMBER_ROLE_SPARE:
+    case ROLE_SPARE:
         return "spare";
-    case REPLICA_MEMBER_ROLE_STANDBY:
+    case ROLE_STANDBY:
         return "standby";
-    case REPLICA_MEMBER_ROLE_VOTER:
+    case ROLE_VOTER:
         return "voter";
     }
     return "none";
@@ -371,14 +371,14 @@ static void take_census(const struct status_sources *sources, const struct repli
         bool self = member->id == view->node_id;
         bool up = self ? !health.behind : links_peer_up(sources->context->links, member->id);
         up = up || (announced && health.leader_reports);
-        if (member->role == REPLICA_MEMBER_ROLE_VOTER) {
+        if (member->role == ROLE_VOTER) {
             uint64_t lag = sub_or_zero_u64(view->last_index, member->match_index);
             if (view->leader && !self) {
                 out_census->voter_lag_max = max_u64(out_census->voter_lag_max, lag);
             }
             out_census->voters++;
             out_census->voters_up += up ? 1 : 0;
-        } else if (member->role == REPLICA_MEMBER_ROLE_STANDBY) {
+        } else if (member->role == ROLE_STANDBY) {
             out_census->standbys++;
         }
     }
@@ -438,8 +438,7 @@ static void add_health(const struct status_sources *sources, const struct replic
     const char *reason = diagnosis.reason;
     bool reads = view->disk_full || (known.ready && health.commit_stalled);
     const char *role = status_role_name(view->role);
-    if (known.spare ||
-        (view->role == REPLICA_MEMBER_ROLE_NONE && roster_is_admitted(sources->cluster->roster))) {
+    if (known.spare || (view->role == ROLE_NONE && roster_is_admitted(sources->cluster->roster))) {
         role = "spare"; /* no log says so; the leader does */
     }
     fields_add_text(out, "role", role);

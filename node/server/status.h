@@ -33,7 +33,7 @@ void status_add_warnings(const struct status_sources *sources, struct fields *ou
 void status_add_warning_metrics(const struct status_sources *sources, struct fields *out);
 
 /* "voter", "standby", "spare" or "none". */
-const char *status_role_name(enum replica_member_role role);
+const char *status_role_name(enum role role);
 
 /* Remembers what was logged last, so that each change is logged once. */
 struct status_log;

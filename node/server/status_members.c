@@ -304,8 +304,7 @@ static void add_member(const struct status_sources *sources, const struct roll *
     const char *address = self ? links_address(sources->context->links)
                                : links_peer_address(sources->context->links, row->id);
     const char *told = row->about == NULL ? "" : row->about->address;
-    enum replica_member_role role =
-        row->seated ? (enum replica_member_role)((int)row->role + 1) : REPLICA_MEMBER_ROLE_NONE;
+    enum role role = row->seated ? row->role : ROLE_NONE;
     fields_add_id(out, "id", row->id);
     fields_add_text(out, "name", row->about == NULL ? "" : row->about->name);
     fields_add_text(out, "address", address == NULL ? told : address);

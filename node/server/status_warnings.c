@@ -199,7 +199,7 @@ static bool detect_log_incomplete(const struct status_sources *sources, char out
                    "The log ends at entry %llu and may lack entries that this node acknowledged. "
                    "It does not vote until a leader has refilled it or all voters are running.",
                    (unsigned long long)view.last_index);
-    return view.log_incomplete && !told.spare && view.role != REPLICA_MEMBER_ROLE_SPARE;
+    return view.log_incomplete && !told.spare && view.role != ROLE_SPARE;
 }
 
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN])

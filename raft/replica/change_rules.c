@@ -6,15 +6,14 @@
 static bool there(const struct change_view *view, const struct replica_member *member);
 static bool knows(const struct change_view *view, const struct replica_member *member);
 static bool may_become(const struct change_view *view, const struct replica_member *member,
-                       enum replica_member_role role);
+                       enum role role);
 
 bool change_rules_may_admit(const struct change_view *view)
 {
     return view->serving && !view->running;
 }
 
-bool change_rules_may_assign(const struct change_view *view, uint64_t id,
-                             enum replica_member_role role)
+bool change_rules_may_assign(const struct change_view *view, uint64_t id, enum role role)
 {
     CHECK(id != view->self_id);
     if (!change_rules_may_admit(view)) {
@@ -28,7 +27,7 @@ bool change_rules_may_assign(const struct change_view *view, uint64_t id,
         if (changes && !may_become(view, member, role)) {
             return false;
         }
-        if ((changes ? role : member->role) == REPLICA_MEMBER_ROLE_VOTER) {
+        if ((changes ? role : member->role) == ROLE_VOTER) {
             voters++;
             sound += there(view, member) && knows(view, member) ? 1 : 0;
         }
@@ -47,15 +46,13 @@ static bool knows(const struct change_view *view, const struct replica_member *m
 }
 
 static bool may_become(const struct change_view *view, const struct replica_member *member,
-                       enum replica_member_role role)
+                       enum role role)
 {
-    if (role == REPLICA_MEMBER_ROLE_SPARE) {
-        return member->role == REPLICA_MEMBER_ROLE_STANDBY &&
-               (!there(view, member) || knows(view, member));
+    if (role == ROLE_SPARE) {
+        return member->role == ROLE_STANDBY && (!there(view, member) || knows(view, member));
     }
-    if (role == REPLICA_MEMBER_ROLE_VOTER) {
-        return member->role == REPLICA_MEMBER_ROLE_STANDBY && there(view, member) &&
-               knows(view, member) &&
+    if (role == ROLE_VOTER) {
+        return member->role == ROLE_STANDBY && there(view, member) && knows(view, member) &&
                member->match_index + CHANGE_RULES_LAG_MAX >= view->last_index;
     }
     return true;

@@ -38,7 +38,6 @@ struct change_view {
 bool change_rules_may_admit(const struct change_view *view);
 
 /* Whether that member, which is not the leader, may get another role; NONE: leave. */
-bool change_rules_may_assign(const struct change_view *view, uint64_t id,
-                             enum replica_member_role role);
+bool change_rules_may_assign(const struct change_view *view, uint64_t id, enum role role);
 
 #endif

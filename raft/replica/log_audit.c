@@ -319,7 +319,7 @@ static void audit_send_report(struct log_audit *audit, uint64_t peer_id, raft_in
                 .last_term = guard_entry_term(replica->guard, view.last_index),
                 .last_index = view.last_index,
                 .index = index,
-                .voter = view.role == REPLICA_MEMBER_ROLE_VOTER,
+                .voter = view.role == ROLE_VOTER,
                 .regressed = regressed,
             },
     };

@@ -19,6 +19,7 @@
 #include "fsm/base/histogram.h"
 #include "fsm/base/list.h"
 #include "fsm/fsm.h"
+#include "fsm/role.h"
 
 struct uv_loop_s;
 struct batch_entry;
@@ -31,16 +32,9 @@ struct replica;
 /* No message that `send` is given is longer. */
 #define REPLICA_MESSAGE_LEN_MAX (5u * 1024u * 1024u)
 
-enum replica_member_role {
-    REPLICA_MEMBER_ROLE_NONE = 0, /* not in the configuration */
-    REPLICA_MEMBER_ROLE_SPARE = 1,
-    REPLICA_MEMBER_ROLE_STANDBY = 2,
-    REPLICA_MEMBER_ROLE_VOTER = 3,
-};
-
 struct replica_member {
     uint64_t id;
-    enum replica_member_role role;
+    enum role role;
     uint64_t match_index; /* leader only: what the member has on disk; else 0 */
     bool link_up;
 };
@@ -64,10 +58,10 @@ struct replica_view {
     enum replica_state state;
     uint64_t node_id; /* 0 while empty */
     struct cluster_identity identity;
-    enum replica_member_role role; /* as far as this node knows */
-    bool leader;                   /* leads in `term` */
-    bool serving; /* leads, an entry of its own term is applied, and its state is sound: may
-                   * propose and read */
+    enum role role; /* as far as this node knows */
+    bool leader;    /* leads in `term` */
+    bool serving;   /* leads, an entry of its own term is applied, and its state is sound: may
+                     * propose and read */
     bool transferring;
     bool changing; /* the members that are shown are not committed yet */
     bool founding; /* a cluster was founded here, and its birth is not applied yet */
@@ -397,9 +391,8 @@ NODISCARD enum status replica_admit(struct replica *replica, uint64_t node_id, r
  * by way of standby. BUSY while the ground is not quiet enough for this change: ask again. INVALID
  * for who leads, for a stranger, for a role that the member has, and for any role of an ephemeral
  * node. */
-NODISCARD enum status replica_assign(struct replica *replica, uint64_t node_id,
-                                     enum replica_member_role role, replica_change_cb cb,
-                                     void *ctx);
+NODISCARD enum status replica_assign(struct replica *replica, uint64_t node_id, enum role role,
+                                     replica_change_cb cb, void *ctx);
 
 /* Hand leadership to a voter that is up to date; 0: to the best of those that are there, INVALID if
  * there is none. The completion says OK when another leader is known. */

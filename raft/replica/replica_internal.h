@@ -84,7 +84,7 @@ struct replica_change {
     replica_change_cb cb;
     void *ctx;
     uint64_t node_id;
-    enum replica_member_role role;
+    enum role role;
 };
 
 struct replica_transfer {
@@ -221,7 +221,7 @@ void replica_reads_drop_waits(struct replica *replica, enum status status);
 
 /* --- replica_members.c */
 
-enum replica_member_role replica_role_from_raft(int role);
+enum role replica_role_from_raft(int role);
 void replica_members_turn(struct replica *replica);
 uint64_t replica_members_timer_ns(const struct replica *replica);
 void replica_members_abandon(struct replica *replica);

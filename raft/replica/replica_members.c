@@ -24,8 +24,8 @@ static void finish_change(struct replica *replica);
 static uint64_t best_heir(const struct replica *replica);
 static void on_transfer(struct raft_transfer *request);
 static void finish_transfer(struct replica *replica);
-static int role_to_raft(enum replica_member_role role);
-static const char *role_name(enum replica_member_role role);
+static int role_to_raft(enum role role);
+static const char *role_name(enum role role);
 
 unsigned replica_members(const struct replica *replica, struct replica_member *out_members)
 {
@@ -78,7 +78,7 @@ enum status replica_admit(struct replica *replica, uint64_t node_id, replica_cha
         .cb = cb,
         .ctx = ctx,
         .node_id = node_id,
-        .role = REPLICA_MEMBER_ROLE_SPARE,
+        .role = ROLE_SPARE,
     };
     if (member) {
         return STATUS_OK;
@@ -89,7 +89,7 @@ enum status replica_admit(struct replica *replica, uint64_t node_id, replica_cha
                  raft_add(&replica->raft, &replica->change.request, node_id, address, on_change));
 }
 
-enum status replica_assign(struct replica *replica, uint64_t node_id, enum replica_member_role role,
+enum status replica_assign(struct replica *replica, uint64_t node_id, enum role role,
                            replica_change_cb cb, void *ctx)
 {
     enum status st = may_change(replica);
@@ -101,7 +101,7 @@ enum status replica_assign(struct replica *replica, uint64_t node_id, enum repli
     view_of_change(replica, members, &view);
     const struct replica_member *member = find(&view, node_id);
     if (member == NULL || member->role == role || node_id == view.self_id ||
-        (node_id_is_ephemeral(node_id) && role != REPLICA_MEMBER_ROLE_NONE)) {
+        (node_id_is_ephemeral(node_id) && role != ROLE_NONE)) {
         return STATUS_INVALID;
     }
     if (!change_rules_may_assign(&view, node_id, role)) {
@@ -115,7 +115,7 @@ enum status replica_assign(struct replica *replica, uint64_t node_id, enum repli
         .role = role,
     };
     struct raft_change *request = &replica->change.request;
-    int code = role == REPLICA_MEMBER_ROLE_NONE
+    int code = role == ROLE_NONE
                    ? raft_remove(&replica->raft, request, node_id, on_change)
                    : guard_assign(replica->guard, request, node_id, role_to_raft(role), on_change);
     return begun(replica, code);
@@ -284,8 +284,8 @@ static uint64_t best_heir(const struct replica *replica)
     const struct replica_member *heir = NULL;
     for (unsigned i = 0; i < count; i++) {
         const struct replica_member *member = &members[i];
-        if (member->role == REPLICA_MEMBER_ROLE_VOTER && member->id != replica->raft.id &&
-            member->link_up && (heir == NULL || member->match_index > heir->match_index)) {
+        if (member->role == ROLE_VOTER && member->id != replica->raft.id && member->link_up &&
+            (heir == NULL || member->match_index > heir->match_index)) {
             heir = member;
         }
     }
@@ -313,32 +313,30 @@ static void finish_transfer(struct replica *replica)
 
 /* --- roles */
 
-enum replica_member_role replica_role_from_raft(int role)
+enum role replica_role_from_raft(int role)
 {
-    return role == RAFT_VOTER     ? REPLICA_MEMBER_ROLE_VOTER
-           : role == RAFT_STANDBY ? REPLICA_MEMBER_ROLE_STANDBY
-           : role == RAFT_SPARE   ? REPLICA_MEMBER_ROLE_SPARE
-                                  : REPLICA_MEMBER_ROLE_NONE;
+    return role == RAFT_VOTER     ? ROLE_VOTER
+           : role == RAFT_STANDBY ? ROLE_STANDBY
+           : role == RAFT_SPARE   ? ROLE_SPARE
+                                  : ROLE_NONE;
 }
 
-static int role_to_raft(enum replica_member_role role)
+static int role_to_raft(enum role role)
 {
-    CHECK(role != REPLICA_MEMBER_ROLE_NONE);
-    return role == REPLICA_MEMBER_ROLE_VOTER     ? RAFT_VOTER
-           : role == REPLICA_MEMBER_ROLE_STANDBY ? RAFT_STANDBY
-                                                 : RAFT_SPARE;
+    CHECK(role != ROLE_NONE);
+    return role == ROLE_VOTER ? RAFT_VOTER : role == ROLE_STANDBY ? RAFT_STANDBY : RAFT_SPARE;
 }
 
-static const char *role_name(enum replica_member_role role)
+static const char *role_name(enum role role)
 {
     switch (role) {
-    case REPLICA_MEMBER_ROLE_NONE:
+    case ROLE_NONE:
         return "none";
-    case REPLICA_MEMBER_ROLE_SPARE:
+    case ROLE_SPARE:
         return "spare";
-    case REPLICA_MEMBER_ROLE_STANDBY:
+    case ROLE_STANDBY:
         return "standby";
-    case REPLICA_MEMBER_ROLE_VOTER:
+    case ROLE_VOTER:
         return "voter";
     }
     return "none";

@@ -311,10 +311,10 @@ static void on_role(void *ctx, enum status status)
     schedule_turn(ctx);
 }
 
-static enum role role_of(enum replica_member_role role)
+static enum role role_of(enum role role)
 {
-    return role == REPLICA_MEMBER_ROLE_VOTER     ? ROLE_VOTER
-           : role == REPLICA_MEMBER_ROLE_STANDBY ? ROLE_STANDBY
+    return role == ROLE_VOTER     ? ROLE_VOTER
+           : role == ROLE_STANDBY ? ROLE_STANDBY
                                                  : ROLE_SPARE;
 }
 
@@ -368,9 +368,9 @@ static uint64_t roles_turn(struct world_node *node)
     if (step.id == 0) {
         return roles_timer_ns(&node->roles, &view);
     }
-    enum replica_member_role role = step.role == ROLE_VOTER     ? REPLICA_MEMBER_ROLE_VOTER
-                                    : step.role == ROLE_STANDBY ? REPLICA_MEMBER_ROLE_STANDBY
-                                                                : REPLICA_MEMBER_ROLE_SPARE;
+    enum role role = step.role == ROLE_VOTER     ? ROLE_VOTER
+                                    : step.role == ROLE_STANDBY ? ROLE_STANDBY
+                                                                : ROLE_SPARE;
     enum status st = replica_assign(node->replica, step.id, role, on_role, node);
     if (st == STATUS_OK) {
         schedule_turn(node);
@@ -672,7 +672,7 @@ unsigned world_voters(const struct world *world, unsigned idx)
     unsigned count = replica_members(world->nodes[idx].replica, members);
     unsigned voters = 0;
     for (unsigned i = 0; i < count; i++) {
-        voters += members[i].role == REPLICA_MEMBER_ROLE_VOTER ? 1 : 0;
+        voters += members[i].role == ROLE_VOTER ? 1 : 0;
     }
     return voters;
 }
@@ -687,7 +687,7 @@ bool world_in_step(const struct world *world)
         }
         struct replica_view view;
         replica_view(node->replica, &view);
-        if (view.role == REPLICA_MEMBER_ROLE_NONE || view.role == REPLICA_MEMBER_ROLE_SPARE) {
+        if (view.role == ROLE_NONE || view.role == ROLE_SPARE) {
             continue; /* keeps no log */
         }
         if (index != 0 && view.applied_index != index) {

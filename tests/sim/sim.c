@@ -647,7 +647,7 @@ unsigned sim_voters(const struct sim_node *node, unsigned *out_gone)
     unsigned voters = 0;
     *out_gone = 0;
     for (unsigned i = 0; i < count; i++) {
-        if (members[i].role == REPLICA_MEMBER_ROLE_VOTER) {
+        if (members[i].role == ROLE_VOTER) {
             voters++;
             *out_gone += is_there(node->sim, members[i].id) ? 0 : 1;
         }
@@ -887,7 +887,7 @@ bool sim_keeps_log(const struct sim_node *node)
     struct dispatch_view told;
     dispatch_view(node->dispatch, &told);
     return !told.spare &&
-           (view.role == REPLICA_MEMBER_ROLE_VOTER || view.role == REPLICA_MEMBER_ROLE_STANDBY);
+           (view.role == ROLE_VOTER || view.role == ROLE_STANDBY);
 }
 
 static bool at_rest(const struct sim *sim)

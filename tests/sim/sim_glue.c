@@ -219,7 +219,7 @@ bool sim_glue_finds(const struct sim_node *sim_node, const struct sim_node *othe
 bool sim_glue_is_member(const struct sim_node *sim_node)
 {
     return sim_node->self != NULL && (roster_is_admitted(sim_node->self->roster) ||
-                                      sim_node->view.role != REPLICA_MEMBER_ROLE_NONE);
+                                      sim_node->view.role != ROLE_NONE);
 }
 
 /* --- in the place of node/cluster/dns.c: the linker takes that only if one of these is missing */

@@ -147,7 +147,7 @@ static unsigned voters_of(const struct sim_node *node)
     for (unsigned at = 0; at < count; at++) {
         for (unsigned idx = 0; idx < node->sim->config.nodes; idx++) {
             bool same = node->sim->nodes[idx].node_id == members[at].id;
-            voters |= same && members[at].role == REPLICA_MEMBER_ROLE_VOTER ? 1u << idx : 0;
+            voters |= same && members[at].role == ROLE_VOTER ? 1u << idx : 0;
         }
     }
     return voters;

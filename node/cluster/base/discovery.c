@@ -39,10 +39,6 @@
 #define AGAIN_NS_MIN NS_PER_S
 
 _Static_assert(REPLICA_MEMBERS_MAX <= MEMBERS_SEATS_MAX, "each has a seat");
-_Static_assert((int)REPLICA_MEMBER_ROLE_SPARE == (int)ROLE_SPARE + 1 &&
-                   (int)REPLICA_MEMBER_ROLE_STANDBY == (int)ROLE_STANDBY + 1 &&
-                   (int)REPLICA_MEMBER_ROLE_VOTER == (int)ROLE_VOTER + 1,
-               "roles are counted alike");
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 _Static_assert(PEER_FRAME_TABLE_LEN_MAX == PACKET_TABLE_LEN_MAX, "a table fits its frame");
 _Static_assert(CONFIG_NAME_LEN_MAX == MEMBER_NAME_LEN_MAX, "a name can be told");
@@ -589,10 +585,10 @@ void discovery_members(const struct discovery *discovery,
         count = roster_announced(discovery->roster, members);
     }
     for (unsigned i = 0; i < count; i++) {
-        CHECK(members[i].role != REPLICA_MEMBER_ROLE_NONE);
+        CHECK(members[i].role != ROLE_NONE);
         out_seats[i] = (struct members_seat){
             .id = members[i].id,
-            .role = (enum role)((int)members[i].role - 1),
+            .role = members[i].role,
             .match_index = members[i].match_index,
             .link_up = members[i].id == view.node_id ||
                        links_peer_up(discovery->context->links, members[i].id),
@@ -652,8 +648,7 @@ static void judge_name(struct discovery *discovery, uint64_t peer_id, uint64_t u
     struct replica_view view;
     replica_view(context->replica, &view);
     const struct swim_member *other = namesake(discovery, peer_id);
-    if (other == NULL ||
-        (view.role == REPLICA_MEMBER_ROLE_NONE && !roster_is_admitted(discovery->roster))) {
+    if (other == NULL || (view.role == ROLE_NONE && !roster_is_admitted(discovery->roster))) {
         return;
     }
     struct namesake self = {.id = view.node_id,

@@ -24,12 +24,6 @@
 #define FULL_NS (60 * NS_PER_S) /* between two lines about it */
 _Static_assert(REPLICA_MEMBERS_MAX == 64u, "as ROSTER_WHY_FULL has it");
 
-_Static_assert((int)FRAME_ROLE_SPARE == (int)REPLICA_MEMBER_ROLE_SPARE &&
-                   (int)FRAME_ROLE_STANDBY == (int)REPLICA_MEMBER_ROLE_STANDBY &&
-                   (int)FRAME_ROLE_VOTER == (int)REPLICA_MEMBER_ROLE_VOTER,
-               "roles travel by these numbers");
-_Static_assert((int)FRAME_ROLE_UNKNOWN == (int)REPLICA_MEMBER_ROLE_NONE, "and so does none");
-
 struct roster {
     struct context *context;
     struct address_book *book;
@@ -181,7 +175,7 @@ void roster_forget_announced(struct roster *roster)
     roster->announced_count = 0;
 }
 
-enum replica_member_role roster_role_of(const struct roster *roster, uint64_t id)
+enum role roster_role_of(const struct roster *roster, uint64_t id)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(roster->context->replica, members);
@@ -190,7 +184,7 @@ enum replica_member_role roster_role_of(const struct roster *roster, uint64_t id
 
 bool roster_is_member(const struct roster *roster, uint64_t id)
 {
-    return roster_role_of(roster, id) != REPLICA_MEMBER_ROLE_NONE;
+    return roster_role_of(roster, id) != ROLE_NONE;
 }
 
 bool roster_has_role(const struct roster *roster, uint64_t id)
@@ -235,8 +229,8 @@ enum status roster_make_room(struct roster *roster, uint64_t newcomer_id)
     struct removal *removal = xcalloc(1, sizeof *removal);
     *removal =
         (struct removal){.roster = roster, .removed_id = dead_id, .newcomer_id = newcomer_id};
-    if (replica_assign(roster->context->replica, dead_id, REPLICA_MEMBER_ROLE_NONE, on_removed,
-                       removal) != STATUS_OK) {
+    if (replica_assign(roster->context->replica, dead_id, ROLE_NONE, on_removed, removal) !=
+        STATUS_OK) {
         free(removal); /* most likely another change is under way: the next asking tries again */
     }
     return STATUS_BUSY;
@@ -325,10 +319,10 @@ static void learn_roles(struct roster *roster, const struct frame_peer *told, ui
     unsigned members = 0;
     struct replica_member known[REPLICA_MEMBERS_MAX];
     for (uint32_t i = 0; i < count && members < REPLICA_MEMBERS_MAX; i++) {
-        if (told[i].role >= FRAME_ROLE_SPARE && told[i].role <= FRAME_ROLE_VOTER) {
+        if (told[i].role >= ROLE_SPARE && told[i].role <= ROLE_VOTER) {
             known[members++] = (struct replica_member){
                 .id = told[i].id,
-                .role = (enum replica_member_role)told[i].role,
+                .role = (enum role)told[i].role,
             };
         }
     }

@@ -41,7 +41,7 @@ unsigned roster_announced(const struct roster *roster,
 void roster_forget_announced(struct roster *roster);
 
 /* By this node's log alone. */
-enum replica_member_role roster_role_of(const struct roster *roster, uint64_t id);
+enum role roster_role_of(const struct roster *roster, uint64_t id);
 bool roster_is_member(const struct roster *roster, uint64_t id);
 
 /* By the configuration or by the last announcement. */

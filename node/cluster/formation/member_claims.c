@@ -24,7 +24,7 @@ struct member_claims {
     uint64_t conflict_until_ns;
 };
 
-static bool keeps_log(enum replica_member_role role);
+static bool keeps_log(enum role role);
 static void note_conflict(struct member_claims *claims);
 
 struct member_claims *member_claims_create(struct context *context, struct roster *roster)
@@ -63,9 +63,9 @@ bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id)
     return may_claim && expected;
 }
 
-static bool keeps_log(enum replica_member_role role)
+static bool keeps_log(enum role role)
 {
-    return role == REPLICA_MEMBER_ROLE_VOTER || role == REPLICA_MEMBER_ROLE_STANDBY;
+    return role == ROLE_VOTER || role == ROLE_STANDBY;
 }
 
 void member_claims_on_claimed(struct member_claims *claims,

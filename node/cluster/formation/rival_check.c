@@ -105,7 +105,7 @@ static unsigned count_members_of_single_voter(const struct rival_check *check)
     unsigned voters = 0;
     unsigned lasting = 0;
     for (unsigned i = 0; i < count; i++) {
-        voters += members[i].role == REPLICA_MEMBER_ROLE_VOTER ? 1 : 0;
+        voters += members[i].role == ROLE_VOTER ? 1 : 0;
         lasting += node_id_is_ephemeral(members[i].id) ? 0 : 1;
     }
     return voters == 1 ? lasting : 0;

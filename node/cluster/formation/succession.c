@@ -55,20 +55,20 @@ void succession_turn(struct succession *succession)
     struct dispatch_view known;
     dispatch_view(context->dispatch, &known);
     /* The log of a spare may end before the entry that took its vote. */
-    if (succession->complete && context->view.role == REPLICA_MEMBER_ROLE_VOTER && !known.spare) {
+    if (succession->complete && context->view.role == ROLE_VOTER && !known.spare) {
         return;
     }
     struct replica_view view;
     replica_view(context->replica, &view);
     succession->complete = false;
-    if (view.role != REPLICA_MEMBER_ROLE_VOTER || view.changing) {
+    if (view.role != ROLE_VOTER || view.changing) {
         return;
     }
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = roster_configuration(succession->roster, members);
     unsigned voters = 0;
     for (unsigned i = 0; i < count; i++) {
-        voters += members[i].role == REPLICA_MEMBER_ROLE_VOTER ? 1 : 0;
+        voters += members[i].role == ROLE_VOTER ? 1 : 0;
     }
     succession->complete =
         known.ready && voters % 2 == 1 &&

@@ -363,7 +363,7 @@ static bool take_trust(struct keyring *keyring, const struct replica_view *view,
     dispatch_view(keyring->context->dispatch, &known);
     credentials_init(&theirs);
     bool good = credentials_read(trust, &theirs) == STATUS_OK;
-    bool signs = view->role >= REPLICA_MEMBER_ROLE_STANDBY && !known.spare;
+    bool signs = view->role >= ROLE_STANDBY && !known.spare;
     bool refused = good && signs && credentials_would_lose_key(&keyring->credentials, &theirs);
     bool changed = good && !refused && credentials_take(&keyring->credentials, &theirs);
     keyring->missed_rotation =
@@ -383,7 +383,7 @@ void keyring_spread(struct keyring *keyring, const struct replica_view *view)
     unsigned count = replica_members(keyring->context->replica, members);
     for (unsigned i = 0; i < count; i++) {
         if (members[i].id != view->node_id) {
-            keyring_send(keyring, members[i].id, members[i].role >= REPLICA_MEMBER_ROLE_STANDBY,
+            keyring_send(keyring, members[i].id, members[i].role >= ROLE_STANDBY,
                          (struct slice){0});
         }
     }

@@ -63,8 +63,8 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
         frame_trust_ask_decode(payload, &frame) != STATUS_OK) {
         return;
     }
-    enum replica_member_role role = roster_role_of(trust_sync->roster, peer_id);
-    if (role == REPLICA_MEMBER_ROLE_NONE) {
+    enum role role = roster_role_of(trust_sync->roster, peer_id);
+    if (role == ROLE_NONE) {
         return; /* not admitted yet, or removed: then its certificate ends for good */
     }
     struct buf certificate;
@@ -72,7 +72,7 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
     if (frame.request.len > 0) {
         keyring_sign_renewal(trust_sync->keyring, peer_id, frame.request, &certificate);
     }
-    bool keeps_key = role >= REPLICA_MEMBER_ROLE_STANDBY;
+    bool keeps_key = role >= ROLE_STANDBY;
     bool newer =
         frame.version > trust_sync->credentials->trust_version; /* then our key may not fit */
     bool lacks_key =
@@ -108,9 +108,8 @@ void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct
     struct dispatch_view known;
     replica_view(context->replica, &view);
     dispatch_view(context->dispatch, &known);
-    bool heard = view.leader
-                     ? roster_role_of(trust_sync->roster, peer_id) >= REPLICA_MEMBER_ROLE_STANDBY
-                     : known.leader_id == peer_id;
+    bool heard = view.leader ? roster_role_of(trust_sync->roster, peer_id) >= ROLE_STANDBY
+                             : known.leader_id == peer_id;
     if (!node_config_sealed(&context->config) || !heard ||
         frame_trust_decode(payload, &frame) != STATUS_OK) {
         return;

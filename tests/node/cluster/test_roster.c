@@ -63,7 +63,7 @@ static void tell_members(struct sim_node *node, uint32_t count)
     struct frame_peer told[REPLICA_MEMBERS_MAX];
     for (uint32_t i = 0; i < count; i++) {
         told[i] = (struct frame_peer){
-            .id = i + 1, .role = FRAME_ROLE_SPARE, .address = slice_text("nowhere:1")};
+            .id = i + 1, .role = ROLE_SPARE, .address = slice_text("nowhere:1")};
     }
     struct buf payload;
     buf_init(&payload, 65536);
@@ -170,7 +170,7 @@ static void test_node_membership__who_has_just_died_keeps_its_place(void **state
     struct sim *sim = sim_create(&config);
     bed_run(sim, 3000);
     struct sim_node *spare = &sim->nodes[0];
-    while (spare->view.role != REPLICA_MEMBER_ROLE_NONE) {
+    while (spare->view.role != ROLE_NONE) {
         assert_ptr_not_equal(++spare, &sim->nodes[config.nodes]);
     }
     uint64_t id = spare->node_id;
@@ -205,7 +205,7 @@ static void test_node_membership__a_removal_is_told_once_it_is_done(void **state
     bed_hold_up(sim, leader);
     enum status status = STATUS_BUSY;
     assert_int_equal(replica_assign(leader->replica, sim->nodes[BED_SPARE].node_id,
-                                    REPLICA_MEMBER_ROLE_SPARE, on_admitted, &status),
+                                    ROLE_SPARE, on_admitted, &status),
                      STATUS_OK);
     assert_int_equal(roster_make_room(leader->self->roster, 999), STATUS_BUSY);
     bed_let_go(sim);

@@ -297,7 +297,7 @@ static void test_dispatch__an_order_outlives_a_leader_that_did_not_answer(void *
     struct sim_node *spares[2];
     for (unsigned i = 0, count = 0; i < config.nodes && count < 2; i++) {
         spares[count] = &sim->nodes[i];
-        count += sim->nodes[i].view.role == REPLICA_MEMBER_ROLE_NONE ? 1 : 0;
+        count += sim->nodes[i].view.role == ROLE_NONE ? 1 : 0;
     }
     struct sim_node *leader = bed_leader(sim);
     uint64_t id = spares[1]->node_id;
@@ -346,7 +346,7 @@ static void test_dispatch__a_spare_goes_on_in_another_generation(void **state)
     bed_run(sim, 1000);
     const struct sim_node *leader = bed_leader(sim);
     struct sim_node *spare = &sim->nodes[0]; /* without a log, unlike two that stand by */
-    while (spare->view.role != REPLICA_MEMBER_ROLE_NONE) {
+    while (spare->view.role != ROLE_NONE) {
         assert_ptr_not_equal(++spare, &sim->nodes[config.nodes]);
     }
     uint64_t lost_id = bed_follower(sim)->node_id;
@@ -385,10 +385,10 @@ static void test_dispatch__a_standby_is_no_spare_before_a_majority_knows(void **
     bed_run(sim, 1000);
     struct sim_node *leader = bed_leader(sim);
     struct sim_node *standby = bed_follower(sim);
-    assert_int_equal(standby->view.role, REPLICA_MEMBER_ROLE_STANDBY);
+    assert_int_equal(standby->view.role, ROLE_STANDBY);
     enum status status = STATUS_BUSY;
     fake_disk_stall(leader->disk, true);
-    assert_int_equal(replica_assign(leader->replica, standby->node_id, REPLICA_MEMBER_ROLE_SPARE,
+    assert_int_equal(replica_assign(leader->replica, standby->node_id, ROLE_SPARE,
                                     on_assigned, &status),
                      STATUS_OK);
     sim_turn_soon(leader);

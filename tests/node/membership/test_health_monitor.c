@@ -34,7 +34,7 @@ static int set_up_standbys_and_spares(void **state)
     return set_up_nodes(state, 7, 3);
 }
 
-static enum replica_member_role role_of(struct sim *sim, const struct sim_node *node)
+static enum role role_of(struct sim *sim, const struct sim_node *node)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(bed_leader(sim)->replica, members);
@@ -43,11 +43,11 @@ static enum replica_member_role role_of(struct sim *sim, const struct sim_node *
             return members[i].role;
         }
     }
-    return REPLICA_MEMBER_ROLE_NONE;
+    return ROLE_NONE;
 }
 
 /* Of the nodes with that role, other than the leader, the one after `skipped` others. */
-static struct sim_node *member(struct sim *sim, enum replica_member_role role, unsigned skipped)
+static struct sim_node *member(struct sim *sim, enum role role, unsigned skipped)
 {
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
@@ -61,7 +61,7 @@ static struct sim_node *member(struct sim *sim, enum replica_member_role role, u
 
 static struct sim_node *voter(struct sim *sim, unsigned skipped)
 {
-    return member(sim, REPLICA_MEMBER_ROLE_VOTER, skipped);
+    return member(sim, ROLE_VOTER, skipped);
 }
 
 static void set_cut(const struct sim_node *a, const struct sim_node *b, unsigned cuts)
@@ -196,7 +196,7 @@ static void test_health__a_leader_that_was_paused_is_not_ready(void **state)
 static void test_health__a_standby_is_not_ready_when_its_leader_has_stepped_down(void **state)
 {
     struct sim *sim = *state;
-    struct sim_node *standby = member(sim, REPLICA_MEMBER_ROLE_STANDBY, 0);
+    struct sim_node *standby = member(sim, ROLE_STANDBY, 0);
     struct sim_node *second = voter(sim, 1);
     sim_kill(voter(sim, 0));
     sim_kill(second);
@@ -252,8 +252,8 @@ static void test_health__a_short_cut_or_a_dead_member_moves_nothing(void **state
 static void test_health__a_cut_to_a_standby_or_a_spare_counts_too(void **state)
 {
     struct sim *sim = *state;
-    struct sim_node *standby = member(sim, REPLICA_MEMBER_ROLE_STANDBY, 0);
-    struct sim_node *spare = member(sim, REPLICA_MEMBER_ROLE_SPARE, 0);
+    struct sim_node *standby = member(sim, ROLE_STANDBY, 0);
+    struct sim_node *spare = member(sim, ROLE_SPARE, 0);
     set_cut(bed_leader(sim), standby, 1);
     assert_settles(sim, 1);
     set_cut(bed_leader(sim), spare, 1);

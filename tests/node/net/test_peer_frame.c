@@ -16,7 +16,7 @@
 #define TYPE_LAST FRAME_TYPE_GOSSIP
 
 static const struct frame_peer peers[PEERS] = {
-    {.id = 1, .role = FRAME_ROLE_VOTER, .address = {(const uint8_t *)"127.0.0.1:7420", 14}},
+    {.id = 1, .role = ROLE_VOTER, .address = {(const uint8_t *)"127.0.0.1:7420", 14}},
     {.id = UINT64_MAX, .address = {(const uint8_t *)"[::1]:1", 7}},
     {.id = 7, .role = 0xff, .address = {(const uint8_t *)"x", 1}}, /* a role of tomorrow */
 };

@@ -7,10 +7,10 @@
 
 #include <cmocka.h>
 
-#define VOTER   REPLICA_MEMBER_ROLE_VOTER
-#define STANDBY REPLICA_MEMBER_ROLE_STANDBY
-#define SPARE   REPLICA_MEMBER_ROLE_SPARE
-#define NONE    REPLICA_MEMBER_ROLE_NONE
+#define VOTER   ROLE_VOTER
+#define STANDBY ROLE_STANDBY
+#define SPARE   ROLE_SPARE
+#define NONE    ROLE_NONE
 
 /* The leader is member 1; its log ends at 1000, the last change is entry 900. */
 static struct change_view view_of(const struct replica_member *members, unsigned count)

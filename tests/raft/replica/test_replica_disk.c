@@ -295,7 +295,7 @@ static void test_replica_disk__a_joined_node_waits_to_be_admitted(void **state)
     replica_view(node.replica, &view);
     assert_int_equal(view.state, REPLICA_STATE_RUNNING);
     assert_int_equal(view.node_id, 77);
-    assert_int_equal(view.role, REPLICA_MEMBER_ROLE_NONE);
+    assert_int_equal(view.role, ROLE_NONE);
     for (unsigned i = 0; i < 20; i++) {
         (void)uv_run(&node.loop, UV_RUN_ONCE);
     }

@@ -84,14 +84,14 @@ static void test_replica__one_voter_becomes_three_two_stand_by_and_others_are_sp
     assert_true(leader >= 0);
     unsigned count = replica_members(world.nodes[leader].replica, members);
     assert_int_equal(count, 6);
-    unsigned roles[REPLICA_MEMBER_ROLE_VOTER + 1] = {0};
+    unsigned roles[ROLE_VOTER + 1] = {0};
     for (unsigned i = 0; i < count; i++) {
         roles[members[i].role]++;
         assert_true(members[i].link_up);
     }
-    assert_int_equal(roles[REPLICA_MEMBER_ROLE_VOTER], 3);
-    assert_int_equal(roles[REPLICA_MEMBER_ROLE_STANDBY], 2);
-    assert_int_equal(roles[REPLICA_MEMBER_ROLE_SPARE], 1);
+    assert_int_equal(roles[ROLE_VOTER], 3);
+    assert_int_equal(roles[ROLE_STANDBY], 2);
+    assert_int_equal(roles[ROLE_SPARE], 1);
     world_deinit(&world);
 }
 
@@ -105,8 +105,8 @@ static void test_replica__two_nodes_stay_one_voter_and_a_standby(void **state)
     assert_int_equal(world_voters(&world, 0), 1);
     struct replica_member members[REPLICA_MEMBERS_MAX];
     assert_int_equal(replica_members(world.nodes[0].replica, members), 2);
-    assert_int_equal(members[1].role, REPLICA_MEMBER_ROLE_STANDBY);
-    assert_int_equal(world.nodes[1].view.role, REPLICA_MEMBER_ROLE_STANDBY);
+    assert_int_equal(members[1].role, ROLE_STANDBY);
+    assert_int_equal(world.nodes[1].view.role, ROLE_STANDBY);
     world_deinit(&world);
 }
 
