@@ -133,19 +133,15 @@ struct guard_stats {
     uint64_t messages_split;    /* L2: messages that were cut */
     uint64_t snapshots_refused; /* L3, L4: received and dropped */
     uint64_t snapshots_spared;  /* L4: not sent */
-    uint64_t rejections_calmed; /* L4: by who waits for a snapshot that is on its way */
     uint64_t terms_corrected;   /* L5 */
     uint64_t snapshots_delayed; /* taken between two configurations, and again */
     uint64_t snapshots_unread;  /* our own snapshot could not be read for a peer */
-    uint64_t answers_cleared;   /* to messages of older terms */
     uint64_t rejections_late;   /* L10 */
     uint64_t results_dropped;   /* answers to a campaign that was over */
     uint64_t votes_opened;      /* requests for a vote that libraft would have refused unread */
     uint64_t votes_ignored;     /* requests of those who are no voters any more */
     uint64_t terms_told;        /* to who asked for a vote in an older term */
     uint64_t commits_notified;  /* turns in which followers were told of a commit at once */
-    uint64_t elections_left;    /* to others, by a reluctant node */
-    uint64_t entries_spared;    /* not sent again to who had been sent them */
 };
 
 struct guard;

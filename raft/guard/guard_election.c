@@ -137,7 +137,6 @@ void guard_put_off_election(struct guard *guard)
         return;
     }
     guard->rounds_missed++;
-    guard->stats.elections_left++;
     if (raft->state == RAFT_FOLLOWER) {
         raft->follower_state.current_leader.id = 0;
     }

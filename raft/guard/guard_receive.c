@@ -207,7 +207,6 @@ static void guard_calm_rejection(struct guard *guard, raft_id peer_id,
     if (peer->snapshot_in_flight) {
         result->rejected = 0;
         result->last_log_index = match;
-        guard->stats.rejections_calmed++;
     } else if (peer->snapshot_index > match && result->rejected == raft->trail.snapshot.index) {
         result->rejected = peer->snapshot_index;
         if (result->last_log_index >= result->rejected) {

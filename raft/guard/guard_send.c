@@ -109,7 +109,6 @@ static void guard_spare_entries(struct guard *guard, struct raft_message *messag
     append->prev_log_term = append->entries[count - 1].term;
     append->entries += count;
     append->n_entries -= count;
-    guard->stats.entries_spared += count;
 }
 
 static void guard_note_told(struct guard *guard, const struct raft_message *message)
@@ -221,7 +220,6 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
         struct raft_message cleared = *message;
         cleared.append_entries_result.rejected = 0;
         cleared.append_entries_result.last_log_index = 0;
-        guard->stats.answers_cleared++;
         guard->options.on_send(guard->options.ctx, &cleared);
         return 0;
     }
