@@ -90,7 +90,7 @@ static void watch_lease(const struct watched_lease *lease)
             bool missed = change->kind == TENURE_CHANGE_LIST_AGAIN;
             lost = missed ? table_shows_loss(lease, client) : change_is_loss(lease, change);
             if (lost || missed) {
-                send_report(lost ? LOSS_REPORT_LOST : LOSS_REPORT_WATCHING);
+                send_report(lost ? LOSS_REPORT_LOST : LOSS_REPORT_STARTED);
             }
         }
     }

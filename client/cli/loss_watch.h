@@ -27,8 +27,8 @@ struct watched_lease {
 
 /* What the process writes to its socket, one byte each. */
 enum loss_report {
-    LOSS_REPORT_WATCHING = 'w', /* the lease was there after the watch had begun */
-    LOSS_REPORT_REFUSED = 'r',  /* the node does not serve the watch now; the process retries */
+    LOSS_REPORT_STARTED = 'w', /* the lease was there after the watch had begun */
+    LOSS_REPORT_REFUSED = 'r', /* the node does not serve the watch now; the process retries */
     LOSS_REPORT_LOST = 'l',
 };
 

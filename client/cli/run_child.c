@@ -27,7 +27,7 @@
 
 struct run {
     const struct run_plan *plan;
-    struct watchdog guard;
+    struct watchdog watchdog;
     struct terminal terminal;
     sigset_t signals; /* that we hear of by signal_fd */
     int signal_fd;
@@ -89,7 +89,7 @@ uint64_t ahead_ns_of(uint64_t ttl_ms)
 
 enum exit_code run_child(const struct run_plan *plan, int *out_code)
 {
-    struct run run = {.plan = plan, .signal_fd = -1, .gate_fd = -1, .guard = {.orders_fd = -1}};
+    struct run run = {.plan = plan, .signal_fd = -1, .gate_fd = -1, .watchdog = {.orders_fd = -1}};
     terminal_open(&run.terminal);
     if (!begin(&run)) {
         complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
@@ -98,7 +98,7 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     while (goes_on(&run)) {
         tend(&run);
     }
-    run.lost = watchdog_end(&run.guard) || run.lost;
+    run.lost = watchdog_end(&run.watchdog) || run.lost;
     close_gate(&run);
     terminal_close(&run.terminal);
     if (run.signal_fd >= 0) {
@@ -187,7 +187,7 @@ static bool launch(struct run *run)
                                           .nested = plan->nested,
                                           .lease = plan->lease};
     run->lost = run->until_ns == 0;
-    if (run->lost || !watchdog_start(&run->guard, &guarded)) {
+    if (run->lost || !watchdog_start(&run->watchdog, &guarded)) {
         close_gate(run);
         return run->lost;
     }
@@ -198,7 +198,7 @@ static bool launch(struct run *run)
     do {
         look_at_lease(run);
     } while (!run->lost && tenure_now_ns() < end_ns &&
-             !watchdog_await_watch(&run->guard, look_interval_ms(plan)));
+             !watchdog_await_watch(&run->watchdog, look_interval_ms(plan)));
     look_at_lease(run);
     if (run->lost) {
         close_gate(run);
@@ -281,7 +281,7 @@ static void tend(struct run *run)
     collect(run);
     look_at_lease(run);
     if (run->ended && tenure_now_ns() >= run->rest_ns) {
-        watchdog_signal(&run->guard, SIGKILL);
+        watchdog_signal(&run->watchdog, SIGKILL);
     }
 }
 
@@ -307,10 +307,10 @@ static void pass_signal(struct run *run, int number)
 {
     run->interrupted = run->interrupted || number == SIGINT;
     if (number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT) {
-        watchdog_signal(&run->guard, number);
-        watchdog_signal(&run->guard, SIGCONT); /* a stopped one would not hear of it */
+        watchdog_signal(&run->watchdog, number);
+        watchdog_signal(&run->watchdog, SIGCONT); /* a stopped one would not hear of it */
     } else if (number == SIGTSTP || number == SIGWINCH) {
-        watchdog_signal(&run->guard, number);
+        watchdog_signal(&run->watchdog, number);
     } else if (!run->ended) {
         (void)kill(run->leader, number); /* not collected yet, so the pid is still its own */
     }
@@ -327,8 +327,8 @@ static void collect(struct run *run)
             note_stop(run, WSTOPSIG(status));
         } else if (pid == run->leader) {
             note_end(run, status);
-        } else if (pid == run->guard.pid && !WIFSTOPPED(status)) {
-            run->guard.pid = 0;
+        } else if (pid == run->watchdog.pid && !WIFSTOPPED(status)) {
+            run->watchdog.pid = 0;
             run->unguarded = !run->ended;
             if (goes_on(run)) {
                 complain("INTERNAL: the watchdog process was killed, so the command is stopped",
@@ -357,13 +357,13 @@ static void note_stop(struct run *run, int signal_number)
     }
     if (wants_terminal && terminal_lend(&run->terminal, run->leader)) {
         run->reads = true;
-        watchdog_signal(&run->guard, SIGCONT);
+        watchdog_signal(&run->watchdog, SIGCONT);
         return;
     }
     terminal_take_back(&run->terminal, false);
     if (!stop_ourselves()) { /* there is no shell that could let it go on */
         if (wants_terminal) {
-            watchdog_signal(&run->guard, SIGHUP); /* as the kernel does to a group like that */
+            watchdog_signal(&run->watchdog, SIGHUP); /* as the kernel does to a group like that */
         }
         resume(run);
     }
@@ -388,7 +388,7 @@ static void resume(struct run *run)
     if (run->reads) {
         (void)terminal_lend(&run->terminal, run->leader);
     }
-    watchdog_signal(&run->guard, SIGCONT);
+    watchdog_signal(&run->watchdog, SIGCONT);
 }
 
 static int look_interval_ms(const struct run_plan *plan)
@@ -402,9 +402,9 @@ static void look_at_lease(struct run *run)
     uint64_t until_ns = run->plan->until_ns(run->plan->ctx);
     if (until_ns == 0) {
         run->lost = run->lost || !run->ended;
-        watchdog_signal(&run->guard, SIGKILL);
+        watchdog_signal(&run->watchdog, SIGKILL);
     } else if (until_ns != run->until_ns) {
         run->until_ns = until_ns;
-        watchdog_extend(&run->guard, until_ns);
+        watchdog_extend(&run->watchdog, until_ns);
     }
 }

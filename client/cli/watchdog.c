@@ -44,7 +44,7 @@ struct watch {
     bool acted;
 };
 
-static void give(const struct watchdog *guard, struct order order);
+static void give(const struct watchdog *watchdog, struct order order);
 __attribute__((noreturn)) static void run(int orders_fd, const struct watchdog_plan *plan);
 static void change_name(char *const *argv);
 static bool pin(pid_t group);
@@ -55,11 +55,11 @@ static bool obey(struct watch *watch);
 static void look_at_clock(struct watch *watch);
 static void act(struct watch *watch, int signal_number);
 
-bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan)
+bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan)
 {
     int ends[2];
     char ready = 0;
-    *guard = (struct watchdog){.orders_fd = -1};
+    *watchdog = (struct watchdog){.orders_fd = -1};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return false;
     }
@@ -69,7 +69,7 @@ bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan)
     }
     (void)close(ends[1]);
     if (pid > 0 && recv(ends[0], &ready, sizeof ready, 0) == sizeof ready) {
-        *guard = (struct watchdog){.pid = pid, .orders_fd = ends[0]};
+        *watchdog = (struct watchdog){.pid = pid, .orders_fd = ends[0]};
         return true;
     }
     (void)close(ends[0]);
@@ -79,37 +79,37 @@ bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan)
     return false;
 }
 
-bool watchdog_await_watch(const struct watchdog *guard, int timeout_ms)
+bool watchdog_await_watch(const struct watchdog *watchdog, int timeout_ms)
 {
-    return poll(&(struct pollfd){.fd = guard->orders_fd, .events = POLLIN}, 1, timeout_ms) > 0;
+    return poll(&(struct pollfd){.fd = watchdog->orders_fd, .events = POLLIN}, 1, timeout_ms) > 0;
 }
 
-void watchdog_extend(const struct watchdog *guard, uint64_t until_ns)
+void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns)
 {
-    give(guard, (struct order){.until_ns = until_ns});
+    give(watchdog, (struct order){.until_ns = until_ns});
 }
 
-void watchdog_signal(const struct watchdog *guard, int signal_number)
+void watchdog_signal(const struct watchdog *watchdog, int signal_number)
 {
-    give(guard, (struct order){.signal_number = (uint64_t)signal_number});
+    give(watchdog, (struct order){.signal_number = (uint64_t)signal_number});
 }
 
-bool watchdog_end(struct watchdog *guard)
+bool watchdog_end(struct watchdog *watchdog)
 {
     int status = 0;
-    give(guard, (struct order){0});
-    bool ended = guard->pid != 0 && waitpid(guard->pid, &status, 0) == guard->pid;
-    if (guard->orders_fd >= 0) {
-        (void)close(guard->orders_fd);
+    give(watchdog, (struct order){0});
+    bool ended = watchdog->pid != 0 && waitpid(watchdog->pid, &status, 0) == watchdog->pid;
+    if (watchdog->orders_fd >= 0) {
+        (void)close(watchdog->orders_fd);
     }
-    *guard = (struct watchdog){.orders_fd = -1};
+    *watchdog = (struct watchdog){.orders_fd = -1};
     return ended && WIFEXITED(status) && WEXITSTATUS(status) == VERDICT_ACTED;
 }
 
 /* To one that is gone: nothing. */
-static void give(const struct watchdog *guard, struct order order)
+static void give(const struct watchdog *watchdog, struct order order)
 {
-    (void)!send(guard->orders_fd, &order, sizeof order, MSG_NOSIGNAL);
+    (void)!send(watchdog->orders_fd, &order, sizeof order, MSG_NOSIGNAL);
 }
 
 /* --- the process ------------------------------------------------------------------------------ */

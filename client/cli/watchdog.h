@@ -36,19 +36,19 @@ struct watchdog_plan {
 };
 
 /* When this returns the group is guarded. False: no process or no descriptor was left. */
-bool watchdog_start(struct watchdog *guard, const struct watchdog_plan *plan);
+bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan);
 
 /* Waits until the guard watches the key, or has found that it cannot. False: the timeout passed. */
-bool watchdog_await_watch(const struct watchdog *guard, int timeout_ms);
+bool watchdog_await_watch(const struct watchdog *watchdog, int timeout_ms);
 
 /* The lease lasts until then. */
-void watchdog_extend(const struct watchdog *guard, uint64_t until_ns);
+void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns);
 
 /* Send that signal to the group. */
-void watchdog_signal(const struct watchdog *guard, int signal_number);
+void watchdog_signal(const struct watchdog *watchdog, int signal_number);
 
 /* Kills what is left of the group, ends the guard and collects it. True: the command was told to
  * end, or killed, by the clock or for a loss. */
-bool watchdog_end(struct watchdog *guard);
+bool watchdog_end(struct watchdog *watchdog);
 
 #endif

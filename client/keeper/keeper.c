@@ -68,18 +68,18 @@ static void *run_teller(void *ctx)
     keeper_lock_first(keeper);
     while (!keeper->stopping) {
         struct lease_set_event news;
-        if (lease_set_news(&keeper->keeping, tenure_now_ns(), &news)) {
+        if (lease_set_news(&keeper->lease_set, tenure_now_ns(), &news)) {
             if (keeper->options.on_event != NULL) {
                 tell(keeper, &news);
             } else if (news.is_final && news.kept->acquires == 0) {
                 /* Nobody will ever drop it. */
                 struct kept *kept =
-                    lease_set_drop(&keeper->keeping, news.kept->ns, news.kept->key, news.epoch);
-                lease_set_dropped(&keeper->keeping, kept);
+                    lease_set_drop(&keeper->lease_set, news.kept->ns, news.kept->key, news.epoch);
+                lease_set_dropped(&keeper->lease_set, kept);
             }
             continue;
         }
-        uint64_t at_ns = lease_set_news_ns(&keeper->keeping);
+        uint64_t at_ns = lease_set_news_ns(&keeper->lease_set);
         keeper_unlock(keeper);
         sleeper_wait(&keeper->teller_sleeper, at_ns);
         keeper_lock_first(keeper);
@@ -117,7 +117,7 @@ static void free_all(struct tenure_keeper *keeper)
     sleeper_deinit(&keeper->renewer_sleeper);
     sleeper_deinit(&keeper->teller_sleeper);
     sleeper_deinit(&keeper->watcher_sleeper);
-    lease_set_deinit(&keeper->keeping);
+    lease_set_deinit(&keeper->lease_set);
     (void)pthread_cond_destroy(&keeper->changed);
     (void)pthread_mutex_destroy(&keeper->lock);
     (void)pthread_mutex_destroy(&keeper->gate);
@@ -251,7 +251,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     (void)pthread_mutex_init(&keeper->gate, NULL);
     (void)pthread_mutex_init(&keeper->door, NULL);
     init_condition(&keeper->changed);
-    lease_set_init(&keeper->keeping);
+    lease_set_init(&keeper->lease_set);
     keeper->threads = KEEPER_THREADS;
     keeper->due = xcalloc(LEASE_SET_BATCH_MAX, sizeof *keeper->due);
     bool files = sleeper_init(&keeper->renewer_sleeper);
@@ -342,7 +342,7 @@ static bool *make_reserved(const struct tenure_call *call)
 static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_call *call)
 {
     for (size_t i = 0; i < call->item_count; i++) {
-        if (lease_set_admission(&keeper->keeping, keeper_space(keeper, call->ns),
+        if (lease_set_admission(&keeper->lease_set, keeper_space(keeper, call->ns),
                                 key_of(&call->items[i])) == LEASE_SET_ADMISSION_WAIT) {
             return true;
         }
@@ -365,11 +365,11 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
                                             .key = key_of(&call->items[i]),
                                             .sent_ns = tenure_now_ns(),
                                             .ttl_ms = call->ttl_ms};
-        out_reserved[i] = lease_set_admission(&keeper->keeping, wish.ns, wish.key) ==
+        out_reserved[i] = lease_set_admission(&keeper->lease_set, wish.ns, wish.key) ==
                           LEASE_SET_ADMISSION_RESERVED;
         if (!out_reserved[i]) {
             parts[i].sent_ns = wish.sent_ns;
-            parts[i].kept = lease_set_acquire(&keeper->keeping, &wish, &parts[i].number);
+            parts[i].kept = lease_set_acquire(&keeper->lease_set, &wish, &parts[i].number);
         }
     }
     keeper_unlock(keeper);
@@ -396,7 +396,7 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
             continue;
         }
         if (reply == NULL) {
-            lease_set_not_acquired(&keeper->keeping, parts[i].kept, parts[i].number, unknown,
+            lease_set_not_acquired(&keeper->lease_set, parts[i].kept, parts[i].number, unknown,
                                    now_ns);
             continue;
         }
@@ -407,7 +407,7 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
             .meta = optional_bytes(item->meta, item->meta_len),
             .identity = optional_bytes(item->identity, item->identity_len),
         };
-        lease_set_acquired(&keeper->keeping, parts[i].kept, &answer, &attached, now_ns);
+        lease_set_acquired(&keeper->lease_set, parts[i].kept, &answer, &attached, now_ns);
     }
     if (!keeper->watches) {
         sleeper_wake(&keeper->watcher_sleeper);
@@ -483,9 +483,9 @@ uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, co
     }
     keeper_lock(keeper);
     const struct kept *kept =
-        lease_set_find(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
+        lease_set_find(&keeper->lease_set, keeper_space(keeper, ns), slice_text(key));
     bool holds = kept != NULL && lease_set_believes(kept, tenure_now_ns());
-    uint64_t until_ns = holds ? held_lease_until_ns(&kept->holding) : 0;
+    uint64_t until_ns = holds ? held_lease_until_ns(&kept->lease) : 0;
     keeper_unlock(keeper);
     return until_ns;
 }
@@ -497,7 +497,7 @@ bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdic
         return false;
     }
     keeper_lock(keeper);
-    struct kept *kept = lease_set_drop(&keeper->keeping, slice_text(verdict->ns),
+    struct kept *kept = lease_set_drop(&keeper->lease_set, slice_text(verdict->ns),
                                        slice_text(verdict->key), verdict->epoch);
     keeper_unlock(keeper);
     if (kept == NULL) {
@@ -505,7 +505,7 @@ bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdic
     }
     drop(ctx);
     keeper_lock(keeper);
-    lease_set_dropped(&keeper->keeping, kept);
+    lease_set_dropped(&keeper->lease_set, kept);
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     return true;

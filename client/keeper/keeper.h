@@ -27,7 +27,7 @@ struct tenure_keeper {
     pthread_mutex_t gate;
     pthread_mutex_t lock;   /* of all that follows */
     pthread_cond_t changed; /* what a call, a drop or a thread did there has ended */
-    struct lease_set keeping;
+    struct lease_set lease_set;
     bool watches; /* while there is a lease; else its thread has to be woken for the first one */
     unsigned threads; /* that have not ended */
     bool stopping;

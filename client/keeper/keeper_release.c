@@ -22,7 +22,7 @@ struct release_call {
 static bool any_busy(const struct release_call *run)
 {
     for (size_t i = 0; i < run->call->item_count; i++) {
-        if (lease_set_busy(&run->keeper->keeping, run->releases[i].ns, run->releases[i].key)) {
+        if (lease_set_busy(&run->keeper->lease_set, run->releases[i].ns, run->releases[i].key)) {
             return true;
         }
     }
@@ -47,7 +47,7 @@ static bool begin_releases(struct release_call *run)
         busy = any_busy(run);
     }
     for (size_t i = 0; !busy && i < run->call->item_count; i++) {
-        run->skipped[i] = !release_begin(&keeper->keeping, &run->releases[i]);
+        run->skipped[i] = !release_begin(&keeper->lease_set, &run->releases[i]);
     }
     keeper_unlock(keeper);
     return !busy;
@@ -122,7 +122,7 @@ static void end_releases(struct release_call *run, enum tenure_error error,
         while (waits && !stale && release->kept != NULL && release->kept->renewal != 0) {
             waits = keeper_wait(keeper, &run->time);
         }
-        release_end(&keeper->keeping, release, error == TENURE_ERROR_INVALID ? NULL : &answer,
+        release_end(&keeper->lease_set, release, error == TENURE_ERROR_INVALID ? NULL : &answer,
                     tenure_now_ns());
     }
     (void)pthread_cond_broadcast(&keeper->changed);

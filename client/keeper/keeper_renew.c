@@ -89,7 +89,7 @@ static bool gather_renewal(struct pass *pass)
         unsigned gathered = pass->count + batch.count;
         unsigned room =
             (unsigned)min_u64(SLICE_COUNT - gathered % SLICE_COUNT, LEASE_SET_BATCH_MAX - gathered);
-        more = lease_set_due(&keeper->keeping, tenure_now_ns(), room, &batch);
+        more = lease_set_due(&keeper->lease_set, tenure_now_ns(), room, &batch);
         for (unsigned i = batch.count - more; i < batch.count; i++) {
             add_item(pass, batch.kept[i], batch.kept[i]->token, batch.reestablish);
         }
@@ -109,7 +109,7 @@ static bool gather_release(struct pass *pass)
     struct lease_set_batch batch = {.kept = pass->keeper->due + pass->count};
     if (pass->count < LEASE_SET_BATCH_MAX) {
         batch.count =
-            lease_set_late(&pass->keeper->keeping, batch.kept, LEASE_SET_BATCH_MAX - pass->count);
+            lease_set_late(&pass->keeper->lease_set, batch.kept, LEASE_SET_BATCH_MAX - pass->count);
     }
     if (batch.count == 0) {
         return false;
@@ -153,15 +153,15 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock_first(keeper);
     uint64_t began_ns = tenure_now_ns();
-    uint64_t news_ns = lease_set_news_ns(&keeper->keeping);
+    uint64_t news_ns = lease_set_news_ns(&keeper->lease_set);
     for (size_t i = 0; i < done->call.item_count; i++) {
         if (i > 0 && i % SLICE_COUNT == 0) {
             end_slice(keeper, began_ns);
         }
         if (done->method == PROTO_METHOD_RELEASE) {
-            lease_set_late_ended(&keeper->keeping, leases[i]);
+            lease_set_late_ended(&keeper->lease_set, leases[i]);
         } else if (error != TENURE_ERROR_NONE) {
-            lease_set_not_renewed(&keeper->keeping, leases[i], error == TENURE_ERROR_UNKNOWN,
+            lease_set_not_renewed(&keeper->lease_set, leases[i], error == TENURE_ERROR_UNKNOWN,
                                   tenure_now_ns());
         } else {
             struct outcome outcome;
@@ -170,10 +170,10 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
                            &answer);
             answer.number = leases[i]->renewal;
             answer.owner = owner;
-            lease_set_renewed(&keeper->keeping, leases[i], &answer, tenure_now_ns());
+            lease_set_renewed(&keeper->lease_set, leases[i], &answer, tenure_now_ns());
         }
     }
-    bool sooner = lease_set_news_ns(&keeper->keeping) < max_u64(news_ns, 1);
+    bool sooner = lease_set_news_ns(&keeper->lease_set) < max_u64(news_ns, 1);
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     if (sooner) {
@@ -213,7 +213,7 @@ void keeper_renew(struct tenure_keeper *keeper)
         if (run_pass(keeper)) {
             continue;
         }
-        uint64_t at_ns = lease_set_due_ns(&keeper->keeping);
+        uint64_t at_ns = lease_set_due_ns(&keeper->lease_set);
         keeper_unlock(keeper);
         sleeper_wait(&keeper->renewer_sleeper, at_ns);
         keeper_lock_first(keeper);

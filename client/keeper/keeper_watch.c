@@ -42,23 +42,23 @@ static void take_change(struct tenure_keeper *keeper, const struct tenure_change
     const char *owner = tenure_client_owner(keeper->client);
     uint64_t now_ns = tenure_now_ns();
     if (change->kind == TENURE_CHANGE_LIST_AGAIN) {
-        lease_set_doubt_all(&keeper->keeping, now_ns);
+        lease_set_doubt_all(&keeper->lease_set, now_ns);
     } else if (change->kind == TENURE_CHANGE_TRANSFERRED && is_loss(change, owner)) {
         const struct lease_set_loss loss = {.ns = slice_text(change->ns),
                                             .key = slice_text(change->key),
                                             .owner = slice_text(change->owner),
                                             .token = change->token,
                                             .position = position};
-        lease_set_taken(&keeper->keeping, &loss, now_ns);
+        lease_set_taken(&keeper->lease_set, &loss, now_ns);
         sleeper_wake(&keeper->teller_sleeper);
     } else if (change->kind == TENURE_CHANGE_REGRANTED) {
-        lease_set_regranted(&keeper->keeping, slice_text(change->ns), slice_text(change->key),
+        lease_set_regranted(&keeper->lease_set, slice_text(change->ns), slice_text(change->key),
                             position, now_ns);
     } else if (is_loss(change, owner)) {
-        lease_set_doubt(&keeper->keeping, slice_text(change->ns), slice_text(change->key), position,
-                        now_ns);
+        lease_set_doubt(&keeper->lease_set, slice_text(change->ns), slice_text(change->key),
+                        position, now_ns);
     }
-    if (lease_set_due_ns(&keeper->keeping) <= now_ns) {
+    if (lease_set_due_ns(&keeper->lease_set) <= now_ns) {
         sleeper_wake(&keeper->renewer_sleeper);
     }
 }
@@ -85,7 +85,7 @@ void keeper_watch(struct tenure_keeper *keeper)
     };
     struct tenure_watch *watch = NULL;
     while (!keeper->stopping) {
-        keeper->watches = keeper->keeping.groups.count > 0;
+        keeper->watches = keeper->lease_set.groups.count > 0;
         bool watches = keeper->watches;
         keeper_unlock(keeper);
         const struct tenure_change *change = NULL;

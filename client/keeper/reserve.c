@@ -32,7 +32,7 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     }
     keeper_lock(keeper);
     struct kept *kept =
-        lease_set_ask_idle(&keeper->keeping, keeper_space(keeper, ns), slice_text(key));
+        lease_set_ask_idle(&keeper->lease_set, keeper_space(keeper, ns), slice_text(key));
     keeper_unlock(keeper);
     if (kept == NULL) {
         return NULL;
@@ -42,9 +42,9 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     keeper_lock(keeper);
     if (reservation != NULL) {
         *reservation = (struct tenure_reservation){.keeper = keeper, .kept = kept};
-        lease_set_reserve(&keeper->keeping, kept);
+        lease_set_reserve(&keeper->lease_set, kept);
     } else {
-        lease_set_unreserve(&keeper->keeping, kept);
+        lease_set_unreserve(&keeper->lease_set, kept);
     }
     unlock_changed(keeper);
     return reservation;
@@ -58,10 +58,10 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
     }
     struct slice space = keeper_space(keeper, ns);
     keeper_lock(keeper);
-    const struct kept *kept = lease_set_find(&keeper->keeping, space, slice_text(key));
+    const struct kept *kept = lease_set_find(&keeper->lease_set, space, slice_text(key));
     while (kept != NULL && kept->mark == KEPT_MARK_ASKED) {
         (void)pthread_cond_wait(&keeper->changed, &keeper->lock);
-        kept = lease_set_find(&keeper->keeping, space, slice_text(key));
+        kept = lease_set_find(&keeper->lease_set, space, slice_text(key));
     }
     bool reusable =
         kept != NULL && kept->mark == KEPT_MARK_NONE && lease_set_believes(kept, tenure_now_ns());
@@ -76,7 +76,7 @@ void tenure_reservation_end(struct tenure_reservation *reservation)
     }
     struct tenure_keeper *keeper = reservation->keeper;
     keeper_lock(keeper);
-    lease_set_unreserve(&keeper->keeping, reservation->kept);
+    lease_set_unreserve(&keeper->lease_set, reservation->kept);
     unlock_changed(keeper);
     free(reservation);
 }
@@ -95,12 +95,12 @@ static bool begin_claim(struct tenure_reservation *reservation, const struct kee
     struct tenure_keeper *keeper = reservation->keeper;
     const struct kept *kept = reservation->kept;
     keeper_lock(keeper);
-    bool busy = lease_set_busy(&keeper->keeping, kept->ns, kept->key);
+    bool busy = lease_set_busy(&keeper->lease_set, kept->ns, kept->key);
     while (busy && keeper_wait(keeper, time)) {
-        busy = lease_set_busy(&keeper->keeping, kept->ns, kept->key);
+        busy = lease_set_busy(&keeper->lease_set, kept->ns, kept->key);
     }
     if (!busy) {
-        (void)lease_set_release(&keeper->keeping, kept->ns, kept->key);
+        (void)lease_set_release(&keeper->lease_set, kept->ns, kept->key);
     }
     keeper_unlock(keeper);
     return !busy;
@@ -119,7 +119,7 @@ static void end_claim(struct tenure_reservation *reservation, uint64_t called_ns
     }
     answer.owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock(keeper);
-    lease_set_claimed(&keeper->keeping, reservation->kept, &answer, tenure_now_ns());
+    lease_set_claimed(&keeper->lease_set, reservation->kept, &answer, tenure_now_ns());
     unlock_changed(keeper);
     keeper_wake(keeper);
 }

@@ -183,12 +183,13 @@ static void release_all(struct ending *ending, struct kept **leases, size_t coun
 /* --- all of it -------------------------------------------------------------------------------- */
 
 /* What is held now, in the order of namespaces. The lock is held. */
-static struct kept **list_held(const struct lease_set *keeping, size_t *out_count)
+static struct kept **list_held(const struct lease_set *lease_set, size_t *out_count)
 {
-    struct kept **leases = xcalloc(keeping->all.count + 1, sizeof(struct kept *));
+    struct kept **leases = xcalloc(lease_set->all.count + 1, sizeof(struct kept *));
     size_t count = 0;
     uint64_t now_ns = tenure_now_ns();
-    for (struct tree_node *node = tree_first(&keeping->all); node != NULL; node = tree_next(node)) {
+    for (struct tree_node *node = tree_first(&lease_set->all); node != NULL;
+         node = tree_next(node)) {
         struct kept *kept = CONTAINER_OF(node, struct kept, node);
         if (lease_set_believes(kept, now_ns)) {
             leases[count++] = kept;
@@ -204,7 +205,7 @@ static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
     size_t count = 0;
     bool stopped = keeper_stop(keeper, ending->end_ns);
     keeper_lock(keeper);
-    struct kept **leases = list_held(&keeper->keeping, &count);
+    struct kept **leases = list_held(&keeper->lease_set, &count);
     keeper_unlock(keeper);
     if (!stopped) {
         ending->left = count;

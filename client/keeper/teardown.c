@@ -32,7 +32,7 @@ struct tenure_teardown {
     pthread_t thread;
     struct sleeper sleeper;
     pthread_mutex_t lock; /* of all that follows */
-    struct held_lease holding;
+    struct held_lease lease;
     bool ending;
     uint64_t end_ns;            /* when the release must have ended */
     enum tenure_error released; /* for whoever joins the thread, as the next */
@@ -56,18 +56,18 @@ static void note(struct tenure_teardown *teardown, uint64_t number, uint64_t cal
     outcome_map_of(given, called_ns, teardown->ttl_ms, &outcome, &answer);
     answer.number = number;
     answer.owner = slice_text(teardown->owner);
-    held_lease_answered(&teardown->holding, &answer);
+    held_lease_answered(&teardown->lease, &answer);
 }
 
 /* Returns when to do it again. The lock is held, but for the call. */
 static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
 {
     const struct tenure_item item = {
-        .key = teardown->key, .has_if_token = true, .if_token = teardown->holding.token};
+        .key = teardown->key, .has_if_token = true, .if_token = teardown->lease.token};
     struct tenure_call call = call_of(teardown, &item);
     struct tenure_reply *reply = NULL;
     uint64_t called_ns = tenure_now_ns();
-    uint64_t number = held_lease_ask(&teardown->holding, called_ns, teardown->ttl_ms);
+    uint64_t number = held_lease_ask(&teardown->lease, called_ns, teardown->ttl_ms);
     uint64_t length_ms = min_u64(teardown->ttl_ms / 3, TENURE_DEADLINE_MS_DEFAULT);
     call.ttl_ms = teardown->ttl_ms;
     call.deadline_ms = max_u64(length_ms, DEADLINE_MS_MIN);
@@ -79,13 +79,13 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     if (error == TENURE_ERROR_NONE) {
         note(teardown, number, called_ns, &reply->outcomes[0]);
     } else if (error == TENURE_ERROR_UNKNOWN) {
-        held_lease_unknown(&teardown->holding, number);
+        held_lease_unknown(&teardown->lease, number);
     } else {
-        held_lease_not_done(&teardown->holding, number);
+        held_lease_not_done(&teardown->lease, number);
     }
     tenure_reply_free(reply);
     uint64_t now_ns = tenure_now_ns();
-    uint64_t next_ns = held_lease_renew_ns(&teardown->holding, max_u64(at_ns, now_ns));
+    uint64_t next_ns = held_lease_renew_ns(&teardown->lease, max_u64(at_ns, now_ns));
     uint64_t pause_ns = min_u64(ms_to_ns(teardown->ttl_ms) / RETRY_PARTS, LEASE_SET_RETRY_NS_MAX);
     return error == TENURE_ERROR_NONE ? next_ns : min_u64(next_ns, now_ns + pause_ns);
 }
@@ -118,11 +118,11 @@ static enum tenure_error release_until(struct tenure_client *client,
 static void release(struct tenure_teardown *teardown)
 {
     const struct tenure_item item = {
-        .key = teardown->key, .has_if_token = true, .if_token = teardown->holding.token};
+        .key = teardown->key, .has_if_token = true, .if_token = teardown->lease.token};
     const struct tenure_call call = call_of(teardown, &item);
     struct tenure_reply *reply = NULL;
     uint64_t end_ns = teardown->end_ns;
-    held_lease_let_go(&teardown->holding);
+    held_lease_let_go(&teardown->lease);
     pthread_mutex_unlock(&teardown->lock);
     teardown->released = release_until(teardown->client, &call, end_ns, &reply, &teardown->failure);
     pthread_mutex_lock(&teardown->lock);
@@ -133,10 +133,10 @@ static void *run(void *ctx)
 {
     struct tenure_teardown *teardown = ctx;
     pthread_mutex_lock(&teardown->lock);
-    uint64_t at_ns = held_lease_renew_ns(&teardown->holding, tenure_now_ns());
+    uint64_t at_ns = held_lease_renew_ns(&teardown->lease, tenure_now_ns());
     while (!teardown->ending) {
         enum held_lease_state ignored;
-        (void)held_lease_news(&teardown->holding, tenure_now_ns(), &ignored);
+        (void)held_lease_news(&teardown->lease, tenure_now_ns(), &ignored);
         if (tenure_now_ns() >= at_ns) {
             at_ns = refresh(teardown, at_ns);
             continue;
@@ -173,7 +173,7 @@ static struct tenure_teardown *create(struct tenure_client *client, const struct
     CHECK(teardown->ns != NULL && teardown->key != NULL && teardown->owner != NULL);
     teardown->ttl_ms = call->ttl_ms;
     (void)pthread_mutex_init(&teardown->lock, NULL);
-    held_lease_init(&teardown->holding);
+    held_lease_init(&teardown->lease);
     return teardown;
 }
 
@@ -192,7 +192,7 @@ static bool is_invalid(const struct tenure_client *client, const struct tenure_c
 static bool hold_marker(struct tenure_teardown *teardown, const struct tenure_outcome *granted)
 {
     uint64_t now_ns = tenure_now_ns();
-    note(teardown, held_lease_ask(&teardown->holding, now_ns, teardown->ttl_ms), now_ns, granted);
+    note(teardown, held_lease_ask(&teardown->lease, now_ns, teardown->ttl_ms), now_ns, granted);
     if (sleeper_thread(&teardown->thread, run, teardown)) {
         return true;
     }
@@ -267,8 +267,8 @@ uint64_t tenure_teardown_until_ns(struct tenure_teardown *teardown)
         return 0;
     }
     pthread_mutex_lock(&teardown->lock);
-    bool holds = held_lease_believes(&teardown->holding, tenure_now_ns());
-    uint64_t until_ns = holds ? held_lease_until_ns(&teardown->holding) : 0;
+    bool holds = held_lease_believes(&teardown->lease, tenure_now_ns());
+    uint64_t until_ns = holds ? held_lease_until_ns(&teardown->lease) : 0;
     pthread_mutex_unlock(&teardown->lock);
     return until_ns;
 }

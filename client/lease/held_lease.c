@@ -9,155 +9,155 @@
 #define EARLY_PARTS  100u /* a hundredth of the TTL is given up: clocks may differ by that much */
 #define RENEWALS_TTL 3u   /* two may fail before the lease is in danger */
 
-static bool is_held(const struct held_lease *holding);
+static bool is_held(const struct held_lease *lease);
 static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms);
-static uint64_t renewal_after(const struct held_lease *holding, uint64_t after_ns);
-static void close_open(struct held_lease *holding, uint64_t number, bool answered);
-static void overtake(struct held_lease *holding, const struct held_lease_answer *answer);
-static void extend(struct held_lease *holding, const struct held_lease_answer *answer);
-static void refuse(struct held_lease *holding, const struct held_lease_answer *answer);
-static void lose(struct held_lease *holding);
-static void fail(struct held_lease *holding);
+static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns);
+static void close_open(struct held_lease *lease, uint64_t number, bool answered);
+static void overtake(struct held_lease *lease, const struct held_lease_answer *answer);
+static void extend(struct held_lease *lease, const struct held_lease_answer *answer);
+static void refuse(struct held_lease *lease, const struct held_lease_answer *answer);
+static void lose(struct held_lease *lease);
+static void fail(struct held_lease *lease);
 
 bool held_lease_is_later(struct position a, struct position b)
 {
     return a.index != b.index ? a.index > b.index : a.place > b.place;
 }
 
-void held_lease_init(struct held_lease *holding)
+void held_lease_init(struct held_lease *lease)
 {
-    *holding = (struct held_lease){.state = HELD_LEASE_STATE_NONE, .told = HELD_LEASE_STATE_NONE};
+    *lease = (struct held_lease){.state = HELD_LEASE_STATE_NONE, .told = HELD_LEASE_STATE_NONE};
 }
 
-uint64_t held_lease_ask(struct held_lease *holding, uint64_t sent_ns, uint64_t ttl_ms)
+uint64_t held_lease_ask(struct held_lease *lease, uint64_t sent_ns, uint64_t ttl_ms)
 {
     struct held_lease_open asked = {
-        .number = ++holding->asked,
+        .number = ++lease->asked,
         .until_ns = believed_until(sent_ns, ttl_ms),
     };
-    if (holding->open_count == HELD_LEASE_OPEN_MAX) {
+    if (lease->open_count == HELD_LEASE_OPEN_MAX) {
         /* The two oldest become one that ends when the later one does, at the earlier deadline. */
-        struct held_lease_open *first = &holding->open[0];
+        struct held_lease_open *first = &lease->open[0];
         first[1].until_ns = min_u64(first[0].until_ns, first[1].until_ns);
-        holding->open_count--;
-        memmove(first, first + 1, holding->open_count * sizeof *first);
+        lease->open_count--;
+        memmove(first, first + 1, lease->open_count * sizeof *first);
     }
-    holding->open[holding->open_count++] = asked;
+    lease->open[lease->open_count++] = asked;
     return asked.number;
 }
 
-void held_lease_answered(struct held_lease *holding, const struct held_lease_answer *answer)
+void held_lease_answered(struct held_lease *lease, const struct held_lease_answer *answer)
 {
     enum outcome_kind kind = answer->outcome->kind;
     if (kind == OUTCOME_KIND_UNKNOWN) {
-        held_lease_unknown(holding, answer->number);
+        held_lease_unknown(lease, answer->number);
         return;
     }
     if (kind == OUTCOME_KIND_UNAVAILABLE) {
-        held_lease_not_done(holding, answer->number);
+        held_lease_not_done(lease, answer->number);
         return;
     }
     bool extends = kind == OUTCOME_KIND_GRANTED || kind == OUTCOME_KIND_RENEWED ||
                    kind == OUTCOME_KIND_REESTABLISHED;
-    close_open(holding, answer->number, true);
+    close_open(lease, answer->number, true);
     /* In one log what is asked later is done later, so there this only settles the order of writes
      * that were under way together. A lower position of a later one is in a log that began anew. */
     bool newest =
-        answer->number > holding->heard || held_lease_is_later(answer->position, holding->position);
-    if (answer->number <= holding->let_go || !newest) {
-        overtake(holding, answer);
+        answer->number > lease->heard || held_lease_is_later(answer->position, lease->position);
+    if (answer->number <= lease->let_go || !newest) {
+        overtake(lease, answer);
         return;
     }
-    holding->position = answer->position;
-    holding->heard = holding->asked;
+    lease->position = answer->position;
+    lease->heard = lease->asked;
     if (extends) {
-        extend(holding, answer);
+        extend(lease, answer);
     } else {
-        refuse(holding, answer);
+        refuse(lease, answer);
     }
 }
 
-void held_lease_unknown(struct held_lease *holding, uint64_t number)
+void held_lease_unknown(struct held_lease *lease, uint64_t number)
 {
-    for (unsigned i = 0; i < holding->open_count; i++) {
-        if (holding->open[i].number == number) {
-            holding->open[i].ended = holding->asked;
+    for (unsigned i = 0; i < lease->open_count; i++) {
+        if (lease->open[i].number == number) {
+            lease->open[i].ended = lease->asked;
         }
     }
-    fail(holding);
+    fail(lease);
 }
 
-void held_lease_not_done(struct held_lease *holding, uint64_t number)
+void held_lease_not_done(struct held_lease *lease, uint64_t number)
 {
-    close_open(holding, number, false);
-    fail(holding);
+    close_open(lease, number, false);
+    fail(lease);
 }
 
-void held_lease_let_go(struct held_lease *holding)
+void held_lease_let_go(struct held_lease *lease)
 {
-    holding->state = HELD_LEASE_STATE_NONE;
-    holding->told = HELD_LEASE_STATE_NONE;
-    holding->token = 0;
-    holding->told_token = 0;
-    holding->lost_token = 0;
-    holding->let_go = holding->asked;
+    lease->state = HELD_LEASE_STATE_NONE;
+    lease->told = HELD_LEASE_STATE_NONE;
+    lease->token = 0;
+    lease->told_token = 0;
+    lease->lost_token = 0;
+    lease->let_go = lease->asked;
 }
 
-uint64_t held_lease_until_ns(const struct held_lease *holding)
+uint64_t held_lease_until_ns(const struct held_lease *lease)
 {
-    if (!is_held(holding)) {
+    if (!is_held(lease)) {
         return 0;
     }
-    uint64_t until_ns = holding->until_ns;
-    for (unsigned i = 0; i < holding->open_count; i++) {
-        until_ns = min_u64(until_ns, holding->open[i].until_ns);
+    uint64_t until_ns = lease->until_ns;
+    for (unsigned i = 0; i < lease->open_count; i++) {
+        until_ns = min_u64(until_ns, lease->open[i].until_ns);
     }
     return until_ns;
 }
 
-bool held_lease_believes(const struct held_lease *holding, uint64_t now_ns)
+bool held_lease_believes(const struct held_lease *lease, uint64_t now_ns)
 {
-    return now_ns < held_lease_until_ns(holding);
+    return now_ns < held_lease_until_ns(lease);
 }
 
-void held_lease_expire(struct held_lease *holding, uint64_t now_ns)
+void held_lease_expire(struct held_lease *lease, uint64_t now_ns)
 {
-    if (is_held(holding) && !held_lease_believes(holding, now_ns)) {
-        lose(holding);
+    if (is_held(lease) && !held_lease_believes(lease, now_ns)) {
+        lose(lease);
     }
 }
 
-uint64_t held_lease_renew_ns(const struct held_lease *holding, uint64_t now_ns)
+uint64_t held_lease_renew_ns(const struct held_lease *lease, uint64_t now_ns)
 {
-    if (holding->state == HELD_LEASE_STATE_NONE || holding->is_final) {
+    if (lease->state == HELD_LEASE_STATE_NONE || lease->is_final) {
         return UINT64_MAX;
     }
-    return now_ns < holding->renew_ns ? holding->renew_ns : renewal_after(holding, now_ns);
+    return now_ns < lease->renew_ns ? lease->renew_ns : renewal_after(lease, now_ns);
 }
 
-bool held_lease_has_news(const struct held_lease *holding)
+bool held_lease_has_news(const struct held_lease *lease)
 {
-    return holding->lost_token != 0 || holding->state != holding->told ||
-           holding->token != holding->told_token;
+    return lease->lost_token != 0 || lease->state != lease->told ||
+           lease->token != lease->told_token;
 }
 
-bool held_lease_news(struct held_lease *holding, uint64_t now_ns, enum held_lease_state *out_state)
+bool held_lease_news(struct held_lease *lease, uint64_t now_ns, enum held_lease_state *out_state)
 {
-    held_lease_expire(holding, now_ns);
-    if (!held_lease_has_news(holding)) {
+    held_lease_expire(lease, now_ns);
+    if (!held_lease_has_news(lease)) {
         return false;
     }
-    bool lost = holding->lost_token != 0;
-    holding->told = lost ? HELD_LEASE_STATE_LOST : holding->state;
-    holding->told_token = lost ? holding->lost_token : holding->token;
-    holding->lost_token = 0;
-    *out_state = holding->told;
+    bool lost = lease->lost_token != 0;
+    lease->told = lost ? HELD_LEASE_STATE_LOST : lease->state;
+    lease->told_token = lost ? lease->lost_token : lease->token;
+    lease->lost_token = 0;
+    *out_state = lease->told;
     return true;
 }
 
-static bool is_held(const struct held_lease *holding)
+static bool is_held(const struct held_lease *lease)
 {
-    return holding->state == HELD_LEASE_STATE_SAFE || holding->state == HELD_LEASE_STATE_JEOPARDY;
+    return lease->state == HELD_LEASE_STATE_SAFE || lease->state == HELD_LEASE_STATE_JEOPARDY;
 }
 
 static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms)
@@ -167,99 +167,99 @@ static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms)
 }
 
 /* The first moment of the schedule behind `after_ns`, which is not before the last one. */
-static uint64_t renewal_after(const struct held_lease *holding, uint64_t after_ns)
+static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns)
 {
-    uint64_t period_ns = ms_to_ns(holding->ttl_ms) / RENEWALS_TTL;
-    uint64_t periods = sub_or_zero_u64(after_ns, holding->renew_ns) / period_ns + 1;
-    return holding->renew_ns + periods * period_ns;
+    uint64_t period_ns = ms_to_ns(lease->ttl_ms) / RENEWALS_TTL;
+    uint64_t periods = sub_or_zero_u64(after_ns, lease->renew_ns) / period_ns + 1;
+    return lease->renew_ns + periods * period_ns;
 }
 
 /* An answer ends its own write, and what ended UNKNOWN before that was asked: the node holds back
  * what an owner asks until such a write is settled, so this answer has seen all of it. */
-static void close_open(struct held_lease *holding, uint64_t number, bool answered)
+static void close_open(struct held_lease *lease, uint64_t number, bool answered)
 {
     unsigned kept = 0;
-    for (unsigned i = 0; i < holding->open_count; i++) {
-        const struct held_lease_open *open = &holding->open[i];
+    for (unsigned i = 0; i < lease->open_count; i++) {
+        const struct held_lease_open *open = &lease->open[i];
         bool over =
             open->number == number || (answered && open->ended != 0 && open->ended < number);
         if (!over) {
-            holding->open[kept++] = *open;
+            lease->open[kept++] = *open;
         }
     }
-    holding->open_count = kept;
+    lease->open_count = kept;
 }
 
 /* Something newer was heard. Whoever is granted it by that answer has to hear that it is over. */
-static void overtake(struct held_lease *holding, const struct held_lease_answer *answer)
+static void overtake(struct held_lease *lease, const struct held_lease_answer *answer)
 {
-    if (answer->outcome->kind != OUTCOME_KIND_GRANTED || answer->number <= holding->let_go) {
+    if (answer->outcome->kind != OUTCOME_KIND_GRANTED || answer->number <= lease->let_go) {
         return;
     }
-    if (holding->state == HELD_LEASE_STATE_NONE) {
-        holding->state = HELD_LEASE_STATE_LOST;
-        holding->is_final = true;
-        holding->token = answer->outcome->token;
-    } else if (is_held(holding) && holding->told == HELD_LEASE_STATE_LOST) {
-        holding->told = HELD_LEASE_STATE_NONE; /* he thinks that he has it again */
+    if (lease->state == HELD_LEASE_STATE_NONE) {
+        lease->state = HELD_LEASE_STATE_LOST;
+        lease->is_final = true;
+        lease->token = answer->outcome->token;
+    } else if (is_held(lease) && lease->told == HELD_LEASE_STATE_LOST) {
+        lease->told = HELD_LEASE_STATE_NONE; /* he thinks that he has it again */
     }
 }
 
-static void extend(struct held_lease *holding, const struct held_lease_answer *answer)
+static void extend(struct held_lease *lease, const struct held_lease_answer *answer)
 {
     bool granted = answer->outcome->kind == OUTCOME_KIND_GRANTED;
     bool same = answer->outcome->kind == OUTCOME_KIND_RENEWED &&
-                answer->outcome->token == holding->token && !holding->is_final;
-    if (!granted && holding->state == HELD_LEASE_STATE_LOST && !same) {
-        holding->is_final = true;
+                answer->outcome->token == lease->token && !lease->is_final;
+    if (!granted && lease->state == HELD_LEASE_STATE_LOST && !same) {
+        lease->is_final = true;
         return;
     }
     uint64_t sent_ns = answer->sent_ns + ms_to_ns(answer->waited_ms);
-    if (granted || holding->state == HELD_LEASE_STATE_NONE || holding->ttl_ms != answer->ttl_ms) {
-        holding->renew_ns = sent_ns; /* another schedule begins */
+    if (granted || lease->state == HELD_LEASE_STATE_NONE || lease->ttl_ms != answer->ttl_ms) {
+        lease->renew_ns = sent_ns; /* another schedule begins */
     }
-    holding->state = HELD_LEASE_STATE_SAFE;
+    lease->state = HELD_LEASE_STATE_SAFE;
     if (granted) { /* whoever acquired it knows better than what he was told, or was not */
-        holding->lost_token = 0;
-        holding->told = HELD_LEASE_STATE_NONE;
+        lease->lost_token = 0;
+        lease->told = HELD_LEASE_STATE_NONE;
     }
-    holding->is_final = false;
-    holding->token = answer->outcome->token;
-    holding->ttl_ms = answer->ttl_ms;
-    holding->until_ns = believed_until(sent_ns, answer->ttl_ms);
-    if (holding->renew_ns <= sent_ns) {
-        holding->renew_ns = renewal_after(holding, sent_ns);
+    lease->is_final = false;
+    lease->token = answer->outcome->token;
+    lease->ttl_ms = answer->ttl_ms;
+    lease->until_ns = believed_until(sent_ns, answer->ttl_ms);
+    if (lease->renew_ns <= sent_ns) {
+        lease->renew_ns = renewal_after(lease, sent_ns);
     }
 }
 
 /* A refusal changes nothing. Where it names this very lease that goes on, for as long as the answer
  * says: an earlier write that ended UNKNOWN may have shortened it. */
-static void refuse(struct held_lease *holding, const struct held_lease_answer *answer)
+static void refuse(struct held_lease *lease, const struct held_lease_answer *answer)
 {
     const struct holder *holder = &answer->outcome->holder;
     bool own = holder->owner.base != NULL && slice_equal(holder->owner, answer->owner);
-    if (own && holder->token == holding->token) {
+    if (own && holder->token == lease->token) {
         uint64_t sent_ns = answer->sent_ns + ms_to_ns(answer->waited_ms);
-        holding->until_ns = min_u64(holding->until_ns, believed_until(sent_ns, holder->ms_left));
+        lease->until_ns = min_u64(lease->until_ns, believed_until(sent_ns, holder->ms_left));
         return;
     }
-    if (holding->state != HELD_LEASE_STATE_NONE) {
-        lose(holding);
-        holding->is_final = true;
+    if (lease->state != HELD_LEASE_STATE_NONE) {
+        lose(lease);
+        lease->is_final = true;
     }
 }
 
-static void lose(struct held_lease *holding)
+static void lose(struct held_lease *lease)
 {
-    if (is_held(holding) && holding->told != HELD_LEASE_STATE_LOST) {
-        holding->lost_token = holding->token;
+    if (is_held(lease) && lease->told != HELD_LEASE_STATE_LOST) {
+        lease->lost_token = lease->token;
     }
-    holding->state = HELD_LEASE_STATE_LOST;
+    lease->state = HELD_LEASE_STATE_LOST;
 }
 
-static void fail(struct held_lease *holding)
+static void fail(struct held_lease *lease)
 {
-    if (holding->state == HELD_LEASE_STATE_SAFE) {
-        holding->state = HELD_LEASE_STATE_JEOPARDY;
+    if (lease->state == HELD_LEASE_STATE_SAFE) {
+        lease->state = HELD_LEASE_STATE_JEOPARDY;
     }
 }

@@ -60,14 +60,14 @@ struct held_lease {
     unsigned open_count;
 };
 
-void held_lease_init(struct held_lease *holding);
+void held_lease_init(struct held_lease *lease);
 
 /* Has `a` a later place in one log than `b`? */
 bool held_lease_is_later(struct position a, struct position b);
 
 /* A take, claim, renewal or heartbeat of this key by this owner is about to be written. Returns the
  * number by which its end is told; each ends exactly once. */
-uint64_t held_lease_ask(struct held_lease *holding, uint64_t sent_ns, uint64_t ttl_ms);
+uint64_t held_lease_ask(struct held_lease *lease, uint64_t sent_ns, uint64_t ttl_ms);
 
 /* What was asked, and what came of it. */
 struct held_lease_answer {
@@ -81,34 +81,34 @@ struct held_lease_answer {
 };
 
 /* It was answered with an outcome; UNKNOWN and UNAVAILABLE of a single key count as below. */
-void held_lease_answered(struct held_lease *holding, const struct held_lease_answer *answer);
+void held_lease_answered(struct held_lease *lease, const struct held_lease_answer *answer);
 
 /* It ended UNKNOWN: it may have been done, or may still be. */
-void held_lease_unknown(struct held_lease *holding, uint64_t number);
+void held_lease_unknown(struct held_lease *lease, uint64_t number);
 
 /* It was certainly not done. */
-void held_lease_not_done(struct held_lease *holding, uint64_t number);
+void held_lease_not_done(struct held_lease *lease, uint64_t number);
 
 /* A release is about to be written: from now on it is not ours, whatever comes of it. */
-void held_lease_let_go(struct held_lease *holding);
+void held_lease_let_go(struct held_lease *lease);
 
 /* Until when it may be believed to be ours; 0: it is not. */
-uint64_t held_lease_until_ns(const struct held_lease *holding);
-bool held_lease_believes(const struct held_lease *holding, uint64_t now_ns);
+uint64_t held_lease_until_ns(const struct held_lease *lease);
+bool held_lease_believes(const struct held_lease *lease, uint64_t now_ns);
 
 /* Looks at the deadline: what can't be believed any more is lost from now on. Before an answer is
  * taken: its owner has stopped believing, and only the token that he knew brings it back. */
-void held_lease_expire(struct held_lease *holding, uint64_t now_ns);
+void held_lease_expire(struct held_lease *lease, uint64_t now_ns);
 
 /* When the next renewal is due, later than `now_ns`: each third of the TTL, on a schedule that does
  * not drift with the answers. UINT64_MAX: there is nothing to renew. */
-uint64_t held_lease_renew_ns(const struct held_lease *holding, uint64_t now_ns);
+uint64_t held_lease_renew_ns(const struct held_lease *lease, uint64_t now_ns);
 
 /* Is there something that was not told yet? A loss is, also when it is over, and another token. */
-bool held_lease_has_news(const struct held_lease *holding);
+bool held_lease_has_news(const struct held_lease *lease);
 
 /* The next state that was not told yet, once each, and in `told_token` whose; false: there is no
  * news. The deadline is looked at here. */
-bool held_lease_news(struct held_lease *holding, uint64_t now_ns, enum held_lease_state *out_state);
+bool held_lease_news(struct held_lease *lease, uint64_t now_ns, enum held_lease_state *out_state);
 
 #endif

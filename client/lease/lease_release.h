@@ -23,7 +23,7 @@ struct release {
 
 /* Call it when lease_set_busy() is false, or true only through this call's other keys. False: the
  * key has the marker of a reservation; nothing is to be sent, and the release needs no end. */
-bool release_begin(struct lease_set *keeping, struct release *release);
+bool release_begin(struct lease_set *lease_set, struct release *release);
 
 /* True: the outcome names our own lease under a token that we had not heard of. `token` is that one
  * now, and the release is to be sent once more. Touches no table. */
@@ -31,7 +31,7 @@ bool release_retarget(struct release *release, const struct outcome *outcome);
 
 /* An error counts as the outcome UNKNOWN. `answer` NULL: the request was INVALID, and the lease is
  * kept. */
-void release_end(struct lease_set *keeping, const struct release *release,
+void release_end(struct lease_set *lease_set, const struct release *release,
                  const struct held_lease_answer *answer, uint64_t now_ns);
 
 #endif

@@ -19,24 +19,24 @@ static bool ends_before(const struct heap_node *a, const struct heap_node *b)
            CONTAINER_OF_CONST(b, struct kept, end)->end_ns;
 }
 
-void lease_set_init(struct lease_set *keeping)
+void lease_set_init(struct lease_set *lease_set)
 {
-    *keeping = (struct lease_set){0};
-    tree_init(&keeping->all);
-    heap_init(&keeping->ends, ends_before);
-    list_init(&keeping->news);
-    list_init(&keeping->late);
-    keeping_groups_init(keeping);
+    *lease_set = (struct lease_set){0};
+    tree_init(&lease_set->all);
+    heap_init(&lease_set->ends, ends_before);
+    list_init(&lease_set->news);
+    list_init(&lease_set->late);
+    renew_groups_init(lease_set);
 }
 
 /* --- entries ---------------------------------------------------------------------------------- */
 
-static void forget(struct lease_set *keeping, struct kept *kept)
+static void forget(struct lease_set *lease_set, struct kept *kept)
 {
     CHECK(kept->acquires == 0 && kept->renewal == 0);
-    renew_batch_leave(keeping, kept);
-    tree_remove(&keeping->all, &kept->node);
-    heap_remove(&keeping->ends, &kept->end);
+    renew_batch_leave(lease_set, kept);
+    tree_remove(&lease_set->all, &kept->node);
+    heap_remove(&lease_set->ends, &kept->end);
     list_remove(&kept->news);
     list_remove(&kept->late);
     buf_deinit(&kept->id);
@@ -45,14 +45,14 @@ static void forget(struct lease_set *keeping, struct kept *kept)
     free(kept);
 }
 
-void lease_set_deinit(struct lease_set *keeping)
+void lease_set_deinit(struct lease_set *lease_set)
 {
     struct tree_node *node;
-    while ((node = tree_first(&keeping->all)) != NULL) {
-        forget(keeping, CONTAINER_OF(node, struct kept, node));
+    while ((node = tree_first(&lease_set->all)) != NULL) {
+        forget(lease_set, CONTAINER_OF(node, struct kept, node));
     }
-    heap_deinit(&keeping->ends);
-    heap_deinit(&keeping->turns);
+    heap_deinit(&lease_set->ends);
+    heap_deinit(&lease_set->turns);
 }
 
 /* No namespace and no key has a zero byte. */
@@ -64,49 +64,49 @@ static void write_id(struct buf *id, struct slice ns, struct slice key)
     buf_append_u8(id, 0);
 }
 
-struct kept *lease_set_find(const struct lease_set *keeping, struct slice ns, struct slice key)
+struct kept *lease_set_find(const struct lease_set *lease_set, struct slice ns, struct slice key)
 {
     struct buf id;
     buf_init(&id, ns.len + key.len + 2);
     write_id(&id, ns, key);
-    struct tree_node *node = tree_find(&keeping->all, buf_slice(&id));
+    struct tree_node *node = tree_find(&lease_set->all, buf_slice(&id));
     buf_deinit(&id);
     return node != NULL ? CONTAINER_OF(node, struct kept, node) : NULL;
 }
 
-static struct kept *find_or_create(struct lease_set *keeping, struct slice ns, struct slice key)
+static struct kept *find_or_create(struct lease_set *lease_set, struct slice ns, struct slice key)
 {
-    struct kept *kept = lease_set_find(keeping, ns, key);
+    struct kept *kept = lease_set_find(lease_set, ns, key);
     if (kept != NULL) {
         return kept;
     }
     kept = xcalloc(1, sizeof *kept);
-    held_lease_init(&kept->holding);
+    held_lease_init(&kept->lease);
     buf_init(&kept->id, ns.len + key.len + 2);
     buf_init(&kept->meta, SIZE_MAX / 2);
     buf_init(&kept->identity, SIZE_MAX / 2);
     write_id(&kept->id, ns, key);
     kept->ns = slice_from(kept->id.base, ns.len);
     kept->key = slice_from(kept->id.base + ns.len + 1, key.len);
-    tree_insert(&keeping->all, &kept->node, buf_slice(&kept->id));
+    tree_insert(&lease_set->all, &kept->node, buf_slice(&kept->id));
     heap_node_init(&kept->due);
     heap_node_init(&kept->end);
     list_init(&kept->news);
     list_init(&kept->late);
     kept->end_ns = UINT64_MAX;
-    heap_insert(&keeping->ends, &kept->end);
+    heap_insert(&lease_set->ends, &kept->end);
     return kept;
 }
 
 static bool is_held(const struct kept *kept)
 {
-    return kept->holding.state == HELD_LEASE_STATE_SAFE ||
-           kept->holding.state == HELD_LEASE_STATE_JEOPARDY;
+    return kept->lease.state == HELD_LEASE_STATE_SAFE ||
+           kept->lease.state == HELD_LEASE_STATE_JEOPARDY;
 }
 
 bool lease_set_believes(const struct kept *kept, uint64_t now_ns)
 {
-    return !kept->closed && held_lease_believes(&kept->holding, now_ns);
+    return !kept->closed && held_lease_believes(&kept->lease, now_ns);
 }
 
 static uint64_t next_renewal_ns(const struct kept *kept)
@@ -117,61 +117,61 @@ static uint64_t next_renewal_ns(const struct kept *kept)
     if (is_held(kept) && kept->lapsed) {
         return 0;
     }
-    uint64_t slot_ns = held_lease_renew_ns(&kept->holding, kept->slot_ns);
+    uint64_t slot_ns = held_lease_renew_ns(&kept->lease, kept->slot_ns);
     bool retries = kept->retry_ns != 0 && slot_ns != UINT64_MAX; /* else there is nothing to ask */
     return retries ? min_u64(slot_ns, kept->retry_ns) : slot_ns;
 }
 
-static void settle(struct lease_set *keeping, struct kept *kept)
+static void settle(struct lease_set *lease_set, struct kept *kept)
 {
     bool busy = kept->acquires > 0 || kept->renewal != 0 || kept->closed || kept->leftover != 0 ||
                 kept->mark != KEPT_MARK_NONE;
-    if (kept->holding.state == HELD_LEASE_STATE_NONE && !busy) {
-        forget(keeping, kept);
+    if (kept->lease.state == HELD_LEASE_STATE_NONE && !busy) {
+        forget(lease_set, kept);
         return;
     }
     /* While it is closed its owner lets it go by itself. */
-    uint64_t until_ns = kept->closed ? 0 : held_lease_until_ns(&kept->holding);
+    uint64_t until_ns = kept->closed ? 0 : held_lease_until_ns(&kept->lease);
     kept->end_ns = until_ns != 0 ? until_ns : UINT64_MAX;
-    heap_moved(&keeping->ends, &kept->end);
-    bool news = !kept->closed && held_lease_has_news(&kept->holding);
+    heap_moved(&lease_set->ends, &kept->end);
+    bool news = !kept->closed && held_lease_has_news(&kept->lease);
     if (news && !list_linked(&kept->news)) {
-        list_append(&keeping->news, &kept->news);
+        list_append(&lease_set->news, &kept->news);
     } else if (!news) {
         list_remove(&kept->news);
     }
     if (kept->group != NULL) {
-        renew_batch_schedule(keeping, kept, next_renewal_ns(kept));
+        renew_batch_schedule(lease_set, kept, next_renewal_ns(kept));
     }
 }
 
 /* What can't be believed any more is lost, whether its owner could be told of it or not: a listener
  * may take longer than a lease lasts, and a process may be stopped for as long. */
-static void expire(struct lease_set *keeping, uint64_t now_ns)
+static void expire(struct lease_set *lease_set, uint64_t now_ns)
 {
     struct heap_node *next;
-    while ((next = heap_min(&keeping->ends)) != NULL &&
+    while ((next = heap_min(&lease_set->ends)) != NULL &&
            CONTAINER_OF(next, struct kept, end)->end_ns <= now_ns) {
         struct kept *kept = CONTAINER_OF(next, struct kept, end);
-        held_lease_expire(&kept->holding, now_ns);
+        held_lease_expire(&kept->lease, now_ns);
         kept->lapsed = false;
-        settle(keeping, kept);
+        settle(lease_set, kept);
     }
 }
 
 /* What was told does not count any more: the same state is news again. */
 static void tell_again(struct kept *kept)
 {
-    kept->holding.told = HELD_LEASE_STATE_NONE;
+    kept->lease.told = HELD_LEASE_STATE_NONE;
 }
 
 /* --- writes ----------------------------------------------------------------------------------- */
 
 static uint64_t ask(struct kept *kept, uint64_t sent_ns, uint64_t ttl_ms)
 {
-    bool alone = kept->holding.open_count == 0;
+    bool alone = kept->lease.open_count == 0;
     kept->open_ttl_ms = alone ? ttl_ms : min_u64(kept->open_ttl_ms, ttl_ms);
-    return held_lease_ask(&kept->holding, sent_ns, ttl_ms);
+    return held_lease_ask(&kept->lease, sent_ns, ttl_ms);
 }
 
 static uint64_t token_in(const struct outcome *outcome)
@@ -190,13 +190,13 @@ static void take_answer(struct kept *kept, const struct held_lease_answer *answe
     if (token_in(answer->outcome) != 0 && token_in(answer->outcome) < kept->named) {
         placed.position = (struct position){0}; /* maybe of a log that has ended, at a higher one */
     }
-    held_lease_answered(&kept->holding, &placed);
+    held_lease_answered(&kept->lease, &placed);
     if (kind != OUTCOME_KIND_GRANTED && kind != OUTCOME_KIND_RENEWED &&
         kind != OUTCOME_KIND_REESTABLISHED) {
         return;
     }
-    for (unsigned i = 0; i < kept->holding.open_count; i++) {
-        struct held_lease_open *open = &kept->holding.open[i];
+    for (unsigned i = 0; i < kept->lease.open_count; i++) {
+        struct held_lease_open *open = &kept->lease.open[i];
         open->until_ns = max_u64(open->until_ns, answer->sent_ns + ttl_ns - ttl_ns / EARLY_PARTS);
     }
 }
@@ -219,7 +219,7 @@ static void meet(struct kept *kept, const struct held_lease_answer *answer)
     bool granted =
         outcome->kind == OUTCOME_KIND_GRANTED || outcome->kind == OUTCOME_KIND_REESTABLISHED;
     if (granted && token > kept->named && held_lease_is_later(kept->named_at, answer->position)) {
-        kept->holding.position = (struct position){0};
+        kept->lease.position = (struct position){0};
     }
     if (token != 0 && token >= kept->named) {
         kept->named = token;
@@ -254,10 +254,10 @@ static void note_settled(struct kept *kept, uint64_t number, const struct outcom
 /* --- acquiring -------------------------------------------------------------------------------- */
 
 /* Who reserved it may be closing it: that is no reason to wait for the same answer. */
-enum lease_set_admission lease_set_admission(const struct lease_set *keeping, struct slice ns,
+enum lease_set_admission lease_set_admission(const struct lease_set *lease_set, struct slice ns,
                                              struct slice key)
 {
-    const struct kept *kept = lease_set_find(keeping, ns, key);
+    const struct kept *kept = lease_set_find(lease_set, ns, key);
     if (kept == NULL) {
         return LEASE_SET_ADMISSION_FREE;
     }
@@ -269,15 +269,15 @@ enum lease_set_admission lease_set_admission(const struct lease_set *keeping, st
                                                                    : LEASE_SET_ADMISSION_FREE;
 }
 
-struct kept *lease_set_acquire(struct lease_set *keeping, const struct lease_set_wish *wish,
+struct kept *lease_set_acquire(struct lease_set *lease_set, const struct lease_set_wish *wish,
                                uint64_t *out_number)
 {
-    struct kept *kept = find_or_create(keeping, wish->ns, wish->key);
+    struct kept *kept = find_or_create(lease_set, wish->ns, wish->key);
     CHECK(!kept->closed && kept->mark == KEPT_MARK_NONE);
     kept->acquires++;
-    kept->epoch = ++keeping->epoch;
+    kept->epoch = ++lease_set->epoch;
     *out_number = ask(kept, wish->sent_ns, wish->ttl_ms);
-    settle(keeping, kept);
+    settle(lease_set, kept);
     return kept;
 }
 
@@ -289,25 +289,25 @@ static void replace(struct buf *bytes, struct slice with)
     }
 }
 
-static void end_acquire(struct lease_set *keeping, struct kept *kept)
+static void end_acquire(struct lease_set *lease_set, struct kept *kept)
 {
     CHECK(kept->acquires > 0);
     kept->acquires--;
     if (kept->acquires == 0) {
         /* Nothing that was granted from here is newer than the newest answer. */
-        bool elsewhere = held_lease_is_later(kept->regranted, kept->holding.position);
+        bool elsewhere = held_lease_is_later(kept->regranted, kept->lease.position);
         kept->retry_ns = elsewhere && is_held(kept) ? AT_ONCE_NS : kept->retry_ns;
         kept->regranted = (struct position){0};
         kept->doubt = (struct position){0};
     }
-    kept->epoch = ++keeping->epoch;
-    if (kept->holding.state == HELD_LEASE_STATE_LOST) {
+    kept->epoch = ++lease_set->epoch;
+    if (kept->lease.state == HELD_LEASE_STATE_LOST) {
         tell_again(kept); /* the verdict of before is of no use */
     }
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-static void take_grant(struct lease_set *keeping, struct kept *kept,
+static void take_grant(struct lease_set *lease_set, struct kept *kept,
                        const struct held_lease_answer *answer,
                        const struct lease_set_attached *attached)
 {
@@ -322,118 +322,118 @@ static void take_grant(struct lease_set *keeping, struct kept *kept,
         replace(&kept->meta, attached->meta);
         replace(&kept->identity, attached->identity);
     }
-    renew_batch_join(keeping, kept, answer->ttl_ms);
+    renew_batch_join(lease_set, kept, answer->ttl_ms);
 }
 
-void lease_set_acquired(struct lease_set *keeping, struct kept *kept,
+void lease_set_acquired(struct lease_set *lease_set, struct kept *kept,
                         const struct held_lease_answer *answer,
                         const struct lease_set_attached *attached, uint64_t now_ns)
 {
     const struct outcome *outcome = answer->outcome;
     if (!is_definite(outcome)) {
         bool unknown = outcome->kind == OUTCOME_KIND_UNKNOWN;
-        lease_set_not_acquired(keeping, kept, answer->number, unknown, now_ns);
+        lease_set_not_acquired(lease_set, kept, answer->number, unknown, now_ns);
         return;
     }
-    expire(keeping, now_ns);
+    expire(lease_set, now_ns);
     note_absent(kept, answer);
     meet(kept, answer);
     if (outcome->kind == OUTCOME_KIND_GRACE && is_held(kept)) {
         /* Nobody has it: the table has lost it, which its next renewal will find as well. */
-        held_lease_not_done(&kept->holding, answer->number);
+        held_lease_not_done(&kept->lease, answer->number);
         kept->lapsed = true;
     } else {
         take_answer(kept, answer);
     }
     if (outcome->kind == OUTCOME_KIND_GRANTED && outcome->token > kept->granted) {
-        take_grant(keeping, kept, answer, attached);
+        take_grant(lease_set, kept, answer, attached);
     }
     note_settled(kept, answer->number, outcome);
-    kept->token = kept->holding.token;
-    end_acquire(keeping, kept);
+    kept->token = kept->lease.token;
+    end_acquire(lease_set, kept);
 }
 
 /* That somebody could not acquire it again says nothing of the lease that there is. Where it may
  * have been done the lease may end earlier than at its next renewal, or be a marker by now. */
-void lease_set_not_acquired(struct lease_set *keeping, struct kept *kept, uint64_t number,
+void lease_set_not_acquired(struct lease_set *lease_set, struct kept *kept, uint64_t number,
                             bool unknown, uint64_t now_ns)
 {
-    expire(keeping, now_ns);
-    enum held_lease_state before = kept->holding.state;
+    expire(lease_set, now_ns);
+    enum held_lease_state before = kept->lease.state;
     if (unknown) {
-        held_lease_unknown(&kept->holding, number);
-        kept->unsettled = kept->holding.asked;
+        held_lease_unknown(&kept->lease, number);
+        kept->unsettled = kept->lease.asked;
         kept->retry_ns = is_held(kept) ? AT_ONCE_NS : kept->retry_ns;
     } else {
-        held_lease_not_done(&kept->holding, number);
-        kept->holding.state = before;
+        held_lease_not_done(&kept->lease, number);
+        kept->lease.state = before;
     }
-    end_acquire(keeping, kept);
+    end_acquire(lease_set, kept);
 }
 
 /* --- releasing -------------------------------------------------------------------------------- */
 
-bool lease_set_busy(const struct lease_set *keeping, struct slice ns, struct slice key)
+bool lease_set_busy(const struct lease_set *lease_set, struct slice ns, struct slice key)
 {
-    const struct kept *kept = lease_set_find(keeping, ns, key);
+    const struct kept *kept = lease_set_find(lease_set, ns, key);
     return kept != NULL && (kept->acquires > 0 || kept->restoring || kept->closed);
 }
 
-struct kept *lease_set_release(struct lease_set *keeping, struct slice ns, struct slice key)
+struct kept *lease_set_release(struct lease_set *lease_set, struct slice ns, struct slice key)
 {
-    struct kept *kept = find_or_create(keeping, ns, key);
+    struct kept *kept = find_or_create(lease_set, ns, key);
     CHECK(!kept->closed && kept->acquires == 0);
     kept->closed = true;
-    settle(keeping, kept);
+    settle(lease_set, kept);
     return kept;
 }
 
-void lease_set_released(struct lease_set *keeping, struct kept *kept, bool refused)
+void lease_set_released(struct lease_set *lease_set, struct kept *kept, bool refused)
 {
     kept->closed = false;
     if (!refused) {
-        held_lease_let_go(&kept->holding);
+        held_lease_let_go(&kept->lease);
         kept->unsettled = 0; /* whatever there was of ours went with it */
         kept->leftover = list_linked(&kept->late) ? 0 : kept->leftover;
         list_remove(&kept->late);
     }
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-void lease_set_late_ended(struct lease_set *keeping, struct kept *kept)
+void lease_set_late_ended(struct lease_set *lease_set, struct kept *kept)
 {
     kept->leftover = 0;
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
 /* --- reserving -------------------------------------------------------------------------------- */
 
-struct kept *lease_set_ask_idle(struct lease_set *keeping, struct slice ns, struct slice key)
+struct kept *lease_set_ask_idle(struct lease_set *lease_set, struct slice ns, struct slice key)
 {
-    struct kept *kept = find_or_create(keeping, ns, key);
+    struct kept *kept = find_or_create(lease_set, ns, key);
     if (kept->acquires > 0 || kept->mark != KEPT_MARK_NONE) {
         return NULL;
     }
     kept->mark = KEPT_MARK_ASKED;
-    settle(keeping, kept);
+    settle(lease_set, kept);
     return kept;
 }
 
-void lease_set_reserve(struct lease_set *keeping, struct kept *kept)
+void lease_set_reserve(struct lease_set *lease_set, struct kept *kept)
 {
     CHECK(kept->mark == KEPT_MARK_ASKED && kept->acquires == 0);
     kept->mark = KEPT_MARK_RESERVED;
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-void lease_set_unreserve(struct lease_set *keeping, struct kept *kept)
+void lease_set_unreserve(struct lease_set *lease_set, struct kept *kept)
 {
     CHECK(kept->mark != KEPT_MARK_NONE);
     kept->mark = KEPT_MARK_NONE;
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-void lease_set_claimed(struct lease_set *keeping, struct kept *kept,
+void lease_set_claimed(struct lease_set *lease_set, struct kept *kept,
                        const struct held_lease_answer *answer, uint64_t now_ns)
 {
     CHECK(kept->closed && kept->mark == KEPT_MARK_RESERVED);
@@ -445,37 +445,37 @@ void lease_set_claimed(struct lease_set *keeping, struct kept *kept,
         struct held_lease_answer numbered = *answer;
         numbered.number = ask(kept, answer->sent_ns, answer->ttl_ms);
         kept->acquires++;
-        lease_set_acquired(keeping, kept, &numbered, NULL, now_ns);
+        lease_set_acquired(lease_set, kept, &numbered, NULL, now_ns);
     }
-    lease_set_released(keeping, kept, kind != OUTCOME_KIND_GRANTED);
+    lease_set_released(lease_set, kept, kind != OUTCOME_KIND_GRANTED);
 }
 
-bool lease_set_is_claimed(const struct lease_set *keeping, struct slice ns, struct slice key)
+bool lease_set_is_claimed(const struct lease_set *lease_set, struct slice ns, struct slice key)
 {
-    const struct kept *kept = lease_set_find(keeping, ns, key);
+    const struct kept *kept = lease_set_find(lease_set, ns, key);
     return kept != NULL && kept->mark == KEPT_MARK_CLAIMED;
 }
 
 /* --- renewing --------------------------------------------------------------------------------- */
 
-static void begin_renewal(struct lease_set *keeping, struct kept *kept, uint64_t now_ns)
+static void begin_renewal(struct lease_set *lease_set, struct kept *kept, uint64_t now_ns)
 {
     kept->slot_ns = max_u64(kept->due_ns, now_ns);
     kept->restoring = kept->lapsed;
     kept->lapsed = false;
     kept->retry_ns = 0;
     kept->renewal = ask(kept, now_ns, kept->group->ttl_ms);
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-unsigned lease_set_due(struct lease_set *keeping, uint64_t now_ns, unsigned more_max,
+unsigned lease_set_due(struct lease_set *lease_set, uint64_t now_ns, unsigned more_max,
                        struct lease_set_batch *batch)
 {
-    expire(keeping, now_ns);
-    const struct kept_group *group = renew_batch_of_batch(keeping, batch, now_ns);
+    expire(lease_set, now_ns);
+    const struct kept_group *group = renew_batch_of_batch(lease_set, batch, now_ns);
     unsigned more = 0;
     while (group != NULL && more < more_max && renew_batch_pick(group, now_ns, batch)) {
-        begin_renewal(keeping, batch->kept[batch->count - 1], now_ns);
+        begin_renewal(lease_set, batch->kept[batch->count - 1], now_ns);
         more++;
     }
     return more;
@@ -485,10 +485,10 @@ unsigned lease_set_due(struct lease_set *keeping, uint64_t now_ns, unsigned more
 static bool is_ours_anew(const struct kept *kept, const struct outcome *outcome)
 {
     if (outcome->kind == OUTCOME_KIND_RENEWED) { /* heard of in time, and extended too late */
-        return !is_held(kept) && kept->holding.token != 0 && outcome->token > kept->holding.token;
+        return !is_held(kept) && kept->lease.token != 0 && outcome->token > kept->lease.token;
     }
     return outcome->kind == OUTCOME_KIND_STALE && outcome->holder.state == LEASE_STATE_OWN &&
-           outcome->holder.token > kept->holding.token &&
+           outcome->holder.token > kept->lease.token &&
            (kept->acquires > 0 || kept->unsettled != 0);
 }
 
@@ -500,98 +500,100 @@ static uint64_t leftover_of(const struct kept *kept, const struct outcome *outco
     return left ? token_in(outcome) : 0;
 }
 
-void lease_set_renewed(struct lease_set *keeping, struct kept *kept,
+void lease_set_renewed(struct lease_set *lease_set, struct kept *kept,
                        const struct held_lease_answer *answer, uint64_t now_ns)
 {
     CHECK(answer->number == kept->renewal);
     const struct outcome *outcome = answer->outcome;
     if (!is_definite(outcome)) {
-        lease_set_not_renewed(keeping, kept, outcome->kind == OUTCOME_KIND_UNKNOWN, now_ns);
+        lease_set_not_renewed(lease_set, kept, outcome->kind == OUTCOME_KIND_UNKNOWN, now_ns);
         return;
     }
-    expire(keeping, now_ns);
+    expire(lease_set, now_ns);
     note_absent(kept, answer);
     bool ours = is_ours_anew(kept, outcome);
     if (ours && kept->acquires > 0 && (!is_held(kept) || kept->unsettled == 0)) {
-        lease_set_not_renewed(keeping, kept, false, now_ns); /* the acquire will tell whose it is */
+        lease_set_not_renewed(lease_set, kept, false,
+                              now_ns); /* the acquire will tell whose it is */
         return;
     }
     bool anew = is_held(kept) && ours;
-    bool was_final = kept->holding.is_final;
+    bool was_final = kept->lease.is_final;
     /* LAPSED to one that was to be established again: somebody had it since. */
     kept->lapsed = outcome->kind == OUTCOME_KIND_LAPSED && is_held(kept) && !kept->restoring;
     kept->renewal = 0;
     kept->restoring = false;
     if (kept->lapsed || anew) {
-        held_lease_not_done(&kept->holding, answer->number);
+        held_lease_not_done(&kept->lease, answer->number);
         kept->token = anew ? outcome->holder.token : kept->token;
         kept->retry_ns = anew ? AT_ONCE_NS : kept->retry_ns;
     } else {
         meet(kept, answer);
         take_answer(kept, answer);
-        kept->token = kept->holding.token;
+        kept->token = kept->lease.token;
     }
     note_settled(kept, answer->number, outcome);
-    if (kept->holding.is_final && !was_final) {
+    if (kept->lease.is_final && !was_final) {
         tell_again(kept); /* also where it was told lost before */
     }
     uint64_t leftover = leftover_of(kept, outcome, ours);
     if (leftover != 0) {
         kept->leftover = leftover;
         list_remove(&kept->late);
-        list_append(&keeping->late, &kept->late);
+        list_append(&lease_set->late, &kept->late);
     }
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-void lease_set_not_renewed(struct lease_set *keeping, struct kept *kept, bool unknown,
+void lease_set_not_renewed(struct lease_set *lease_set, struct kept *kept, bool unknown,
                            uint64_t now_ns)
 {
     uint64_t number = kept->renewal;
     uint64_t pause_ns = ms_to_ns(kept->group->ttl_ms) / RETRY_PARTS;
     if (unknown && kept->restoring) {
-        kept->unsettled = kept->holding.asked;
+        kept->unsettled = kept->lease.asked;
     }
     kept->renewal = 0;
     kept->restoring = false;
     kept->retry_ns = now_ns + min_u64(pause_ns, LEASE_SET_RETRY_NS_MAX);
     if (unknown) {
-        held_lease_unknown(&kept->holding, number);
+        held_lease_unknown(&kept->lease, number);
     } else {
-        held_lease_not_done(&kept->holding, number);
+        held_lease_not_done(&kept->lease, number);
     }
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-static void doubt(struct lease_set *keeping, struct kept *kept, struct position position,
+static void doubt(struct lease_set *lease_set, struct kept *kept, struct position position,
                   uint64_t now_ns)
 {
     doubt_grants(kept, position);
     if (is_held(kept)) {
         kept->retry_ns = now_ns;
-        settle(keeping, kept);
+        settle(lease_set, kept);
     }
 }
 
-void lease_set_doubt(struct lease_set *keeping, struct slice ns, struct slice key,
+void lease_set_doubt(struct lease_set *lease_set, struct slice ns, struct slice key,
                      struct position position, uint64_t now_ns)
 {
-    struct kept *kept = lease_set_find(keeping, ns, key);
+    struct kept *kept = lease_set_find(lease_set, ns, key);
     /* What is under way may be answered from a log that began anew, at a lower index. */
     bool open = kept != NULL && (kept->acquires > 0 || kept->renewal != 0);
-    if (open || (kept != NULL && held_lease_is_later(position, kept->holding.position))) {
-        doubt(keeping, kept, position, now_ns);
+    if (open || (kept != NULL && held_lease_is_later(position, kept->lease.position))) {
+        doubt(lease_set, kept, position, now_ns);
     }
 }
 
 /* Its answer is numbered as if it was asked for now: it counts whatever is heard of after it from
  * before. */
-void lease_set_taken(struct lease_set *keeping, const struct lease_set_loss *loss, uint64_t now_ns)
+void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *loss,
+                     uint64_t now_ns)
 {
-    struct kept *kept = lease_set_find(keeping, loss->ns, loss->key);
+    struct kept *kept = lease_set_find(lease_set, loss->ns, loss->key);
     bool drawing = kept != NULL && (kept->acquires > 0 || kept->restoring || kept->unsettled != 0);
     if (kept == NULL || drawing || !is_held(kept) || loss->token <= kept->token) {
-        lease_set_doubt(keeping, loss->ns, loss->key, loss->position, now_ns);
+        lease_set_doubt(lease_set, loss->ns, loss->key, loss->position, now_ns);
         return;
     }
     const struct outcome outcome = {
@@ -611,26 +613,27 @@ void lease_set_taken(struct lease_set *keeping, const struct lease_set_loss *los
     tell_again(kept); /* it may have been told lost before, but not for good */
     kept->lapsed = false;
     kept->retry_ns = 0;
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }
 
-void lease_set_doubt_all(struct lease_set *keeping, uint64_t now_ns)
+void lease_set_doubt_all(struct lease_set *lease_set, uint64_t now_ns)
 {
     const struct position anywhere = {.index = UINT64_MAX};
-    for (struct tree_node *node = tree_first(&keeping->all); node != NULL; node = tree_next(node)) {
-        doubt(keeping, CONTAINER_OF(node, struct kept, node), anywhere, now_ns);
+    for (struct tree_node *node = tree_first(&lease_set->all); node != NULL;
+         node = tree_next(node)) {
+        doubt(lease_set, CONTAINER_OF(node, struct kept, node), anywhere, now_ns);
     }
 }
 
-void lease_set_regranted(struct lease_set *keeping, struct slice ns, struct slice key,
+void lease_set_regranted(struct lease_set *lease_set, struct slice ns, struct slice key,
                          struct position position, uint64_t now_ns)
 {
-    struct kept *kept = lease_set_find(keeping, ns, key);
-    if (kept == NULL || !held_lease_is_later(position, kept->holding.position)) {
+    struct kept *kept = lease_set_find(lease_set, ns, key);
+    if (kept == NULL || !held_lease_is_later(position, kept->lease.position)) {
         return;
     }
     if (kept->acquires == 0) {
-        doubt(keeping, kept, position, now_ns);
+        doubt(lease_set, kept, position, now_ns);
     } else if (held_lease_is_later(position, kept->regranted)) {
         kept->regranted = position; /* when they have ended it shows whose that was */
     }
@@ -638,54 +641,54 @@ void lease_set_regranted(struct lease_set *keeping, struct slice ns, struct slic
 
 /* --- telling ---------------------------------------------------------------------------------- */
 
-bool lease_set_news(struct lease_set *keeping, uint64_t now_ns, struct lease_set_event *out_event)
+bool lease_set_news(struct lease_set *lease_set, uint64_t now_ns, struct lease_set_event *out_event)
 {
-    expire(keeping, now_ns);
-    struct list *next = list_first(&keeping->news);
+    expire(lease_set, now_ns);
+    struct list *next = list_first(&lease_set->news);
     if (next == NULL) {
         return false;
     }
     struct kept *kept = CONTAINER_OF(next, struct kept, news);
     enum held_lease_state state;
-    CHECK(held_lease_news(&kept->holding, now_ns, &state));
-    bool succeeded = kept->holding.is_final && kept->named > kept->holding.token;
+    CHECK(held_lease_news(&kept->lease, now_ns, &state));
+    bool succeeded = kept->lease.is_final && kept->named > kept->lease.token;
     *out_event = (struct lease_set_event){
         .kept = kept,
         .state = state,
-        .token = kept->holding.told_token,
+        .token = kept->lease.told_token,
         .present_token = succeeded ? kept->named : 0,
         .epoch = kept->epoch,
-        .is_final = kept->holding.is_final,
+        .is_final = kept->lease.is_final,
     };
-    settle(keeping, kept);
+    settle(lease_set, kept);
     return true;
 }
 
-uint64_t lease_set_news_ns(const struct lease_set *keeping)
+uint64_t lease_set_news_ns(const struct lease_set *lease_set)
 {
-    const struct heap_node *next = heap_min(&keeping->ends);
-    if (!list_empty(&keeping->news)) {
+    const struct heap_node *next = heap_min(&lease_set->ends);
+    if (!list_empty(&lease_set->news)) {
         return 0;
     }
     return next != NULL ? CONTAINER_OF_CONST(next, struct kept, end)->end_ns : UINT64_MAX;
 }
 
-struct kept *lease_set_drop(struct lease_set *keeping, struct slice ns, struct slice key,
+struct kept *lease_set_drop(struct lease_set *lease_set, struct slice ns, struct slice key,
                             uint64_t epoch)
 {
-    struct kept *kept = lease_set_find(keeping, ns, key);
+    struct kept *kept = lease_set_find(lease_set, ns, key);
     if (kept == NULL || kept->epoch != epoch || kept->acquires > 0 || kept->closed ||
         is_held(kept)) {
         return NULL;
     }
     kept->closed = true;
-    held_lease_let_go(&kept->holding); /* whatever is answered from now on */
-    settle(keeping, kept);
+    held_lease_let_go(&kept->lease); /* whatever is answered from now on */
+    settle(lease_set, kept);
     return kept;
 }
 
-void lease_set_dropped(struct lease_set *keeping, struct kept *kept)
+void lease_set_dropped(struct lease_set *lease_set, struct kept *kept)
 {
     kept->closed = false;
-    settle(keeping, kept);
+    settle(lease_set, kept);
 }

@@ -61,7 +61,7 @@ struct kept {
     struct list news;         /* in keeping.news */
     struct list late;         /* in keeping.late */
     struct kept_group *group; /* NULL: it was never granted */
-    struct held_lease holding;
+    struct held_lease lease;
     struct buf id;   /* namespace and key, C strings behind each other */
     struct slice ns; /* into `id`, as the next */
     struct slice key;
@@ -97,12 +97,12 @@ struct lease_set {
     uint64_t epoch;     /* drawn last */
 };
 
-void lease_set_init(struct lease_set *keeping);
+void lease_set_init(struct lease_set *lease_set);
 
 /* No call may be under way. */
-void lease_set_deinit(struct lease_set *keeping);
+void lease_set_deinit(struct lease_set *lease_set);
 
-struct kept *lease_set_find(const struct lease_set *keeping, struct slice ns, struct slice key);
+struct kept *lease_set_find(const struct lease_set *lease_set, struct slice ns, struct slice key);
 
 /* May it be believed to be ours? */
 bool lease_set_believes(const struct kept *kept, uint64_t now_ns);
@@ -116,7 +116,7 @@ enum lease_set_admission {
     LEASE_SET_ADMISSION_RESERVED,
 };
 
-enum lease_set_admission lease_set_admission(const struct lease_set *keeping, struct slice ns,
+enum lease_set_admission lease_set_admission(const struct lease_set *lease_set, struct slice ns,
                                              struct slice key);
 
 struct lease_set_wish {
@@ -126,7 +126,7 @@ struct lease_set_wish {
     uint64_t ttl_ms;
 };
 
-struct kept *lease_set_acquire(struct lease_set *keeping, const struct lease_set_wish *wish,
+struct kept *lease_set_acquire(struct lease_set *lease_set, const struct lease_set_wish *wish,
                                uint64_t *out_number);
 
 /* As it was asked for; absent ones leave what there is. */
@@ -136,21 +136,21 @@ struct lease_set_attached {
 };
 
 /* `attached` NULL: nothing was. */
-void lease_set_acquired(struct lease_set *keeping, struct kept *kept,
+void lease_set_acquired(struct lease_set *lease_set, struct kept *kept,
                         const struct held_lease_answer *answer,
                         const struct lease_set_attached *attached, uint64_t now_ns);
-void lease_set_not_acquired(struct lease_set *keeping, struct kept *kept, uint64_t number,
+void lease_set_not_acquired(struct lease_set *lease_set, struct kept *kept, uint64_t number,
                             bool unknown, uint64_t now_ns);
 
 /* --- Releasing. lease_release.h decides which releases concern the lease. */
 
 /* Whether a release has to wait: what is asked of the key now may reach the node after it. */
-bool lease_set_busy(const struct lease_set *keeping, struct slice ns, struct slice key);
+bool lease_set_busy(const struct lease_set *lease_set, struct slice ns, struct slice key);
 
 /* A release is about to be sent: `closed`, and not ours, until it has ended. `refused`: its guard
  * named another token, and nothing was released. */
-struct kept *lease_set_release(struct lease_set *keeping, struct slice ns, struct slice key);
-void lease_set_released(struct lease_set *keeping, struct kept *kept, bool refused);
+struct kept *lease_set_release(struct lease_set *lease_set, struct slice ns, struct slice key);
+void lease_set_released(struct lease_set *lease_set, struct kept *kept, bool refused);
 
 /* --- Reserving for a teardown, whether the key is ours or not. To the cluster an acquire and a
  * reaper of one process are one owner; only here they are two.
@@ -160,17 +160,17 @@ void lease_set_released(struct lease_set *keeping, struct kept *kept, bool refus
  */
 
 /* The entry stays until its mark is gone. NULL: it is being acquired, or somebody else's. */
-struct kept *lease_set_ask_idle(struct lease_set *keeping, struct slice ns, struct slice key);
-void lease_set_reserve(struct lease_set *keeping, struct kept *kept);
-void lease_set_unreserve(struct lease_set *keeping, struct kept *kept);
+struct kept *lease_set_ask_idle(struct lease_set *lease_set, struct slice ns, struct slice key);
+void lease_set_reserve(struct lease_set *lease_set, struct kept *kept);
+void lease_set_unreserve(struct lease_set *lease_set, struct kept *kept);
 
 /* The claim of its marker has ended, for which it was closed as for a release. Where there is no
  * marker the lease learns from that what it would from an acquire; the number is drawn here. */
-void lease_set_claimed(struct lease_set *keeping, struct kept *kept,
+void lease_set_claimed(struct lease_set *lease_set, struct kept *kept,
                        const struct held_lease_answer *answer, uint64_t now_ns);
 
 /* Is the marker of a teardown what there is to be released? */
-bool lease_set_is_claimed(const struct lease_set *keeping, struct slice ns, struct slice key);
+bool lease_set_is_claimed(const struct lease_set *lease_set, struct slice ns, struct slice key);
 
 /* --- Renewing. */
 
@@ -187,20 +187,20 @@ struct lease_set_batch {
 
 /* Adds at most `more_max` leases that are due, or nearly, and returns how many; 0: the batch is
  * whole. Anything may happen to the table between two calls. Each lease gets one answer. */
-unsigned lease_set_due(struct lease_set *keeping, uint64_t now_ns, unsigned more_max,
+unsigned lease_set_due(struct lease_set *lease_set, uint64_t now_ns, unsigned more_max,
                        struct lease_set_batch *batch);
 
 /* `answer->number` is the renewal's. */
-void lease_set_renewed(struct lease_set *keeping, struct kept *kept,
+void lease_set_renewed(struct lease_set *lease_set, struct kept *kept,
                        const struct held_lease_answer *answer, uint64_t now_ns);
-void lease_set_not_renewed(struct lease_set *keeping, struct kept *kept, bool unknown,
+void lease_set_not_renewed(struct lease_set *lease_set, struct kept *kept, bool unknown,
                            uint64_t now_ns);
 
 /* The lease was not ours any more at that place in the log, or may have been lost unseen: unless
  * what we know is newer, what is held is due at once. */
-void lease_set_doubt(struct lease_set *keeping, struct slice ns, struct slice key,
+void lease_set_doubt(struct lease_set *lease_set, struct slice ns, struct slice key,
                      struct position position, uint64_t now_ns);
-void lease_set_doubt_all(struct lease_set *keeping, uint64_t now_ns);
+void lease_set_doubt_all(struct lease_set *lease_set, uint64_t now_ns);
 
 /* At that place in the log somebody else was granted it. */
 struct lease_set_loss {
@@ -213,23 +213,24 @@ struct lease_set_loss {
 
 /* It is lost for good, and nobody has to be asked: tokens only grow. Where something of ours may
  * have drawn a later one it is in doubt, as above. */
-void lease_set_taken(struct lease_set *keeping, const struct lease_set_loss *loss, uint64_t now_ns);
+void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *loss,
+                     uint64_t now_ns);
 
 /* Our name was granted it again at that place: by an acquire from here, or else by another process
  * under that name, and the lease is in doubt. */
-void lease_set_regranted(struct lease_set *keeping, struct slice ns, struct slice key,
+void lease_set_regranted(struct lease_set *lease_set, struct slice ns, struct slice key,
                          struct position position, uint64_t now_ns);
 
 /* When to ask for them again; UINT64_MAX: when something happens. */
-uint64_t lease_set_due_ns(const struct lease_set *keeping);
+uint64_t lease_set_due_ns(const struct lease_set *lease_set);
 
 /* --- Letting go what came too late: the table has given us a lease in which nobody here believes
  * any more. Without that it would keep everybody out for its whole TTL. */
 
 /* Leases of one namespace, to be released by the token `leftover`; acquires of them wait. Returns
  * how many. Each ends once, however that went: what is not released then ends by itself. */
-unsigned lease_set_late(struct lease_set *keeping, struct kept **out_kept, unsigned kept_max);
-void lease_set_late_ended(struct lease_set *keeping, struct kept *kept);
+unsigned lease_set_late(struct lease_set *lease_set, struct kept **out_kept, unsigned kept_max);
+void lease_set_late_ended(struct lease_set *lease_set, struct kept *kept);
 
 /* --- Telling. */
 
@@ -243,15 +244,16 @@ struct lease_set_event {
 };
 
 /* The next thing to be told; false: there is none. */
-bool lease_set_news(struct lease_set *keeping, uint64_t now_ns, struct lease_set_event *out_event);
+bool lease_set_news(struct lease_set *lease_set, uint64_t now_ns,
+                    struct lease_set_event *out_event);
 
 /* When to ask for news again; UINT64_MAX: when something happens. */
-uint64_t lease_set_news_ns(const struct lease_set *keeping);
+uint64_t lease_set_news_ns(const struct lease_set *lease_set);
 
 /* May somebody act upon that verdict? Then the entry is `closed` until lease_set_dropped(), and
  * gone with it. NULL: no. */
-struct kept *lease_set_drop(struct lease_set *keeping, struct slice ns, struct slice key,
+struct kept *lease_set_drop(struct lease_set *lease_set, struct slice ns, struct slice key,
                             uint64_t epoch);
-void lease_set_dropped(struct lease_set *keeping, struct kept *kept);
+void lease_set_dropped(struct lease_set *lease_set, struct kept *kept);
 
 #endif

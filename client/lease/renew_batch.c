@@ -23,13 +23,13 @@ static bool turn_before(const struct heap_node *a, const struct heap_node *b)
            first_of(CONTAINER_OF_CONST(b, struct kept_group, turn))->due_ns;
 }
 
-void keeping_groups_init(struct lease_set *keeping)
+void renew_groups_init(struct lease_set *lease_set)
 {
-    tree_init(&keeping->groups);
-    heap_init(&keeping->turns, turn_before);
+    tree_init(&lease_set->groups);
+    heap_init(&lease_set->turns, turn_before);
 }
 
-void renew_batch_leave(struct lease_set *keeping, struct kept *kept)
+void renew_batch_leave(struct lease_set *lease_set, struct kept *kept)
 {
     struct kept_group *group = kept->group;
     if (group == NULL) {
@@ -38,12 +38,12 @@ void renew_batch_leave(struct lease_set *keeping, struct kept *kept)
     kept->group = NULL;
     if (group->due.count > 1) {
         heap_remove(&group->due, &kept->due);
-        heap_moved(&keeping->turns, &group->turn);
+        heap_moved(&lease_set->turns, &group->turn);
         return;
     }
-    heap_remove(&keeping->turns, &group->turn);
+    heap_remove(&lease_set->turns, &group->turn);
     heap_remove(&group->due, &kept->due);
-    tree_remove(&keeping->groups, &group->node);
+    tree_remove(&lease_set->groups, &group->node);
     heap_deinit(&group->due);
     buf_deinit(&group->id);
     free(group);
@@ -58,58 +58,58 @@ static struct buf group_id(struct slice ns, uint64_t ttl_ms)
     return id;
 }
 
-static struct kept_group *find_group(const struct lease_set *keeping, struct slice ns,
+static struct kept_group *find_group(const struct lease_set *lease_set, struct slice ns,
                                      uint64_t ttl_ms)
 {
     struct buf id = group_id(ns, ttl_ms);
-    struct tree_node *node = tree_find(&keeping->groups, buf_slice(&id));
+    struct tree_node *node = tree_find(&lease_set->groups, buf_slice(&id));
     buf_deinit(&id);
     return node != NULL ? CONTAINER_OF(node, struct kept_group, node) : NULL;
 }
 
-void renew_batch_join(struct lease_set *keeping, struct kept *kept, uint64_t ttl_ms)
+void renew_batch_join(struct lease_set *lease_set, struct kept *kept, uint64_t ttl_ms)
 {
     if (kept->group != NULL && kept->group->ttl_ms == ttl_ms) {
         return;
     }
-    renew_batch_leave(keeping, kept);
-    struct kept_group *group = find_group(keeping, kept->ns, ttl_ms);
+    renew_batch_leave(lease_set, kept);
+    struct kept_group *group = find_group(lease_set, kept->ns, ttl_ms);
     if (group == NULL) {
         group = xcalloc(1, sizeof *group);
         group->ttl_ms = ttl_ms;
         group->id = group_id(kept->ns, ttl_ms);
         heap_init(&group->due, due_before);
         heap_node_init(&group->turn);
-        tree_insert(&keeping->groups, &group->node, buf_slice(&group->id));
+        tree_insert(&lease_set->groups, &group->node, buf_slice(&group->id));
     }
     kept->group = group;
     kept->due_ns = UINT64_MAX;
     heap_insert(&group->due, &kept->due);
     if (!heap_contains(&group->turn)) {
-        heap_insert(&keeping->turns, &group->turn);
+        heap_insert(&lease_set->turns, &group->turn);
     }
 }
 
-void renew_batch_schedule(struct lease_set *keeping, struct kept *kept, uint64_t due_ns)
+void renew_batch_schedule(struct lease_set *lease_set, struct kept *kept, uint64_t due_ns)
 {
     kept->due_ns = due_ns;
     heap_moved(&kept->group->due, &kept->due);
-    heap_moved(&keeping->turns, &kept->group->turn);
+    heap_moved(&lease_set->turns, &kept->group->turn);
 }
 
-static const struct kept_group *next_group(const struct lease_set *keeping)
+static const struct kept_group *next_group(const struct lease_set *lease_set)
 {
-    const struct heap_node *next = heap_min(&keeping->turns);
+    const struct heap_node *next = heap_min(&lease_set->turns);
     return next != NULL ? CONTAINER_OF_CONST(next, struct kept_group, turn) : NULL;
 }
 
-const struct kept_group *renew_batch_of_batch(const struct lease_set *keeping,
+const struct kept_group *renew_batch_of_batch(const struct lease_set *lease_set,
                                               const struct lease_set_batch *batch, uint64_t now_ns)
 {
     if (batch->count > 0) {
-        return find_group(keeping, batch->kept[0]->ns, batch->ttl_ms);
+        return find_group(lease_set, batch->kept[0]->ns, batch->ttl_ms);
     }
-    return batch->joins || lease_set_due_ns(keeping) <= now_ns ? next_group(keeping) : NULL;
+    return batch->joins || lease_set_due_ns(lease_set) <= now_ns ? next_group(lease_set) : NULL;
 }
 
 bool renew_batch_pick(const struct kept_group *group, uint64_t now_ns,
@@ -130,20 +130,20 @@ bool renew_batch_pick(const struct kept_group *group, uint64_t now_ns,
     return true;
 }
 
-uint64_t lease_set_due_ns(const struct lease_set *keeping)
+uint64_t lease_set_due_ns(const struct lease_set *lease_set)
 {
-    const struct kept_group *group = next_group(keeping);
+    const struct kept_group *group = next_group(lease_set);
     return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
 }
 
 /* A key that is being acquired has its turn when that has ended: it may be granted once more. */
-unsigned lease_set_late(struct lease_set *keeping, struct kept **out_kept, unsigned kept_max)
+unsigned lease_set_late(struct lease_set *lease_set, struct kept **out_kept, unsigned kept_max)
 {
     unsigned count = 0;
     size_t len = 0;
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &keeping->late)
+    LIST_FOR_EACH(link, after, &lease_set->late)
     {
         struct kept *kept = CONTAINER_OF(link, struct kept, late);
         bool fits = count == 0 || (count < kept_max && slice_equal(kept->ns, out_kept[0]->ns) &&

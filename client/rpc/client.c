@@ -41,8 +41,8 @@ struct call_end {
 struct exchange {
     struct tenure_client *client;
     struct proto_request *request;
-    struct pooled_conn *seat;
-    struct retry session;
+    struct pooled_conn *pooled;
+    struct retry retry;
     uint64_t sent_ns; /* before the last sending */
     struct proto_reply reply;
     size_t reply_len;
@@ -130,7 +130,7 @@ void tenure_client_destroy(struct tenure_client *client)
     if (client == NULL) {
         return;
     }
-    seats_clear(client);
+    pooled_conns_clear(client);
     struct made_owner *made = atomic_load(&client->made);
     while (made != NULL) {
         struct made_owner *older = made->older;
@@ -407,22 +407,22 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
     request->deadline_ns = now_ns + ms_to_ns(length_ms);
     request->id = client_draw_ids(client, 1);
     struct exchange exchange = {.client = client, .request = request, .cancel_fd = end.cancel_fd};
-    exchange.seat = pooled_conn_take(client, request->op.key_count);
-    buf_clear(&exchange.seat->out);
-    pooled_conn_encode(exchange.seat, request);
-    if (buf_overflown(&exchange.seat->out)) {
-        pooled_conn_return(client, exchange.seat);
+    exchange.pooled = pooled_conn_take(client, request->op.key_count);
+    buf_clear(&exchange.pooled->out);
+    pooled_conn_encode(exchange.pooled, request);
+    if (buf_overflown(&exchange.pooled->out)) {
+        pooled_conn_return(client, exchange.pooled);
         return failure_set(out_failure, STATUS_TOO_LARGE, (struct slice){0}, NULL);
     }
-    enum retry_action action = retry_start(&exchange.session, request->deadline_ns,
+    enum retry_action action = retry_start(&exchange.retry, request->deadline_ns,
                                            read_only(request->method), now_ns ^ request->id);
     while (action != RETRY_ACTION_FINISH && !exchange.cancelled) {
         enum status status = STATUS_OK;
         enum retry_event event = perform(&exchange, action, &status);
-        action = retry_step(&exchange.session, event, status, client->io->now(client->io->ctx));
+        action = retry_step(&exchange.retry, event, status, client->io->now(client->io->ctx));
     }
     enum tenure_error error = conclude(&exchange, out_reply, out_failure);
-    pooled_conn_return(client, exchange.seat);
+    pooled_conn_return(client, exchange.pooled);
     return error;
 }
 
@@ -447,7 +447,7 @@ enum tenure_error client_fail_connect(const struct tenure_client *client, enum s
 static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply **out_reply,
                                   struct tenure_failure *out_failure)
 {
-    enum status status = exchange->session.status;
+    enum status status = exchange->retry.status;
     if (status != STATUS_OK) {
         bool said = exchange->replied && exchange->reply.status == status;
         struct slice detail = said ? exchange->reply.detail : (struct slice){0};
@@ -484,7 +484,7 @@ static enum retry_event perform(struct exchange *exchange, enum retry_action act
         return perform_receive(exchange, out_status);
     case RETRY_ACTION_WAIT:
         exchange->cancelled = io->await(io->ctx, -1, exchange->cancel_fd,
-                                        exchange->session.wait_until_ns) == IO_EVENT_CANCELLED;
+                                        exchange->retry.wait_until_ns) == IO_EVENT_CANCELLED;
         return RETRY_EVENT_WAITED;
     case RETRY_ACTION_FINISH:
         break;
@@ -496,7 +496,7 @@ static enum retry_event perform(struct exchange *exchange, enum retry_action act
 static enum retry_event perform_connect(struct exchange *exchange, enum status *out_status)
 {
     enum retry_event event =
-        pooled_conn_connect(exchange->client, exchange->seat, exchange->session.fresh, out_status);
+        pooled_conn_connect(exchange->client, exchange->pooled, exchange->retry.fresh, out_status);
     exchange->replied = exchange->replied && event != RETRY_EVENT_CONNECT_FAILED;
     return event;
 }
@@ -504,17 +504,17 @@ static enum retry_event perform_connect(struct exchange *exchange, enum status *
 static enum retry_event perform_send(struct exchange *exchange, enum status *out_status)
 {
     const struct io *io = exchange->client->io;
-    struct pooled_conn *seat = exchange->seat;
-    buf_clear(&seat->in);
+    struct pooled_conn *pooled = exchange->pooled;
+    buf_clear(&pooled->in);
     exchange->replied = false;
     exchange->sent_ns = io->now(io->ctx);
-    enum status st = io->send(io->ctx, seat->conn, buf_slice(&seat->out),
-                              exchange->session.deadline_ns, exchange->cancel_fd);
+    enum status st = io->send(io->ctx, pooled->conn, buf_slice(&pooled->out),
+                              exchange->retry.deadline_ns, exchange->cancel_fd);
     if (st == STATUS_OK) {
         return RETRY_EVENT_SENT;
     }
     exchange->cancelled = st == STATUS_DEADLINE;
-    pooled_conn_disconnect(io, seat);
+    pooled_conn_disconnect(io, pooled);
     *out_status = st;
     return RETRY_EVENT_SEND_FAILED;
 }
@@ -522,22 +522,22 @@ static enum retry_event perform_send(struct exchange *exchange, enum status *out
 /* Until the reply with our id is there; others are dropped. */
 static enum retry_event perform_receive(struct exchange *exchange, enum status *out_status)
 {
-    struct pooled_conn *seat = exchange->seat;
+    struct pooled_conn *pooled = exchange->pooled;
     struct proto_scanner scanner;
     proto_scanner_init(&scanner);
     for (;;) {
         size_t len = 0;
         enum retry_event event = RETRY_EVENT_LOST;
-        enum proto_verdict verdict = proto_scanner_look(&scanner, buf_slice(&seat->in), &len);
+        enum proto_verdict verdict = proto_scanner_look(&scanner, buf_slice(&pooled->in), &len);
         if (verdict == PROTO_VERDICT_WHOLE) {
-            struct slice message = slice_from(seat->in.base, len);
+            struct slice message = slice_from(pooled->in.base, len);
             if (read_message(exchange, message, &event, out_status)) {
                 if (event != RETRY_EVENT_ANSWERED) {
-                    pooled_conn_disconnect(exchange->client->io, seat);
+                    pooled_conn_disconnect(exchange->client->io, pooled);
                 }
                 return event;
             }
-            buf_consume(&seat->in, len);
+            buf_consume(&pooled->in, len);
             continue;
         }
         enum status st = STATUS_NOT_CONNECTED;
@@ -545,7 +545,7 @@ static enum retry_event perform_receive(struct exchange *exchange, enum status *
             st = receive_more(exchange);
         }
         if (st != STATUS_OK) {
-            pooled_conn_disconnect(exchange->client->io, seat);
+            pooled_conn_disconnect(exchange->client->io, pooled);
             return st == STATUS_DEADLINE ? RETRY_EVENT_TIMED_OUT : RETRY_EVENT_LOST;
         }
     }
@@ -555,13 +555,13 @@ static enum retry_event perform_receive(struct exchange *exchange, enum status *
 static enum status receive_more(struct exchange *exchange)
 {
     const struct io *io = exchange->client->io;
-    struct pooled_conn *seat = exchange->seat;
-    uint64_t until_ns = exchange->session.deadline_ns + CLIENT_ANSWER_GRACE_NS;
+    struct pooled_conn *pooled = exchange->pooled;
+    uint64_t until_ns = exchange->retry.deadline_ns + CLIENT_ANSWER_GRACE_NS;
     if (exchange->cancel_fd > 0 &&
-        io->await(io->ctx, seat->conn, exchange->cancel_fd, until_ns) == IO_EVENT_CANCELLED) {
+        io->await(io->ctx, pooled->conn, exchange->cancel_fd, until_ns) == IO_EVENT_CANCELLED) {
         until_ns = exchange->sent_ns;
     }
-    return io->receive(io->ctx, seat->conn, &seat->in, until_ns);
+    return io->receive(io->ctx, pooled->conn, &pooled->in, until_ns);
 }
 
 /* True when this message ends the waiting: it is our reply, speaks of the connection, or is none.
@@ -577,7 +577,7 @@ static bool read_message(struct exchange *exchange, struct slice message,
     if (id != exchange->request->id && id != 0) {
         return false;
     }
-    if (proto_decode_reply(exchange->seat->decoder, message, exchange->request->method,
+    if (proto_decode_reply(exchange->pooled->decoder, message, exchange->request->method,
                            &exchange->reply) != STATUS_OK ||
         !proto_reply_fits(exchange->request, &exchange->reply)) {
         return true;

@@ -17,7 +17,7 @@
 
 struct flight {
     struct proto_request request;
-    struct retry session;
+    struct retry retry;
     enum retry_action action;
     uint64_t sent_ns;
 };
@@ -26,7 +26,7 @@ struct pipeline {
     struct tenure_client *client;
     pipeline_done_cb cb;
     void *ctx;
-    struct pooled_conn *seat;
+    struct pooled_conn *pooled;
     struct flight *flights; /* their request ids are consecutive */
     size_t count;
     size_t open; /* calls that have not ended */
@@ -53,21 +53,21 @@ static void flight_step(struct pipeline *pipeline, struct flight *flight, enum r
         pipeline->window_calls--;
         pipeline->window_keys -= flight->request.op.key_count;
     }
-    flight->action = retry_step(&flight->session, event, status, pipeline_now(pipeline));
+    flight->action = retry_step(&flight->retry, event, status, pipeline_now(pipeline));
     if (flight->action != RETRY_ACTION_FINISH) {
         return;
     }
     pipeline->open--;
-    if (flight->session.status != STATUS_OK) {
+    if (flight->retry.status != STATUS_OK) {
         pipeline->cb(pipeline->ctx, (size_t)(flight - pipeline->flights),
-                     failure_set(NULL, flight->session.status, (struct slice){0}, NULL), NULL);
+                     failure_set(NULL, flight->retry.status, (struct slice){0}, NULL), NULL);
     }
 }
 
 /* The same happens to every call in flight. */
 static void drop_connection(struct pipeline *pipeline, enum retry_event event, enum status status)
 {
-    pooled_conn_disconnect(pipeline->client->io, pipeline->seat);
+    pooled_conn_disconnect(pipeline->client->io, pipeline->pooled);
     for (size_t i = pipeline->oldest; i < pipeline->next; i++) {
         if (pipeline->flights[i].action == RETRY_ACTION_RECEIVE) {
             flight_step(pipeline, &pipeline->flights[i], event, status);
@@ -80,7 +80,7 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
     return pipeline->window_calls == 0 ||
            (pipeline->window_calls < WINDOW_CALLS &&
             pipeline->window_keys + flight->request.op.key_count <= WINDOW_KEYS &&
-            pipeline->seat->out.len < POOLED_CONN_LEN_MAX / 2);
+            pipeline->pooled->out.len < POOLED_CONN_LEN_MAX / 2);
 }
 
 /* Writes all that fits the window at once. If that fails, any of it may have arrived, except the
@@ -88,11 +88,11 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
 static void fill_window(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
-    struct pooled_conn *seat = pipeline->seat;
+    struct pooled_conn *pooled = pipeline->pooled;
     struct flight *last = NULL;
     uint64_t now_ns = pipeline_now(pipeline);
     uint64_t deadline_ns = 0;
-    buf_clear(&seat->out);
+    buf_clear(&pooled->out);
     for (; pipeline->next < pipeline->count; pipeline->next++) {
         struct flight *flight = &pipeline->flights[pipeline->next];
         if (flight->action != RETRY_ACTION_SEND) {
@@ -101,20 +101,20 @@ static void fill_window(struct pipeline *pipeline)
         if (!window_has_room(pipeline, flight)) {
             break;
         }
-        pooled_conn_encode(seat, &flight->request);
+        pooled_conn_encode(pooled, &flight->request);
         flight->sent_ns = now_ns;
-        flight->action = retry_step(&flight->session, RETRY_EVENT_SENT, STATUS_OK, now_ns);
+        flight->action = retry_step(&flight->retry, RETRY_EVENT_SENT, STATUS_OK, now_ns);
         pipeline->window_calls++;
         pipeline->window_keys += flight->request.op.key_count;
-        deadline_ns = max_u64(deadline_ns, flight->session.deadline_ns);
+        deadline_ns = max_u64(deadline_ns, flight->retry.deadline_ns);
         last = flight;
     }
     if (last == NULL) {
         return;
     }
-    enum status st = buf_overflown(&seat->out)
+    enum status st = buf_overflown(&pooled->out)
                          ? STATUS_TOO_LARGE
-                         : io->send(io->ctx, seat->conn, buf_slice(&seat->out), deadline_ns, 0);
+                         : io->send(io->ctx, pooled->conn, buf_slice(&pooled->out), deadline_ns, 0);
     if (st != STATUS_OK) {
         flight_step(pipeline, last, RETRY_EVENT_SEND_FAILED, st);
         drop_connection(pipeline, RETRY_EVENT_LOST, st);
@@ -125,7 +125,7 @@ static void fill_window(struct pipeline *pipeline)
 static void take_refusal(struct pipeline *pipeline, struct slice message)
 {
     struct proto_reply reply;
-    bool refused = proto_decode_reply(pipeline->seat->decoder, message, PROTO_METHOD_HELLO,
+    bool refused = proto_decode_reply(pipeline->pooled->decoder, message, PROTO_METHOD_HELLO,
                                       &reply) == STATUS_OK &&
                    status_class(reply.status) != STATUS_CLASS_DONE;
     drop_connection(pipeline, refused ? RETRY_EVENT_REFUSED : RETRY_EVENT_LOST,
@@ -145,7 +145,7 @@ static void take_message(struct pipeline *pipeline, struct slice message)
     }
     struct flight *flight = &pipeline->flights[idx];
     struct proto_reply reply;
-    if (proto_decode_reply(pipeline->seat->decoder, message, flight->request.method, &reply) !=
+    if (proto_decode_reply(pipeline->pooled->decoder, message, flight->request.method, &reply) !=
             STATUS_OK ||
         !proto_reply_fits(&flight->request, &reply)) {
         drop_connection(pipeline, RETRY_EVENT_LOST, STATUS_OK);
@@ -167,15 +167,15 @@ static void take_message(struct pipeline *pipeline, struct slice message)
 static void read_replies(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
-    struct pooled_conn *seat = pipeline->seat;
+    struct pooled_conn *pooled = pipeline->pooled;
     enum proto_verdict verdict = PROTO_VERDICT_REFUSED;
     size_t used = 0;
-    if (io->receive(io->ctx, seat->conn, &seat->in, 0) != STATUS_NOT_CONNECTED) {
+    if (io->receive(io->ctx, pooled->conn, &pooled->in, 0) != STATUS_NOT_CONNECTED) {
         verdict = PROTO_VERDICT_MORE;
     }
-    while (verdict != PROTO_VERDICT_REFUSED && seat->conn >= 0 && used < seat->in.len) {
+    while (verdict != PROTO_VERDICT_REFUSED && pooled->conn >= 0 && used < pooled->in.len) {
         size_t len = 0;
-        struct slice rest = slice_from(seat->in.base + used, seat->in.len - used);
+        struct slice rest = slice_from(pooled->in.base + used, pooled->in.len - used);
         verdict = proto_scanner_look(&pipeline->scanner, rest, &len);
         if (verdict != PROTO_VERDICT_WHOLE) {
             break;
@@ -183,7 +183,7 @@ static void read_replies(struct pipeline *pipeline)
         take_message(pipeline, slice_from(rest.base, len));
         used += len;
     }
-    buf_consume(&seat->in, used);
+    buf_consume(&pooled->in, used);
     if (verdict == PROTO_VERDICT_REFUSED) {
         drop_connection(pipeline, RETRY_EVENT_LOST, STATUS_OK);
     }
@@ -195,7 +195,7 @@ static uint64_t expire_flights(struct pipeline *pipeline, uint64_t now_ns)
     uint64_t next_ns = UINT64_MAX;
     for (size_t i = pipeline->oldest; i < pipeline->next; i++) {
         struct flight *flight = &pipeline->flights[i];
-        uint64_t end_ns = flight->session.deadline_ns + CLIENT_ANSWER_GRACE_NS;
+        uint64_t end_ns = flight->retry.deadline_ns + CLIENT_ANSWER_GRACE_NS;
         if (flight->action == RETRY_ACTION_RECEIVE && end_ns <= now_ns) {
             pipeline->timed_out = true;
             flight_step(pipeline, flight, RETRY_EVENT_TIMED_OUT, STATUS_OK);
@@ -212,25 +212,25 @@ static uint64_t expire_flights(struct pipeline *pipeline, uint64_t now_ns)
 static void exchange_calls(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
-    struct pooled_conn *seat = pipeline->seat;
+    struct pooled_conn *pooled = pipeline->pooled;
     pipeline->oldest = 0;
     pipeline->next = 0;
     pipeline->timed_out = false;
     proto_scanner_init(&pipeline->scanner);
-    buf_clear(&seat->in);
-    while (seat->conn >= 0 && (pipeline->next < pipeline->count || pipeline->window_calls > 0)) {
+    buf_clear(&pooled->in);
+    while (pooled->conn >= 0 && (pipeline->next < pipeline->count || pipeline->window_calls > 0)) {
         fill_window(pipeline);
         uint64_t until_ns = expire_flights(pipeline, 0);
         if (pipeline->window_calls > 0 &&
-            io->await(io->ctx, seat->conn, 0, until_ns) == IO_EVENT_READABLE) {
+            io->await(io->ctx, pooled->conn, 0, until_ns) == IO_EVENT_READABLE) {
             read_replies(pipeline);
         }
         if (pipeline_now(pipeline) >= until_ns) {
             (void)expire_flights(pipeline, pipeline_now(pipeline));
         }
     }
-    if (pipeline->timed_out || seat->in.len > 0) {
-        pooled_conn_disconnect(io, seat);
+    if (pipeline->timed_out || pooled->in.len > 0) {
+        pooled_conn_disconnect(io, pooled);
     }
 }
 
@@ -238,11 +238,11 @@ static void exchange_calls(struct pipeline *pipeline)
 static uint64_t run_round(struct pipeline *pipeline)
 {
     enum status st = STATUS_OK;
-    enum retry_event event = pooled_conn_connect(pipeline->client, pipeline->seat, false, &st);
+    enum retry_event event = pooled_conn_connect(pipeline->client, pipeline->pooled, false, &st);
     uint64_t now_ns = pipeline_now(pipeline);
     for (size_t i = 0; i < pipeline->count; i++) {
         struct flight *flight = &pipeline->flights[i];
-        if (flight->action != RETRY_ACTION_FINISH && flight->session.wait_until_ns <= now_ns) {
+        if (flight->action != RETRY_ACTION_FINISH && flight->retry.wait_until_ns <= now_ns) {
             flight_step(pipeline, flight, event, st);
         }
     }
@@ -250,7 +250,7 @@ static uint64_t run_round(struct pipeline *pipeline)
     uint64_t next_ns = UINT64_MAX;
     for (size_t i = 0; i < pipeline->count; i++) {
         if (pipeline->flights[i].action != RETRY_ACTION_FINISH) {
-            next_ns = min_u64(next_ns, pipeline->flights[i].session.wait_until_ns);
+            next_ns = min_u64(next_ns, pipeline->flights[i].retry.wait_until_ns);
         }
     }
     return max_u64(next_ns, pipeline_now(pipeline) + ROUND_PAUSE_NS);
@@ -275,17 +275,17 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
         flight->request = client_request(client, calls[i].method, &calls[i].call, &keys[at]);
         flight->request.id = first_id + (uint32_t)i;
         flight->request.deadline_ns = now_ns + ms_to_ns(calls[i].call.deadline_ms);
-        flight->action = retry_start(&flight->session, flight->request.deadline_ns, false,
+        flight->action = retry_start(&flight->retry, flight->request.deadline_ns, false,
                                      now_ns ^ flight->request.id);
     }
-    pipeline.seat = pooled_conn_take(client, (uint32_t)min_u64(key_count, KEYS_MAX));
+    pipeline.pooled = pooled_conn_take(client, (uint32_t)min_u64(key_count, KEYS_MAX));
     while (pipeline.open > 0) {
         uint64_t next_ns = run_round(&pipeline);
         if (pipeline.open > 0) {
             (void)client->io->await(client->io->ctx, -1, 0, next_ns);
         }
     }
-    pooled_conn_return(client, pipeline.seat);
+    pooled_conn_return(client, pipeline.pooled);
     free(pipeline.flights);
     free(keys);
 }

@@ -32,22 +32,22 @@ struct pooled_conn {
 
 /* Keeps the connection if it is idle and healthy and no `fresh` one is asked for (REUSED), else
  * opens one (CONNECTED, or CONNECT_FAILED with `out_status`). */
-enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *seat,
+enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *pooled,
                                      bool fresh, enum status *out_status);
 
 /* Appends the request to `out`, and sets its host_deadline_ns where our clock has an offset. */
-void pooled_conn_encode(struct pooled_conn *seat, struct proto_request *request);
+void pooled_conn_encode(struct pooled_conn *pooled, struct proto_request *request);
 
 /* Harmless where it has no connection. */
-void pooled_conn_disconnect(const struct io *io, struct pooled_conn *seat);
+void pooled_conn_disconnect(const struct io *io, struct pooled_conn *pooled);
 
 /* An idle seat, or a new one without a connection. From any thread, as the next. */
 struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_count);
 
 /* Takes the seat; it is kept if it has a connection and there is room. */
-void pooled_conn_return(struct tenure_client *client, struct pooled_conn *seat);
+void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled);
 
 /* Ends all that are idle. */
-void seats_clear(struct tenure_client *client);
+void pooled_conns_clear(struct tenure_client *client);
 
 #endif

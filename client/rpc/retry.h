@@ -66,11 +66,11 @@ struct retry {
 };
 
 /* `seed` spreads the pauses of callers that failed together. */
-enum retry_action retry_start(struct retry *session, uint64_t deadline_ns, bool read_only,
+enum retry_action retry_start(struct retry *retry, uint64_t deadline_ns, bool read_only,
                               uint64_t seed);
 
 /* `status` counts for CONNECT_FAILED, SEND_FAILED, ANSWERED and REFUSED. */
-enum retry_action retry_step(struct retry *session, enum retry_event event, enum status status,
+enum retry_action retry_step(struct retry *retry, enum retry_event event, enum status status,
                              uint64_t now_ns);
 
 /* True when trying again inside a deadline can help. */

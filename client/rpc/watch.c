@@ -30,14 +30,14 @@ struct tenure_watch {
     char *prefix;
     char *owner;
     int cancel_fd;
-    struct watch_stream watching;
+    struct watch_stream stream;
     struct buf request;
     int conn;          /* -1: none */
     uint64_t process;  /* that opened it */
     uint64_t shown_ns; /* until when changes were shown, as far as is known; 0: never */
     uint64_t heard_ns; /* when the node said something, in an open stream */
     uint64_t asked_ns; /* since when it has not said whether it is there; 0: it was not asked */
-    struct retry session;
+    struct retry retry;
     enum retry_action action;      /* the next one of the session */
     struct tenure_failure failure; /* why nothing can be seen, while that is so */
     struct tenure_change change;
@@ -101,7 +101,7 @@ enum tenure_error tenure_watch_create(struct tenure_client *client,
         .prefix = keep_text(&watch->prefix, given->prefix),
         .from = buf_slice(&from),
     };
-    watch_stream_init(&watch->watching, &request, keep_text(&watch->key, given->key));
+    watch_stream_init(&watch->stream, &request, keep_text(&watch->key, given->key));
     buf_deinit(&from);
     (void)failure_set(&watch->failure, STATUS_DEADLINE, (struct slice){0}, NULL);
     begin(watch);
@@ -134,7 +134,7 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
     if (watch->action == RETRY_ACTION_FINISH) {
         failure = watch->failure;
         begin(watch);
-    } else if (!watch->watching.open &&
+    } else if (!watch->stream.open &&
                io->now(io->ctx) >= max_u64(deadline_ns, watch->shown_ns + ms_to_ns(length_ms))) {
         failure = watch->failure;
     }
@@ -146,7 +146,7 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
 
 const char *tenure_watch_resume(struct tenure_watch *watch)
 {
-    struct slice bytes = buf_slice(&watch->watching.resume);
+    struct slice bytes = buf_slice(&watch->stream.resume);
     buf_clear(&watch->resume);
     for (size_t i = 0; i < bytes.len; i++) {
         char hex[3];
@@ -163,7 +163,7 @@ void tenure_watch_destroy(struct tenure_watch *watch)
         return;
     }
     disconnect(watch);
-    watch_stream_deinit(&watch->watching);
+    watch_stream_deinit(&watch->stream);
     buf_deinit(&watch->request);
     buf_deinit(&watch->names);
     buf_deinit(&watch->resume);
@@ -206,9 +206,9 @@ static bool read_resume(const char *text, struct buf *out_bytes)
 /* True: there is another change. */
 static bool take(struct tenure_watch *watch)
 {
-    struct watch_stream *watching = &watch->watching;
+    struct watch_stream *stream = &watch->stream;
     struct change change;
-    switch (watch_stream_next(watching, &change)) {
+    switch (watch_stream_next(stream, &change)) {
     case WATCH_STREAM_STEP_READ:
         return false;
     case WATCH_STREAM_STEP_CHANGE:
@@ -221,9 +221,9 @@ static bool take(struct tenure_watch *watch)
         watch->action = RETRY_ACTION_SEND;
         return false;
     case WATCH_STREAM_STEP_REFUSED:
-        (void)failure_set(&watch->failure, watching->reply.status, watching->reply.detail,
-                          &watching->reply.violation);
-        fail(watch, RETRY_EVENT_REFUSED, watching->reply.status);
+        (void)failure_set(&watch->failure, stream->reply.status, stream->reply.detail,
+                          &stream->reply.violation);
+        fail(watch, RETRY_EVENT_REFUSED, stream->reply.status);
         return false;
     case WATCH_STREAM_STEP_BROKEN:
         fail(watch, RETRY_EVENT_LOST, STATUS_NOT_CONNECTED);
@@ -269,7 +269,7 @@ static const char *copy_name(struct buf *names, struct slice name)
 static void begin(struct tenure_watch *watch)
 {
     const struct io *io = watch->client->io;
-    watch->action = retry_start(&watch->session, UINT64_MAX, true, io->now(io->ctx));
+    watch->action = retry_start(&watch->retry, UINT64_MAX, true, io->now(io->ctx));
 }
 
 /* False: nothing more is to be done in this call. */
@@ -289,7 +289,7 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
         step(watch, RETRY_EVENT_CONNECTED, st);
         return true;
     case RETRY_ACTION_SEND:
-        watch_stream_ask(&watch->watching, &watch->request);
+        watch_stream_ask(&watch->stream, &watch->request);
         st = io->send(io->ctx, watch->conn, buf_slice(&watch->request), deadline_ns, 0);
         if (st != STATUS_OK) {
             fail(watch, RETRY_EVENT_SEND_FAILED, st);
@@ -312,10 +312,10 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
 {
     const struct io *io = watch->client->io;
     bool pauses = watch->action == RETRY_ACTION_WAIT;
-    uint64_t until_ns = pauses ? watch->session.wait_until_ns : silent_ns(watch);
+    uint64_t until_ns = pauses ? watch->retry.wait_until_ns : silent_ns(watch);
     enum io_event event =
         io->await(io->ctx, watch->conn, watch->cancel_fd, min_u64(deadline_ns, until_ns));
-    if (watch->watching.open) {
+    if (watch->stream.open) {
         watch->shown_ns = io->now(io->ctx);
     }
     if (event == IO_EVENT_CANCELLED || io->now(io->ctx) >= deadline_ns) {
@@ -325,7 +325,7 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
         step(watch, RETRY_EVENT_WAITED, STATUS_OK);
     } else if (event == IO_EVENT_TIME) {
         look_after(watch);
-    } else if (io->receive(io->ctx, watch->conn, &watch->watching.in, 0) == STATUS_NOT_CONNECTED) {
+    } else if (io->receive(io->ctx, watch->conn, &watch->stream.in, 0) == STATUS_NOT_CONNECTED) {
         (void)failure_set(&watch->failure, STATUS_NOT_CONNECTED, slice_text(watch->client->socket),
                           NULL);
         fail(watch, RETRY_EVENT_LOST, STATUS_NOT_CONNECTED);
@@ -339,7 +339,7 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
 /* When to look after a node that goes on saying nothing. */
 static uint64_t silent_ns(const struct tenure_watch *watch)
 {
-    if (!watch->watching.open) {
+    if (!watch->stream.open) {
         return UINT64_MAX; /* nobody takes that for a stream */
     }
     return watch->asked_ns != 0 ? watch->asked_ns + PATIENCE_NS : watch->heard_ns + QUIET_NS;
@@ -365,7 +365,7 @@ static void look_after(struct tenure_watch *watch)
 static void step(struct tenure_watch *watch, enum retry_event event, enum status status)
 {
     const struct io *io = watch->client->io;
-    watch->action = retry_step(&watch->session, event, status, io->now(io->ctx));
+    watch->action = retry_step(&watch->retry, event, status, io->now(io->ctx));
 }
 
 /* The connection is of no use, or there is none. After a stream that was open the pauses are short
@@ -375,14 +375,14 @@ static void fail(struct tenure_watch *watch, enum retry_event event, enum status
     if (event != RETRY_EVENT_REFUSED) {
         (void)client_fail_connect(watch->client, status, &watch->failure);
     }
-    if (watch->watching.open) {
+    if (watch->stream.open) {
         begin(watch);
     }
     disconnect(watch);
     step(watch, event, status);
     if (status == STATUS_OVERLOADED) {
         const struct io *io = watch->client->io;
-        watch->session.wait_until_ns = io->now(io->ctx) + FULL_NS;
+        watch->retry.wait_until_ns = io->now(io->ctx) + FULL_NS;
     }
 }
 
@@ -394,5 +394,5 @@ static void disconnect(struct tenure_watch *watch)
         watch->conn = -1;
     }
     watch->asked_ns = 0;
-    watch_stream_lost(&watch->watching);
+    watch_stream_lost(&watch->stream);
 }

@@ -46,21 +46,21 @@ struct watch_stream {
 
 /* `request` has the filters, whose texts are borrowed, and `from`, which is copied. `key` is the
  * only one to be seen, and its prefix; absent: all. */
-void watch_stream_init(struct watch_stream *watching, const struct proto_request *request,
+void watch_stream_init(struct watch_stream *stream, const struct proto_request *request,
                        struct slice key);
-void watch_stream_deinit(struct watch_stream *watching);
+void watch_stream_deinit(struct watch_stream *stream);
 
 /* Write the request that is to be sent next. */
-void watch_stream_ask(struct watch_stream *watching, struct buf *out);
+void watch_stream_ask(struct watch_stream *stream, struct buf *out);
 
 /* Write a small request that any node answers at once, of whom nothing was heard for long. The
  * answer is no step. */
 void watch_stream_probe(struct buf *out);
 
 /* The connection is gone. What had come and was not given away comes again. */
-void watch_stream_lost(struct watch_stream *watching);
+void watch_stream_lost(struct watch_stream *stream);
 
 /* *out_change is written for CHANGE and valid until the next step. */
-enum watch_stream_step watch_stream_next(struct watch_stream *watching, struct change *out_change);
+enum watch_stream_step watch_stream_next(struct watch_stream *stream, struct change *out_change);
 
 #endif

@@ -290,7 +290,7 @@ static void play_holds(struct player *player, const char *const *words, const st
     (void)words;
     const struct kept *kept = lease_set_find(&player->keeping, place->ns, place->key);
     if (kept != NULL && lease_set_believes(kept, player->now_ns)) {
-        say(player, "until %" PRIu64, ns_to_ms_floor(held_lease_until_ns(&kept->holding)));
+        say(player, "until %" PRIu64, ns_to_ms_floor(held_lease_until_ns(&kept->lease)));
     } else {
         say(player, "no");
     }

@@ -132,7 +132,7 @@ static void test_lease_set__what_has_ended_unheard_is_not_established_again(void
     renew(bed, S(14), false, &lapsed);
     assert_int_equal(lease_set_due_ns(&bed->keeping), UINT64_MAX);
     expect_news(bed, S(14), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
     expect_silence(bed, S(14));
 }
 
@@ -143,7 +143,7 @@ static void test_lease_set__what_ends_before_it_is_asked_for_again_is_lost(void 
     renew(bed, S(12), false, &lapsed);
     renew(bed, S(17), false, &lapsed);
     expect_news(bed, S(17), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
     expect_silence(bed, S(17));
 }
 
@@ -160,7 +160,7 @@ static void test_lease_set__a_final_loss_is_told_behind_another(void **state)
                                         .position = {.index = ++bed->last_index}};
     lease_set_taken(&bed->keeping, &loss, S(17));
     expect_news(bed, S(17), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
     expect_silence(bed, S(17));
 }
 
@@ -228,7 +228,7 @@ static void test_lease_set__a_lost_acquire_excuses_one_token(void **state)
     renew(bed, S(6), false, &elsewhere);
     assert_false(lease_set_believes(bed->kept, S(6)));
     expect_news(bed, S(6), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
     expect_late(bed, 0);
 }
 
@@ -261,7 +261,7 @@ static void test_lease_set__a_grant_to_our_name_from_elsewhere_is_a_doubt(void *
     hear_regrant(bed, ++bed->last_index, S(2));
     renew(bed, S(2), false, &stale);
     expect_news(bed, S(2), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
 }
 
 /* Whether it is heard of before the answer or behind it; else each acquire would cost a renewal. */
@@ -329,7 +329,7 @@ static void test_lease_set__what_may_have_come_back_unheard_is_let_go(void **sta
     assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
     lease_set_not_renewed(&bed->keeping, due, true, S(13));
     renew(bed, S(14), false, &stale);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
     expect_late(bed, 8);
     lease_set_late_ended(&bed->keeping, bed->kept);
 }
@@ -350,7 +350,7 @@ static void test_lease_set__what_is_renewed_too_late_is_let_go(void **state)
     const struct held_lease_answer answer = answer_of(bed, due->renewal, S(12), &renewed_9);
     lease_set_renewed(&bed->keeping, due, &answer, S(13));
     expect_news(bed, S(13), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
     expect_late(bed, 9);
     lease_set_late_ended(&bed->keeping, bed->kept);
 }
@@ -426,7 +426,7 @@ static void test_lease_set__what_is_elsewhere_is_not_let_go(void **state)
     renew(bed, S(21), false, &stale);
     expect_late(bed, 0);
     expect_news(bed, S(21), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
 }
 
 /* Nor is it renewed, where ours was still held. */
@@ -440,7 +440,7 @@ static void test_lease_set__what_is_elsewhere_is_not_taken_for_ours(void **state
     assert_int_equal(bed->kept->token, 5);
     renew(bed, S(6), false, &stale);
     expect_news(bed, S(6), HELD_LEASE_STATE_LOST, 5);
-    assert_true(bed->kept->holding.is_final);
+    assert_true(bed->kept->lease.is_final);
     expect_late(bed, 0);
 }
 
