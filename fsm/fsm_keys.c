@@ -9,13 +9,13 @@
 #include "fsm/fsm_state.h"
 
 /* How a key stands to the caller. */
-enum holding {
-    HOLDING_ABSENT,
-    HOLDING_OWN_SELF,
-    HOLDING_OWN_PEER,
-    HOLDING_DEL_SELF,
-    HOLDING_DEL_PEER,
-    HOLDING_COUNT,
+enum key_state {
+    KEY_STATE_ABSENT,
+    KEY_STATE_OWN_SELF,
+    KEY_STATE_OWN_PEER,
+    KEY_STATE_DEL_SELF,
+    KEY_STATE_DEL_PEER,
+    KEY_STATE_COUNT,
 };
 
 enum row {
@@ -43,7 +43,7 @@ enum action {
 };
 
 /*  absent                own/self         own/peer          del/self         del/peer */
-static const enum action decisions[ROW_COUNT][HOLDING_COUNT] = {
+static const enum action decisions[ROW_COUNT][KEY_STATE_COUNT] = {
     [ROW_TAKE] = {ACTION_BEGIN, ACTION_REGRANT, ACTION_REGRANT, ACTION_TEARDOWN, ACTION_TEARDOWN},
     [ROW_CLAIM] = {ACTION_BEGIN, ACTION_REGRANT, ACTION_HELD, ACTION_TEARDOWN, ACTION_HELD},
     [ROW_DESTROY] = {ACTION_BEGIN, ACTION_REGRANT, ACTION_HELD, ACTION_REGRANT, ACTION_HELD},
@@ -65,7 +65,7 @@ struct attempt {
     const struct key_item *item;
     const uint64_t *hash; /* of its key; NULL: not computed yet */
     struct lease *lease;  /* live, or NULL */
-    enum holding holding;
+    enum key_state key_state;
     struct outcome *outcome;
 };
 
@@ -73,7 +73,7 @@ static bool adds_too_much(struct fsm *fsm, const struct op *op);
 static void attempt_key(struct attempt *attempt, const struct key_item *item,
                         struct outcome *out_outcome);
 static enum row row_of(const struct op *op);
-static enum holding holding_of(const struct lease *lease, const struct owner *owner);
+static enum key_state key_state_of(const struct lease *lease, const struct owner *owner);
 static bool is_refused(struct attempt *attempt, enum action action);
 static bool guard_refuses(struct attempt *attempt);
 static bool tombstone_forbids(const struct attempt *attempt);
@@ -144,8 +144,8 @@ static void attempt_key(struct attempt *attempt, const struct key_item *item,
     } else {
         attempt->lease = fsm_meet(attempt->fsm, attempt->space, item->key);
     }
-    attempt->holding = holding_of(attempt->lease, attempt->owner);
-    enum action action = decisions[attempt->row][attempt->holding];
+    attempt->key_state = key_state_of(attempt->lease, attempt->owner);
+    enum action action = decisions[attempt->row][attempt->key_state];
     if (!is_refused(attempt, action)) {
         carry_out(attempt, action);
     }
@@ -166,16 +166,16 @@ static enum row row_of(const struct op *op)
     return op->kind == OP_KIND_HEARTBEAT ? ROW_HEARTBEAT : ROW_RELEASE;
 }
 
-static enum holding holding_of(const struct lease *lease, const struct owner *owner)
+static enum key_state key_state_of(const struct lease *lease, const struct owner *owner)
 {
     if (lease == NULL) {
-        return HOLDING_ABSENT;
+        return KEY_STATE_ABSENT;
     }
     bool self = lease->owner == owner;
     if (lease->state == LEASE_STATE_OWN) {
-        return self ? HOLDING_OWN_SELF : HOLDING_OWN_PEER;
+        return self ? KEY_STATE_OWN_SELF : KEY_STATE_OWN_PEER;
     }
-    return self ? HOLDING_DEL_SELF : HOLDING_DEL_PEER;
+    return self ? KEY_STATE_DEL_SELF : KEY_STATE_DEL_PEER;
 }
 
 /* TEARDOWN and HELD go before STALE, STALE before the rest. Where true the outcome is filled in. */
@@ -218,21 +218,21 @@ static bool is_refused(struct attempt *attempt, enum action action)
  * not begun anew by whoever believes it still goes on. */
 static bool guard_refuses(struct attempt *attempt)
 {
-    switch (attempt->holding) {
-    case HOLDING_OWN_SELF:
-    case HOLDING_DEL_SELF:
+    switch (attempt->key_state) {
+    case KEY_STATE_OWN_SELF:
+    case KEY_STATE_DEL_SELF:
         return attempt->lease->token != attempt->item->if_token &&
                refuse(attempt, OUTCOME_KIND_STALE);
-    case HOLDING_ABSENT:
+    case KEY_STATE_ABSENT:
         if (attempt->row == ROW_DESTROY ||
             (attempt->row == ROW_REESTABLISH && tombstone_forbids(attempt))) {
             return refuse(attempt, OUTCOME_KIND_LAPSED);
         }
         return false;
-    case HOLDING_OWN_PEER:
-    case HOLDING_DEL_PEER:
+    case KEY_STATE_OWN_PEER:
+    case KEY_STATE_DEL_PEER:
         return false;
-    case HOLDING_COUNT:
+    case KEY_STATE_COUNT:
         break;
     }
     CHECK(false);
@@ -340,11 +340,11 @@ static void carry_out(struct attempt *attempt, enum action action)
         answer_granted(attempt, lease, false);
         return;
     case ACTION_REGRANT:
-        if (attempt->holding == HOLDING_OWN_PEER) {
+        if (attempt->key_state == KEY_STATE_OWN_PEER) {
             outcome->holder = holder_of(fsm, lease);
         }
         fsm_lease_regrant(fsm, lease, op, attempt->item);
-        answer_granted(attempt, lease, attempt->holding != HOLDING_OWN_PEER);
+        answer_granted(attempt, lease, attempt->key_state != KEY_STATE_OWN_PEER);
         return;
     case ACTION_REESTABLISH:
         lease = fsm_lease_begin(fsm, op, attempt->item, LEASE_STATE_OWN);

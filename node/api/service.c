@@ -159,8 +159,8 @@ static void on_call_lost(void *ctx, struct api_call *api_call)
         struct service *service = call->service;
         dispatch_abandon(service->config.dispatch, &call->dispatch,
                          loop_now_ns(service->config.loop));
-    } else if (call->watching != NULL) {
-        watching_end(call);
+    } else if (call->subscription != NULL) {
+        subscription_end(call);
     } else {
         CHECK(call->task != NULL);
         call->task->call = NULL;
@@ -178,8 +178,8 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
         /* Whoever watches outlives what was written to him before. */
         dispatch_watch_written(service->config.dispatch, &call->told->watch, call->told_len,
                                loop_now_ns(service->config.loop));
-    } else if (call->watching != NULL) {
-        watching_end(call);
+    } else if (call->subscription != NULL) {
+        subscription_end(call);
     } else if (call->dispatched) {
         dispatch_delivered(service->config.dispatch, &call->dispatch, wholly,
                            loop_now_ns(service->config.loop));
@@ -191,9 +191,9 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
 static void on_taken(void *ctx, struct api_conn *conn)
 {
     struct service *service = ctx;
-    struct watching *watching = watching_of(service, conn);
-    if (watching != NULL) {
-        dispatch_watch_written(service->config.dispatch, &watching->watch, 0,
+    struct subscription *subscription = subscription_of(service, conn);
+    if (subscription != NULL) {
+        dispatch_watch_written(service->config.dispatch, &subscription->watch, 0,
                                loop_now_ns(service->config.loop));
     }
 }

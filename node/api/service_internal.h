@@ -31,7 +31,7 @@ struct task {
     struct loop_timer *timer;  /* at the call's deadline */
 };
 
-struct watching {
+struct subscription {
     struct dispatch_watch watch;
     struct service_call *call;
     struct list link; /* in the service's */
@@ -50,8 +50,8 @@ struct service_call {
     bool dispatched;               /* the dispatcher wants to hear whether the reply was written */
     struct task *task;             /* borrowed; NULL unless it waits for one */
     struct loop_timer *part_timer; /* owned; NULL unless it waits for a snapshot's first part */
-    struct watching *watching;     /* owned; NULL unless it watches */
-    struct watching *told;         /* borrowed; of a message with changes: for whom */
+    struct subscription *subscription; /* owned; NULL unless it watches */
+    struct subscription *told;         /* borrowed; of a message with changes: for whom */
     size_t told_len;
     uint8_t invite[INVITE_HASH_LEN]; /* cluster_invite, cluster_revoke: what the operation names */
     struct buf join_token;           /* cluster_invite: the reply, once the cluster knows it */
@@ -103,10 +103,10 @@ void call_answer_fields(struct service_call *call, struct fields *fields);
 void call_watch(struct service_call *call);
 
 /* What a connection leaves unread is bounded for one stream. NULL: it has none. */
-struct watching *watching_of(struct service *service, const struct api_conn *conn);
+struct subscription *subscription_of(struct service *service, const struct api_conn *conn);
 
 /* The call is over, and all that was told before it. */
-void watching_end(struct service_call *call);
+void subscription_end(struct service_call *call);
 
 /* --- service_task.c */
 

@@ -15,61 +15,61 @@ static void on_watch_end(struct dispatch_watch *dispatch_watch, bool slow);
 void call_watch(struct service_call *call)
 {
     struct service *service = call->service;
-    if (watching_of(service, call->api.conn) != NULL) {
+    if (subscription_of(service, call->api.conn) != NULL) {
         struct violation violation;
         violation_set_text(&violation, "watch", "another", RULE_WATCH);
         call_answer_error(call, STATUS_INVALID, NULL, &violation);
         return;
     }
-    struct watching *watching = xcalloc(1, sizeof *watching);
-    *watching = (struct watching){
+    struct subscription *subscription = xcalloc(1, sizeof *subscription);
+    *subscription = (struct subscription){
         .watch = {.on_changes = on_changes, .on_end = on_watch_end},
         .call = call,
     };
-    enum status st = dispatch_watch(service->config.dispatch, &watching->watch, &call->request,
+    enum status st = dispatch_watch(service->config.dispatch, &subscription->watch, &call->request,
                                     loop_now_ns(service->config.loop));
     if (st != STATUS_OK) {
-        free(watching);
+        free(subscription);
         call_answer_error(call, st, NULL, NULL);
         return;
     }
-    call->watching = watching;
+    call->subscription = subscription;
     call_forget_request(call); /* the stream may last for ever, and needs but the id */
     api_call_keep(service->api, &call->api, sizeof *call);
-    list_init(&watching->link);
-    list_append(&service->watchings, &watching->link);
+    list_init(&subscription->link);
+    list_append(&service->watchings, &subscription->link);
 }
 
-struct watching *watching_of(struct service *service, const struct api_conn *conn)
+struct subscription *subscription_of(struct service *service, const struct api_conn *conn)
 {
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &service->watchings)
     {
-        struct watching *watching = CONTAINER_OF(link, struct watching, link);
-        if (watching->call->api.conn == conn) {
-            return watching;
+        struct subscription *subscription = CONTAINER_OF(link, struct subscription, link);
+        if (subscription->call->api.conn == conn) {
+            return subscription;
         }
     }
     return NULL;
 }
 
-void watching_end(struct service_call *call)
+void subscription_end(struct service_call *call)
 {
-    dispatch_unwatch(call->service->config.dispatch, &call->watching->watch);
-    list_remove(&call->watching->link);
-    free(call->watching);
-    call->watching = NULL;
+    dispatch_unwatch(call->service->config.dispatch, &call->subscription->watch);
+    list_remove(&call->subscription->link);
+    free(call->subscription);
+    call->subscription = NULL;
 }
 
 static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct watch_part *part)
 {
-    struct watching *watching = CONTAINER_OF(dispatch_watch, struct watching, watch);
-    struct service *service = watching->call->service;
+    struct subscription *subscription = CONTAINER_OF(dispatch_watch, struct subscription, watch);
+    struct service *service = subscription->call->service;
     uint8_t resume[WATCH_POSITION_LEN];
     watch_position_write(&part->position, resume);
     const struct proto_changes changes = {
-        .id = watching->call->request.id,
+        .id = subscription->call->request.id,
         .resume = slice_from(resume, sizeof resume),
         .changes = part->changes,
         .change_count = part->change_count,
@@ -79,16 +79,16 @@ static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct wat
     CHECK(!buf_overflown(&service->reply));
     struct service_call *message = call_take(service);
     message->state = CALL_STATE_REPLYING;
-    message->told = watching;
+    message->told = subscription;
     message->told_len = service->reply.len + sizeof *message;
-    api_call_begin(watching->call->api.conn, &message->api);
+    api_call_begin(subscription->call->api.conn, &message->api);
     api_call_reply(service->api, &message->api, buf_slice(&service->reply));
     return message->told_len;
 }
 
 static void on_watch_end(struct dispatch_watch *dispatch_watch, bool slow)
 {
-    struct service_call *call = CONTAINER_OF(dispatch_watch, struct watching, watch)->call;
+    struct service_call *call = CONTAINER_OF(dispatch_watch, struct subscription, watch)->call;
     if (slow) {
         api_conn_refuse(call->api.conn); /* which ends the call */
         return;

@@ -15,7 +15,7 @@ _Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter is he
 
 struct consistency {
     struct dispatch_deps deps;
-    struct digest_vote agreement;
+    struct digest_vote digest_vote;
     bool standing_changed; /* the state was replaced */
     uint64_t hand_over_at_ns;
     uint32_t hand_overs;
@@ -35,7 +35,7 @@ struct consistency *consistency_create(const struct dispatch_deps *deps)
     struct consistency *consistency = xcalloc(1, sizeof *consistency);
     consistency->deps = *deps;
     const struct fsm *fsm = replica_fsm(deps->replica);
-    digest_vote_init(&consistency->agreement, fsm == NULL ? 0 : fsm_index(fsm));
+    digest_vote_init(&consistency->digest_vote, fsm == NULL ? 0 : fsm_index(fsm));
     consistency->digests_at_ns = UINT64_MAX;
     return consistency;
 }
@@ -47,12 +47,12 @@ void consistency_destroy(struct consistency *consistency)
 
 bool consistency_is_ok(const struct consistency *consistency)
 {
-    return consistency->agreement.finding.verdict == DIGEST_VOTE_VERDICT_EQUAL;
+    return consistency->digest_vote.finding.verdict == DIGEST_VOTE_VERDICT_EQUAL;
 }
 
 const struct digest_vote *consistency_vote(const struct consistency *consistency)
 {
-    return &consistency->agreement;
+    return &consistency->digest_vote;
 }
 
 void consistency_update_voters(struct consistency *consistency)
@@ -66,40 +66,40 @@ void consistency_update_voters(struct consistency *consistency)
             voters[voter_count++] = members[i].id;
         }
     }
-    digest_vote_set_voters(&consistency->agreement, view_replica(consistency->deps.view)->node_id,
+    digest_vote_set_voters(&consistency->digest_vote, view_replica(consistency->deps.view)->node_id,
                            voters, voter_count);
 }
 
 void consistency_applied(struct consistency *consistency, uint64_t index, bool restored)
 {
     if (restored) {
-        digest_vote_restored(&consistency->agreement, index);
+        digest_vote_restored(&consistency->digest_vote, index);
         consistency->standing_changed = true;
-    } else if (digest_vote_applied(&consistency->agreement, index)) {
+    } else if (digest_vote_applied(&consistency->digest_vote, index)) {
         say(consistency);
     }
 }
 
 void consistency_turn(struct consistency *consistency)
 {
-    struct digest_vote *agreement = &consistency->agreement;
-    if (digest_vote_quiet(agreement, view_now_ns(consistency->deps.view))) {
+    struct digest_vote *digest_vote = &consistency->digest_vote;
+    if (digest_vote_quiet(digest_vote, view_now_ns(consistency->deps.view))) {
         say(consistency);
     }
     if (view_now_ns(consistency->deps.view) >= consistency->digests_at_ns) {
         tell_again(consistency);
     }
     struct digest_vote_word word;
-    while (digest_vote_next_to_tell(agreement, &word)) {
+    while (digest_vote_next_to_tell(digest_vote, &word)) {
         tell_members(consistency, &word);
     }
-    if (digest_vote_judge(agreement, view_now_ns(consistency->deps.view)) ||
+    if (digest_vote_judge(digest_vote, view_now_ns(consistency->deps.view)) ||
         consistency->standing_changed) {
         consistency->standing_changed = false;
-        replica_set_standing(consistency->deps.replica, standing_of(agreement->finding.verdict));
+        replica_set_standing(consistency->deps.replica, standing_of(digest_vote->finding.verdict));
         view_invalidate(consistency->deps.view);
     }
-    if (agreement->finding.verdict == DIGEST_VOTE_VERDICT_DIFFERS) {
+    if (digest_vote->finding.verdict == DIGEST_VOTE_VERDICT_DIFFERS) {
         hand_over(consistency);
     }
 }
@@ -107,10 +107,10 @@ void consistency_turn(struct consistency *consistency)
 uint64_t consistency_next_timer_ns(const struct consistency *consistency)
 {
     uint64_t next_ns =
-        min_u64(digest_vote_next_timer_ns(&consistency->agreement), consistency->digests_at_ns);
+        min_u64(digest_vote_next_timer_ns(&consistency->digest_vote), consistency->digests_at_ns);
     bool leads_wrongly = view_replica(consistency->deps.view)->leader &&
                          !view_replica(consistency->deps.view)->transferring &&
-                         consistency->agreement.finding.verdict == DIGEST_VOTE_VERDICT_DIFFERS;
+                         consistency->digest_vote.finding.verdict == DIGEST_VOTE_VERDICT_DIFFERS;
     return leads_wrongly ? min_u64(next_ns, consistency->hand_over_at_ns) : next_ns;
 }
 
@@ -118,7 +118,7 @@ uint64_t consistency_next_timer_ns(const struct consistency *consistency)
 void consistency_peer_up(struct consistency *consistency, uint64_t peer_id)
 {
     struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
-    uint32_t word_count = digest_vote_words(&consistency->agreement, words);
+    uint32_t word_count = digest_vote_words(&consistency->digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
         tell(consistency, peer_id, &words[i]);
     }
@@ -129,7 +129,7 @@ void consistency_receive(struct consistency *consistency, uint64_t peer_id, stru
     struct frame_digest frame;
     if (frame_digest_decode(payload, &frame) == STATUS_OK) {
         struct digest_vote_word word = {.index = frame.index, .digest = frame.digest};
-        digest_vote_heard(&consistency->agreement, peer_id, &word);
+        digest_vote_heard(&consistency->digest_vote, peer_id, &word);
     }
 }
 
@@ -137,7 +137,7 @@ static void say(struct consistency *consistency)
 {
     const struct fsm *fsm = replica_fsm(consistency->deps.replica);
     if (fsm != NULL) {
-        digest_vote_say(&consistency->agreement, fsm_digest(fsm));
+        digest_vote_say(&consistency->digest_vote, fsm_digest(fsm));
     }
 }
 
@@ -171,7 +171,7 @@ static void tell_again(struct consistency *consistency)
 {
     consistency->digests_at_ns = UINT64_MAX;
     struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
-    uint32_t word_count = digest_vote_words(&consistency->agreement, words);
+    uint32_t word_count = digest_vote_words(&consistency->digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
         tell_members(consistency, &words[i]);
     }
@@ -202,7 +202,8 @@ static void hand_over(struct consistency *consistency)
         return;
     }
     consistency->hand_over_at_ns = view_now_ns(consistency->deps.view) + HAND_OVER_AGAIN_NS;
-    uint64_t heir_id = digest_vote_sound_voter(&consistency->agreement, consistency->hand_overs++);
+    uint64_t heir_id =
+        digest_vote_sound_voter(&consistency->digest_vote, consistency->hand_overs++);
     (void)!view_transfer_leadership(consistency->deps.view,
                                     heir_id); /* if it fails, a later turn tries again */
 }

@@ -28,19 +28,20 @@ struct tally {
 static void keep(struct digest_vote_speaker *speaker, const struct digest_vote_word *word);
 static const struct digest_vote_word *word_at(const struct digest_vote_speaker *speaker,
                                               uint64_t index);
-static struct tally count(const struct digest_vote *agreement, const struct digest_vote_word *own);
-static enum weight weigh(const struct digest_vote *agreement, const struct tally *tally);
+static struct tally count(const struct digest_vote *digest_vote,
+                          const struct digest_vote_word *own);
+static enum weight weigh(const struct digest_vote *digest_vote, const struct tally *tally);
 static bool replaces(const struct digest_vote_finding *finding, const struct tally *tally);
-static void conclude(struct digest_vote *agreement, const struct tally *tally, uint64_t now_ns);
-static void absolve(struct digest_vote *agreement);
-static bool speaks(const struct digest_vote *agreement);
+static void conclude(struct digest_vote *digest_vote, const struct tally *tally, uint64_t now_ns);
+static void absolve(struct digest_vote *digest_vote);
+static bool speaks(const struct digest_vote *digest_vote);
 
-void digest_vote_init(struct digest_vote *agreement, uint64_t applied_index)
+void digest_vote_init(struct digest_vote *digest_vote, uint64_t applied_index)
 {
-    *agreement = (struct digest_vote){.applied_index = applied_index, .moved = true};
+    *digest_vote = (struct digest_vote){.applied_index = applied_index, .moved = true};
 }
 
-void digest_vote_set_voters(struct digest_vote *agreement, uint64_t self_id, const uint64_t *ids,
+void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, const uint64_t *ids,
                             uint32_t count_now)
 {
     CHECK(count_now <= DIGEST_VOTE_VOTERS_MAX);
@@ -55,93 +56,94 @@ void digest_vote_set_voters(struct digest_vote *agreement, uint64_t self_id, con
         }
         struct digest_vote_speaker *voter = &voters[voter_count++];
         *voter = (struct digest_vote_speaker){.id = ids[i]};
-        for (uint32_t j = 0; j < agreement->voter_count; j++) {
-            if (agreement->voters[j].id == ids[i]) {
-                *voter = agreement->voters[j];
+        for (uint32_t j = 0; j < digest_vote->voter_count; j++) {
+            if (digest_vote->voters[j].id == ids[i]) {
+                *voter = digest_vote->voters[j];
                 known++;
             }
         }
     }
-    bool same = agreement->self.id == self_id && agreement->self_votes == self_votes &&
-                known == voter_count && known == agreement->voter_count;
+    bool same = digest_vote->self.id == self_id && digest_vote->self_votes == self_votes &&
+                known == voter_count && known == digest_vote->voter_count;
     if (same) {
         return;
     }
-    agreement->self.id = self_id;
-    agreement->self_votes = self_votes;
-    memcpy(agreement->voters, voters, voter_count * sizeof voters[0]);
-    agreement->voter_count = voter_count;
-    agreement->heard_news = true;
-    agreement->finding.heard = 0;
-    if (agreement->finding.verdict == DIGEST_VOTE_VERDICT_SPLIT) {
+    digest_vote->self.id = self_id;
+    digest_vote->self_votes = self_votes;
+    memcpy(digest_vote->voters, voters, voter_count * sizeof voters[0]);
+    digest_vote->voter_count = voter_count;
+    digest_vote->heard_news = true;
+    digest_vote->finding.heard = 0;
+    if (digest_vote->finding.verdict == DIGEST_VOTE_VERDICT_SPLIT) {
         /* It may have been one who votes no more; if not, it is found again. */
-        agreement->finding = (struct digest_vote_finding){0};
+        digest_vote->finding = (struct digest_vote_finding){0};
     }
 }
 
-bool digest_vote_applied(struct digest_vote *agreement, uint64_t index)
+bool digest_vote_applied(struct digest_vote *digest_vote, uint64_t index)
 {
-    bool wanted = index / DIGEST_VOTE_STEP > agreement->applied_index / DIGEST_VOTE_STEP;
-    agreement->applied_index = index;
-    agreement->moved = true;
+    bool wanted = index / DIGEST_VOTE_STEP > digest_vote->applied_index / DIGEST_VOTE_STEP;
+    digest_vote->applied_index = index;
+    digest_vote->moved = true;
     return wanted;
 }
 
-void digest_vote_restored(struct digest_vote *agreement, uint64_t index)
+void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index)
 {
-    memset(agreement->self.words, 0, sizeof agreement->self.words);
-    agreement->applied_index = index;
-    agreement->said_index = 0;
-    agreement->told_index = 0;
-    agreement->moved = true;
-    agreement->doubt_since_ns = 0;
-    agreement->finding = (struct digest_vote_finding){0};
+    memset(digest_vote->self.words, 0, sizeof digest_vote->self.words);
+    digest_vote->applied_index = index;
+    digest_vote->said_index = 0;
+    digest_vote->told_index = 0;
+    digest_vote->moved = true;
+    digest_vote->doubt_since_ns = 0;
+    digest_vote->finding = (struct digest_vote_finding){0};
 }
 
-bool digest_vote_quiet(struct digest_vote *agreement, uint64_t now_ns)
+bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns)
 {
-    if (agreement->moved) {
-        agreement->moved = false;
-        agreement->quiet_since_ns = now_ns;
+    if (digest_vote->moved) {
+        digest_vote->moved = false;
+        digest_vote->quiet_since_ns = now_ns;
     }
-    return agreement->said_index != agreement->applied_index && agreement->voter_count > 0 &&
-           (agreement->asked_index == agreement->applied_index ||
-            now_ns >= agreement->quiet_since_ns + DIGEST_VOTE_QUIET_NS);
+    return digest_vote->said_index != digest_vote->applied_index && digest_vote->voter_count > 0 &&
+           (digest_vote->asked_index == digest_vote->applied_index ||
+            now_ns >= digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS);
 }
 
-void digest_vote_say(struct digest_vote *agreement, uint64_t digest)
+void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest)
 {
-    CHECK(agreement->applied_index > agreement->said_index);
-    agreement->said_index = agreement->applied_index;
-    agreement->heard_news = true;
-    keep(&agreement->self,
-         &(struct digest_vote_word){.index = agreement->said_index, .digest = digest});
+    CHECK(digest_vote->applied_index > digest_vote->said_index);
+    digest_vote->said_index = digest_vote->applied_index;
+    digest_vote->heard_news = true;
+    keep(&digest_vote->self,
+         &(struct digest_vote_word){.index = digest_vote->said_index, .digest = digest});
 }
 
-bool digest_vote_next_to_tell(struct digest_vote *agreement, struct digest_vote_word *out_word)
+bool digest_vote_next_to_tell(struct digest_vote *digest_vote, struct digest_vote_word *out_word)
 {
-    if (agreement->told_index == agreement->said_index || !speaks(agreement)) {
+    if (digest_vote->told_index == digest_vote->said_index || !speaks(digest_vote)) {
         return false;
     }
     struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
-    uint32_t word_count = digest_vote_words(agreement, words);
+    uint32_t word_count = digest_vote_words(digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
-        if (words[i].index > agreement->told_index) {
-            agreement->told_index = words[i].index;
+        if (words[i].index > digest_vote->told_index) {
+            digest_vote->told_index = words[i].index;
             *out_word = words[i];
             return true;
         }
     }
-    agreement->told_index = agreement->said_index;
+    digest_vote->told_index = digest_vote->said_index;
     return false;
 }
 
-uint32_t digest_vote_words(const struct digest_vote *agreement, struct digest_vote_word *out_words)
+uint32_t digest_vote_words(const struct digest_vote *digest_vote,
+                           struct digest_vote_word *out_words)
 {
     uint32_t word_count = 0;
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
-        struct digest_vote_word word = agreement->self.words[i];
-        if (word.index == 0 || !agreement->self_votes || !speaks(agreement)) {
+        struct digest_vote_word word = digest_vote->self.words[i];
+        if (word.index == 0 || !digest_vote->self_votes || !speaks(digest_vote)) {
             continue;
         }
         uint32_t at = word_count++;
@@ -153,88 +155,88 @@ uint32_t digest_vote_words(const struct digest_vote *agreement, struct digest_vo
     return word_count;
 }
 
-void digest_vote_heard(struct digest_vote *agreement, uint64_t peer_id,
+void digest_vote_heard(struct digest_vote *digest_vote, uint64_t peer_id,
                        const struct digest_vote_word *word)
 {
-    for (uint32_t i = 0; i < agreement->voter_count; i++) {
-        if (agreement->voters[i].id == peer_id && word->index != 0) {
-            keep(&agreement->voters[i], word);
-            agreement->asked_index = max_u64(agreement->asked_index, word->index);
-            agreement->heard_news = true;
+    for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
+        if (digest_vote->voters[i].id == peer_id && word->index != 0) {
+            keep(&digest_vote->voters[i], word);
+            digest_vote->asked_index = max_u64(digest_vote->asked_index, word->index);
+            digest_vote->heard_news = true;
         }
     }
 }
 
-bool digest_vote_judge(struct digest_vote *agreement, uint64_t now_ns)
+bool digest_vote_judge(struct digest_vote *digest_vote, uint64_t now_ns)
 {
-    bool patience_ended = agreement->doubt_since_ns != 0 &&
-                          now_ns >= agreement->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS;
-    if (!agreement->heard_news && !patience_ended) {
+    bool patience_ended = digest_vote->doubt_since_ns != 0 &&
+                          now_ns >= digest_vote->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS;
+    if (!digest_vote->heard_news && !patience_ended) {
         return false;
     }
-    agreement->heard_news = false;
+    digest_vote->heard_news = false;
     struct tally latest[WEIGHT_NONE + 1] = {0};
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
-        const struct digest_vote_word *own = &agreement->self.words[i];
+        const struct digest_vote_word *own = &digest_vote->self.words[i];
         if (own->index == 0) {
             continue;
         }
-        struct tally tally = count(agreement, own);
-        enum weight weight = weigh(agreement, &tally);
-        if (replaces(&agreement->finding, &tally) && own->index > latest[weight].index) {
+        struct tally tally = count(digest_vote, own);
+        enum weight weight = weigh(digest_vote, &tally);
+        if (replaces(&digest_vote->finding, &tally) && own->index > latest[weight].index) {
             latest[weight] = tally;
         }
-        if (tally.differing_id != 0 && own->index > agreement->differing_index) {
-            agreement->differing_id = tally.differing_id;
-            agreement->differing_index = own->index;
+        if (tally.differing_id != 0 && own->index > digest_vote->differing_index) {
+            digest_vote->differing_id = tally.differing_id;
+            digest_vote->differing_index = own->index;
         }
     }
-    enum digest_vote_verdict before = agreement->finding.verdict;
+    enum digest_vote_verdict before = digest_vote->finding.verdict;
     if (latest[WEIGHT_STRONG].index != 0) {
-        conclude(agreement, &latest[WEIGHT_STRONG], now_ns);
+        conclude(digest_vote, &latest[WEIGHT_STRONG], now_ns);
     } else if (before == DIGEST_VOTE_VERDICT_DIFFERS) {
         /* What a majority has found takes another majority. */
-        agreement->doubt_since_ns = 0;
+        digest_vote->doubt_since_ns = 0;
     } else if (latest[WEIGHT_DOUBTFUL].index != 0) {
         if (patience_ended) {
-            conclude(agreement, &latest[WEIGHT_DOUBTFUL], now_ns);
-        } else if (agreement->doubt_since_ns == 0) {
-            agreement->doubt_since_ns = now_ns;
+            conclude(digest_vote, &latest[WEIGHT_DOUBTFUL], now_ns);
+        } else if (digest_vote->doubt_since_ns == 0) {
+            digest_vote->doubt_since_ns = now_ns;
         }
     } else {
-        agreement->doubt_since_ns = 0;
+        digest_vote->doubt_since_ns = 0;
         const struct tally *weak = &latest[WEIGHT_WEAK];
         /* Few that agree don't outweigh more that did not. */
         if (weak->index != 0 &&
-            (before == DIGEST_VOTE_VERDICT_EQUAL || weak->heard >= agreement->finding.heard)) {
-            conclude(agreement, weak, now_ns);
+            (before == DIGEST_VOTE_VERDICT_EQUAL || weak->heard >= digest_vote->finding.heard)) {
+            conclude(digest_vote, weak, now_ns);
         }
     }
-    return agreement->finding.verdict != before;
+    return digest_vote->finding.verdict != before;
 }
 
-uint64_t digest_vote_next_timer_ns(const struct digest_vote *agreement)
+uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote)
 {
     uint64_t next_ns = UINT64_MAX;
-    if (agreement->said_index != agreement->applied_index && agreement->voter_count > 0 &&
-        !agreement->moved) {
-        next_ns = agreement->quiet_since_ns + DIGEST_VOTE_QUIET_NS;
+    if (digest_vote->said_index != digest_vote->applied_index && digest_vote->voter_count > 0 &&
+        !digest_vote->moved) {
+        next_ns = digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS;
     }
-    if (agreement->doubt_since_ns != 0) {
-        next_ns = min_u64(next_ns, agreement->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS);
+    if (digest_vote->doubt_since_ns != 0) {
+        next_ns = min_u64(next_ns, digest_vote->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS);
     }
     return next_ns;
 }
 
-uint64_t digest_vote_sound_voter(const struct digest_vote *agreement, uint32_t turn)
+uint64_t digest_vote_sound_voter(const struct digest_vote *digest_vote, uint32_t turn)
 {
     uint64_t ids[DIGEST_VOTE_VOTERS_MAX];
     uint32_t sound = 0;
-    for (uint32_t i = 0; i < agreement->voter_count; i++) {
+    for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
         const struct digest_vote_word *word =
-            word_at(&agreement->voters[i], agreement->finding.index);
-        if (word != NULL && word->digest == agreement->finding.digest) {
-            ids[sound++] = agreement->voters[i].id;
+            word_at(&digest_vote->voters[i], digest_vote->finding.index);
+        if (word != NULL && word->digest == digest_vote->finding.digest) {
+            ids[sound++] = digest_vote->voters[i].id;
         }
     }
     return sound > 0 ? ids[turn % sound] : 0;
@@ -269,21 +271,21 @@ static const struct digest_vote_word *word_at(const struct digest_vote_speaker *
 }
 
 /* What the voters say of an index that this node has a digest of. */
-static struct tally count(const struct digest_vote *agreement, const struct digest_vote_word *own)
+static struct tally count(const struct digest_vote *digest_vote, const struct digest_vote_word *own)
 {
     struct tally tally = {.index = own->index, .own = own->digest};
     uint64_t digests[DIGEST_VOTE_VOTERS_MAX + 1];
     tally.self_counts =
-        agreement->self_votes && (speaks(agreement) || own->index <= agreement->told_index);
+        digest_vote->self_votes && (speaks(digest_vote) || own->index <= digest_vote->told_index);
     if (tally.self_counts) {
         digests[tally.heard++] = own->digest;
     }
-    for (uint32_t i = 0; i < agreement->voter_count; i++) {
-        const struct digest_vote_word *word = word_at(&agreement->voters[i], own->index);
+    for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
+        const struct digest_vote_word *word = word_at(&digest_vote->voters[i], own->index);
         if (word != NULL) {
             digests[tally.heard++] = word->digest;
             if (word->digest != own->digest) {
-                tally.differing_id = agreement->voters[i].id;
+                tally.differing_id = digest_vote->voters[i].id;
             }
         }
     }
@@ -300,9 +302,9 @@ static struct tally count(const struct digest_vote *agreement, const struct dige
     return tally;
 }
 
-static enum weight weigh(const struct digest_vote *agreement, const struct tally *tally)
+static enum weight weigh(const struct digest_vote *digest_vote, const struct tally *tally)
 {
-    uint32_t voters = agreement->voter_count + (agreement->self_votes ? 1 : 0);
+    uint32_t voters = digest_vote->voter_count + (digest_vote->self_votes ? 1 : 0);
     if (tally->heard == (tally->self_counts ? 1 : 0)) {
         return WEIGHT_NONE;
     }
@@ -318,39 +320,39 @@ static bool replaces(const struct digest_vote_finding *finding, const struct tal
            (tally->index == finding->index && tally->heard > finding->heard);
 }
 
-static void conclude(struct digest_vote *agreement, const struct tally *tally, uint64_t now_ns)
+static void conclude(struct digest_vote *digest_vote, const struct tally *tally, uint64_t now_ns)
 {
     bool majority = 2 * tally->digest_count > tally->heard;
     enum digest_vote_verdict verdict = !majority                     ? DIGEST_VOTE_VERDICT_SPLIT
                                        : tally->digest == tally->own ? DIGEST_VOTE_VERDICT_EQUAL
                                                                      : DIGEST_VOTE_VERDICT_DIFFERS;
-    bool was_wrong = !speaks(agreement);
-    agreement->finding = (struct digest_vote_finding){
+    bool was_wrong = !speaks(digest_vote);
+    digest_vote->finding = (struct digest_vote_finding){
         .verdict = verdict,
         .index = tally->index,
         .digest = tally->digest,
         .heard = tally->heard,
         .at_ns = now_ns,
     };
-    agreement->findings++;
-    agreement->doubt_since_ns = 0;
-    if (was_wrong && speaks(agreement)) {
-        absolve(agreement);
+    digest_vote->comparisons++;
+    digest_vote->doubt_since_ns = 0;
+    if (was_wrong && speaks(digest_vote)) {
+        absolve(digest_vote);
     }
 }
 
 /* What this node had while it was wrong is of no interest to anybody. */
-static void absolve(struct digest_vote *agreement)
+static void absolve(struct digest_vote *digest_vote)
 {
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
-        if (agreement->self.words[i].index < agreement->finding.index) {
-            agreement->self.words[i] = (struct digest_vote_word){0};
+        if (digest_vote->self.words[i].index < digest_vote->finding.index) {
+            digest_vote->self.words[i] = (struct digest_vote_word){0};
         }
     }
 }
 
 /* Who was found wrong has nothing to say that counts. */
-static bool speaks(const struct digest_vote *agreement)
+static bool speaks(const struct digest_vote *digest_vote)
 {
-    return agreement->finding.verdict != DIGEST_VOTE_VERDICT_DIFFERS;
+    return digest_vote->finding.verdict != DIGEST_VOTE_VERDICT_DIFFERS;
 }

@@ -73,53 +73,54 @@ struct digest_vote {
     bool heard_news;
     uint64_t doubt_since_ns; /* somebody differs, and more voters may speak; 0: not so */
     struct digest_vote_finding finding;
-    uint64_t findings;     /* comparisons so far */
+    uint64_t comparisons;  /* comparisons so far */
     uint64_t differing_id; /* the last voter that was seen to differ from this node; 0: none */
     uint64_t differing_index;
 };
 
 /* `applied_index`: what the state here holds already. */
-void digest_vote_init(struct digest_vote *agreement, uint64_t applied_index);
+void digest_vote_init(struct digest_vote *digest_vote, uint64_t applied_index);
 
 /* The voters of the present configuration, at most DIGEST_VOTE_VOTERS_MAX, this node among them or
  * not. What others said is forgotten. */
-void digest_vote_set_voters(struct digest_vote *agreement, uint64_t self_id, const uint64_t *ids,
+void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, const uint64_t *ids,
                             uint32_t count);
 
 /* An entry was applied here. True: digest_vote_say() is wanted before the next one is. Where an
  * entry of the log that does not concern the state has the index that is divisible, it is the one
  * after it, on every node alike. */
-bool digest_vote_applied(struct digest_vote *agreement, uint64_t index);
+bool digest_vote_applied(struct digest_vote *digest_vote, uint64_t index);
 
 /* A snapshot has replaced the state: what this node said of the old one is void. */
-void digest_vote_restored(struct digest_vote *agreement, uint64_t index);
+void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index);
 
 /* True: nothing was applied for a while, or a voter has spoken of the last index, and
  * digest_vote_say() is wanted. */
-bool digest_vote_quiet(struct digest_vote *agreement, uint64_t now_ns);
+bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns);
 
 /* The digest of the state as it is now. */
-void digest_vote_say(struct digest_vote *agreement, uint64_t digest);
+void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest);
 
 /* The next word of this node that its peers are to be told; false: none. */
-bool digest_vote_next_to_tell(struct digest_vote *agreement, struct digest_vote_word *out_word);
+bool digest_vote_next_to_tell(struct digest_vote *digest_vote, struct digest_vote_word *out_word);
 
 /* All that this node says, for a peer that it has just met: at most DIGEST_VOTE_WORDS_MAX, smallest
  * index first; returns how many. */
-uint32_t digest_vote_words(const struct digest_vote *agreement, struct digest_vote_word *out_words);
+uint32_t digest_vote_words(const struct digest_vote *digest_vote,
+                           struct digest_vote_word *out_words);
 
-void digest_vote_heard(struct digest_vote *agreement, uint64_t peer_id,
+void digest_vote_heard(struct digest_vote *digest_vote, uint64_t peer_id,
                        const struct digest_vote_word *word);
 
 /* Compare what was said since the last time. True when the verdict is another than before. */
-bool digest_vote_judge(struct digest_vote *agreement, uint64_t now_ns);
+bool digest_vote_judge(struct digest_vote *digest_vote, uint64_t now_ns);
 
 /* When to call digest_vote_quiet() and digest_vote_judge() again; UINT64_MAX: only after an event.
  */
-uint64_t digest_vote_next_timer_ns(const struct digest_vote *agreement);
+uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote);
 
 /* After DIFFERS, a voter that has the state of the majority, another one for each `turn` while
  * there are others; 0: none is known. */
-uint64_t digest_vote_sound_voter(const struct digest_vote *agreement, uint32_t turn);
+uint64_t digest_vote_sound_voter(const struct digest_vote *digest_vote, uint32_t turn);
 
 #endif

@@ -432,7 +432,7 @@ unsigned dispatch_voters_up(struct dispatch *dispatch)
     return autopilot_voters_up(dispatch->autopilot);
 }
 
-const struct digest_vote *dispatch_agreement(const struct dispatch *dispatch)
+const struct digest_vote *dispatch_digest_vote(const struct dispatch *dispatch)
 {
     return consistency_vote(dispatch->consistency);
 }

@@ -144,7 +144,7 @@ uint64_t dispatch_transfer_target(struct dispatch *dispatch);
 unsigned dispatch_voters_up(struct dispatch *dispatch);
 
 /* How this node's state compares with that of the other voters. */
-const struct digest_vote *dispatch_agreement(const struct dispatch *dispatch);
+const struct digest_vote *dispatch_digest_vote(const struct dispatch *dispatch);
 
 void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_stats);
 

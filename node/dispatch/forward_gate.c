@@ -7,7 +7,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
-struct forwarder_peer {
+struct gate_peer {
     uint64_t id;
     uint64_t number; /* of its last frame since its link came up */
     uint32_t in_flight;
@@ -15,68 +15,68 @@ struct forwarder_peer {
 };
 
 struct forward_gate {
-    struct forwarder_peer peers[FORWARD_GATE_PEERS_MAX];
+    struct gate_peer peers[FORWARD_GATE_PEERS_MAX];
     uint32_t peer_count;
     uint64_t suspect_until_ns;
     enum status why;
     struct command_decoder *decoder;
 };
 
-static struct forwarder_peer *find(struct forward_gate *forwarder, uint64_t peer_id);
-static struct forwarder_peer *find_or_add(struct forward_gate *forwarder, uint64_t peer_id);
-static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id);
-static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_id,
-                                 struct slice bytes, const struct forward_gate_self *self);
+static struct gate_peer *find(struct forward_gate *gate, uint64_t peer_id);
+static struct gate_peer *find_or_add(struct forward_gate *gate, uint64_t peer_id);
+static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id);
+static enum status judge_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
+                                 const struct forward_gate_self *self);
 
 struct forward_gate *forward_gate_create(void)
 {
-    struct forward_gate *forwarder = xcalloc(1, sizeof *forwarder);
-    forwarder->decoder = command_decoder_create();
-    return forwarder;
+    struct forward_gate *gate = xcalloc(1, sizeof *gate);
+    gate->decoder = command_decoder_create();
+    return gate;
 }
 
-void forward_gate_destroy(struct forward_gate *forwarder)
+void forward_gate_destroy(struct forward_gate *gate)
 {
-    if (forwarder != NULL) {
-        command_decoder_destroy(forwarder->decoder);
-        free(forwarder);
+    if (gate != NULL) {
+        command_decoder_destroy(gate->decoder);
+        free(gate);
     }
 }
 
-void forward_gate_peer_up(struct forward_gate *forwarder, uint64_t peer_id)
+void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id)
 {
-    struct forwarder_peer *peer = find_or_add(forwarder, peer_id);
+    struct gate_peer *peer = find_or_add(gate, peer_id);
     if (peer != NULL) {
         peer->number = 0;
         peer->down = false;
     }
 }
 
-void forward_gate_peer_down(struct forward_gate *forwarder, uint64_t peer_id)
+void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id)
 {
-    struct forwarder_peer *peer = find(forwarder, peer_id);
+    struct gate_peer *peer = find(gate, peer_id);
     if (peer != NULL) {
         peer->down = true;
     }
 }
 
-void forward_gate_stalled(struct forward_gate *forwarder, uint64_t stall_ns, uint64_t now_ns)
+void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns)
 {
     if (stall_ns > FORWARD_GATE_STALL_NS) {
-        forwarder->suspect_until_ns = now_ns + FORWARD_GATE_SUSPECT_NS;
+        gate->suspect_until_ns = now_ns + FORWARD_GATE_SUSPECT_NS;
     }
 }
 
-bool forward_gate_suspects(const struct forward_gate *forwarder, uint64_t now_ns)
+bool forward_gate_suspects(const struct forward_gate *gate, uint64_t now_ns)
 {
-    return now_ns < forwarder->suspect_until_ns;
+    return now_ns < gate->suspect_until_ns;
 }
 
-enum forward_verdict forward_gate_judge(struct forward_gate *forwarder, uint64_t peer_id,
+enum forward_verdict forward_gate_judge(struct forward_gate *gate, uint64_t peer_id,
                                         const struct frame_forward *frame,
                                         const struct forward_gate_self *self, uint64_t now_ns)
 {
-    struct forwarder_peer *peer = find_or_add(forwarder, peer_id);
+    struct gate_peer *peer = find_or_add(gate, peer_id);
     if (peer != NULL && frame->number <= peer->number) {
         return FORWARD_VERDICT_DROP;
     }
@@ -84,86 +84,86 @@ enum forward_verdict forward_gate_judge(struct forward_gate *forwarder, uint64_t
         peer->number = frame->number;
     }
     if (!self->leader) {
-        forwarder->why = STATUS_NOT_LEADER;
+        gate->why = STATUS_NOT_LEADER;
     } else if (frame->term != self->term) {
-        forwarder->why = STATUS_WRONG_TERM;
+        gate->why = STATUS_WRONG_TERM;
     } else if (!self->serving) {
-        forwarder->why = STATUS_NOT_SERVING;
+        gate->why = STATUS_NOT_SERVING;
     } else if (frame->left_ms == 0) {
-        forwarder->why = STATUS_DEADLINE;
-    } else if (forward_gate_suspects(forwarder, now_ns)) {
-        forwarder->why = STATUS_OVERLOADED;
+        gate->why = STATUS_DEADLINE;
+    } else if (forward_gate_suspects(gate, now_ns)) {
+        gate->why = STATUS_OVERLOADED;
     } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {
-        forwarder->why = STATUS_OVERLOADED;
+        gate->why = STATUS_OVERLOADED;
     } else {
-        forwarder->why = judge_command(forwarder, peer_id, frame->command, self);
+        gate->why = judge_command(gate, peer_id, frame->command, self);
     }
-    if (forwarder->why != STATUS_OK) {
+    if (gate->why != STATUS_OK) {
         return FORWARD_VERDICT_REFUSE;
     }
     peer->in_flight++;
     return FORWARD_VERDICT_ACCEPT;
 }
 
-enum status forward_gate_why(const struct forward_gate *forwarder)
+enum status forward_gate_why(const struct forward_gate *gate)
 {
-    return forwarder->why;
+    return gate->why;
 }
 
-void forward_gate_done(struct forward_gate *forwarder, uint64_t peer_id)
+void forward_gate_done(struct forward_gate *gate, uint64_t peer_id)
 {
-    struct forwarder_peer *peer = find(forwarder, peer_id);
+    struct gate_peer *peer = find(gate, peer_id);
     CHECK(peer != NULL && peer->in_flight > 0);
     peer->in_flight--;
 }
 
-static struct forwarder_peer *find(struct forward_gate *forwarder, uint64_t peer_id)
+static struct gate_peer *find(struct forward_gate *gate, uint64_t peer_id)
 {
-    uint32_t at = place_of(forwarder, peer_id);
-    bool found = at < forwarder->peer_count && forwarder->peers[at].id == peer_id;
-    return found ? &forwarder->peers[at] : NULL;
+    uint32_t at = place_of(gate, peer_id);
+    bool found = at < gate->peer_count && gate->peers[at].id == peer_id;
+    return found ? &gate->peers[at] : NULL;
 }
 
-static void forget_departed(struct forward_gate *forwarder)
+static void forget_departed(struct forward_gate *gate)
 {
     uint32_t kept = 0;
-    for (uint32_t i = 0; i < forwarder->peer_count; i++) {
-        if (!forwarder->peers[i].down || forwarder->peers[i].in_flight > 0) {
-            forwarder->peers[kept++] = forwarder->peers[i];
+    for (uint32_t i = 0; i < gate->peer_count; i++) {
+        if (!gate->peers[i].down || gate->peers[i].in_flight > 0) {
+            gate->peers[kept++] = gate->peers[i];
         }
     }
-    forwarder->peer_count = kept;
+    gate->peer_count = kept;
 }
 
 /* NULL when there is no room for another one. */
-static struct forwarder_peer *find_or_add(struct forward_gate *forwarder, uint64_t peer_id)
+static struct gate_peer *find_or_add(struct forward_gate *gate, uint64_t peer_id)
 {
-    struct forwarder_peer *peer = find(forwarder, peer_id);
+    struct gate_peer *peer = find(gate, peer_id);
     if (peer != NULL) {
         return peer;
     }
-    if (forwarder->peer_count == FORWARD_GATE_PEERS_MAX) {
-        forget_departed(forwarder);
+    if (gate->peer_count == FORWARD_GATE_PEERS_MAX) {
+        forget_departed(gate);
     }
-    if (forwarder->peer_count == FORWARD_GATE_PEERS_MAX) {
+    if (gate->peer_count == FORWARD_GATE_PEERS_MAX) {
         return NULL;
     }
-    uint32_t at = place_of(forwarder, peer_id);
-    peer = &forwarder->peers[at];
-    memmove(peer + 1, peer, (forwarder->peer_count - at) * sizeof *peer);
-    *peer = (struct forwarder_peer){.id = peer_id};
-    forwarder->peer_count++;
+    uint32_t at = place_of(gate, peer_id);
+    peer = &gate->peers[at];
+    memmove(peer + 1, peer, (gate->peer_count - at) * sizeof *peer);
+    *peer = (struct gate_peer){.id = peer_id};
+    gate->peer_count++;
     return peer;
 }
 
 /* Where the peer is, or would be: at most FORWARD_GATE_PEERS_MAX. */
-static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id)
+static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id)
 {
     uint32_t low = 0;
-    uint32_t high = forwarder->peer_count;
+    uint32_t high = gate->peer_count;
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        if (forwarder->peers[middle].id < peer_id) {
+        if (gate->peers[middle].id < peer_id) {
             low = middle + 1;
         } else {
             high = middle;
@@ -174,11 +174,11 @@ static uint32_t place_of(const struct forward_gate *forwarder, uint64_t peer_id)
 
 /* Only what a router makes: numbered operations, the opening of an origin, settles. The cluster's
  * own commands (birth and the like) are never forwarded. */
-static enum status judge_command(struct forward_gate *forwarder, uint64_t peer_id,
-                                 struct slice bytes, const struct forward_gate_self *self)
+static enum status judge_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
+                                 const struct forward_gate_self *self)
 {
     struct command command;
-    enum status st = command_decode(forwarder->decoder, bytes, &command);
+    enum status st = command_decode(gate->decoder, bytes, &command);
     if (st != STATUS_OK) {
         return st;
     }

@@ -39,25 +39,25 @@ enum forward_verdict {
 };
 
 struct forward_gate *forward_gate_create(void);
-void forward_gate_destroy(struct forward_gate *forwarder);
+void forward_gate_destroy(struct forward_gate *gate);
 
-void forward_gate_peer_up(struct forward_gate *forwarder, uint64_t peer_id);
-void forward_gate_peer_down(struct forward_gate *forwarder, uint64_t peer_id);
+void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id);
+void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id);
 
 /* The loop stalled for so long before the input of this turn was read. */
-void forward_gate_stalled(struct forward_gate *forwarder, uint64_t stall_ns, uint64_t now_ns);
+void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns);
 
 /* True while what other hosts sent may have waited in a stall: refuse it as not done. */
-bool forward_gate_suspects(const struct forward_gate *forwarder, uint64_t now_ns);
+bool forward_gate_suspects(const struct forward_gate *gate, uint64_t now_ns);
 
-enum forward_verdict forward_gate_judge(struct forward_gate *forwarder, uint64_t peer_id,
+enum forward_verdict forward_gate_judge(struct forward_gate *gate, uint64_t peer_id,
                                         const struct frame_forward *frame,
                                         const struct forward_gate_self *self, uint64_t now_ns);
 
 /* Why the last one was refused. */
-enum status forward_gate_why(const struct forward_gate *forwarder);
+enum status forward_gate_why(const struct forward_gate *gate);
 
 /* An accepted one of this peer has been answered. */
-void forward_gate_done(struct forward_gate *forwarder, uint64_t peer_id);
+void forward_gate_done(struct forward_gate *gate, uint64_t peer_id);
 
 #endif

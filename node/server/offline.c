@@ -104,15 +104,15 @@ static enum status read_words(int argc, char **argv, struct asked *asked,
 static enum status judge(struct asked *asked, struct disk_detail *detail);
 static bool read_number(const char *text, uint64_t *out_number);
 static bool names_missing_path(const struct asked *asked);
-static enum status run(const struct asked *asked, struct offline_report *findings,
+static enum status run(const struct asked *asked, struct offline_report *report,
                        struct disk_detail *detail);
-static enum status inspect(const char *path, struct offline_report *findings,
+static enum status inspect(const char *path, struct offline_report *report,
                            struct disk_detail *detail);
-static enum status recover(const struct asked *asked, struct offline_report *findings,
+static enum status recover(const struct asked *asked, struct offline_report *report,
                            struct disk_detail *detail);
 static enum status expect_quorum_lost(const char *dir, struct disk_detail *detail);
 static unsigned count_running(const char *dir, const struct recovery_found *found);
-static enum status restore(const struct asked *asked, struct offline_report *findings,
+static enum status restore(const struct asked *asked, struct offline_report *report,
                            struct disk_detail *detail);
 static void show_progress(size_t snapshot_len, const char *step);
 static enum status have_trust(const char *dir, const struct cluster_identity *cluster,
@@ -124,12 +124,12 @@ static enum status options_draw(const struct asked *asked, struct recovery_optio
 static enum status become_owner(const char *dir, struct disk_detail *detail);
 static enum status read_snapshot(const char *path, struct buf *out, struct disk_detail *detail);
 static bool await_input(int fd);
-static enum status inspect_snapshot(const char *path, struct offline_report *findings,
+static enum status inspect_snapshot(const char *path, struct offline_report *report,
                                     struct disk_detail *detail);
-static void tell_directory(const struct recovery_found *found, struct offline_report *findings);
-static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *findings);
+static void tell_directory(const struct recovery_found *found, struct offline_report *report);
+static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *report);
 static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
-                        struct offline_report *findings);
+                        struct offline_report *report);
 static void read_peers(const char *dir, struct peer_table *peers);
 static enum status failed(struct disk_detail *detail, const char *what);
 static enum node_exit exit_of(enum status status);
@@ -154,16 +154,16 @@ enum node_exit offline_run(int argc, char **argv)
     for (int i = 1; i < argc; i++) {
         json = json || strcmp(argv[i], words[WORD_JSON].name) == 0;
     }
-    struct offline_report findings;
-    offline_report_init(&findings, json);
+    struct offline_report report;
+    offline_report_init(&report, json);
     if (status == STATUS_OK) {
-        status = run(&asked, &findings, &detail);
+        status = run(&asked, &report, &detail);
     }
     config_text_redact(detail.text); /* it may quote the command line */
     enum status shown = status == STATUS_IO && names_missing_path(&asked) ? STATUS_INVALID : status;
-    bool told = status == STATUS_OK ? offline_report_print(&findings)
+    bool told = status == STATUS_OK ? offline_report_print(&report)
                                     : offline_report_refuse(json, shown, detail.text);
-    offline_report_deinit(&findings);
+    offline_report_deinit(&report);
     if (status == STATUS_OK && !json && asked.mode == WORD_RECOVER) {
         (void)fputs(asked.values[WORD_DRY_RUN] != NULL ? ADVICE_COMPARE : ADVICE_LEFT, stderr);
     }
@@ -253,7 +253,7 @@ static bool names_missing_path(const struct asked *asked)
 
 /* --- what is done */
 
-static enum status run(const struct asked *asked, struct offline_report *findings,
+static enum status run(const struct asked *asked, struct offline_report *report,
                        struct disk_detail *detail)
 {
     _Static_assert(sizeof detail->text >= SELF_TEST_WHY_LEN, "the reason fits");
@@ -262,15 +262,15 @@ static enum status run(const struct asked *asked, struct offline_report *finding
         return STATUS_INVALID;
     }
     if (asked->mode == WORD_RECOVER) {
-        return recover(asked, findings, detail);
+        return recover(asked, report, detail);
     }
     if (asked->mode == WORD_RESTORE) {
-        return restore(asked, findings, detail);
+        return restore(asked, report, detail);
     }
-    return inspect(asked->values[WORD_INSPECT], findings, detail);
+    return inspect(asked->values[WORD_INSPECT], report, detail);
 }
 
-static enum status inspect(const char *path, struct offline_report *findings,
+static enum status inspect(const char *path, struct offline_report *report,
                            struct disk_detail *detail)
 {
     struct stat about = {0};
@@ -278,7 +278,7 @@ static enum status inspect(const char *path, struct offline_report *findings,
         return failed(detail, path);
     }
     if (!S_ISDIR(about.st_mode)) {
-        return inspect_snapshot(path, findings, detail);
+        return inspect_snapshot(path, report, detail);
     }
     struct recovery_found found;
     enum status status = become_owner(path, detail);
@@ -286,13 +286,13 @@ static enum status inspect(const char *path, struct offline_report *findings,
         status = recovery_look(path, &found, detail);
     }
     if (status == STATUS_OK) {
-        tell_directory(&found, findings);
-        tell_others("other_nodes", path, &found, findings);
+        tell_directory(&found, report);
+        tell_others("other_nodes", path, &found, report);
     }
     return status;
 }
 
-static enum status recover(const struct asked *asked, struct offline_report *findings,
+static enum status recover(const struct asked *asked, struct offline_report *report,
                            struct disk_detail *detail)
 {
     const char *dir = asked->values[WORD_RECOVER];
@@ -322,7 +322,7 @@ static enum status recover(const struct asked *asked, struct offline_report *fin
     if (status != STATUS_OK) {
         return status;
     }
-    tell_others("left_behind", dir, &found, findings);
+    tell_others("left_behind", dir, &found, report);
     if (!dry && !superseded_forget(dir)) {
         return failed(detail, MARK_STAYS);
     }
@@ -333,11 +333,11 @@ static enum status recover(const struct asked *asked, struct offline_report *fin
         status = have_trust(dir, &found.cluster, detail);
     }
     if (status == STATUS_OK) {
-        tell_directory(&found, findings);
-        fields_add_bool(&findings->fields, "recovered", !dry);
+        tell_directory(&found, report);
+        fields_add_bool(&report->fields, "recovered", !dry);
     }
     if (status == STATUS_OK && dry) {
-        fields_add_u64(&findings->fields, "others_running", count_running(dir, &found));
+        fields_add_u64(&report->fields, "others_running", count_running(dir, &found));
     }
     return status;
 }
@@ -379,7 +379,7 @@ static unsigned count_running(const char *dir, const struct recovery_found *foun
     return running;
 }
 
-static enum status restore(const struct asked *asked, struct offline_report *findings,
+static enum status restore(const struct asked *asked, struct offline_report *report,
                            struct disk_detail *detail)
 {
     const char *dir = asked->values[WORD_DATA];
@@ -421,7 +421,7 @@ static enum status restore(const struct asked *asked, struct offline_report *fin
         status = recovery_look(dir, &found, detail);
     }
     if (status == STATUS_OK) {
-        tell_directory(&found, findings);
+        tell_directory(&found, report);
         (void)fprintf(stderr, ADVICE_RESTORED, leases_before - found.leases, found.leases);
     }
     return status;
@@ -552,7 +552,7 @@ static bool await_input(int fd)
     return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, -1) >= 0 || errno == EINTR;
 }
 
-static enum status inspect_snapshot(const char *path, struct offline_report *findings,
+static enum status inspect_snapshot(const char *path, struct offline_report *report,
                                     struct disk_detail *detail)
 {
     struct buf bytes;
@@ -573,12 +573,12 @@ static enum status inspect_snapshot(const char *path, struct offline_report *fin
         }
     }
     if (status == STATUS_OK) {
-        struct fields *out = &findings->fields;
+        struct fields *out = &report->fields;
         struct fsm_stats stats;
         fsm_stats(fsm, &stats);
         fields_add_u64(out, "format_version", version);
         fields_add_u64(out, "bytes", bytes.len);
-        tell_cluster(fsm_identity(fsm), findings);
+        tell_cluster(fsm_identity(fsm), report);
         fields_add_u64(out, "index", fsm_index(fsm));
         fields_add_u64(out, "clock_ms", fsm_clock_ms(fsm));
         fields_add_u64(out, "token", fsm_token(fsm));
@@ -594,10 +594,10 @@ static enum status inspect_snapshot(const char *path, struct offline_report *fin
 
 /* --- what people are told */
 
-static void tell_directory(const struct recovery_found *found, struct offline_report *findings)
+static void tell_directory(const struct recovery_found *found, struct offline_report *report)
 {
-    struct fields *out = &findings->fields;
-    tell_cluster(&found->cluster, findings);
+    struct fields *out = &report->fields;
+    tell_cluster(&found->cluster, report);
     fields_add_id(out, "node_id", found->node_id);
     fields_add_u64(out, "term", found->term);
     fields_add_u64(out, "index", found->index);
@@ -610,33 +610,33 @@ static void tell_directory(const struct recovery_found *found, struct offline_re
 }
 
 /* Named as in the status of a node. */
-static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *findings)
+static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *report)
 {
     char id[2 * CLUSTER_ID_LEN + 1];
     hex_encode(cluster->id, CLUSTER_ID_LEN, id);
-    fields_add_text(&findings->fields, "cluster_id", id);
-    fields_add_u64(&findings->fields, "generation", cluster->generation);
+    fields_add_text(&report->fields, "cluster_id", id);
+    fields_add_u64(&report->fields, "generation", cluster->generation);
 }
 
 /* The other voters. Where there are none, as after a recovery, whoever was known here: what was
  * left behind is among them. */
 static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
-                        struct offline_report *findings)
+                        struct offline_report *report)
 {
     struct peer_table peers;
     peer_table_init(&peers);
     read_peers(dir, &peers);
-    findings->nodes_name = name;
+    report->nodes_name = name;
     for (unsigned i = 0; i < found->voter_count; i++) {
         const struct peer *peer = peer_table_find(&peers, found->voters[i]);
         if (found->voters[i] != found->node_id) {
-            fields_add_id(&findings->nodes, "node_id", found->voters[i]);
-            fields_add_text(&findings->nodes, "address", peer == NULL ? "" : peer->address);
+            fields_add_id(&report->nodes, "node_id", found->voters[i]);
+            fields_add_text(&report->nodes, "address", peer == NULL ? "" : peer->address);
         }
     }
     for (uint32_t i = 0; i < peers.count && found->voter_count <= 1; i++) {
-        fields_add_id(&findings->nodes, "node_id", peers.items[i].id);
-        fields_add_text(&findings->nodes, "address", peers.items[i].address);
+        fields_add_id(&report->nodes, "node_id", peers.items[i].id);
+        fields_add_text(&report->nodes, "address", peers.items[i].address);
     }
     peer_table_deinit(&peers);
 }

@@ -13,40 +13,40 @@
 #define JSON_EXACT_MAX (1ull << 53) /* the integers that a double holds exactly */
 
 static void print_value(const struct proto_field *field, bool json);
-static void print_nodes(const struct offline_report *findings);
+static void print_nodes(const struct offline_report *report);
 static void print_text(FILE *out, struct slice text, bool json);
 
-void offline_report_init(struct offline_report *findings, bool json)
+void offline_report_init(struct offline_report *report, bool json)
 {
-    *findings = (struct offline_report){.json = json};
-    fields_init(&findings->fields);
-    fields_init(&findings->nodes);
+    *report = (struct offline_report){.json = json};
+    fields_init(&report->fields);
+    fields_init(&report->nodes);
 }
 
-void offline_report_deinit(struct offline_report *findings)
+void offline_report_deinit(struct offline_report *report)
 {
-    fields_deinit(&findings->fields);
-    fields_deinit(&findings->nodes);
+    fields_deinit(&report->fields);
+    fields_deinit(&report->nodes);
 }
 
-bool offline_report_print(const struct offline_report *findings)
+bool offline_report_print(const struct offline_report *report)
 {
-    const struct fields *fields = &findings->fields;
+    const struct fields *fields = &report->fields;
     for (uint32_t i = 0; i < fields->count; i++) {
         const struct proto_field *field = &fields->items[i];
         int len = (int)field->name.len;
-        printf(findings->json ? "%s\"%.*s\": " : "%s%.*s: ",
-               !findings->json ? ""
-               : i == 0        ? "{"
-                               : ", ",
+        printf(report->json ? "%s\"%.*s\": " : "%s%.*s: ",
+               !report->json ? ""
+               : i == 0      ? "{"
+                             : ", ",
                len, (const char *)field->name.base);
-        print_value(field, findings->json);
-        printf("%s", findings->json ? "" : "\n");
+        print_value(field, report->json);
+        printf("%s", report->json ? "" : "\n");
     }
-    if (findings->nodes_name != NULL) {
-        print_nodes(findings);
+    if (report->nodes_name != NULL) {
+        print_nodes(report);
     }
-    printf("%s", findings->json ? "}\n" : "");
+    printf("%s", report->json ? "}\n" : "");
     return fflush(stdout) == 0;
 }
 
@@ -92,30 +92,30 @@ static void print_value(const struct proto_field *field, bool json)
     CHECK(false);
 }
 
-static void print_nodes(const struct offline_report *findings)
+static void print_nodes(const struct offline_report *report)
 {
-    const struct fields *nodes = &findings->nodes;
+    const struct fields *nodes = &report->nodes;
     CHECK(nodes->count % NODE_ROW_LEN == 0);
-    if (findings->json) {
-        printf(", \"%s\": [", findings->nodes_name);
+    if (report->json) {
+        printf(", \"%s\": [", report->nodes_name);
     }
     for (uint32_t i = 0; i < nodes->count; i += NODE_ROW_LEN) {
         const struct proto_field *row = &nodes->items[i];
-        if (findings->json) {
+        if (report->json) {
             printf("%s{\"node_id\": ", i == 0 ? "" : ", ");
             print_text(stdout, row[0].text, true);
             printf(", \"address\": ");
             print_text(stdout, row[1].text, true);
             printf("}");
         } else {
-            printf("%s: ", findings->nodes_name);
+            printf("%s: ", report->nodes_name);
             print_text(stdout, row[0].text, false);
             printf(" ");
             print_text(stdout, row[1].text, false);
             printf("\n");
         }
     }
-    printf("%s", findings->json ? "]" : "");
+    printf("%s", report->json ? "]" : "");
 }
 
 static void print_text(FILE *out, struct slice text, bool json)

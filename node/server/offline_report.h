@@ -14,11 +14,11 @@ struct offline_report {
     const char *nodes_name;
 };
 
-void offline_report_init(struct offline_report *findings, bool json);
-void offline_report_deinit(struct offline_report *findings);
+void offline_report_init(struct offline_report *report, bool json);
+void offline_report_deinit(struct offline_report *report);
 
 /* False where standard output did not take it. */
-NODISCARD bool offline_report_print(const struct offline_report *findings);
+NODISCARD bool offline_report_print(const struct offline_report *report);
 
 /* The reason on standard error and, for who reads JSON, an object with `error`. */
 NODISCARD bool offline_report_refuse(bool json, enum status status, const char *why);

@@ -57,7 +57,7 @@ static bool is_degraded(const struct census *census);
 static uint64_t voters_designed(const struct status_sources *sources);
 static void add_table_counts(const struct fsm *fsm, struct fields *out);
 static void add_table(const struct status_sources *sources, struct fields *out);
-static void add_agreement(const struct status_sources *sources, struct fields *out);
+static void add_digest_vote(const struct status_sources *sources, struct fields *out);
 static enum digest_vote_verdict verdict_of(const struct status_sources *sources);
 static const char *state_name(const struct status_sources *sources,
                               const struct replica_view *view);
@@ -195,8 +195,8 @@ void status_log_view(struct status_log *status_log)
 
 void status_log_consistency(struct status_log *status_log)
 {
-    const struct digest_vote *agreement = dispatch_agreement(status_log->context->dispatch);
-    const struct digest_vote_finding *finding = &agreement->finding;
+    const struct digest_vote *digest_vote = dispatch_digest_vote(status_log->context->dispatch);
+    const struct digest_vote_finding *finding = &digest_vote->finding;
     if (finding->verdict != status_log->verdict) {
         status_log->verdict = finding->verdict;
         bool sound = finding->verdict == DIGEST_VOTE_VERDICT_EQUAL;
@@ -205,11 +205,11 @@ void status_log_consistency(struct status_log *status_log)
                   log_id("digest_of_most", finding->digest), log_u64("heard", finding->heard),
                   log_text("why", sound ? "" : why_not_sound(finding->verdict)));
     }
-    if (agreement->differing_index != status_log->differing_index) {
-        status_log->differing_index = agreement->differing_index;
+    if (digest_vote->differing_index != status_log->differing_index) {
+        status_log->differing_index = digest_vote->differing_index;
         LOG_EVENT(status_log->context->log, LOG_LEVEL_WARN, "digest_differs",
-                  log_id("peer", agreement->differing_id),
-                  log_u64("index", agreement->differing_index));
+                  log_id("peer", digest_vote->differing_id),
+                  log_u64("index", digest_vote->differing_index));
     }
 }
 
@@ -315,7 +315,7 @@ static void add_raft_metrics(const struct status_sources *sources, struct fields
         {"tenure_raft_messages_refused_total", raft.messages_refused},
         {"tenure_raft_guard_cures_total", raft.guard_cures},
         {"tenure_digest_comparisons_total",
-         dispatch_agreement(sources->context->dispatch)->findings},
+         dispatch_digest_vote(sources->context->dispatch)->comparisons},
         {"tenure_digest_differs", verdict_of(sources) == DIGEST_VOTE_VERDICT_EQUAL ? 0 : 1},
         {"tenure_raft_batch_commands_max", raft.batch_len_max},
         {"tenure_disk_write_last_us", raft.disk_write_last_us},
@@ -534,7 +534,7 @@ static void add_table(const struct status_sources *sources, struct fields *out)
     fields_add_u64(out, "format_common", known.format);
     fields_add_text(out, "digest", digest);
     fields_add_u64(out, "digest_index", fsm_index(fsm));
-    add_agreement(sources, out);
+    add_digest_vote(sources, out);
     if (fsm_born(fsm) && !known.spare) { /* a spare's table is missing or out of date */
         add_table_counts(fsm, out);
     }
@@ -557,10 +557,10 @@ static void add_table_counts(const struct fsm *fsm, struct fields *out)
 }
 
 /* Index 0: nothing was compared yet. */
-static void add_agreement(const struct status_sources *sources, struct fields *out)
+static void add_digest_vote(const struct status_sources *sources, struct fields *out)
 {
     const struct digest_vote_finding *finding =
-        &dispatch_agreement(sources->context->dispatch)->finding;
+        &dispatch_digest_vote(sources->context->dispatch)->finding;
     uint64_t ago_ns = sub_or_zero_u64(loop_now_ns(sources->context->loop), finding->at_ns);
     fields_add_bool(out, "digest_equal", finding->verdict == DIGEST_VOTE_VERDICT_EQUAL);
     fields_add_u64(out, "digest_compared_index", finding->index);
@@ -569,7 +569,7 @@ static void add_agreement(const struct status_sources *sources, struct fields *o
 
 static enum digest_vote_verdict verdict_of(const struct status_sources *sources)
 {
-    return dispatch_agreement(sources->context->dispatch)->finding.verdict;
+    return dispatch_digest_vote(sources->context->dispatch)->finding.verdict;
 }
 
 static const char *state_name(const struct status_sources *sources, const struct replica_view *view)

@@ -18,7 +18,7 @@ struct event_feed {
     struct list streams;
 
     struct dispatch_watch watch;
-    const char *why_not_watching; /* static; NULL: it watches */
+    const char *why_no_watch; /* static; NULL: it watches */
 
     json_t *shown; /* owned; NULL: nothing has gathered */
     uint64_t counts[KINDS_MAX];
@@ -45,7 +45,7 @@ struct event_feed *event_feed_create(struct loop *loop, struct dispatch *dispatc
     struct event_feed *feed = xcalloc(1, sizeof *feed);
     feed->loop = loop;
     feed->dispatch = dispatch;
-    feed->why_not_watching = "";
+    feed->why_no_watch = "";
     list_init(&feed->streams);
     return feed;
 }
@@ -83,9 +83,9 @@ static void on_stream_gone(void *ctx)
     if (!list_empty(&feed->streams)) {
         return;
     }
-    if (feed->why_not_watching == NULL) {
+    if (feed->why_no_watch == NULL) {
         dispatch_unwatch(feed->dispatch, &feed->watch);
-        feed->why_not_watching = "";
+        feed->why_no_watch = "";
     }
     send_changes(feed); /* to nobody */
     loop_timer_destroy(feed->timer);
@@ -96,11 +96,11 @@ static void on_timer(void *ctx, uint64_t now_ns)
 {
     struct event_feed *feed = ctx;
     send_changes(feed);
-    const char *why = feed->why_not_watching;
+    const char *why = feed->why_no_watch;
     if (why != NULL) {
         start_watch(feed, now_ns);
     }
-    if (why != feed->why_not_watching) {
+    if (why != feed->why_no_watch) {
         send_state(feed);
     }
 }
@@ -111,7 +111,7 @@ static void start_watch(struct event_feed *feed, uint64_t now_ns)
     feed->watch = (struct dispatch_watch){.on_changes = on_changes, .on_end = on_watch_end};
     CHECK(authorize(CALLER_HTTP, &everything) == NULL);
     enum status st = dispatch_watch(feed->dispatch, &feed->watch, &everything, now_ns);
-    feed->why_not_watching = st == STATUS_OK ? NULL : status_text(st);
+    feed->why_no_watch = st == STATUS_OK ? NULL : status_text(st);
     if (st != STATUS_OK) {
         loop_timer_set(feed->timer, now_ns + ms_to_ns(RETRY_MS));
     }
@@ -139,7 +139,7 @@ static void on_watch_end(struct dispatch_watch *watch, bool slow)
 {
     (void)slow;
     struct event_feed *feed = CONTAINER_OF(watch, struct event_feed, watch);
-    feed->why_not_watching = WHY_BEHIND;
+    feed->why_no_watch = WHY_BEHIND;
     send_changes(feed);
     send_state(feed);
     loop_timer_set(feed->timer, loop_now_ns(feed->loop) + ms_to_ns(EVENT_FEED_PERIOD_MS));
@@ -168,7 +168,7 @@ static void send_changes(struct event_feed *feed)
 
 static void send_state(struct event_feed *feed)
 {
-    const char *why = feed->why_not_watching;
+    const char *why = feed->why_no_watch;
     json_t *data = json_object();
     dashboard_json_set(data, "live", json_boolean(why == NULL));
     dashboard_json_set(data, "why", json_string(why == NULL ? "" : why));

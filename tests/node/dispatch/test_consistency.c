@@ -36,7 +36,7 @@ static void run_differing(struct sim *sim, uint64_t ms)
 
 static enum digest_vote_verdict verdict_of(const struct sim_node *node)
 {
-    return dispatch_agreement(node->dispatch)->finding.verdict;
+    return dispatch_digest_vote(node->dispatch)->finding.verdict;
 }
 
 static enum status refusal_of(struct sim_node *node)
@@ -57,7 +57,8 @@ static void test_dispatch__a_wrong_follower_serves_nobody(void **state)
     bed_run(sim, STEP_MS);
     for (unsigned i = 0; i < 3; i++) {
         assert_int_equal(verdict_of(&sim->nodes[i]), DIGEST_VOTE_VERDICT_EQUAL);
-        assert_true(dispatch_agreement(sim->nodes[i].dispatch)->finding.index >= DIGEST_VOTE_STEP);
+        assert_true(dispatch_digest_vote(sim->nodes[i].dispatch)->finding.index >=
+                    DIGEST_VOTE_STEP);
     }
     (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "me");
     tamper(wrong);
@@ -99,7 +100,7 @@ static void test_dispatch__whose_state_was_replaced_serves_again(void **state)
     assert_string_equal(bed_ask(wrong, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "me");
     bed_run(sim, STEP_MS);
     assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_EQUAL);
-    assert_int_equal(dispatch_agreement(wrong->dispatch)->finding.index, 2 * DIGEST_VOTE_STEP);
+    assert_int_equal(dispatch_digest_vote(wrong->dispatch)->finding.index, 2 * DIGEST_VOTE_STEP);
 }
 
 /* The calls of its peers are carried out all the same, by the next leader. Then that one is gone
@@ -173,7 +174,7 @@ static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
         run_differing(sim, 1);
     }
     sim->network.ways[third->idx][leader->idx].refuses = 1000;
-    while (dispatch_agreement(third->dispatch)->told_index == 0) {
+    while (dispatch_digest_vote(third->dispatch)->told_index == 0) {
         run_differing(sim, 1);
     }
     sim->network.ways[third->idx][leader->idx].refuses = 0;
@@ -191,7 +192,7 @@ static void test_dispatch__an_idle_cluster_compares_once(void **state)
     bed_run(sim, 61000); /* nothing is held, so nothing is appended */
     uint64_t index = fsm_index(replica_fsm(bed_leader(sim)->replica));
     for (unsigned i = 0; i < 3; i++) {
-        const struct digest_vote *agreement = dispatch_agreement(sim->nodes[i].dispatch);
+        const struct digest_vote *agreement = dispatch_digest_vote(sim->nodes[i].dispatch);
         assert_int_equal(agreement->finding.index, index);
         assert_int_equal(agreement->finding.heard, 3);
     }
