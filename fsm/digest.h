@@ -16,7 +16,7 @@
 /* Distinct starts, so that equal bytes in different tables count differently. */
 enum digest_seed {
     DIGEST_SEED_SCALARS = 1,
-    DIGEST_SEED_SPACE = 2,
+    DIGEST_SEED_NAMESPACE = 2,
     DIGEST_SEED_LEASE = 3,
     DIGEST_SEED_TOMBSTONE = 4,
     DIGEST_SEED_OWNER = 5,

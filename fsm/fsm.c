@@ -48,7 +48,7 @@ struct fsm *fsm_create(void)
 
 void fsm_set_hash_key(struct fsm *fsm, const struct hash_key *hash_key)
 {
-    CHECK(fsm->index == 0 && fsm->table.spaces.count == 0);
+    CHECK(fsm->index == 0 && fsm->table.namespaces.count == 0);
     lease_table_set_hash_key(&fsm->table, hash_key);
 }
 
@@ -59,9 +59,9 @@ void fsm_destroy(struct fsm *fsm)
     }
     marks_deinit(&fsm->marks);
     owner_index_deinit(&fsm->owners);
-    for (struct tree_node *node = tree_first(&fsm->table.spaces); node != NULL;
+    for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;
          node = tree_next(node)) {
-        owner_free_all(CONTAINER_OF(node, struct space, node));
+        owner_free_all(CONTAINER_OF(node, struct lease_namespace, node));
     }
     lease_table_deinit(&fsm->table);
     origin_table_deinit(&fsm->origins);
@@ -175,7 +175,7 @@ uint64_t fsm_digest(const struct fsm *fsm)
         fsm->table.forgotten.until_ms,
         fsm->table.forgotten.token,
         fsm->owners.forgotten_version,
-        fsm->table.space_digest,
+        fsm->table.namespace_digest,
         fsm->table.lease_digest,
         fsm->table.tombstone_digest,
         fsm->owners.owner_digest,
@@ -205,7 +205,7 @@ void fsm_stats(const struct fsm *fsm, struct fsm_stats *out_stats)
         .owners = fsm->owners.owner_count,
         .origins = fsm->origins.origins.count,
         .outcomes = fsm->origins.outcome_count,
-        .namespaces = fsm->table.spaces.count,
+        .namespaces = fsm->table.namespaces.count,
         .memory_len = sizeof *fsm + fsm->table.memory_len + fsm->table.index_len +
                       fsm->owners.memory_len + fsm->origins.memory_len,
     };

@@ -102,12 +102,12 @@ void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_
     invites_deinit(&fsm->invites);
     invites_init(&fsm->invites);
     fsm_end_all_dead(fsm);
-    for (struct tree_node *node = tree_first(&fsm->table.spaces); node != NULL;
+    for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;
          node = tree_next(node)) {
-        struct space *space = CONTAINER_OF(node, struct space, node);
+        struct lease_namespace *ns = CONTAINER_OF(node, struct lease_namespace, node);
         struct list *link;
         struct list *after;
-        LIST_FOR_EACH(link, after, &space->by_token)
+        LIST_FOR_EACH(link, after, &ns->by_token)
         {
             struct lease *lease = CONTAINER_OF(link, struct lease, token_link);
             if (lease->state == LEASE_STATE_OWN) {
@@ -155,11 +155,11 @@ static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
 {
     bool ended = false;
     struct slice rest = origin_outcome_grants(outcome);
-    struct space *space =
-        rest.len == 0 ? NULL : space_find(&fsm->table, origin_outcome_ns(outcome));
+    struct lease_namespace *ns =
+        rest.len == 0 ? NULL : namespace_find(&fsm->table, origin_outcome_ns(outcome));
     struct origin_grant grant;
-    while (space != NULL && origin_grant_next(&rest, &grant)) {
-        struct lease *lease = fsm_meet(fsm, space, grant.key);
+    while (ns != NULL && origin_grant_next(&rest, &grant)) {
+        struct lease *lease = fsm_meet(fsm, ns, grant.key);
         if (lease != NULL && lease->token == grant.token &&
             lease->written_index == outcome->index && lease->written_place == outcome->place) {
             fsm_lease_end(fsm, lease, END_REASON_SETTLED, fsm->clock_ms);
@@ -180,17 +180,16 @@ static void begin_anew(struct fsm *fsm, const struct op *op)
 /* A full TTL for every lease. It is no write of their holders: settling is not hindered by it. */
 static void extend_survivors(struct fsm *fsm)
 {
-    for (struct tree_node *node = tree_first(&fsm->table.spaces); node != NULL;
+    for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;
          node = tree_next(node)) {
-        struct space *space = CONTAINER_OF(node, struct space, node);
-        for (struct list *link = space->by_token.next; link != &space->by_token;
-             link = link->next) {
+        struct lease_namespace *ns = CONTAINER_OF(node, struct lease_namespace, node);
+        for (struct list *link = ns->by_token.next; link != &ns->by_token; link = link->next) {
             struct lease *lease = CONTAINER_OF(link, struct lease, token_link);
             struct position written = {.index = lease->written_index,
                                        .place = lease->written_place};
             lease_extend_many(&fsm->table, lease, lease->ttl_ms,
                               fsm_after_ms(fsm->clock_ms, lease->ttl_ms), written);
         }
-        lease_extend_end(&fsm->table, space);
+        lease_extend_end(&fsm->table, ns);
     }
 }

@@ -29,7 +29,7 @@ static void look_under_mark(const struct mark *mark, struct waiting *waiting);
 static void look_at_end(const struct lease *lease, struct waiting *waiting);
 static bool on_tombstone(void *ctx, struct expiry_node *node);
 static bool on_floor(void *ctx, struct expiry_node *node);
-static bool on_space(void *ctx, struct expiry_node *node);
+static bool on_namespace(void *ctx, struct expiry_node *node);
 static bool on_lease(void *ctx, struct expiry_node *node);
 static uint64_t past(uint64_t start_ms, uint64_t period_ms);
 
@@ -193,7 +193,8 @@ static void sweep_floors(struct fsm *fsm)
             break;
         }
         forgotten_add(&fsm->table.forgotten, first_ms, 0);
-        space_set_purged(&fsm->table, CONTAINER_OF(node, struct space, floor_node), 0);
+        namespace_set_purged(&fsm->table, CONTAINER_OF(node, struct lease_namespace, floor_node),
+                             0);
     }
 }
 
@@ -218,7 +219,7 @@ static struct forgotten look_at_waiting(const struct fsm *fsm)
     struct waiting waiting = {.fsm = fsm, .before_ms = fsm->forgotten_before_ms};
     expiry_visit_due(&fsm->table.ages, waiting.before_ms, on_tombstone, &waiting);
     expiry_visit_due(&fsm->table.floors, waiting.before_ms, on_floor, &waiting);
-    expiry_visit_due(&fsm->table.due, waiting.before_ms, on_space, &waiting);
+    expiry_visit_due(&fsm->table.due, waiting.before_ms, on_namespace, &waiting);
     const struct list *link = fsm->marks.all.next;
     for (; link != &fsm->marks.all; link = link->next) {
         const struct mark *mark = CONTAINER_OF_CONST(link, struct mark, link);
@@ -232,7 +233,7 @@ static struct forgotten look_at_waiting(const struct fsm *fsm)
 
 static void look_under_mark(const struct mark *mark, struct waiting *waiting)
 {
-    const struct list *head = &mark->space->by_token;
+    const struct list *head = &mark->ns->by_token;
     for (const struct list *link = head->next; link != head; link = link->next) {
         const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, token_link);
         if (lease->token > mark->upto) {
@@ -264,15 +265,16 @@ static bool on_tombstone(void *ctx, struct expiry_node *node)
 static bool on_floor(void *ctx, struct expiry_node *node)
 {
     struct waiting *waiting = ctx;
-    forgotten_add(&waiting->found, CONTAINER_OF(node, struct space, floor_node)->purged_ms, 0);
+    forgotten_add(&waiting->found,
+                  CONTAINER_OF(node, struct lease_namespace, floor_node)->purged_ms, 0);
     return true;
 }
 
-static bool on_space(void *ctx, struct expiry_node *node)
+static bool on_namespace(void *ctx, struct expiry_node *node)
 {
     const struct waiting *waiting = ctx;
-    const struct space *space = CONTAINER_OF(node, struct space, due_node);
-    expiry_visit_due(&space->due, waiting->before_ms, on_lease, ctx);
+    const struct lease_namespace *ns = CONTAINER_OF(node, struct lease_namespace, due_node);
+    expiry_visit_due(&ns->due, waiting->before_ms, on_lease, ctx);
     return true;
 }
 

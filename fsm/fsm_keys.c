@@ -60,8 +60,8 @@ struct attempt {
     struct fsm *fsm;
     const struct op *op;
     enum row row;
-    struct space *space;       /* NULL: nothing is known of the namespace */
-    const struct owner *owner; /* the caller; NULL: nothing is known of it */
+    struct lease_namespace *ns; /* NULL: nothing is known of the namespace */
+    const struct owner *owner;  /* the caller; NULL: nothing is known of it */
     const struct key_item *item;
     const uint64_t *hash; /* of its key; NULL: not computed yet */
     struct lease *lease;  /* live, or NULL */
@@ -80,7 +80,7 @@ static bool tombstone_forbids(const struct attempt *attempt);
 static bool identity_differs(const struct attempt *attempt);
 static bool grace_runs(struct attempt *attempt);
 static bool limit_refuses(struct attempt *attempt);
-static bool make_room(struct fsm *fsm, struct space *space);
+static bool make_room(struct fsm *fsm, struct lease_namespace *ns);
 static void carry_out(struct attempt *attempt, enum action action);
 static void extend(struct fsm *fsm, struct lease *lease, const struct op *op);
 static bool refuse(struct attempt *attempt, enum outcome_kind kind);
@@ -102,8 +102,8 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
     struct attempt attempt = {.fsm = fsm, .op = op, .row = row_of(op)};
     uint64_t hashes[LEASE_PREFETCH_MAX];
     for (uint32_t i = 0; i < op->key_count; i++) {
-        if (i % LEASE_PREFETCH_MAX == 0 && attempt.space != NULL) {
-            lease_prefetch(attempt.space, &op->keys[i],
+        if (i % LEASE_PREFETCH_MAX == 0 && attempt.ns != NULL) {
+            lease_prefetch(attempt.ns, &op->keys[i],
                            (uint32_t)min_u64(op->key_count - i, LEASE_PREFETCH_MAX), hashes);
             attempt.hash = hashes;
         } else if (attempt.hash != NULL) {
@@ -119,7 +119,7 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
 static bool adds_too_much(struct fsm *fsm, const struct op *op)
 {
     const struct key_item *item = &op->keys[0];
-    const struct lease *lease = fsm_meet(fsm, space_find(&fsm->table, op->ns), item->key);
+    const struct lease *lease = fsm_meet(fsm, namespace_find(&fsm->table, op->ns), item->key);
     return lease != NULL && lease->state == LEASE_STATE_OWN &&
            slice_equal(owner_name(lease->owner), op->owner) &&
            (!item->has_if_token || item->if_token == lease->token) &&
@@ -129,20 +129,20 @@ static bool adds_too_much(struct fsm *fsm, const struct op *op)
 static void attempt_key(struct attempt *attempt, const struct key_item *item,
                         struct outcome *out_outcome)
 {
-    if (attempt->space == NULL) {
-        attempt->space = space_find(&attempt->fsm->table, attempt->op->ns);
+    if (attempt->ns == NULL) {
+        attempt->ns = namespace_find(&attempt->fsm->table, attempt->op->ns);
     }
-    if (attempt->owner == NULL && attempt->space != NULL) {
-        attempt->owner = owner_find(attempt->space, attempt->op->owner);
+    if (attempt->owner == NULL && attempt->ns != NULL) {
+        attempt->owner = owner_find(attempt->ns, attempt->op->owner);
     }
     *out_outcome = (struct outcome){0};
     attempt->item = item;
     attempt->outcome = out_outcome;
     if (attempt->hash != NULL) {
-        struct lease *found = lease_find_hashed(attempt->space, item->key, *attempt->hash);
-        attempt->lease = fsm_meet_found(attempt->fsm, attempt->space, item->key, found);
+        struct lease *found = lease_find_hashed(attempt->ns, item->key, *attempt->hash);
+        attempt->lease = fsm_meet_found(attempt->fsm, attempt->ns, item->key, found);
     } else {
-        attempt->lease = fsm_meet(attempt->fsm, attempt->space, item->key);
+        attempt->lease = fsm_meet(attempt->fsm, attempt->ns, item->key);
     }
     attempt->key_state = key_state_of(attempt->lease, attempt->owner);
     enum action action = decisions[attempt->row][attempt->key_state];
@@ -246,7 +246,7 @@ static bool tombstone_forbids(const struct attempt *attempt)
 {
     uint64_t if_token = attempt->item->if_token;
     const struct tombstone *tombstone =
-        attempt->space == NULL ? NULL : tombstone_find(attempt->space, attempt->item->key);
+        attempt->ns == NULL ? NULL : tombstone_find(attempt->ns, attempt->item->key);
     if (tombstone == NULL) {
         return fsm_forgotten_after(attempt->fsm, if_token);
     }
@@ -279,7 +279,7 @@ static bool grace_runs(struct attempt *attempt)
         return false;
     }
     fsm_forgotten_refresh(fsm);
-    uint64_t since_ms = fsm_unowned_since(fsm, attempt->space, attempt->item->key);
+    uint64_t since_ms = fsm_unowned_since(fsm, attempt->ns, attempt->item->key);
     uint64_t end_ms = fsm_after_ms(since_ms, attempt->op->grace_ms);
     if (end_ms <= fsm->clock_ms) {
         return false;
@@ -299,9 +299,8 @@ static bool limit_refuses(struct attempt *attempt)
             return refuse(attempt, OUTCOME_KIND_UNAVAILABLE);
         }
     }
-    while (per_namespace > 0 && attempt->space != NULL &&
-           attempt->space->leases.count >= per_namespace) {
-        if (!make_room(fsm, attempt->space)) {
+    while (per_namespace > 0 && attempt->ns != NULL && attempt->ns->leases.count >= per_namespace) {
+        if (!make_room(fsm, attempt->ns)) {
             attempt->outcome->limit = LIMIT_KIND_LEASES_PER_NAMESPACE;
             return refuse(attempt, OUTCOME_KIND_UNAVAILABLE);
         }
@@ -311,12 +310,11 @@ static bool limit_refuses(struct attempt *attempt)
 
 /* A lease that is dead and only waits for removal counts against no limit: it is removed now. False
  * when there is none, in the namespace or in all. */
-static bool make_room(struct fsm *fsm, struct space *space)
+static bool make_room(struct fsm *fsm, struct lease_namespace *ns)
 {
-    struct lease *lease =
-        space == NULL ? marks_first_lease(&fsm->marks) : space_first_marked(space);
+    struct lease *lease = ns == NULL ? marks_first_lease(&fsm->marks) : namespace_first_marked(ns);
     if (lease == NULL) {
-        lease = space == NULL ? lease_table_first_due(&fsm->table) : space_first_due(space);
+        lease = ns == NULL ? lease_table_first_due(&fsm->table) : namespace_first_due(ns);
     }
     if (lease == NULL || !fsm_lease_dead(lease, fsm->clock_ms)) {
         return false;

@@ -52,12 +52,12 @@ void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease)
     fsm_lease_end(fsm, lease, end.reason, end.ended_ms);
 }
 
-struct lease *fsm_meet(struct fsm *fsm, struct space *space, struct slice key)
+struct lease *fsm_meet(struct fsm *fsm, struct lease_namespace *ns, struct slice key)
 {
-    return space == NULL ? NULL : fsm_meet_found(fsm, space, key, lease_find(space, key));
+    return ns == NULL ? NULL : fsm_meet_found(fsm, ns, key, lease_find(ns, key));
 }
 
-struct lease *fsm_meet_found(struct fsm *fsm, struct space *space, struct slice key,
+struct lease *fsm_meet_found(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
                              struct lease *found)
 {
     if (found != NULL) {
@@ -66,7 +66,7 @@ struct lease *fsm_meet_found(struct fsm *fsm, struct space *space, struct slice 
         }
         fsm_lease_end_dead(fsm, found);
     }
-    struct tombstone *tombstone = tombstone_find(space, key);
+    struct tombstone *tombstone = tombstone_find(ns, key);
     if (tombstone != NULL && fsm_forgotten_end(fsm, tombstone->ended_ms)) {
         tombstone_forget(&fsm->table, tombstone);
     }
@@ -88,12 +88,12 @@ void fsm_end_all_dead(struct fsm *fsm)
 struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct key_item *item,
                               enum lease_state state)
 {
-    struct space *space = space_get(&fsm->table, op->ns);
-    struct tombstone *tombstone = tombstone_find(space, item->key);
+    struct lease_namespace *ns = namespace_get(&fsm->table, op->ns);
+    struct tombstone *tombstone = tombstone_find(ns, item->key);
     if (tombstone != NULL) {
         tombstone_remove(&fsm->table, tombstone);
     }
-    struct owner *owner = owner_get(&fsm->owners, space, op->owner, fsm->clock_ms);
+    struct owner *owner = owner_get(&fsm->owners, ns, op->owner, fsm->clock_ms);
     struct lease_grant grant = {
         .state = state,
         .token = fsm_draw_token(fsm),
@@ -104,7 +104,7 @@ struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct
         .meta = item->meta,
         .identity = item->identity,
     };
-    struct lease *lease = lease_add(&fsm->table, space, item->key, owner, &grant);
+    struct lease *lease = lease_add(&fsm->table, ns, item->key, owner, &grant);
     owner_link(&fsm->owners, lease);
     return lease;
 }
@@ -130,7 +130,7 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
         return;
     }
     CHECK(lease->state == LEASE_STATE_OWN);
-    struct owner *owner = owner_get(&fsm->owners, lease_space(lease), op->owner, fsm->clock_ms);
+    struct owner *owner = owner_get(&fsm->owners, lease_namespace(lease), op->owner, fsm->clock_ms);
     struct slice previous = self ? slice_from(NULL, 0) : owner_name(lease->owner);
     if (!self || destroy) {
         depart(fsm, lease, self ? END_REASON_TEARDOWN : END_REASON_TAKEN);
@@ -151,7 +151,7 @@ void fsm_note(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
     struct change change = {
         .kind = kind,
         .position = fsm_position(fsm),
-        .ns = space_name(lease_space(lease)),
+        .ns = namespace_name(lease_namespace(lease)),
         .key = lease_key(lease),
         .owner = owner_name(lease->owner),
         .previous_owner = previous_owner,
@@ -202,7 +202,7 @@ static void remember(struct fsm *fsm, struct lease *lease, const struct tombston
         forgotten_add(&table->forgotten, end->ended_ms, end->token);
         return;
     }
-    tombstone_add(table, lease_space(lease), lease_key(lease), end);
+    tombstone_add(table, lease_namespace(lease), lease_key(lease), end);
     if (table->tombstone_count > fsm->settings.tombstones_max) {
         tombstone_forget(table, lease_table_oldest_tombstone(table));
     }

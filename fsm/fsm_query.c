@@ -23,27 +23,28 @@ struct due_count {
     uint64_t count;
 };
 
-static struct space *space_of(const struct fsm *fsm, struct slice ns);
-static bool last_end(const struct fsm *fsm, const struct space *space, struct slice key,
+static struct lease_namespace *namespace_of(const struct fsm *fsm, struct slice ns_name);
+static bool last_end(const struct fsm *fsm, const struct lease_namespace *ns, struct slice key,
                      uint64_t *out_ended_ms);
 static struct lease_view view_of(const struct lease *lease);
 static bool filter_passes(const struct fsm_filter *filter, const struct lease *lease);
-static bool find_owner(const struct space *space, const struct fsm_filter *filter,
+static bool find_owner(const struct lease_namespace *ns, const struct fsm_filter *filter,
                        const struct owner **out_owner);
-static uint64_t held(const struct space *space, const struct owner *owner, enum lease_state state);
-static uint64_t unmarked(const struct space *space, enum lease_state state);
-static uint64_t walk_steps(const struct space *space, const struct owner *owner,
+static uint64_t held(const struct lease_namespace *ns, const struct owner *owner,
+                     enum lease_state state);
+static uint64_t unmarked(const struct lease_namespace *ns, enum lease_state state);
+static uint64_t walk_steps(const struct lease_namespace *ns, const struct owner *owner,
                            const struct fsm_filter *filter);
-static const struct lease *list_walked(const struct space *space, const struct owner *owner,
+static const struct lease *list_walked(const struct lease_namespace *ns, const struct owner *owner,
                                        const struct listing *listing, uint64_t steps);
-static void list_sorted(const struct space *space, const struct owner *owner,
+static void list_sorted(const struct lease_namespace *ns, const struct owner *owner,
                         const struct listing *listing);
 static bool show(const struct listing *listing, const struct lease *lease);
 static size_t collect(const struct owner *owner, const struct fsm_filter *filter, uint64_t now_ms,
                       const struct lease **out_leases);
 static size_t collect_list(const struct list *head, const struct fsm_filter *filter,
                            uint64_t now_ms, const struct lease **out_leases);
-static size_t collect_unpurged(const struct space *space, const struct fsm_filter *filter,
+static size_t collect_unpurged(const struct lease_namespace *ns, const struct fsm_filter *filter,
                                uint64_t now_ms, const struct lease **out_leases);
 static int compare_keys(const void *a, const void *b);
 
@@ -56,11 +57,11 @@ static bool on_due(void *ctx, struct expiry_node *node);
 static bool on_due_counted(void *ctx, struct expiry_node *node);
 static bool on_view(void *ctx, const struct lease_view *view);
 
-bool fsm_query_owner(const struct fsm *fsm, struct slice ns, struct slice key, uint64_t now_ms,
+bool fsm_query_owner(const struct fsm *fsm, struct slice ns_name, struct slice key, uint64_t now_ms,
                      struct lease_view *out_view)
 {
-    const struct space *space = space_of(fsm, ns);
-    const struct lease *lease = space == NULL ? NULL : lease_find(space, key);
+    const struct lease_namespace *ns = namespace_of(fsm, ns_name);
+    const struct lease *lease = ns == NULL ? NULL : lease_find(ns, key);
     if (lease == NULL || fsm_lease_dead(lease, now_ms)) {
         return false;
     }
@@ -68,30 +69,30 @@ bool fsm_query_owner(const struct fsm *fsm, struct slice ns, struct slice key, u
     return true;
 }
 
-bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns, struct slice key_or_prefix,
+bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns_name, struct slice key_or_prefix,
                          bool exact, uint64_t now_ms)
 {
-    const struct space *space = space_of(fsm, ns);
-    if (space == NULL || expiry_first_ms(&space->due) >= now_ms) {
+    const struct lease_namespace *ns = namespace_of(fsm, ns_name);
+    if (ns == NULL || expiry_first_ms(&ns->due) >= now_ms) {
         return false; /* nothing is due here: the usual case, and keys may be many */
     }
     struct due_search search = {.key_or_prefix = key_or_prefix, .exact = exact};
     if (exact) {
-        struct lease *lease = lease_find(space, key_or_prefix);
+        struct lease *lease = lease_find(ns, key_or_prefix);
         return lease != NULL && lease_expiry_ms(lease) < now_ms && !lease_marked(lease);
     }
-    expiry_visit_due(&space->due, now_ms, on_due, &search);
+    expiry_visit_due(&ns->due, now_ms, on_due, &search);
     return search.found;
 }
 
-bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns, struct slice key,
+bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns_name, struct slice key,
                          struct tombstone_view *out_view)
 {
-    const struct space *space = space_of(fsm, ns);
-    if (space == NULL) {
+    const struct lease_namespace *ns = namespace_of(fsm, ns_name);
+    if (ns == NULL) {
         return false;
     }
-    const struct lease *lease = lease_find(space, key);
+    const struct lease *lease = lease_find(ns, key);
     if (lease != NULL) {
         if (!fsm_lease_dead(lease, fsm->clock_ms)) {
             return false;
@@ -109,7 +110,7 @@ bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns, struct slice ke
         };
         return true;
     }
-    const struct tombstone *tombstone = tombstone_find(space, key);
+    const struct tombstone *tombstone = tombstone_find(ns, key);
     if (tombstone == NULL || fsm_forgotten_end(fsm, tombstone->ended_ms)) {
         return false;
     }
@@ -125,17 +126,18 @@ bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns, struct slice ke
 
 uint64_t fsm_query_unowned_since(const struct fsm *fsm, struct slice ns, struct slice key)
 {
-    return fsm_unowned_since(fsm, space_of(fsm, ns), key);
+    return fsm_unowned_since(fsm, namespace_of(fsm, ns), key);
 }
 
-uint64_t fsm_unowned_since(const struct fsm *fsm, const struct space *space, struct slice key)
+uint64_t fsm_unowned_since(const struct fsm *fsm, const struct lease_namespace *ns,
+                           struct slice key)
 {
     uint64_t since_ms = fsm->lost_ms;
     uint64_t ended_ms = 0;
-    if (space != NULL) {
-        since_ms = max_u64(since_ms, space->purged_ms);
+    if (ns != NULL) {
+        since_ms = max_u64(since_ms, ns->purged_ms);
     }
-    if (space == NULL || !last_end(fsm, space, key, &ended_ms)) {
+    if (ns == NULL || !last_end(fsm, ns, key, &ended_ms)) {
         ended_ms = fsm_forgotten(fsm).until_ms;
     }
     return max_u64(since_ms, ended_ms);
@@ -145,18 +147,17 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
                     fsm_view_cb cb, void *ctx)
 {
     struct listing listing = {.filter = filter, .now_ms = now_ms, .cb = cb, .ctx = ctx};
-    const struct space *space = space_of(fsm, filter->ns);
+    const struct lease_namespace *ns = namespace_of(fsm, filter->ns);
     const struct owner *owner = NULL;
-    if (space == NULL || !find_owner(space, filter, &owner)) {
+    if (ns == NULL || !find_owner(ns, filter, &owner)) {
         return;
     }
-    const struct lease *last =
-        list_walked(space, owner, &listing, walk_steps(space, owner, filter));
+    const struct lease *last = list_walked(ns, owner, &listing, walk_steps(ns, owner, filter));
     if (last != NULL) {
         struct fsm_filter rest = *filter;
         rest.after = lease_key(last);
         listing.filter = &rest;
-        list_sorted(space, owner, &listing);
+        list_sorted(ns, owner, &listing);
     }
 }
 
@@ -164,17 +165,16 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
  * matter, and for an owner while there are marks, every lease is looked at. */
 uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter, uint64_t now_ms)
 {
-    const struct space *space = space_of(fsm, filter->ns);
+    const struct lease_namespace *ns = namespace_of(fsm, filter->ns);
     const struct owner *owner = NULL;
-    if (space == NULL || !find_owner(space, filter, &owner)) {
+    if (ns == NULL || !find_owner(ns, filter, &owner)) {
         return 0;
     }
     if (filter->prefix.len == 0 && filter->after.base == NULL &&
-        (owner == NULL || space->marked == 0)) {
+        (owner == NULL || ns->marked == 0)) {
         struct due_count due = {.owner = owner, .state = filter->state};
-        expiry_visit_due(&space->due, now_ms, on_due_counted, &due);
-        return (owner == NULL ? unmarked(space, filter->state)
-                              : held(space, owner, filter->state)) -
+        expiry_visit_due(&ns->due, now_ms, on_due_counted, &due);
+        return (owner == NULL ? unmarked(ns, filter->state) : held(ns, owner, filter->state)) -
                due.count;
     }
     if (owner != NULL) {
@@ -183,36 +183,37 @@ uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter,
     uint64_t count = 0;
     const struct listing listing = {
         .filter = filter, .now_ms = now_ms, .cb = on_view, .ctx = &count};
-    (void)list_walked(space, NULL, &listing, UINT64_MAX);
+    (void)list_walked(ns, NULL, &listing, UINT64_MAX);
     return count;
 }
 
 struct slice fsm_query_next_namespace(const struct fsm *fsm, struct slice after)
 {
-    const struct tree *spaces = &fsm->table.spaces;
-    struct tree_node *node = after.len == 0 ? tree_first(spaces) : tree_find_after(spaces, after);
-    while (node != NULL && CONTAINER_OF(node, struct space, node)->leases.count == 0) {
+    const struct tree *namespaces = &fsm->table.namespaces;
+    struct tree_node *node =
+        after.len == 0 ? tree_first(namespaces) : tree_find_after(namespaces, after);
+    while (node != NULL && CONTAINER_OF(node, struct lease_namespace, node)->leases.count == 0) {
         node = tree_next(node);
     }
     return node == NULL ? (struct slice){0} : tree_key(node);
 }
 
-static struct space *space_of(const struct fsm *fsm, struct slice ns)
+static struct lease_namespace *namespace_of(const struct fsm *fsm, struct slice ns_name)
 {
-    return space_find(&fsm->table, ns);
+    return namespace_find(&fsm->table, ns_name);
 }
 
 /* When the last lease of an absent key ended; false when that is forgotten. */
-static bool last_end(const struct fsm *fsm, const struct space *space, struct slice key,
+static bool last_end(const struct fsm *fsm, const struct lease_namespace *ns, struct slice key,
                      uint64_t *out_ended_ms)
 {
-    const struct lease *lease = lease_find(space, key);
+    const struct lease *lease = lease_find(ns, key);
     if (lease != NULL) {
         CHECK(fsm_lease_dead(lease, fsm->clock_ms));
         *out_ended_ms = fsm_dead_end(lease).ended_ms;
         return !fsm_forgotten_end(fsm, *out_ended_ms);
     }
-    const struct tombstone *tombstone = tombstone_find(space, key);
+    const struct tombstone *tombstone = tombstone_find(ns, key);
     if (tombstone == NULL) {
         return false;
     }
@@ -223,7 +224,7 @@ static bool last_end(const struct fsm *fsm, const struct space *space, struct sl
 static struct lease_view view_of(const struct lease *lease)
 {
     return (struct lease_view){
-        .ns = space_name(lease_space(lease)),
+        .ns = namespace_name(lease_namespace(lease)),
         .key = lease_key(lease),
         .owner = owner_name(lease->owner),
         .state = lease->state,
@@ -245,57 +246,57 @@ static bool filter_passes(const struct fsm_filter *filter, const struct lease *l
 }
 
 /* Whose leases pass; NULL: everybody's. False: nobody's. */
-static bool find_owner(const struct space *space, const struct fsm_filter *filter,
+static bool find_owner(const struct lease_namespace *ns, const struct fsm_filter *filter,
                        const struct owner **out_owner)
 {
-    *out_owner = filter->owner.base == NULL ? NULL : owner_find(space, filter->owner);
+    *out_owner = filter->owner.base == NULL ? NULL : owner_find(ns, filter->owner);
     return filter->owner.base == NULL || *out_owner != NULL;
 }
 
 /* Leases of the owner, or of all (NULL), in this state; dead ones too. */
-static uint64_t held(const struct space *space, const struct owner *owner, enum lease_state state)
+static uint64_t held(const struct lease_namespace *ns, const struct owner *owner,
+                     enum lease_state state)
 {
-    uint64_t own = owner != NULL ? owner->own_count : space->own_count;
-    uint64_t del = owner != NULL ? owner->del_count : space->del_count;
+    uint64_t own = owner != NULL ? owner->own_count : ns->own_count;
+    uint64_t del = owner != NULL ? owner->del_count : ns->del_count;
     return (state == LEASE_STATE_DEL ? 0 : own) + (state == LEASE_STATE_OWN ? 0 : del);
 }
 
 /* Leases in this state that are under no mark; due ones too. Only a purge marks `del` ones, so
  * while one lasts those that were granted since are looked at. */
-static uint64_t unmarked(const struct space *space, enum lease_state state)
+static uint64_t unmarked(const struct lease_namespace *ns, enum lease_state state)
 {
-    uint64_t all = space->leases.count - space->marked;
+    uint64_t all = ns->leases.count - ns->marked;
     if (state == 0) {
         return all;
     }
     const struct fsm_filter filter = {.state = LEASE_STATE_DEL};
-    uint64_t del =
-        space->purge_upto == 0 ? space->del_count : collect_unpurged(space, &filter, 0, NULL);
+    uint64_t del = ns->purge_upto == 0 ? ns->del_count : collect_unpurged(ns, &filter, 0, NULL);
     return state == LEASE_STATE_DEL ? del : all - del;
 }
 
 /* Many matches are met soon by a walk over the keys; few are collected from the lists of their
  * owners and sorted. Which of the two depends on where they lie, so a listing walks for as long as
  * collecting would take, and then collects the rest: at most twice the cheaper one. */
-static uint64_t walk_steps(const struct space *space, const struct owner *owner,
+static uint64_t walk_steps(const struct lease_namespace *ns, const struct owner *owner,
                            const struct fsm_filter *filter)
 {
-    if (owner == NULL && space->marked == 0 && (filter->state == 0 || filter->prefix.len > 0)) {
+    if (owner == NULL && ns->marked == 0 && (filter->state == 0 || filter->prefix.len > 0)) {
         return UINT64_MAX; /* a prefix says where to walk */
     }
-    uint64_t owners = owner == NULL && space->purge_upto == 0 ? space->owners.count : 1;
-    return owners + min_u64(held(space, owner, filter->state), unmarked(space, 0)) * SORT_STEPS;
+    uint64_t owners = owner == NULL && ns->purge_upto == 0 ? ns->owners.count : 1;
+    return owners + min_u64(held(ns, owner, filter->state), unmarked(ns, 0)) * SORT_STEPS;
 }
 
 /* From the first key that may match, in the order of keys. Returns the last lease that it passed
  * when the steps are used up, NULL when there is nothing left to show. */
-static const struct lease *list_walked(const struct space *space, const struct owner *owner,
+static const struct lease *list_walked(const struct lease_namespace *ns, const struct owner *owner,
                                        const struct listing *listing, uint64_t steps)
 {
     const struct fsm_filter *filter = listing->filter;
     bool after = filter->after.base != NULL && slice_compare(filter->after, filter->prefix) >= 0;
-    struct key_order_walk walk = after ? key_order_after(&space->leases, filter->after)
-                                       : key_order_from(&space->leases, filter->prefix);
+    struct key_order_walk walk = after ? key_order_after(&ns->leases, filter->after)
+                                       : key_order_from(&ns->leases, filter->prefix);
     const struct lease *passed = NULL;
     for (const struct lease *lease; (lease = key_order_next(&walk)) != NULL; passed = lease) {
         if (steps-- == 0) {
@@ -313,11 +314,11 @@ static const struct lease *list_walked(const struct space *space, const struct o
     return NULL;
 }
 
-static void list_sorted(const struct space *space, const struct owner *owner,
+static void list_sorted(const struct lease_namespace *ns, const struct owner *owner,
                         const struct listing *listing)
 {
     const struct fsm_filter *filter = listing->filter;
-    uint64_t room = min_u64(held(space, owner, filter->state), unmarked(space, 0));
+    uint64_t room = min_u64(held(ns, owner, filter->state), unmarked(ns, 0));
     if (room == 0) {
         return;
     }
@@ -325,10 +326,10 @@ static void list_sorted(const struct space *space, const struct owner *owner,
     size_t count = 0;
     if (owner != NULL) {
         count = collect(owner, filter, listing->now_ms, leases);
-    } else if (space->purge_upto != 0) {
-        count = collect_unpurged(space, filter, listing->now_ms, leases);
+    } else if (ns->purge_upto != 0) {
+        count = collect_unpurged(ns, filter, listing->now_ms, leases);
     } else {
-        for (struct tree_node *node = tree_first(&space->owners); node != NULL;
+        for (struct tree_node *node = tree_first(&ns->owners); node != NULL;
              node = tree_next(node)) {
             count += collect(CONTAINER_OF(node, struct owner, node), filter, listing->now_ms,
                              leases + count);
@@ -390,14 +391,14 @@ static size_t collect_list(const struct list *head, const struct fsm_filter *fil
     return count;
 }
 
-static size_t collect_unpurged(const struct space *space, const struct fsm_filter *filter,
+static size_t collect_unpurged(const struct lease_namespace *ns, const struct fsm_filter *filter,
                                uint64_t now_ms, const struct lease **out_leases)
 {
     size_t count = 0;
-    const struct list *head = &space->by_token;
+    const struct list *head = &ns->by_token;
     for (const struct list *link = head->prev; link != head; link = link->prev) {
         const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, token_link);
-        if (lease->token <= space->purge_upto) {
+        if (lease->token <= ns->purge_upto) {
             break;
         }
         count += collect_one(lease, filter, now_ms, out_leases, count);

@@ -7,15 +7,15 @@
 static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms);
 static void name_departures(struct fsm *fsm, const struct owner *owner, const struct op *op,
                             struct result *out_result);
-static uint64_t count_alive(const struct fsm *fsm, const struct space *space);
+static uint64_t count_alive(const struct fsm *fsm, const struct lease_namespace *ns);
 static bool on_due(void *ctx, struct expiry_node *node);
 
 /* Dead leases leave the set first, so that the version and the departures are those of the clock,
  * not of how far removal came. */
 void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
-    struct space *space = space_find(&fsm->table, op->ns);
-    struct owner *owner = space == NULL ? NULL : owner_find(space, op->owner);
+    struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
+    struct owner *owner = ns == NULL ? NULL : owner_find(ns, op->owner);
     if (owner == NULL) {
         out_result->set_version = fsm->owners.forgotten_version;
         out_result->list_again =
@@ -44,8 +44,8 @@ void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *ou
 
 void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
-    struct space *space = space_find(&fsm->table, op->ns);
-    struct owner *owner = space == NULL ? NULL : owner_find(space, op->owner);
+    struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
+    struct owner *owner = ns == NULL ? NULL : owner_find(ns, op->owner);
     if (owner == NULL) {
         return;
     }
@@ -62,7 +62,7 @@ void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *
     }
     if (out_result->count > 0) {
         struct mark_scope scope = {
-            .space = space,
+            .ns = ns,
             .owner = owner,
             .upto = fsm_draw_token(fsm),
             .set_ms = fsm->clock_ms,
@@ -74,28 +74,28 @@ void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *
 
 void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
-    struct space *space = space_get(&fsm->table, op->ns);
-    out_result->count = count_alive(fsm, space);
+    struct lease_namespace *ns = namespace_get(&fsm->table, op->ns);
+    out_result->count = count_alive(fsm, ns);
     if (out_result->count > 0) {
         struct mark_scope scope = {
-            .space = space,
+            .ns = ns,
             .upto = fsm_draw_token(fsm),
             .set_ms = fsm->clock_ms,
-            .remaining = space->leases.count - space->marked,
+            .remaining = ns->leases.count - ns->marked,
         };
         marks_set(&fsm->marks, &scope);
     }
-    if (fsm_forgotten_end(fsm, space->purged_ms)) {
-        forgotten_add(&fsm->table.forgotten, space->purged_ms, 0);
+    if (fsm_forgotten_end(fsm, ns->purged_ms)) {
+        forgotten_add(&fsm->table.forgotten, ns->purged_ms, 0);
     }
-    space_set_purged(&fsm->table, space, fsm->clock_ms);
+    namespace_set_purged(&fsm->table, ns, fsm->clock_ms);
 }
 
 /* Many leases of a large part of the namespace: the queue is put in order once, in linear time. */
 static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms)
 {
     uint64_t expiry_ms = fsm_after_ms(fsm->clock_ms, ttl_ms);
-    bool many = owner->own_count > owner->space->leases.count / 8;
+    bool many = owner->own_count > owner->ns->leases.count / 8;
     for (struct list *link = owner->own.next; link != &owner->own; link = link->next) {
         struct lease *lease = CONTAINER_OF(link, struct lease, owner_link);
         if (many) {
@@ -105,7 +105,7 @@ static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms)
         }
     }
     if (many) {
-        lease_extend_end(&fsm->table, owner->space);
+        lease_extend_end(&fsm->table, owner->ns);
     }
 }
 
@@ -140,11 +140,11 @@ static void name_departures(struct fsm *fsm, const struct owner *owner, const st
 }
 
 /* Leases of the namespace that are neither due nor under a mark. */
-static uint64_t count_alive(const struct fsm *fsm, const struct space *space)
+static uint64_t count_alive(const struct fsm *fsm, const struct lease_namespace *ns)
 {
     uint64_t due = 0;
-    expiry_visit_due(&space->due, fsm->clock_ms, on_due, &due);
-    return space->leases.count - space->marked - due;
+    expiry_visit_due(&ns->due, fsm->clock_ms, on_due, &due);
+    return ns->leases.count - ns->marked - due;
 }
 
 static bool on_due(void *ctx, struct expiry_node *node)

@@ -109,7 +109,7 @@ static inline bool fsm_lease_dead(const struct lease *lease, uint64_t now_ms)
 static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease *lease)
 {
     return fsm->redis_token != 0 && lease->token > fsm->redis_token &&
-           redis_namespace(space_name(lease_space(lease)));
+           redis_namespace(namespace_name(lease_namespace(lease)));
 }
 
 /* Why and when a dead lease ended. */
@@ -121,9 +121,9 @@ void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease);
 
 /* The live lease of the key, or NULL. A dead one is ended, and a tombstone that is due forgotten,
  * so that whether removal came that far makes no difference. */
-struct lease *fsm_meet(struct fsm *fsm, struct space *space, struct slice key);
+struct lease *fsm_meet(struct fsm *fsm, struct lease_namespace *ns, struct slice key);
 /* The same where the caller has looked already: `found` is what lease_find gives. */
-struct lease *fsm_meet_found(struct fsm *fsm, struct space *space, struct slice key,
+struct lease *fsm_meet_found(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
                              struct lease *found);
 
 /* Removes every lease that is dead now. */
@@ -155,7 +155,8 @@ void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_r
 
 /* --- fsm_query.c */
 
-/* Cluster time since which an absent key is unowned; `space` may be NULL. */
-uint64_t fsm_unowned_since(const struct fsm *fsm, const struct space *space, struct slice key);
+/* Cluster time since which an absent key is unowned; `ns` may be NULL. */
+uint64_t fsm_unowned_since(const struct fsm *fsm, const struct lease_namespace *ns,
+                           struct slice key);
 
 #endif

@@ -16,8 +16,8 @@ struct sums {
     uint64_t floors;
     uint64_t idle;
     uint64_t marked;
-    uint64_t spaces_with_leases;
-    uint64_t space_digest;
+    uint64_t namespaces_with_leases;
+    uint64_t namespace_digest;
     uint64_t tombstone_digest;
     uint64_t owner_digest;
     uint64_t departure_digest;
@@ -25,11 +25,12 @@ struct sums {
 
 static const char *check_scalars(const struct fsm *fsm);
 static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retention_ms);
-static const char *check_space(const struct fsm *fsm, struct space *space, struct sums *sums);
+static const char *check_namespace(const struct fsm *fsm, struct lease_namespace *ns,
+                                   struct sums *sums);
 static const char *check_lease(const struct fsm *fsm, const struct lease *lease, struct sums *sums);
-static const char *check_lease_structures(const struct space *space, uint64_t *digest);
+static const char *check_lease_structures(const struct lease_namespace *ns, uint64_t *digest);
 static const char *check_owner_lists(const struct owner *owner);
-static const char *check_token_order(const struct space *space);
+static const char *check_token_order(const struct lease_namespace *ns);
 static const char *check_tombstone(const struct fsm *fsm, const struct tombstone *tombstone);
 static const char *check_owner(const struct fsm *fsm, const struct owner *owner, struct sums *sums);
 static const char *check_departures(const struct owner *owner, struct sums *sums);
@@ -47,9 +48,9 @@ const char *invariants_check(const struct fsm *fsm)
 {
     const char *broken = NULL;
     uint64_t digest = 0;
-    for (struct tree_node *node = tree_first(&fsm->table.spaces); broken == NULL && node != NULL;
-         node = tree_next(node)) {
-        broken = check_lease_structures(CONTAINER_OF(node, struct space, node), &digest);
+    for (struct tree_node *node = tree_first(&fsm->table.namespaces);
+         broken == NULL && node != NULL; node = tree_next(node)) {
+        broken = check_lease_structures(CONTAINER_OF(node, struct lease_namespace, node), &digest);
     }
     if (broken == NULL) {
         broken = invariants_check_loaded(fsm);
@@ -61,12 +62,12 @@ const char *invariants_check_loaded(const struct fsm *fsm)
 {
     const char *broken = check_scalars(fsm);
     struct sums sums = {0};
-    if (broken == NULL && !tree_sound(&fsm->table.spaces)) {
+    if (broken == NULL && !tree_sound(&fsm->table.namespaces)) {
         broken = "the tree of namespaces is out of order";
     }
-    for (struct tree_node *node = tree_first(&fsm->table.spaces); broken == NULL && node != NULL;
-         node = tree_next(node)) {
-        broken = check_space(fsm, CONTAINER_OF(node, struct space, node), &sums);
+    for (struct tree_node *node = tree_first(&fsm->table.namespaces);
+         broken == NULL && node != NULL; node = tree_next(node)) {
+        broken = check_namespace(fsm, CONTAINER_OF(node, struct lease_namespace, node), &sums);
     }
     if (broken == NULL) {
         broken = check_departure_order(fsm);
@@ -107,10 +108,10 @@ const char *invariants_check_step(const struct fsm *before, const struct fsm *af
         after->owners.forgotten_version < before->owners.forgotten_version) {
         return "something forgotten came back";
     }
-    for (const struct tree_node *at = tree_first(&before->table.spaces); at != NULL;
+    for (const struct tree_node *at = tree_first(&before->table.namespaces); at != NULL;
          at = tree_next(at)) {
-        const struct space *old = CONTAINER_OF_CONST(at, struct space, node);
-        const struct space *new = space_find(&after->table, tree_key(at));
+        const struct lease_namespace *old = CONTAINER_OF_CONST(at, struct lease_namespace, node);
+        const struct lease_namespace *new = namespace_find(&after->table, tree_key(at));
         struct key_order_walk walk = key_order_all(&old->leases);
         for (const struct lease *was; new != NULL && (was = key_order_next(&walk)) != NULL;) {
             const struct lease *lease = lease_find(new, lease_key(was));
@@ -141,7 +142,7 @@ static const char *check_scalars(const struct fsm *fsm)
     if (!list_empty(&fsm->table.loose) || !list_empty(&fsm->owners.loose)) {
         return "something was left untidied";
     }
-    if (!fsm->born && (fsm->table.spaces.count > 0 || fsm->origins.origins.count > 0)) {
+    if (!fsm->born && (fsm->table.namespaces.count > 0 || fsm->origins.origins.count > 0)) {
         return "the table has data before the bootstrap";
     }
     if (!expiry_sound(&fsm->table.due) || !expiry_sound(&fsm->table.ages) ||
@@ -157,48 +158,45 @@ static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retentio
     return before_ms <= fsm->clock_ms && before_ms >= sub_or_zero_u64(fsm->clock_ms, retention_ms);
 }
 
-static const char *check_space(const struct fsm *fsm, struct space *space, struct sums *sums)
+static const char *check_namespace(const struct fsm *fsm, struct lease_namespace *ns,
+                                   struct sums *sums)
 {
-    if (!tree_sound(&space->tombstones) || !tree_sound(&space->owners)) {
+    if (!tree_sound(&ns->tombstones) || !tree_sound(&ns->owners)) {
         return "a tree of a namespace is out of order";
     }
-    if (space->leases.count + space->tombstones.count + space->owners.count == 0 &&
-        space->purged_ms == 0) {
+    if (ns->leases.count + ns->tombstones.count + ns->owners.count == 0 && ns->purged_ms == 0) {
         return "a namespace is kept without need";
     }
-    bool queued = expiry_contains(&space->due_node);
-    if (queued != (space->leases.count > 0) ||
-        (queued &&
-         fsm->table.due.entries[space->due_node.idx].at_ms != expiry_first_ms(&space->due))) {
+    bool queued = expiry_contains(&ns->due_node);
+    if (queued != (ns->leases.count > 0) ||
+        (queued && fsm->table.due.entries[ns->due_node.idx].at_ms != expiry_first_ms(&ns->due))) {
         return "a namespace stands in the wrong place of the queue";
     }
-    if (expiry_contains(&space->floor_node) != (space->purged_ms > 0) ||
-        space->purged_ms > fsm->clock_ms) {
+    if (expiry_contains(&ns->floor_node) != (ns->purged_ms > 0) || ns->purged_ms > fsm->clock_ms) {
         return "a purge is not where it belongs";
     }
-    sums->floors += space->purged_ms > 0;
-    sums->spaces_with_leases += queued;
-    sums->space_digest += space_digest(space);
-    sums->marked += space->marked;
+    sums->floors += ns->purged_ms > 0;
+    sums->namespaces_with_leases += queued;
+    sums->namespace_digest += namespace_digest(ns);
+    sums->marked += ns->marked;
     uint64_t own = sums->own;
     uint64_t del = sums->del;
     const char *broken = NULL;
-    struct key_order_walk walk = key_order_all(&space->leases);
+    struct key_order_walk walk = key_order_all(&ns->leases);
     for (const struct lease *lease; broken == NULL && (lease = key_order_next(&walk)) != NULL;) {
         broken = check_lease(fsm, lease, sums);
     }
-    if (broken == NULL &&
-        (sums->own - own != space->own_count || sums->del - del != space->del_count)) {
+    if (broken == NULL && (sums->own - own != ns->own_count || sums->del - del != ns->del_count)) {
         broken = "the counters of a namespace are wrong";
     }
-    for (struct tree_node *node = tree_first(&space->tombstones); broken == NULL && node != NULL;
+    for (struct tree_node *node = tree_first(&ns->tombstones); broken == NULL && node != NULL;
          node = tree_next(node)) {
         const struct tombstone *tombstone = CONTAINER_OF(node, struct tombstone, node);
         broken = check_tombstone(fsm, tombstone);
         sums->tombstones++;
         sums->tombstone_digest += tombstone_digest(tombstone);
     }
-    for (struct tree_node *node = tree_first(&space->owners); broken == NULL && node != NULL;
+    for (struct tree_node *node = tree_first(&ns->owners); broken == NULL && node != NULL;
          node = tree_next(node)) {
         broken = check_owner(fsm, CONTAINER_OF(node, struct owner, node), sums);
     }
@@ -218,7 +216,7 @@ static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
         lease->since_ms > fsm->clock_ms || lease->written_index > fsm->index) {
         return "a lease has impossible times";
     }
-    if (tombstone_find(lease_space(lease), lease_key(lease)) != NULL) {
+    if (tombstone_find(lease_namespace(lease), lease_key(lease)) != NULL) {
         return "a key has a lease and a tombstone";
     }
     sums->own += lease->state == LEASE_STATE_OWN;
@@ -227,28 +225,28 @@ static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
 }
 
 /* Adds the digests of the namespace's leases. */
-static const char *check_lease_structures(const struct space *space, uint64_t *digest)
+static const char *check_lease_structures(const struct lease_namespace *ns, uint64_t *digest)
 {
-    if (!key_order_sound(&space->leases)) {
+    if (!key_order_sound(&ns->leases)) {
         return "the leases of a namespace are out of order";
     }
-    if (!key_index_sound(&space->keys) || space->keys.count != space->leases.count) {
+    if (!key_index_sound(&ns->keys) || ns->keys.count != ns->leases.count) {
         return "the index of keys of a namespace is wrong";
     }
-    if (!expiry_sound(&space->due) || space->due.count != space->leases.count) {
+    if (!expiry_sound(&ns->due) || ns->due.count != ns->leases.count) {
         return "the queue of a namespace is out of order";
     }
-    struct key_order_walk walk = key_order_all(&space->leases);
+    struct key_order_walk walk = key_order_all(&ns->leases);
     for (const struct lease *lease; (lease = key_order_next(&walk)) != NULL;) {
-        if (owner_find(space, owner_name(lease->owner)) != lease->owner ||
-            lease_space(lease) != space) {
+        if (owner_find(ns, owner_name(lease->owner)) != lease->owner ||
+            lease_namespace(lease) != ns) {
             return "a lease names an owner that is not in its namespace";
         }
-        if (lease_find(space, lease_key(lease)) != lease) {
+        if (lease_find(ns, lease_key(lease)) != lease) {
             return "a lease is not found by its key";
         }
-        if (lease->due_node.idx >= space->due.count ||
-            space->due.entries[lease->due_node.idx].node != &lease->due_node) {
+        if (lease->due_node.idx >= ns->due.count ||
+            ns->due.entries[lease->due_node.idx].node != &lease->due_node) {
             return "a lease is not in the queue";
         }
         if (!lease_digest_sound(lease)) {
@@ -256,8 +254,8 @@ static const char *check_lease_structures(const struct space *space, uint64_t *d
         }
         *digest += lease_digest(lease);
     }
-    const char *broken = check_token_order(space);
-    for (struct tree_node *node = tree_first(&space->owners); broken == NULL && node != NULL;
+    const char *broken = check_token_order(ns);
+    for (struct tree_node *node = tree_first(&ns->owners); broken == NULL && node != NULL;
          node = tree_next(node)) {
         broken = check_owner_lists(CONTAINER_OF(node, struct owner, node));
     }
@@ -287,19 +285,18 @@ static const char *check_owner_lists(const struct owner *owner)
     return NULL;
 }
 
-static const char *check_token_order(const struct space *space)
+static const char *check_token_order(const struct lease_namespace *ns)
 {
     uint64_t before = 0;
     uint64_t count = 0;
-    for (const struct list *link = space->by_token.next; link != &space->by_token;
-         link = link->next) {
+    for (const struct list *link = ns->by_token.next; link != &ns->by_token; link = link->next) {
         const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, token_link);
-        if (lease->token <= before || ++count > space->leases.count) {
+        if (lease->token <= before || ++count > ns->leases.count) {
             return "leases are not in the order of their tokens";
         }
         before = lease->token;
     }
-    return count == space->leases.count ? NULL : "a lease is missing in the order of tokens";
+    return count == ns->leases.count ? NULL : "a lease is missing in the order of tokens";
 }
 
 static const char *check_tombstone(const struct fsm *fsm, const struct tombstone *tombstone)
@@ -410,7 +407,7 @@ static const char *check_marks(const struct fsm *fsm, uint64_t marked)
 static uint64_t count_remaining(const struct mark *mark)
 {
     uint64_t count = 0;
-    for (const struct list *link = mark->space->by_token.next; link != &mark->space->by_token;
+    for (const struct list *link = mark->ns->by_token.next; link != &mark->ns->by_token;
          link = link->next) {
         const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, token_link);
         if (lease->token > mark->upto) {
@@ -539,10 +536,10 @@ static const char *check_sums(const struct fsm *fsm, const struct sums *sums)
         return "a count is wrong";
     }
     if (sums->tombstones != table->ages.count || sums->floors != table->floors.count ||
-        sums->idle != fsm->owners.idle.count || sums->spaces_with_leases != table->due.count) {
+        sums->idle != fsm->owners.idle.count || sums->namespaces_with_leases != table->due.count) {
         return "a queue has too many elements";
     }
-    if (sums->space_digest != table->space_digest ||
+    if (sums->namespace_digest != table->namespace_digest ||
         sums->tombstone_digest != table->tombstone_digest ||
         sums->owner_digest != fsm->owners.owner_digest ||
         sums->departure_digest != fsm->owners.departure_digest) {

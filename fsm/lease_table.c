@@ -23,14 +23,14 @@ static struct slice key_of_key_node(const struct key_index_node *node);
 static uint64_t digest_fixed_anew(const struct lease *lease);
 static uint64_t digest_with_expiry(const struct lease *lease, uint64_t expiry_ms);
 static bool lease_due_before(const struct expiry_node *a, const struct expiry_node *b);
-static bool space_due_before(const struct expiry_node *a, const struct expiry_node *b);
-static bool space_floor_before(const struct expiry_node *a, const struct expiry_node *b);
+static bool namespace_due_before(const struct expiry_node *a, const struct expiry_node *b);
+static bool namespace_floor_before(const struct expiry_node *a, const struct expiry_node *b);
 static bool tombstone_age_before(const struct expiry_node *a, const struct expiry_node *b);
-static bool space_is_empty(const struct space *space);
-static void space_free(struct lease_table *table, struct space *space);
-static void space_free_leases(struct lease_table *table, struct space *space);
-static size_t space_index_len(const struct space *space);
-static void space_due_changed(struct lease_table *table, struct space *space);
+static bool namespace_is_empty(const struct lease_namespace *ns);
+static void namespace_free(struct lease_table *table, struct lease_namespace *ns);
+static void namespace_free_leases(struct lease_table *table, struct lease_namespace *ns);
+static size_t namespace_index_len(const struct lease_namespace *ns);
+static void namespace_due_changed(struct lease_table *table, struct lease_namespace *ns);
 static void lease_will_change(struct lease_table *table, const struct lease *lease);
 static void lease_free(struct lease_table *table, struct lease *lease);
 static void write_grant(struct lease_table *table, struct lease *lease,
@@ -44,10 +44,10 @@ static void count_lease(struct lease_table *table, const struct lease *lease, ui
 void lease_table_init(struct lease_table *table)
 {
     *table = (struct lease_table){0};
-    tree_init(&table->spaces);
-    expiry_init(&table->due, space_due_before);
+    tree_init(&table->namespaces);
+    expiry_init(&table->due, namespace_due_before);
     expiry_init(&table->ages, tombstone_age_before);
-    expiry_init(&table->floors, space_floor_before);
+    expiry_init(&table->floors, namespace_floor_before);
     list_init(&table->loose);
 }
 
@@ -59,72 +59,72 @@ void lease_table_set_hash_key(struct lease_table *table, const struct hash_key *
 void lease_table_deinit(struct lease_table *table)
 {
     struct tree_node *node;
-    while ((node = tree_first(&table->spaces)) != NULL) {
-        struct space *space = CONTAINER_OF(node, struct space, node);
-        CHECK(space->owners.count == 0 && list_empty(&space->observers));
-        space_free_leases(table, space);
-        while ((node = space->tombstones.root) != NULL) {
+    while ((node = tree_first(&table->namespaces)) != NULL) {
+        struct lease_namespace *ns = CONTAINER_OF(node, struct lease_namespace, node);
+        CHECK(ns->owners.count == 0 && list_empty(&ns->observers));
+        namespace_free_leases(table, ns);
+        while ((node = ns->tombstones.root) != NULL) {
             tombstone_remove(table, CONTAINER_OF(node, struct tombstone, node));
         }
-        space_set_purged(table, space, 0);
-        space_free(table, space);
+        namespace_set_purged(table, ns, 0);
+        namespace_free(table, ns);
     }
     expiry_deinit(&table->due);
     expiry_deinit(&table->ages);
     expiry_deinit(&table->floors);
 }
 
-struct space *space_find(const struct lease_table *table, struct slice name)
+struct lease_namespace *namespace_find(const struct lease_table *table, struct slice name)
 {
-    struct tree_node *node = tree_find(&table->spaces, name);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct space, node);
+    struct tree_node *node = tree_find(&table->namespaces, name);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct lease_namespace, node);
 }
 
-struct space *space_get(struct lease_table *table, struct slice name)
+struct lease_namespace *namespace_get(struct lease_table *table, struct slice name)
 {
-    struct space *space = space_find(table, name);
-    if (space != NULL) {
-        return space;
+    struct lease_namespace *ns = namespace_find(table, name);
+    if (ns != NULL) {
+        return ns;
     }
     CHECK(name.len >= 1 && name.len <= NAMESPACE_LEN_MAX);
-    space = xcalloc(1, sizeof *space + name.len);
-    memcpy(space->name, name.base, name.len);
-    space->name_len = name.len;
-    key_order_init(&space->leases, key_of_lease);
-    key_index_init(&space->keys, &table->hash_key, key_of_key_node);
-    expiry_init(&space->due, lease_due_before);
-    expiry_node_init(&space->due_node);
-    expiry_node_init(&space->floor_node);
-    list_init(&space->by_token);
-    list_init(&space->marks);
-    list_init(&space->loose);
-    list_init(&space->observers);
-    tree_insert(&table->spaces, &space->node, space_name(space));
-    space->digest = space_digest(space);
-    table->space_digest += space->digest;
-    table->memory_len += sizeof *space + name.len;
-    return space;
+    ns = xcalloc(1, sizeof *ns + name.len);
+    memcpy(ns->name, name.base, name.len);
+    ns->name_len = name.len;
+    key_order_init(&ns->leases, key_of_lease);
+    key_index_init(&ns->keys, &table->hash_key, key_of_key_node);
+    expiry_init(&ns->due, lease_due_before);
+    expiry_node_init(&ns->due_node);
+    expiry_node_init(&ns->floor_node);
+    list_init(&ns->by_token);
+    list_init(&ns->marks);
+    list_init(&ns->loose);
+    list_init(&ns->observers);
+    tree_insert(&table->namespaces, &ns->node, namespace_name(ns));
+    ns->digest = namespace_digest(ns);
+    table->namespace_digest += ns->digest;
+    table->memory_len += sizeof *ns + name.len;
+    return ns;
 }
 
-void space_set_purged(struct lease_table *table, struct space *space, uint64_t purged_ms)
+void namespace_set_purged(struct lease_table *table, struct lease_namespace *ns, uint64_t purged_ms)
 {
-    if (expiry_contains(&space->floor_node)) {
-        expiry_remove(&table->floors, &space->floor_node);
+    if (expiry_contains(&ns->floor_node)) {
+        expiry_remove(&table->floors, &ns->floor_node);
     }
-    space->purged_ms = purged_ms;
+    ns->purged_ms = purged_ms;
     if (purged_ms > 0) {
-        expiry_insert(&table->floors, &space->floor_node, purged_ms);
+        expiry_insert(&table->floors, &ns->floor_node, purged_ms);
     }
-    table->space_digest -= space->digest;
-    space->digest = space_digest(space);
-    table->space_digest += space->digest;
-    space_loosen(table, space);
+    table->namespace_digest -= ns->digest;
+    ns->digest = namespace_digest(ns);
+    table->namespace_digest += ns->digest;
+    namespace_loosen(table, ns);
 }
 
-void space_loosen(struct lease_table *table, struct space *space)
+void namespace_loosen(struct lease_table *table, struct lease_namespace *ns)
 {
-    if (!list_linked(&space->loose)) {
-        list_append(&table->loose, &space->loose);
+    if (!list_linked(&ns->loose)) {
+        list_append(&table->loose, &ns->loose);
     }
 }
 
@@ -132,28 +132,29 @@ void lease_table_tidy(struct lease_table *table)
 {
     struct list *link;
     while ((link = list_pop(&table->loose)) != NULL) {
-        struct space *space = CONTAINER_OF(link, struct space, loose);
-        if (space_is_empty(space)) {
-            space_free(table, space);
+        struct lease_namespace *ns = CONTAINER_OF(link, struct lease_namespace, loose);
+        if (namespace_is_empty(ns)) {
+            namespace_free(table, ns);
         }
     }
 }
 
-void space_observe(struct space *space, struct space_observer *observer, space_observer_cb cb)
+void namespace_observe(struct lease_namespace *ns, struct namespace_observer *observer,
+                       namespace_observer_cb cb)
 {
-    *observer = (struct space_observer){.space = space, .cb = cb};
+    *observer = (struct namespace_observer){.ns = ns, .cb = cb};
     list_init(&observer->link);
-    list_append(&space->observers, &observer->link);
+    list_append(&ns->observers, &observer->link);
 }
 
-struct lease *lease_find(const struct space *space, struct slice key)
+struct lease *lease_find(const struct lease_namespace *ns, struct slice key)
 {
-    return lease_find_hashed(space, key, key_index_hash(&space->keys, key));
+    return lease_find_hashed(ns, key, key_index_hash(&ns->keys, key));
 }
 
-struct lease *lease_find_hashed(const struct space *space, struct slice key, uint64_t hash)
+struct lease *lease_find_hashed(const struct lease_namespace *ns, struct slice key, uint64_t hash)
 {
-    struct key_index_node *node = key_index_chain(&space->keys, hash);
+    struct key_index_node *node = key_index_chain(&ns->keys, hash);
     for (; node != NULL; node = node->next) {
         struct lease *lease = CONTAINER_OF(node, struct lease, key_node);
         if (slice_equal(lease_key(lease), key)) {
@@ -163,16 +164,16 @@ struct lease *lease_find_hashed(const struct space *space, struct slice key, uin
     return NULL;
 }
 
-void lease_prefetch(const struct space *space, const struct key_item *items, uint32_t count,
+void lease_prefetch(const struct lease_namespace *ns, const struct key_item *items, uint32_t count,
                     uint64_t *out_hashes)
 {
     CHECK(count <= LEASE_PREFETCH_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        out_hashes[i] = key_index_hash(&space->keys, items[i].key);
-        key_index_prefetch(&space->keys, out_hashes[i]);
+        out_hashes[i] = key_index_hash(&ns->keys, items[i].key);
+        key_index_prefetch(&ns->keys, out_hashes[i]);
     }
     for (uint32_t i = 0; i < count; i++) {
-        const struct key_index_node *node = key_index_chain(&space->keys, out_hashes[i]);
+        const struct key_index_node *node = key_index_chain(&ns->keys, out_hashes[i]);
         if (node != NULL) {
             const struct lease *lease = CONTAINER_OF_CONST(node, struct lease, key_node);
             __builtin_prefetch(&lease->owner);
@@ -181,14 +182,14 @@ void lease_prefetch(const struct space *space, const struct key_item *items, uin
     }
 }
 
-struct lease *lease_add(struct lease_table *table, struct space *space, struct slice key,
+struct lease *lease_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                         struct owner *owner, const struct lease_grant *grant)
 {
-    CHECK(owner->space == space);
+    CHECK(owner->ns == ns);
     struct lease *lease = lease_add_unindexed(table, key, owner, grant);
-    table->index_len -= key_index_memory(&space->keys);
-    key_index_insert(&space->keys, &lease->key_node);
-    table->index_len += key_index_memory(&space->keys);
+    table->index_len -= key_index_memory(&ns->keys);
+    key_index_insert(&ns->keys, &lease->key_node);
+    table->index_len += key_index_memory(&ns->keys);
     return lease;
 }
 
@@ -196,60 +197,60 @@ struct lease *lease_add_unindexed(struct lease_table *table, struct slice key, s
                                   const struct lease_grant *grant)
 {
     CHECK(key.len >= 1 && key.len <= KEY_LEN_MAX);
-    struct space *space = owner->space;
+    struct lease_namespace *ns = owner->ns;
     struct lease *lease = xmalloc(sizeof *lease + key.len);
     *lease = (struct lease){.owner = owner, .key_len = (uint16_t)key.len};
     memcpy(lease->key, key.base, key.len);
     expiry_node_init(&lease->due_node);
     list_init(&lease->token_link);
     list_init(&lease->owner_link);
-    space_announce(space, RECORD_KIND_LEASE, lease, true);
-    table->index_len -= space->leases.memory_len;
-    key_order_insert(&space->leases, lease);
-    table->index_len += space->leases.memory_len;
-    expiry_insert_ranked(&space->due, &lease->due_node, grant->expiry_ms, tree_prefix(key));
+    namespace_announce(ns, RECORD_KIND_LEASE, lease, true);
+    table->index_len -= ns->leases.memory_len;
+    key_order_insert(&ns->leases, lease);
+    table->index_len += ns->leases.memory_len;
+    expiry_insert_ranked(&ns->due, &lease->due_node, grant->expiry_ms, tree_prefix(key));
     table->memory_len += sizeof *lease + key.len;
     write_grant(table, lease, grant);
     return lease;
 }
 
-void space_index_leases(struct lease_table *table, struct space *space)
+void namespace_index_leases(struct lease_table *table, struct lease_namespace *ns)
 {
-    size_t count = space->leases.count;
+    size_t count = ns->leases.count;
     if (count == 0) {
         return;
     }
     struct key_index_node **nodes = xcalloc(count, sizeof(struct key_index_node *));
-    struct key_order_walk walk = key_order_all(&space->leases);
+    struct key_order_walk walk = key_order_all(&ns->leases);
     for (size_t i = 0; i < count; i++) {
         nodes[i] = &((struct lease *)key_order_next(&walk))->key_node;
     }
-    key_index_fill(&space->keys, nodes, count);
-    table->index_len += key_index_memory(&space->keys);
+    key_index_fill(&ns->keys, nodes, count);
+    table->index_len += key_index_memory(&ns->keys);
     free(nodes);
 }
 
 void lease_regrant(struct lease_table *table, struct lease *lease, struct owner *owner,
                    const struct lease_grant *grant)
 {
-    CHECK(owner->space == lease_space(lease) && grant->token >= lease->token);
+    CHECK(owner->ns == lease_namespace(lease) && grant->token >= lease->token);
     lease_will_change(table, lease);
     count_lease(table, lease, (uint64_t)-1);
     lease->owner = owner;
-    expiry_move(&owner->space->due, &lease->due_node, grant->expiry_ms);
+    expiry_move(&owner->ns->due, &lease->due_node, grant->expiry_ms);
     write_grant(table, lease, grant);
 }
 
 void lease_extend(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                   uint64_t expiry_ms, struct position written)
 {
-    struct space *space = lease_space(lease);
+    struct lease_namespace *ns = lease_namespace(lease);
     lease_will_change(table, lease);
     write_extension(table, lease, ttl_ms, expiry_ms, written);
     bool first = lease->due_node.idx == 0;
-    expiry_move(&space->due, &lease->due_node, expiry_ms);
+    expiry_move(&ns->due, &lease->due_node, expiry_ms);
     if (first || lease->due_node.idx == 0) {
-        space_due_changed(table, space);
+        namespace_due_changed(table, ns);
     }
 }
 
@@ -258,29 +259,29 @@ void lease_extend_many(struct lease_table *table, struct lease *lease, uint64_t 
 {
     lease_will_change(table, lease);
     write_extension(table, lease, ttl_ms, expiry_ms, written);
-    expiry_set(&lease_space(lease)->due, &lease->due_node, expiry_ms);
+    expiry_set(&lease_namespace(lease)->due, &lease->due_node, expiry_ms);
 }
 
-void lease_extend_end(struct lease_table *table, struct space *space)
+void lease_extend_end(struct lease_table *table, struct lease_namespace *ns)
 {
-    expiry_reorder(&space->due);
-    space_due_changed(table, space);
+    expiry_reorder(&ns->due);
+    namespace_due_changed(table, ns);
 }
 
 void lease_remove(struct lease_table *table, struct lease *lease)
 {
     CHECK(!list_linked(&lease->owner_link));
-    struct space *space = lease_space(lease);
+    struct lease_namespace *ns = lease_namespace(lease);
     lease_will_change(table, lease);
     count_lease(table, lease, (uint64_t)-1);
-    table->index_len -= space_index_len(space);
-    key_order_remove(&space->leases, lease);
-    key_index_remove(&space->keys, &lease->key_node);
-    table->index_len += space_index_len(space);
-    expiry_remove(&space->due, &lease->due_node);
+    table->index_len -= namespace_index_len(ns);
+    key_order_remove(&ns->leases, lease);
+    key_index_remove(&ns->keys, &lease->key_node);
+    table->index_len += namespace_index_len(ns);
+    expiry_remove(&ns->due, &lease->due_node);
     list_remove(&lease->token_link);
-    space_due_changed(table, space);
-    space_loosen(table, space);
+    namespace_due_changed(table, ns);
+    namespace_loosen(table, ns);
     lease_free(table, lease);
 }
 
@@ -315,12 +316,13 @@ bool lease_digest_sound(const struct lease *lease)
 struct lease *lease_table_first_due(const struct lease_table *table)
 {
     struct expiry_node *node = expiry_first(&table->due);
-    return node == NULL ? NULL : space_first_due(CONTAINER_OF(node, struct space, due_node));
+    return node == NULL ? NULL
+                        : namespace_first_due(CONTAINER_OF(node, struct lease_namespace, due_node));
 }
 
-struct lease *space_first_due(const struct space *space)
+struct lease *namespace_first_due(const struct lease_namespace *ns)
 {
-    struct expiry_node *node = expiry_first(&space->due);
+    struct expiry_node *node = expiry_first(&ns->due);
     return node == NULL ? NULL : lease_of_due_node(node);
 }
 
@@ -329,13 +331,13 @@ struct lease *lease_of_due_node(struct expiry_node *node)
     return CONTAINER_OF(node, struct lease, due_node);
 }
 
-struct tombstone *tombstone_find(const struct space *space, struct slice key)
+struct tombstone *tombstone_find(const struct lease_namespace *ns, struct slice key)
 {
-    struct tree_node *node = tree_find(&space->tombstones, key);
+    struct tree_node *node = tree_find(&ns->tombstones, key);
     return node == NULL ? NULL : CONTAINER_OF(node, struct tombstone, node);
 }
 
-void tombstone_add(struct lease_table *table, struct space *space, struct slice key,
+void tombstone_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                    const struct tombstone_end *end)
 {
     size_t len = sizeof(struct tombstone) + key.len + end->owner.len;
@@ -344,15 +346,15 @@ void tombstone_add(struct lease_table *table, struct space *space, struct slice 
     memcpy(tombstone->bytes + key.len, end->owner.base, end->owner.len);
     tombstone->key_len = key.len;
     tombstone->owner_len = end->owner.len;
-    tombstone->space = space;
+    tombstone->ns = ns;
     tombstone->token = end->token;
     tombstone->ended_ms = end->ended_ms;
     tombstone->state = end->state;
     tombstone->reason = end->reason;
     tombstone->digest = tombstone_digest(tombstone);
     expiry_node_init(&tombstone->age_node);
-    space_announce(space, RECORD_KIND_TOMBSTONE, tombstone, true);
-    tree_insert(&space->tombstones, &tombstone->node, tombstone_key(tombstone));
+    namespace_announce(ns, RECORD_KIND_TOMBSTONE, tombstone, true);
+    tree_insert(&ns->tombstones, &tombstone->node, tombstone_key(tombstone));
     expiry_insert(&table->ages, &tombstone->age_node, tombstone->ended_ms);
     table->tombstone_count++;
     table->tombstone_digest += tombstone->digest;
@@ -361,14 +363,14 @@ void tombstone_add(struct lease_table *table, struct space *space, struct slice 
 
 void tombstone_remove(struct lease_table *table, struct tombstone *tombstone)
 {
-    struct space *space = tombstone->space;
-    space_announce(space, RECORD_KIND_TOMBSTONE, tombstone, false);
-    tree_remove(&space->tombstones, &tombstone->node);
+    struct lease_namespace *ns = tombstone->ns;
+    namespace_announce(ns, RECORD_KIND_TOMBSTONE, tombstone, false);
+    tree_remove(&ns->tombstones, &tombstone->node);
     expiry_remove(&table->ages, &tombstone->age_node);
     table->tombstone_count--;
     table->tombstone_digest -= tombstone->digest;
     table->memory_len -= sizeof *tombstone + tombstone->key_len + tombstone->owner_len;
-    space_loosen(table, space);
+    namespace_loosen(table, ns);
     free(tombstone);
 }
 
@@ -389,15 +391,15 @@ struct tombstone *tombstone_of_age_node(struct expiry_node *node)
     return CONTAINER_OF(node, struct tombstone, age_node);
 }
 
-uint64_t space_digest(const struct space *space)
+uint64_t namespace_digest(const struct lease_namespace *ns)
 {
-    uint64_t digest = digest_slice(DIGEST_SEED_SPACE, space_name(space));
-    return digest_numbers(digest, &space->purged_ms, 1);
+    uint64_t digest = digest_slice(DIGEST_SEED_NAMESPACE, namespace_name(ns));
+    return digest_numbers(digest, &ns->purged_ms, 1);
 }
 
 uint64_t tombstone_digest(const struct tombstone *tombstone)
 {
-    uint64_t digest = digest_slice(DIGEST_SEED_TOMBSTONE, space_name(tombstone->space));
+    uint64_t digest = digest_slice(DIGEST_SEED_TOMBSTONE, namespace_name(tombstone->ns));
     digest = digest_slice(digest, tombstone_key(tombstone));
     digest = digest_slice(digest, tombstone_owner(tombstone));
     uint64_t numbers[] = {tombstone->token, tombstone->ended_ms, (uint64_t)tombstone->state,
@@ -417,7 +419,7 @@ static struct slice key_of_key_node(const struct key_index_node *node)
 
 static uint64_t digest_fixed_anew(const struct lease *lease)
 {
-    uint64_t digest = digest_slice(DIGEST_SEED_LEASE, space_name(lease_space(lease)));
+    uint64_t digest = digest_slice(DIGEST_SEED_LEASE, namespace_name(lease_namespace(lease)));
     digest = digest_slice(digest, lease_key(lease));
     digest = digest_slice(digest, owner_name(lease->owner));
     digest = digest_slice(digest, lease_meta(lease));
@@ -440,92 +442,94 @@ static bool lease_due_before(const struct expiry_node *a, const struct expiry_no
     return slice_compare(lease_key(x), lease_key(y)) < 0;
 }
 
-static bool space_due_before(const struct expiry_node *a, const struct expiry_node *b)
+static bool namespace_due_before(const struct expiry_node *a, const struct expiry_node *b)
 {
-    return slice_compare(space_name(CONTAINER_OF_CONST(a, struct space, due_node)),
-                         space_name(CONTAINER_OF_CONST(b, struct space, due_node))) < 0;
+    return slice_compare(namespace_name(CONTAINER_OF_CONST(a, struct lease_namespace, due_node)),
+                         namespace_name(CONTAINER_OF_CONST(b, struct lease_namespace, due_node))) <
+           0;
 }
 
-static bool space_floor_before(const struct expiry_node *a, const struct expiry_node *b)
+static bool namespace_floor_before(const struct expiry_node *a, const struct expiry_node *b)
 {
-    return slice_compare(space_name(CONTAINER_OF_CONST(a, struct space, floor_node)),
-                         space_name(CONTAINER_OF_CONST(b, struct space, floor_node))) < 0;
+    return slice_compare(
+               namespace_name(CONTAINER_OF_CONST(a, struct lease_namespace, floor_node)),
+               namespace_name(CONTAINER_OF_CONST(b, struct lease_namespace, floor_node))) < 0;
 }
 
 static bool tombstone_age_before(const struct expiry_node *a, const struct expiry_node *b)
 {
     const struct tombstone *x = CONTAINER_OF_CONST(a, struct tombstone, age_node);
     const struct tombstone *y = CONTAINER_OF_CONST(b, struct tombstone, age_node);
-    if (x->space != y->space) {
-        return slice_compare(space_name(x->space), space_name(y->space)) < 0;
+    if (x->ns != y->ns) {
+        return slice_compare(namespace_name(x->ns), namespace_name(y->ns)) < 0;
     }
     return slice_compare(tombstone_key(x), tombstone_key(y)) < 0;
 }
 
-static bool space_is_empty(const struct space *space)
+static bool namespace_is_empty(const struct lease_namespace *ns)
 {
-    return space->leases.count == 0 && space->tombstones.count == 0 && space->owners.count == 0 &&
-           space->purged_ms == 0;
+    return ns->leases.count == 0 && ns->tombstones.count == 0 && ns->owners.count == 0 &&
+           ns->purged_ms == 0;
 }
 
-static void space_free(struct lease_table *table, struct space *space)
+static void namespace_free(struct lease_table *table, struct lease_namespace *ns)
 {
-    CHECK(space_is_empty(space) && list_empty(&space->marks) && list_empty(&space->by_token));
+    CHECK(namespace_is_empty(ns) && list_empty(&ns->marks) && list_empty(&ns->by_token));
     struct list *link;
-    while ((link = list_pop(&space->observers)) != NULL) {
-        CONTAINER_OF(link, struct space_observer, link)->space = NULL;
+    while ((link = list_pop(&ns->observers)) != NULL) {
+        CONTAINER_OF(link, struct namespace_observer, link)->ns = NULL;
     }
-    list_remove(&space->loose);
-    tree_remove(&table->spaces, &space->node);
-    table->space_digest -= space->digest;
-    table->memory_len -= sizeof *space + space->name_len;
-    table->index_len -= key_index_memory(&space->keys);
-    key_index_deinit(&space->keys);
-    expiry_deinit(&space->due);
-    free(space);
+    list_remove(&ns->loose);
+    tree_remove(&table->namespaces, &ns->node);
+    table->namespace_digest -= ns->digest;
+    table->memory_len -= sizeof *ns + ns->name_len;
+    table->index_len -= key_index_memory(&ns->keys);
+    key_index_deinit(&ns->keys);
+    expiry_deinit(&ns->due);
+    free(ns);
 }
 
 /* All at once, when the table ends: their owners are freed already, and nothing is kept in order.
  */
-static void space_free_leases(struct lease_table *table, struct space *space)
+static void namespace_free_leases(struct lease_table *table, struct lease_namespace *ns)
 {
-    struct key_order_walk walk = key_order_all(&space->leases);
+    struct key_order_walk walk = key_order_all(&ns->leases);
     for (struct lease *lease; (lease = key_order_next(&walk)) != NULL;) {
-        uint64_t expiry_ms = space->due.entries[lease->due_node.idx].at_ms;
+        uint64_t expiry_ms = ns->due.entries[lease->due_node.idx].at_ms;
         table->lease_digest -= digest_with_expiry(lease, expiry_ms);
         lease_free(table, lease);
     }
-    table->index_len -= space->leases.memory_len;
-    key_order_deinit(&space->leases);
-    list_init(&space->by_token);
-    expiry_deinit(&space->due);
-    space_due_changed(table, space);
+    table->index_len -= ns->leases.memory_len;
+    key_order_deinit(&ns->leases);
+    list_init(&ns->by_token);
+    expiry_deinit(&ns->due);
+    namespace_due_changed(table, ns);
 }
 
-static size_t space_index_len(const struct space *space)
+static size_t namespace_index_len(const struct lease_namespace *ns)
 {
-    return space->leases.memory_len + key_index_memory(&space->keys);
+    return ns->leases.memory_len + key_index_memory(&ns->keys);
 }
 
 /* The namespace's first lease may be another one now, or have another expiry. */
-static void space_due_changed(struct lease_table *table, struct space *space)
+static void namespace_due_changed(struct lease_table *table, struct lease_namespace *ns)
 {
-    uint64_t first_ms = expiry_first_ms(&space->due);
-    if (space->due.count == 0) {
-        if (expiry_contains(&space->due_node)) {
-            expiry_remove(&table->due, &space->due_node);
+    uint64_t first_ms = expiry_first_ms(&ns->due);
+    if (ns->due.count == 0) {
+        if (expiry_contains(&ns->due_node)) {
+            expiry_remove(&table->due, &ns->due_node);
         }
-    } else if (expiry_contains(&space->due_node)) {
-        expiry_move(&table->due, &space->due_node, first_ms);
+    } else if (expiry_contains(&ns->due_node)) {
+        expiry_move(&table->due, &ns->due_node, first_ms);
     } else {
-        expiry_insert(&table->due, &space->due_node, first_ms);
+        expiry_insert(&table->due, &ns->due_node, first_ms);
     }
 }
 
 /* Tells the observers, and takes it out of the digest's sum. */
 static void lease_will_change(struct lease_table *table, const struct lease *lease)
 {
-    space_announce(lease_space(lease), RECORD_KIND_LEASE, lease, false);
+    namespace_announce(lease_namespace(lease), RECORD_KIND_LEASE, lease, false);
     table->lease_digest -= lease_digest(lease);
 }
 
@@ -544,7 +548,7 @@ static void write_grant(struct lease_table *table, struct lease *lease,
 {
     if (grant->token != lease->token) {
         list_remove(&lease->token_link);
-        list_append(&lease_space(lease)->by_token, &lease->token_link);
+        list_append(&lease_namespace(lease)->by_token, &lease->token_link);
     }
     lease->state = (uint8_t)grant->state;
     lease->token = grant->token;
@@ -554,7 +558,7 @@ static void write_grant(struct lease_table *table, struct lease *lease,
     *fixed = digest_fixed_anew(lease);
     write_extension(table, lease, grant->ttl_ms, grant->expiry_ms, grant->written);
     count_lease(table, lease, 1);
-    space_due_changed(table, lease_space(lease));
+    namespace_due_changed(table, lease_namespace(lease));
 }
 
 /* New metadata or a new identity, where the grant carries one. */
@@ -608,9 +612,9 @@ static void count_lease(struct lease_table *table, const struct lease *lease, ui
 {
     if (lease->state == LEASE_STATE_OWN) {
         table->own_count += by;
-        lease_space(lease)->own_count += by;
+        lease_namespace(lease)->own_count += by;
     } else {
         table->del_count += by;
-        lease_space(lease)->del_count += by;
+        lease_namespace(lease)->del_count += by;
     }
 }

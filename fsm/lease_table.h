@@ -20,7 +20,7 @@
 
 struct owner; /* owner_index.h */
 
-struct space {
+struct lease_namespace {
     struct tree_node node; /* in lease_table.spaces, by name */
     struct key_order leases;
     struct key_index keys; /* leases again, for finding one */
@@ -54,18 +54,18 @@ enum record_kind {
 
 /* Hears of each record of a namespace before it changes or goes, and of a new one once it has its
  * key. Not of marks, nor of the addition of a departure, which its version tells. */
-struct space_observer;
-typedef void (*space_observer_cb)(struct space_observer *observer, enum record_kind kind,
-                                  const void *record, bool is_new);
+struct namespace_observer;
+typedef void (*namespace_observer_cb)(struct namespace_observer *observer, enum record_kind kind,
+                                      const void *record, bool is_new);
 
-struct space_observer {
-    struct list link;    /* in space.observers; take it out to stop observing */
-    struct space *space; /* borrowed; NULL once it is freed */
-    space_observer_cb cb;
+struct namespace_observer {
+    struct list link;           /* in space.observers; take it out to stop observing */
+    struct lease_namespace *ns; /* borrowed; NULL once it is freed */
+    namespace_observer_cb cb;
 };
 
 /* A large table is little else than these, so a lease stores nothing that it can reach: its
- * namespace is its owner's, its expiry stands in the queue (lease_space, lease_expiry_ms in
+ * namespace is its owner's, its expiry stands in the queue (lease_namespace, lease_expiry_ms in
  * owner_index.h). What a renewal reads and writes stands together, before the key. */
 struct lease {
     struct list token_link; /* in space.by_token */
@@ -94,7 +94,7 @@ _Static_assert(TTL_MS_MAX <= UINT32_MAX && KEY_LEN_MAX <= UINT16_MAX, "they fit 
 struct tombstone {
     struct tree_node node;       /* in space.tombstones */
     struct expiry_node age_node; /* in lease_table.ages, by (ended_ms, namespace, key) */
-    struct space *space;         /* borrowed */
+    struct lease_namespace *ns;  /* borrowed */
     uint64_t token;
     uint64_t ended_ms;
     enum lease_state state;
@@ -118,15 +118,15 @@ static inline void forgotten_add(struct forgotten *forgotten, uint64_t ended_ms,
 }
 
 struct lease_table {
-    struct tree spaces;   /* by name */
-    struct expiry due;    /* spaces by (first expiry, name) */
-    struct expiry ages;   /* tombstones by (ended_ms, namespace, key) */
-    struct expiry floors; /* spaces by (purged_ms, name) */
-    struct list loose;    /* spaces that perhaps hold nothing any more */
+    struct tree namespaces; /* by name */
+    struct expiry due;      /* spaces by (first expiry, name) */
+    struct expiry ages;     /* tombstones by (ended_ms, namespace, key) */
+    struct expiry floors;   /* spaces by (purged_ms, name) */
+    struct list loose;      /* spaces that perhaps hold nothing any more */
     uint64_t own_count;
     uint64_t del_count;
     uint64_t tombstone_count;
-    uint64_t space_digest; /* sums */
+    uint64_t namespace_digest; /* sums */
     uint64_t lease_digest;
     uint64_t tombstone_digest;
     struct forgotten forgotten; /* tombstones and purges that were removed as forgotten */
@@ -143,28 +143,30 @@ void lease_table_deinit(struct lease_table *table);
 
 /* --- Namespaces. */
 
-struct space *space_find(const struct lease_table *table, struct slice name);
+struct lease_namespace *namespace_find(const struct lease_table *table, struct slice name);
 /* Made if it is not there. */
-struct space *space_get(struct lease_table *table, struct slice name);
+struct lease_namespace *namespace_get(struct lease_table *table, struct slice name);
 /* Sets since when the namespace counts as lost; 0: it does not any more. */
-void space_set_purged(struct lease_table *table, struct space *space, uint64_t purged_ms);
+void namespace_set_purged(struct lease_table *table, struct lease_namespace *ns,
+                          uint64_t purged_ms);
 /* Remember that the space may be empty; lease_table_tidy frees those that are. */
-void space_loosen(struct lease_table *table, struct space *space);
+void namespace_loosen(struct lease_table *table, struct lease_namespace *ns);
 void lease_table_tidy(struct lease_table *table);
 
-static inline struct slice space_name(const struct space *space)
+static inline struct slice namespace_name(const struct lease_namespace *ns)
 {
-    return slice_from(space->name, space->name_len);
+    return slice_from(ns->name, ns->name_len);
 }
 
 /* The table must outlive its observers. */
-void space_observe(struct space *space, struct space_observer *observer, space_observer_cb cb);
+void namespace_observe(struct lease_namespace *ns, struct namespace_observer *observer,
+                       namespace_observer_cb cb);
 
-static inline void space_announce(const struct space *space, enum record_kind kind,
-                                  const void *record, bool is_new)
+static inline void namespace_announce(const struct lease_namespace *ns, enum record_kind kind,
+                                      const void *record, bool is_new)
 {
-    for (struct list *link = space->observers.next; link != &space->observers; link = link->next) {
-        struct space_observer *observer = CONTAINER_OF(link, struct space_observer, link);
+    for (struct list *link = ns->observers.next; link != &ns->observers; link = link->next) {
+        struct namespace_observer *observer = CONTAINER_OF(link, struct namespace_observer, link);
         observer->cb(observer, kind, record, is_new);
     }
 }
@@ -183,25 +185,25 @@ struct lease_grant {
     struct slice identity;
 };
 
-struct lease *lease_find(const struct space *space, struct slice key);
+struct lease *lease_find(const struct lease_namespace *ns, struct slice key);
 
 /* Before up to LEASE_PREFETCH_MAX leases are looked for one after the other: asks for their memory,
  * so that the processor waits for all of them at once. Gives the hashes of their keys, with which
  * lease_find_hashed spares computing them again. */
 #define LEASE_PREFETCH_MAX 16u /* about as many misses as a core has under way */
-void lease_prefetch(const struct space *space, const struct key_item *items, uint32_t count,
+void lease_prefetch(const struct lease_namespace *ns, const struct key_item *items, uint32_t count,
                     uint64_t *out_hashes);
-struct lease *lease_find_hashed(const struct space *space, struct slice key, uint64_t hash);
+struct lease *lease_find_hashed(const struct lease_namespace *ns, struct slice key, uint64_t hash);
 
 /* A new lease of a key that has none; the caller links it to its owner (owner_index.h). The token
  * is the largest in the namespace. */
-struct lease *lease_add(struct lease_table *table, struct space *space, struct slice key,
+struct lease *lease_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                         struct owner *owner, const struct lease_grant *grant);
 /* Loading a snapshot: as lease_add, but lease_find knows nothing of the namespace's leases until
- * space_index_leases has been called for it, once. */
+ * namespace_index_leases has been called for it, once. */
 struct lease *lease_add_unindexed(struct lease_table *table, struct slice key, struct owner *owner,
                                   const struct lease_grant *grant);
-void space_index_leases(struct lease_table *table, struct space *space);
+void namespace_index_leases(struct lease_table *table, struct lease_namespace *ns);
 /* Another grant of the same lease, perhaps to another owner; linking is the caller's again. A token
  * other than the present one is the largest in the namespace. */
 void lease_regrant(struct lease_table *table, struct lease *lease, struct owner *owner,
@@ -212,7 +214,7 @@ void lease_extend(struct lease_table *table, struct lease *lease, uint64_t ttl_m
  * namespace, between which nothing asks what is due. */
 void lease_extend_many(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                        uint64_t expiry_ms, struct position written);
-void lease_extend_end(struct lease_table *table, struct space *space);
+void lease_extend_end(struct lease_table *table, struct lease_namespace *ns);
 /* Frees it; it must be in no list of an owner. */
 void lease_remove(struct lease_table *table, struct lease *lease);
 
@@ -234,7 +236,7 @@ static inline uint64_t lease_table_count(const struct lease_table *table)
 /* The lease that is first in the order (expiry, namespace, key), or NULL; its expiry, or
  * EXPIRY_NEVER. */
 struct lease *lease_table_first_due(const struct lease_table *table);
-struct lease *space_first_due(const struct space *space);
+struct lease *namespace_first_due(const struct lease_namespace *ns);
 struct lease *lease_of_due_node(struct expiry_node *node);
 
 /* --- Tombstones. */
@@ -247,9 +249,9 @@ struct tombstone_end {
     uint64_t ended_ms;
 };
 
-struct tombstone *tombstone_find(const struct space *space, struct slice key);
+struct tombstone *tombstone_find(const struct lease_namespace *ns, struct slice key);
 /* Of a key that has none. */
-void tombstone_add(struct lease_table *table, struct space *space, struct slice key,
+void tombstone_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                    const struct tombstone_end *end);
 /* Frees it: replaced by a grant. */
 void tombstone_remove(struct lease_table *table, struct tombstone *tombstone);
@@ -267,7 +269,7 @@ static inline struct slice tombstone_owner(const struct tombstone *tombstone)
     return slice_from(tombstone->bytes + tombstone->key_len, tombstone->owner_len);
 }
 
-uint64_t space_digest(const struct space *space); /* computed anew */
+uint64_t namespace_digest(const struct lease_namespace *ns); /* computed anew */
 uint64_t tombstone_digest(const struct tombstone *tombstone);
 
 #endif

@@ -8,7 +8,7 @@
 
 static struct lease *first_lease(const struct mark *mark);
 static struct mark *first_reaching(const struct list *head, bool of_owner, uint64_t token);
-static struct mark *last_of_space(const struct space *space);
+static struct mark *last_of_namespace(const struct lease_namespace *ns);
 static void mark_free(struct marks *marks, struct mark *mark);
 
 void marks_init(struct marks *marks)
@@ -29,23 +29,23 @@ void marks_set(struct marks *marks, const struct mark_scope *scope)
 {
     CHECK(scope->remaining > 0);
     struct mark *mark = xcalloc(1, sizeof *mark);
-    mark->space = scope->space;
+    mark->ns = scope->ns;
     mark->owner = scope->owner;
     mark->upto = scope->upto;
     mark->set_ms = scope->set_ms;
     mark->remaining = scope->remaining;
     list_init(&mark->link);
-    list_init(&mark->space_link);
+    list_init(&mark->namespace_link);
     list_init(&mark->owner_link);
     list_append(&marks->all, &mark->link);
-    list_append(&mark->space->marks, &mark->space_link);
+    list_append(&mark->ns->marks, &mark->namespace_link);
     if (mark->owner != NULL) {
         list_append(&mark->owner->marks, &mark->owner_link);
         mark->owner->mark_upto = mark->upto;
     } else {
-        mark->space->purge_upto = mark->upto;
+        mark->ns->purge_upto = mark->upto;
     }
-    mark->space->marked += mark->remaining;
+    mark->ns->marked += mark->remaining;
     marks->count++;
     marks->digest += mark_digest(mark);
 }
@@ -56,8 +56,8 @@ struct mark *mark_of(const struct lease *lease)
 {
     struct mark *purge = NULL;
     struct mark *release = NULL;
-    if (lease->token <= lease_space(lease)->purge_upto) {
-        purge = first_reaching(&lease_space(lease)->marks, false, lease->token);
+    if (lease->token <= lease_namespace(lease)->purge_upto) {
+        purge = first_reaching(&lease_namespace(lease)->marks, false, lease->token);
     }
     if (lease->state == LEASE_STATE_OWN && lease->token <= lease->owner->mark_upto) {
         release = first_reaching(&lease->owner->marks, true, lease->token);
@@ -70,9 +70,9 @@ struct mark *mark_of(const struct lease *lease)
 
 void mark_lease_gone(struct marks *marks, struct mark *mark)
 {
-    CHECK(mark->remaining > 0 && mark->space->marked > 0);
+    CHECK(mark->remaining > 0 && mark->ns->marked > 0);
     mark->remaining--;
-    mark->space->marked--;
+    mark->ns->marked--;
     if (mark->remaining == 0) {
         mark_free(marks, mark);
     }
@@ -90,16 +90,16 @@ struct lease *marks_first_lease(const struct marks *marks)
     return mark == NULL ? NULL : first_lease(mark);
 }
 
-struct lease *space_first_marked(const struct space *space)
+struct lease *namespace_first_marked(const struct lease_namespace *ns)
 {
-    struct list *link = list_first(&space->marks);
-    return link == NULL ? NULL : first_lease(CONTAINER_OF(link, struct mark, space_link));
+    struct list *link = list_first(&ns->marks);
+    return link == NULL ? NULL : first_lease(CONTAINER_OF(link, struct mark, namespace_link));
 }
 
 /* What remains under it follows from the leases. */
 uint64_t mark_digest(const struct mark *mark)
 {
-    uint64_t digest = digest_slice(DIGEST_SEED_MARK, space_name(mark->space));
+    uint64_t digest = digest_slice(DIGEST_SEED_MARK, namespace_name(mark->ns));
     digest =
         digest_slice(digest, mark->owner == NULL ? slice_from(NULL, 0) : owner_name(mark->owner));
     uint64_t numbers[] = {mark->upto, mark->set_ms};
@@ -110,7 +110,7 @@ uint64_t mark_digest(const struct mark *mark)
 static struct lease *first_lease(const struct mark *mark)
 {
     bool purge = mark->owner == NULL;
-    struct list *link = list_first(purge ? &mark->space->by_token : &mark->owner->own);
+    struct list *link = list_first(purge ? &mark->ns->by_token : &mark->owner->own);
     CHECK(link != NULL);
     return purge ? CONTAINER_OF(link, struct lease, token_link)
                  : CONTAINER_OF(link, struct lease, owner_link);
@@ -120,7 +120,7 @@ static struct mark *first_reaching(const struct list *head, bool of_owner, uint6
 {
     for (struct list *link = head->next; link != head; link = link->next) {
         struct mark *mark = of_owner ? CONTAINER_OF(link, struct mark, owner_link)
-                                     : CONTAINER_OF(link, struct mark, space_link);
+                                     : CONTAINER_OF(link, struct mark, namespace_link);
         if (mark->upto >= token && (of_owner || mark->owner == NULL)) {
             return mark;
         }
@@ -129,10 +129,10 @@ static struct mark *first_reaching(const struct list *head, bool of_owner, uint6
 }
 
 /* The last purge of the namespace whose leases are not all removed, or NULL. */
-static struct mark *last_of_space(const struct space *space)
+static struct mark *last_of_namespace(const struct lease_namespace *ns)
 {
-    for (struct list *link = space->marks.prev; link != &space->marks; link = link->prev) {
-        struct mark *mark = CONTAINER_OF(link, struct mark, space_link);
+    for (struct list *link = ns->marks.prev; link != &ns->marks; link = link->prev) {
+        struct mark *mark = CONTAINER_OF(link, struct mark, namespace_link);
         if (mark->owner == NULL) {
             return mark;
         }
@@ -144,17 +144,17 @@ static struct mark *last_of_space(const struct space *space)
  * that loads a snapshot must compute the same. */
 static void mark_free(struct marks *marks, struct mark *mark)
 {
-    struct space *space = mark->space;
+    struct lease_namespace *ns = mark->ns;
     struct owner *owner = mark->owner;
     marks->count--;
     marks->digest -= mark_digest(mark);
     list_remove(&mark->link);
-    list_remove(&mark->space_link);
+    list_remove(&mark->namespace_link);
     list_remove(&mark->owner_link);
     free(mark);
     if (owner == NULL) {
-        struct mark *last = last_of_space(space);
-        space->purge_upto = last == NULL ? 0 : last->upto;
+        struct mark *last = last_of_namespace(ns);
+        ns->purge_upto = last == NULL ? 0 : last->upto;
     } else {
         owner->mark_upto = list_empty(&owner->marks)
                                ? 0

@@ -15,12 +15,12 @@
 #include "fsm/owner_index.h"
 
 struct mark {
-    struct list link;       /* in marks.all */
-    struct list space_link; /* in space.marks */
-    struct list owner_link; /* in owner.marks */
-    struct space *space;    /* borrowed */
-    struct owner *owner;    /* borrowed; NULL: the whole namespace */
-    uint64_t upto;          /* the token that it drew */
+    struct list link;           /* in marks.all */
+    struct list namespace_link; /* in space.marks */
+    struct list owner_link;     /* in owner.marks */
+    struct lease_namespace *ns; /* borrowed */
+    struct owner *owner;        /* borrowed; NULL: the whole namespace */
+    uint64_t upto;              /* the token that it drew */
     uint64_t set_ms;
     uint64_t remaining; /* leases that belong to it */
 };
@@ -37,7 +37,7 @@ void marks_deinit(struct marks *marks);
 /* A mark over an owner's set, or over a namespace (owner NULL). `upto` is a token larger than any
  * before; `remaining` leases belong to the mark, at least one. */
 struct mark_scope {
-    struct space *space;
+    struct lease_namespace *ns;
     struct owner *owner;
     uint64_t upto;
     uint64_t set_ms;
@@ -48,7 +48,7 @@ void marks_set(struct marks *marks, const struct mark_scope *scope);
 /* True when the lease is under a mark: it is absent. */
 static inline bool lease_marked(const struct lease *lease)
 {
-    return lease->token <= lease_space(lease)->purge_upto ||
+    return lease->token <= lease_namespace(lease)->purge_upto ||
            (lease->state == LEASE_STATE_OWN && lease->token <= lease->owner->mark_upto);
 }
 
@@ -63,7 +63,7 @@ const struct mark *marks_first(const struct marks *marks);
 
 /* The first lease under the oldest mark, or under any mark of the namespace; or NULL. */
 struct lease *marks_first_lease(const struct marks *marks);
-struct lease *space_first_marked(const struct space *space);
+struct lease *namespace_first_marked(const struct lease_namespace *ns);
 
 uint64_t mark_digest(const struct mark *mark);
 

@@ -33,25 +33,25 @@ void owner_index_deinit(struct owner_index *index)
     expiry_deinit(&index->idle);
 }
 
-void owner_free_all(struct space *space)
+void owner_free_all(struct lease_namespace *ns)
 {
     struct tree_node *node;
-    while ((node = space->owners.root) != NULL) {
-        tree_remove(&space->owners, node);
+    while ((node = ns->owners.root) != NULL) {
+        tree_remove(&ns->owners, node);
         free(CONTAINER_OF(node, struct owner, node));
     }
 }
 
-struct owner *owner_find(const struct space *space, struct slice name)
+struct owner *owner_find(const struct lease_namespace *ns, struct slice name)
 {
-    struct tree_node *node = tree_find(&space->owners, name);
+    struct tree_node *node = tree_find(&ns->owners, name);
     return node == NULL ? NULL : CONTAINER_OF(node, struct owner, node);
 }
 
-struct owner *owner_get(struct owner_index *index, struct space *space, struct slice name,
+struct owner *owner_get(struct owner_index *index, struct lease_namespace *ns, struct slice name,
                         uint64_t now_ms)
 {
-    struct owner *owner = owner_find(space, name);
+    struct owner *owner = owner_find(ns, name);
     if (owner != NULL) {
         return owner;
     }
@@ -59,7 +59,7 @@ struct owner *owner_get(struct owner_index *index, struct space *space, struct s
     owner = xcalloc(1, sizeof *owner + name.len);
     memcpy(owner->name, name.base, name.len);
     owner->name_len = name.len;
-    owner->space = space;
+    owner->ns = ns;
     owner->set_version = index->forgotten_version;
     owner->forgotten_version = index->forgotten_version;
     list_init(&owner->own);
@@ -68,10 +68,10 @@ struct owner *owner_get(struct owner_index *index, struct space *space, struct s
     list_init(&owner->marks);
     list_init(&owner->loose);
     expiry_node_init(&owner->idle_node);
-    space_announce(space, RECORD_KIND_OWNER, owner, true);
-    tree_insert(&space->owners, &owner->node, owner_name(owner));
+    namespace_announce(ns, RECORD_KIND_OWNER, owner, true);
+    tree_insert(&ns->owners, &owner->node, owner_name(owner));
     owner->digest_name =
-        digest_slice(digest_slice(DIGEST_SEED_OWNER, space_name(space)), owner_name(owner));
+        digest_slice(digest_slice(DIGEST_SEED_OWNER, namespace_name(ns)), owner_name(owner));
     owner->digest = owner_digest(owner);
     index->owner_digest += owner->digest;
     index->owner_count++;
@@ -156,8 +156,8 @@ void owner_forget(struct owner_index *index, struct lease_table *table, struct o
         expiry_remove(&index->idle, &owner->idle_node);
     }
     list_remove(&owner->loose);
-    tree_remove(&owner->space->owners, &owner->node);
-    space_loosen(table, owner->space);
+    tree_remove(&owner->ns->owners, &owner->node);
+    namespace_loosen(table, owner->ns);
     index->owner_digest -= owner->digest;
     index->owner_count--;
     index->memory_len -= sizeof *owner + owner->name_len;
@@ -235,15 +235,15 @@ static bool idle_before(const struct expiry_node *a, const struct expiry_node *b
 {
     const struct owner *x = CONTAINER_OF_CONST(a, struct owner, idle_node);
     const struct owner *y = CONTAINER_OF_CONST(b, struct owner, idle_node);
-    if (x->space != y->space) {
-        return slice_compare(space_name(x->space), space_name(y->space)) < 0;
+    if (x->ns != y->ns) {
+        return slice_compare(namespace_name(x->ns), namespace_name(y->ns)) < 0;
     }
     return slice_compare(owner_name(x), owner_name(y)) < 0;
 }
 
 static void announce_change(const struct owner *owner)
 {
-    space_announce(owner->space, RECORD_KIND_OWNER, owner, false);
+    namespace_announce(owner->ns, RECORD_KIND_OWNER, owner, false);
 }
 
 static void refresh_digest(struct owner_index *index, struct owner *owner)
@@ -275,7 +275,7 @@ static bool is_superfluous(const struct owner *owner)
 
 static void departed_free(struct owner_index *index, struct departed *departed)
 {
-    space_announce(departed->owner->space, RECORD_KIND_DEPARTURE, departed, false);
+    namespace_announce(departed->owner->ns, RECORD_KIND_DEPARTURE, departed, false);
     list_remove(&departed->owner_link);
     list_remove(&departed->age_link);
     departed->owner->departure_count--;

@@ -16,7 +16,7 @@
 struct owner {
     struct tree_node node;        /* in space.owners */
     struct expiry_node idle_node; /* in owner_index.idle while it has no lease */
-    struct space *space;          /* borrowed */
+    struct lease_namespace *ns;   /* borrowed */
     struct list own;              /* leases in state `own`, ascending tokens */
     struct list del;              /* leases in state `del`, likewise */
     struct list departures;       /* ascending versions */
@@ -61,11 +61,11 @@ struct owner_index {
 void owner_index_init(struct owner_index *index);
 /* Frees the departures; the owners are freed through their spaces with owner_free_all. */
 void owner_index_deinit(struct owner_index *index);
-void owner_free_all(struct space *space);
+void owner_free_all(struct lease_namespace *ns);
 
-struct owner *owner_find(const struct space *space, struct slice name);
+struct owner *owner_find(const struct lease_namespace *ns, struct slice name);
 /* Made if it is not there; it is idle from `now_ms` on until a lease is linked. */
-struct owner *owner_get(struct owner_index *index, struct space *space, struct slice name,
+struct owner *owner_get(struct owner_index *index, struct lease_namespace *ns, struct slice name,
                         uint64_t now_ms);
 
 static inline struct slice owner_name(const struct owner *owner)
@@ -73,14 +73,14 @@ static inline struct slice owner_name(const struct owner *owner)
     return slice_from(owner->name, owner->name_len);
 }
 
-static inline struct space *lease_space(const struct lease *lease)
+static inline struct lease_namespace *lease_namespace(const struct lease *lease)
 {
-    return lease->owner->space;
+    return lease->owner->ns;
 }
 
 static inline uint64_t lease_expiry_ms(const struct lease *lease)
 {
-    return lease_space(lease)->due.entries[lease->due_node.idx].at_ms;
+    return lease_namespace(lease)->due.entries[lease->due_node.idx].at_ms;
 }
 
 /* Put a lease into its owner's list, or take it out. The token is the largest of the owner's. */

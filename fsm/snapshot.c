@@ -42,7 +42,7 @@ static struct slice owner_written(const struct snapshot_writer *writer, size_t n
 static void write_header(struct snapshot_writer *writer);
 static void write_head(const struct fsm *fsm, struct buf *out);
 static void write_settings(const struct fsm *fsm, struct buf *out);
-static void write_spaces(struct snapshot_writer *writer, const struct fsm *fsm);
+static void write_namespaces(struct snapshot_writer *writer, const struct fsm *fsm);
 static void write_tail(const struct fsm *fsm, struct buf *out);
 static void write_origins(const struct fsm *fsm, struct buf *out);
 static void write_outcomes(const struct fsm *fsm, struct buf *out);
@@ -63,7 +63,7 @@ struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf
         .summed = out->len + SNAPSHOT_HEADER_LEN,
         .format = fsm->format,
         .rows = snapshot_rows_create(fsm),
-        .first_owners = calloc(fsm->table.spaces.count + 1, sizeof(size_t)),
+        .first_owners = calloc(fsm->table.namespaces.count + 1, sizeof(size_t)),
         .owner_offsets = malloc((fsm->owners.owner_count + 1) * sizeof(size_t)),
     };
     CHECK(writer->first_owners != NULL && writer->owner_offsets != NULL);
@@ -71,7 +71,7 @@ struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf
     CHECK(buf_reserve(out, len_max) != NULL); /* grow once */
     buf_append_zeros(out, SNAPSHOT_HEADER_LEN);
     write_head(fsm, out);
-    write_spaces(writer, fsm);
+    write_namespaces(writer, fsm);
     buf_init(&writer->tail, len_max);
     write_tail(fsm, &writer->tail);
     return writer;
@@ -119,11 +119,11 @@ bool snapshot_writer_step(struct snapshot_writer *writer, size_t len)
  * what is written of them; departures and marks repeat nothing but numbers. */
 size_t snapshot_len_estimate(const struct fsm *fsm)
 {
-    uint64_t records = fsm->table.spaces.count + fsm->owners.owner_count +
+    uint64_t records = fsm->table.namespaces.count + fsm->owners.owner_count +
                        fsm->owners.departure_count + lease_table_count(&fsm->table) +
                        fsm->table.tombstone_count + fsm->marks.count + fsm->origins.origins.count +
                        fsm->origins.outcome_count;
-    uint64_t structures = fsm->table.spaces.count * sizeof(struct space) +
+    uint64_t structures = fsm->table.namespaces.count * sizeof(struct lease_namespace) +
                           fsm->owners.owner_count * sizeof(struct owner) +
                           fsm->owners.departure_count * sizeof(struct departed) +
                           lease_table_count(&fsm->table) * sizeof(struct lease) +
@@ -142,7 +142,7 @@ static void write_row(struct snapshot_writer *writer, const struct row *row)
     switch (row->kind) {
     case RECORD_KIND_OWNER:
         mp_write_array(out, 5);
-        mp_write_u64(out, row->space_number);
+        mp_write_u64(out, row->namespace_number);
         writer->owner_offsets[writer->owner_count++] = out->len;
         break;
     case RECORD_KIND_DEPARTURE:
@@ -155,12 +155,12 @@ static void write_row(struct snapshot_writer *writer, const struct row *row)
         break;
     case RECORD_KIND_TOMBSTONE:
         mp_write_array(out, 7);
-        mp_write_u64(out, row->space_number);
+        mp_write_u64(out, row->namespace_number);
         break;
     case RECORD_KIND_MARK: {
         bool has_owner = row->owner.base != NULL;
         mp_write_array(out, 4);
-        mp_write_u64(out, row->space_number);
+        mp_write_u64(out, row->namespace_number);
         mp_write_optional_u64(out, has_owner, has_owner ? owner_number(writer, row) : 0);
         break;
     }
@@ -170,8 +170,8 @@ static void write_row(struct snapshot_writer *writer, const struct row *row)
 
 static size_t owner_number(struct snapshot_writer *writer, const struct row *row)
 {
-    size_t low = writer->first_owners[row->space_number];
-    size_t high = writer->first_owners[row->space_number + 1];
+    size_t low = writer->first_owners[row->namespace_number];
+    size_t high = writer->first_owners[row->namespace_number + 1];
     size_t *hint = &writer->owner_hints[row->owner_hash % OWNER_HINTS];
     size_t number = *hint >= low && *hint < high ? *hint : low;
     for (;; number = low + (high - low) / 2) {
@@ -233,7 +233,7 @@ static void write_head(const struct fsm *fsm, struct buf *out)
         mp_write_u64(out, fsm->redis_token);
     }
     const uint64_t counts[SNAPSHOT_SECTION_COUNT] = {
-        [SNAPSHOT_SECTION_SPACES] = fsm->table.spaces.count,
+        [SNAPSHOT_SECTION_NAMESPACES] = fsm->table.namespaces.count,
         [SNAPSHOT_SECTION_OWNERS] = fsm->owners.owner_count,
         [SNAPSHOT_SECTION_DEPARTURES] = fsm->owners.departure_count,
         [SNAPSHOT_SECTION_LEASES] = lease_table_count(&fsm->table),
@@ -260,17 +260,17 @@ static void write_settings(const struct fsm *fsm, struct buf *out)
     }
 }
 
-static void write_spaces(struct snapshot_writer *writer, const struct fsm *fsm)
+static void write_namespaces(struct snapshot_writer *writer, const struct fsm *fsm)
 {
     struct buf *out = writer->out;
     size_t *first_owner = writer->first_owners;
-    for (struct tree_node *at = tree_first(&fsm->table.spaces); at != NULL;
+    for (struct tree_node *at = tree_first(&fsm->table.namespaces); at != NULL;
          at = tree_next(at), first_owner++) {
-        const struct space *space = CONTAINER_OF(at, struct space, node);
+        const struct lease_namespace *ns = CONTAINER_OF(at, struct lease_namespace, node);
         mp_write_array(out, 2);
-        mp_write_bin(out, space_name(space));
-        mp_write_u64(out, space->purged_ms);
-        first_owner[1] = first_owner[0] + space->owners.count;
+        mp_write_bin(out, namespace_name(ns));
+        mp_write_u64(out, ns->purged_ms);
+        first_owner[1] = first_owner[0] + ns->owners.count;
     }
 }
 

@@ -12,7 +12,7 @@
 #define SNAPSHOT_CRC_AT     16u /* magic 4, version 4, length of the body 8 */
 
 enum snapshot_section {
-    SNAPSHOT_SECTION_SPACES,
+    SNAPSHOT_SECTION_NAMESPACES,
     SNAPSHOT_SECTION_OWNERS,
     SNAPSHOT_SECTION_DEPARTURES,
     SNAPSHOT_SECTION_LEASES,

@@ -30,11 +30,11 @@ struct loader {
     struct mp_reader reader;
     struct result_decoder *decoder; /* owned */
     uint64_t counts[SNAPSHOT_SECTION_COUNT];
-    struct space **spaces;       /* owned array, by number */
-    struct owner **owners;       /* likewise */
-    struct loaded_lease *leases; /* likewise, then by token */
-    struct origin **origins;     /* likewise, then by silence */
-    const char *why;             /* the first thing found wrong */
+    struct lease_namespace **namespaces; /* owned array, by number */
+    struct owner **owners;               /* likewise */
+    struct loaded_lease *leases;         /* likewise, then by token */
+    struct origin **origins;             /* likewise, then by silence */
+    const char *why;                     /* the first thing found wrong */
 };
 
 /* Reads the fields of one record of a section; its number counts from 0. */
@@ -53,7 +53,7 @@ static void load_head(struct loader *loader);
 static void load_settings(struct loader *loader);
 static void load_counts(struct loader *loader);
 static void allocate(struct loader *loader);
-static void load_space(struct loader *loader, uint64_t number);
+static void load_namespace(struct loader *loader, uint64_t number);
 static void load_owner(struct loader *loader, uint64_t number);
 static void load_departure(struct loader *loader, uint64_t number);
 static void load_lease(struct loader *loader, uint64_t number);
@@ -64,11 +64,12 @@ static void load_outcome(struct loader *loader, uint64_t number);
 static void load_invites(struct loader *loader);
 static bool grants_fine(struct slice ns, struct slice grants, uint64_t count);
 static void link_leases(struct loader *loader);
-static uint64_t count_covered(const struct space *space, const struct owner *owner, uint64_t upto);
+static uint64_t count_covered(const struct lease_namespace *ns, const struct owner *owner,
+                              uint64_t upto);
 static void link_silence(struct loader *loader);
 static int compare_tokens(const void *a, const void *b);
 static int compare_silence(const void *a, const void *b);
-static struct space *space_at(struct loader *loader);
+static struct lease_namespace *namespace_at(struct loader *loader);
 static struct owner *owner_at(struct loader *loader);
 
 const char *snapshot_damage(struct slice bytes)
@@ -141,7 +142,7 @@ enum status snapshot_decode(struct slice bytes, const struct hash_key *hash_key,
         loader.why = invariants_check_loaded(loader.fsm);
     }
     result_decoder_destroy(loader.decoder);
-    free(loader.spaces);
+    free(loader.namespaces);
     free(loader.owners);
     free(loader.leases);
     free(loader.origins);
@@ -192,7 +193,7 @@ static void load_body(struct loader *loader)
         return;
     }
     allocate(loader);
-    load_section(loader, SNAPSHOT_SECTION_SPACES, load_space);
+    load_section(loader, SNAPSHOT_SECTION_NAMESPACES, load_namespace);
     load_section(loader, SNAPSHOT_SECTION_OWNERS, load_owner);
     load_section(loader, SNAPSHOT_SECTION_DEPARTURES, load_departure);
     load_section(loader, SNAPSHOT_SECTION_LEASES, load_lease);
@@ -226,7 +227,7 @@ static void keep_loose(struct fsm *fsm)
 static void load_section(struct loader *loader, enum snapshot_section section, load_cb load)
 {
     static const uint8_t field_counts[] = {
-        [SNAPSHOT_SECTION_SPACES] = 2,     [SNAPSHOT_SECTION_OWNERS] = 5,
+        [SNAPSHOT_SECTION_NAMESPACES] = 2, [SNAPSHOT_SECTION_OWNERS] = 5,
         [SNAPSHOT_SECTION_DEPARTURES] = 5, [SNAPSHOT_SECTION_LEASES] = 11,
         [SNAPSHOT_SECTION_TOMBSTONES] = 7, [SNAPSHOT_SECTION_MARKS] = 4,
         [SNAPSHOT_SECTION_ORIGINS] = 5,    [SNAPSHOT_SECTION_OUTCOMES] = 10,
@@ -310,13 +311,14 @@ static void load_counts(struct loader *loader)
 static void allocate(struct loader *loader)
 {
     const uint64_t *counts = loader->counts;
-    loader->spaces = xcalloc(counts[SNAPSHOT_SECTION_SPACES] + 1, sizeof(struct space *));
+    loader->namespaces =
+        xcalloc(counts[SNAPSHOT_SECTION_NAMESPACES] + 1, sizeof(struct lease_namespace *));
     loader->owners = xcalloc(counts[SNAPSHOT_SECTION_OWNERS] + 1, sizeof(struct owner *));
     loader->leases = xcalloc(counts[SNAPSHOT_SECTION_LEASES] + 1, sizeof *loader->leases);
     loader->origins = xcalloc(counts[SNAPSHOT_SECTION_ORIGINS] + 1, sizeof(struct origin *));
 }
 
-static void load_space(struct loader *loader, uint64_t number)
+static void load_namespace(struct loader *loader, uint64_t number)
 {
     struct mp_reader *reader = &loader->reader;
     struct violation violation;
@@ -326,19 +328,19 @@ static void load_space(struct loader *loader, uint64_t number)
         fail(loader, "a namespace is malformed");
         return;
     }
-    if (number > 0 && slice_compare(space_name(loader->spaces[number - 1]), name) >= 0) {
+    if (number > 0 && slice_compare(namespace_name(loader->namespaces[number - 1]), name) >= 0) {
         fail(loader, "the namespaces are not in order");
         return;
     }
-    loader->spaces[number] = space_get(&loader->fsm->table, name);
-    space_set_purged(&loader->fsm->table, loader->spaces[number], purged_ms);
+    loader->namespaces[number] = namespace_get(&loader->fsm->table, name);
+    namespace_set_purged(&loader->fsm->table, loader->namespaces[number], purged_ms);
 }
 
 static void load_owner(struct loader *loader, uint64_t number)
 {
     struct mp_reader *reader = &loader->reader;
     struct violation violation;
-    struct space *space = space_at(loader);
+    struct lease_namespace *ns = namespace_at(loader);
     struct slice name = mp_read_bin(reader);
     struct owner_memory memory = {
         .set_version = mp_read_u64(reader),
@@ -351,13 +353,13 @@ static void load_owner(struct loader *loader, uint64_t number)
     }
     if (number > 0) {
         const struct owner *before = loader->owners[number - 1];
-        int order = slice_compare(space_name(before->space), space_name(space));
+        int order = slice_compare(namespace_name(before->ns), namespace_name(ns));
         if (order > 0 || (order == 0 && slice_compare(owner_name(before), name) >= 0)) {
             fail(loader, "the owners are not in order");
             return;
         }
     }
-    loader->owners[number] = owner_get(&loader->fsm->owners, space, name, 0);
+    loader->owners[number] = owner_get(&loader->fsm->owners, ns, name, 0);
     owner_restore(&loader->fsm->owners, loader->owners[number], &memory);
 }
 
@@ -404,7 +406,8 @@ static void load_lease(struct loader *loader, uint64_t number)
     }
     if (number > 0) {
         const struct lease *before = loader->leases[number - 1].lease;
-        int order = slice_compare(space_name(lease_space(before)), space_name(owner->space));
+        int order =
+            slice_compare(namespace_name(lease_namespace(before)), namespace_name(owner->ns));
         if (order > 0 || (order == 0 && slice_compare(lease_key(before), key) >= 0)) {
             fail(loader, "the leases are not in order");
             return;
@@ -421,7 +424,7 @@ static void load_tombstone(struct loader *loader, uint64_t number)
     struct mp_reader *reader = &loader->reader;
     (void)number;
     struct violation violation;
-    struct space *space = space_at(loader);
+    struct lease_namespace *ns = namespace_at(loader);
     struct slice key = mp_read_bin(reader);
     struct tombstone_end end = {.owner = mp_read_bin(reader)};
     end.state = (enum lease_state)mp_read_u64_within(reader, LEASE_STATE_OWN, LEASE_STATE_DEL);
@@ -434,24 +437,24 @@ static void load_tombstone(struct loader *loader, uint64_t number)
         fail(loader, "a tombstone is malformed");
         return;
     }
-    if (tombstone_find(space, key) != NULL) {
+    if (tombstone_find(ns, key) != NULL) {
         fail(loader, "a key has two tombstones");
         return;
     }
-    tombstone_add(&loader->fsm->table, space, key, &end);
+    tombstone_add(&loader->fsm->table, ns, key, &end);
 }
 
 static void load_mark(struct loader *loader, uint64_t number)
 {
     struct mp_reader *reader = &loader->reader;
     (void)number;
-    struct mark_scope scope = {.space = space_at(loader)};
+    struct mark_scope scope = {.ns = namespace_at(loader)};
     if (!mp_read_lead(reader, MP_LEAD_NIL)) {
         scope.owner = owner_at(loader);
     }
     scope.upto = mp_read_u64(reader);
     scope.set_ms = mp_read_u64(reader);
-    if (reader->failed || (scope.owner != NULL && scope.owner->space != scope.space)) {
+    if (reader->failed || (scope.owner != NULL && scope.owner->ns != scope.ns)) {
         fail(loader, "a mark is malformed");
         return;
     }
@@ -461,7 +464,7 @@ static void load_mark(struct loader *loader, uint64_t number)
         fail(loader, "the marks are not in order");
         return;
     }
-    scope.remaining = count_covered(scope.space, scope.owner, scope.upto);
+    scope.remaining = count_covered(scope.ns, scope.owner, scope.upto);
     if (scope.remaining == 0) {
         fail(loader, "there is nothing under a mark");
         return;
@@ -552,9 +555,9 @@ static bool grants_fine(struct slice ns, struct slice grants, uint64_t count)
 static void link_leases(struct loader *loader)
 {
     size_t count = loader->counts[SNAPSHOT_SECTION_LEASES];
-    for (size_t i = 0; i < loader->counts[SNAPSHOT_SECTION_SPACES]; i++) {
-        space_index_leases(&loader->fsm->table, loader->spaces[i]);
-        list_init(&loader->spaces[i]->by_token);
+    for (size_t i = 0; i < loader->counts[SNAPSHOT_SECTION_NAMESPACES]; i++) {
+        namespace_index_leases(&loader->fsm->table, loader->namespaces[i]);
+        list_init(&loader->namespaces[i]->by_token);
     }
     qsort(loader->leases, count, sizeof *loader->leases, compare_tokens);
     for (size_t i = 0; i < count; i++) {
@@ -570,17 +573,17 @@ static void link_leases(struct loader *loader)
             fail(loader, "an idle owner has a lease");
         }
         list_init(&lease->token_link);
-        list_append(&lease_space(lease)->by_token, &lease->token_link);
+        list_append(&lease_namespace(lease)->by_token, &lease->token_link);
         owner_link(&loader->fsm->owners, lease);
     }
 }
 
 /* Leases that belong to a mark which is set after all that are known by now. */
-static uint64_t count_covered(const struct space *space, const struct owner *owner, uint64_t upto)
+static uint64_t count_covered(const struct lease_namespace *ns, const struct owner *owner,
+                              uint64_t upto)
 {
     uint64_t count = 0;
-    for (const struct list *link = space->by_token.next; link != &space->by_token;
-         link = link->next) {
+    for (const struct list *link = ns->by_token.next; link != &ns->by_token; link = link->next) {
         const struct lease *lease = CONTAINER_OF_CONST(link, struct lease, token_link);
         if (lease->token > upto) {
             break;
@@ -622,14 +625,14 @@ static int compare_silence(const void *a, const void *b)
 
 /* The namespace that the next field numbers. When there is none reading fails, and the result only
  * serves to go on. */
-static struct space *space_at(struct loader *loader)
+static struct lease_namespace *namespace_at(struct loader *loader)
 {
     uint64_t number = mp_read_u64(&loader->reader);
-    if (number >= loader->counts[SNAPSHOT_SECTION_SPACES]) {
+    if (number >= loader->counts[SNAPSHOT_SECTION_NAMESPACES]) {
         mp_fail(&loader->reader);
         return NULL;
     }
-    return loader->spaces[number];
+    return loader->namespaces[number];
 }
 
 static struct owner *owner_at(struct loader *loader)

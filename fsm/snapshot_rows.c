@@ -31,7 +31,7 @@ struct range {
 
 /* A namespace that was there at the start. */
 struct part {
-    struct space_observer observer;
+    struct namespace_observer observer;
     struct snapshot_rows *rows;
     struct range owners;
     struct range leases;
@@ -60,7 +60,7 @@ struct snapshot_rows {
     uint64_t digest;    /* the sum of the rows to come */
 };
 
-static void on_record_change(struct space_observer *observer, enum record_kind kind,
+static void on_record_change(struct namespace_observer *observer, enum record_kind kind,
                              const void *record, bool is_new);
 static void copy_marks(struct snapshot_rows *rows, const struct fsm *fsm);
 static struct range *range_of(struct snapshot_rows *rows, enum record_kind kind, size_t part_idx);
@@ -73,7 +73,8 @@ static const void *record_of_node(enum record_kind kind, const struct tree_node 
 static struct slice record_key(enum record_kind kind, const void *record, uint8_t *token_key);
 static uint64_t record_describe(struct snapshot_rows *rows, const void *record, struct row *row);
 static uint64_t describe_lease(const struct lease *lease, struct buf *out);
-static size_t space_number_of(const struct snapshot_rows *rows, const struct space *space);
+static size_t namespace_number_of(const struct snapshot_rows *rows,
+                                  const struct lease_namespace *ns);
 static void copy_keep(struct range *range, struct slice key, const struct row *row,
                       uint64_t digest);
 static struct slice copy_slice(uint8_t **at, struct slice bytes);
@@ -82,7 +83,7 @@ struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
 {
     struct snapshot_rows *rows = xmalloc(sizeof *rows);
     *rows = (struct snapshot_rows){
-        .parts = calloc(fsm->table.spaces.count + 1, sizeof *rows->parts),
+        .parts = calloc(fsm->table.namespaces.count + 1, sizeof *rows->parts),
         .departures.left = fsm->owners.departure_count,
         .marks.left = fsm->marks.count,
         .kind = RECORD_KIND_OWNER,
@@ -94,14 +95,15 @@ struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
     CHECK(rows->parts != NULL);
     buf_init(&rows->last_key, KEY_LEN_MAX);
     buf_init(&rows->fields, FIELDS_LEN_MAX);
-    for (struct tree_node *at = tree_first(&fsm->table.spaces); at != NULL; at = tree_next(at)) {
-        struct space *space = CONTAINER_OF(at, struct space, node);
+    for (struct tree_node *at = tree_first(&fsm->table.namespaces); at != NULL;
+         at = tree_next(at)) {
+        struct lease_namespace *ns = CONTAINER_OF(at, struct lease_namespace, node);
         struct part *part = &rows->parts[rows->part_count++];
         part->rows = rows;
-        part->owners.left = space->owners.count;
-        part->leases.left = space->leases.count;
-        part->tombstones.left = space->tombstones.count;
-        space_observe(space, &part->observer, on_record_change);
+        part->owners.left = ns->owners.count;
+        part->leases.left = ns->leases.count;
+        part->tombstones.left = ns->tombstones.count;
+        namespace_observe(ns, &part->observer, on_record_change);
     }
     departure_go_to(rows, rows->departures_head->next);
     copy_marks(rows, fsm);
@@ -142,9 +144,9 @@ bool snapshot_rows_next(struct snapshot_rows *rows, struct row *out_row)
     struct slice key = live != NULL ? record_key(rows->kind, live, token_key) : tree_key(copied);
     int order = live == NULL ? 1 : copied == NULL ? -1 : slice_compare(key, tree_key(copied));
     if (order < 0) {
-        *out_row = (struct row){.kind = rows->kind, .space_number = rows->part_idx};
+        *out_row = (struct row){.kind = rows->kind, .namespace_number = rows->part_idx};
         if (rows->kind == RECORD_KIND_DEPARTURE) {
-            out_row->space_number = space_number_of(rows, rows->departed->owner->space);
+            out_row->namespace_number = namespace_number_of(rows, rows->departed->owner->ns);
         }
         rows->digest -= record_describe(rows, live, out_row);
     } else {
@@ -165,7 +167,7 @@ bool snapshot_rows_next(struct snapshot_rows *rows, struct row *out_row)
 
 /* --- Copies. */
 
-static void on_record_change(struct space_observer *observer, enum record_kind kind,
+static void on_record_change(struct namespace_observer *observer, enum record_kind kind,
                              const void *record, bool is_new)
 {
     struct part *part = CONTAINER_OF(observer, struct part, observer);
@@ -190,7 +192,7 @@ static void on_record_change(struct space_observer *observer, enum record_kind k
         }
     }
     if (range->left > 0 && tree_find(&range->copies, key) == NULL) {
-        struct row row = {.kind = kind, .absent = is_new, .space_number = part_idx};
+        struct row row = {.kind = kind, .absent = is_new, .namespace_number = part_idx};
         uint64_t digest = is_new ? 0 : record_describe(rows, record, &row);
         copy_keep(range, key, &row, digest);
     }
@@ -203,7 +205,7 @@ static void copy_marks(struct snapshot_rows *rows, const struct fsm *fsm)
         const struct mark *mark = CONTAINER_OF_CONST(link, struct mark, link);
         uint8_t token_key[TOKEN_KEY_LEN];
         struct row row = {.kind = RECORD_KIND_MARK,
-                          .space_number = space_number_of(rows, mark->space)};
+                          .namespace_number = namespace_number_of(rows, mark->ns)};
         uint64_t digest = record_describe(rows, mark, &row);
         copy_keep(&rows->marks, record_key(row.kind, mark, token_key), &row, digest);
     }
@@ -284,17 +286,17 @@ static const void *live_peek(struct snapshot_rows *rows)
     if (rows->placed) {
         return rows->live;
     }
-    const struct space *space = rows->parts[rows->part_idx].observer.space;
+    const struct lease_namespace *ns = rows->parts[rows->part_idx].observer.ns;
     struct slice last_key = buf_slice(&rows->last_key);
     rows->placed = true;
-    if (space == NULL || rows->kind == RECORD_KIND_MARK) {
+    if (ns == NULL || rows->kind == RECORD_KIND_MARK) {
         rows->live = NULL;
     } else if (rows->kind == RECORD_KIND_LEASE) {
-        rows->walk = key_order_after(&space->leases, last_key);
+        rows->walk = key_order_after(&ns->leases, last_key);
         rows->live = key_order_next(&rows->walk);
     } else {
         bool owners = rows->kind == RECORD_KIND_OWNER;
-        const struct tree *tree = owners ? &space->owners : &space->tombstones;
+        const struct tree *tree = owners ? &ns->owners : &ns->tombstones;
         rows->live = record_of_node(rows->kind, tree_find_after(tree, last_key));
     }
     return rows->live;
@@ -324,10 +326,11 @@ static void departure_go_to(struct snapshot_rows *rows, const struct list *link)
     }
 }
 
-static size_t space_number_of(const struct snapshot_rows *rows, const struct space *space)
+static size_t namespace_number_of(const struct snapshot_rows *rows,
+                                  const struct lease_namespace *ns)
 {
-    for (const struct list *link = space->observers.next;; link = link->next) {
-        CHECK(link != &space->observers);
+    for (const struct list *link = ns->observers.next;; link = link->next) {
+        CHECK(link != &ns->observers);
         const struct part *part = CONTAINER_OF_CONST(link, struct part, observer.link);
         if (part->rows == rows) {
             return (size_t)(part - rows->parts);

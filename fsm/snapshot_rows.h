@@ -16,7 +16,7 @@
 struct row {
     enum record_kind kind;
     bool absent; /* it is newer than the moment; nothing else is set */
-    size_t space_number;
+    size_t namespace_number;
     struct slice owner;  /* that it refers to; absent: none */
     uint64_t owner_hash; /* equal for equal owners */
     struct slice fields; /* encoded: those behind the references */

@@ -288,7 +288,7 @@ void tenure_keeper_destroy(struct tenure_keeper *keeper)
     free_all(keeper);
 }
 
-struct slice keeper_space(const struct tenure_keeper *keeper, const char *ns)
+struct slice keeper_namespace(const struct tenure_keeper *keeper, const char *ns)
 {
     return slice_text(ns != NULL ? ns : keeper->client->ns);
 }
@@ -342,7 +342,7 @@ static bool *make_reserved(const struct tenure_call *call)
 static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_call *call)
 {
     for (size_t i = 0; i < call->item_count; i++) {
-        if (lease_set_admission(&keeper->lease_set, keeper_space(keeper, call->ns),
+        if (lease_set_admission(&keeper->lease_set, keeper_namespace(keeper, call->ns),
                                 key_of(&call->items[i])) == LEASE_SET_ADMISSION_WAIT) {
             return true;
         }
@@ -361,7 +361,7 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
         waits = any_waits(keeper, call);
     }
     for (size_t i = 0; !waits && i < call->item_count; i++) {
-        const struct lease_set_wish wish = {.ns = keeper_space(keeper, call->ns),
+        const struct lease_set_wish wish = {.ns = keeper_namespace(keeper, call->ns),
                                             .key = key_of(&call->items[i]),
                                             .sent_ns = tenure_now_ns(),
                                             .ttl_ms = call->ttl_ms};
@@ -483,7 +483,7 @@ uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, co
     }
     keeper_lock(keeper);
     const struct kept *kept =
-        lease_set_find(&keeper->lease_set, keeper_space(keeper, ns), slice_text(key));
+        lease_set_find(&keeper->lease_set, keeper_namespace(keeper, ns), slice_text(key));
     bool holds = kept != NULL && lease_set_believes(kept, tenure_now_ns());
     uint64_t until_ns = holds ? held_lease_until_ns(&kept->lease) : 0;
     keeper_unlock(keeper);

@@ -79,7 +79,7 @@ void keeper_renew(struct tenure_keeper *keeper);
 void keeper_watch(struct tenure_keeper *keeper);
 
 /* The namespace that is meant by `ns`, which may be NULL. */
-struct slice keeper_space(const struct tenure_keeper *keeper, const char *ns);
+struct slice keeper_namespace(const struct tenure_keeper *keeper, const char *ns);
 
 /* Whether this process and this keeper may make that call, as far as the node can't tell. */
 enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure_call *call,

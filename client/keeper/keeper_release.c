@@ -36,7 +36,7 @@ static bool begin_releases(struct release_call *run)
     for (size_t i = 0; i < run->call->item_count; i++) {
         const struct tenure_item *item = &run->call->items[i];
         run->items[i] = *item;
-        run->releases[i] = (struct release){.ns = keeper_space(keeper, run->call->ns),
+        run->releases[i] = (struct release){.ns = keeper_namespace(keeper, run->call->ns),
                                             .key = slice_text(item->key != NULL ? item->key : ""),
                                             .named = item->has_if_token,
                                             .token = item->if_token};

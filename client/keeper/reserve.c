@@ -32,7 +32,7 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     }
     keeper_lock(keeper);
     struct kept *kept =
-        lease_set_ask_idle(&keeper->lease_set, keeper_space(keeper, ns), slice_text(key));
+        lease_set_ask_idle(&keeper->lease_set, keeper_namespace(keeper, ns), slice_text(key));
     keeper_unlock(keeper);
     if (kept == NULL) {
         return NULL;
@@ -56,12 +56,12 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
     if (keeper->process != process_stamp()) {
         return false;
     }
-    struct slice space = keeper_space(keeper, ns);
+    struct slice ns_name = keeper_namespace(keeper, ns);
     keeper_lock(keeper);
-    const struct kept *kept = lease_set_find(&keeper->lease_set, space, slice_text(key));
+    const struct kept *kept = lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
     while (kept != NULL && kept->mark == KEPT_MARK_ASKED) {
         (void)pthread_cond_wait(&keeper->changed, &keeper->lock);
-        kept = lease_set_find(&keeper->lease_set, space, slice_text(key));
+        kept = lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
     }
     bool reusable =
         kept != NULL && kept->mark == KEPT_MARK_NONE && lease_set_believes(kept, tenure_now_ns());

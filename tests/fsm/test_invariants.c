@@ -30,9 +30,9 @@ static struct driver *full(void)
     return driver;
 }
 
-static struct space *space_of(struct fsm *fsm)
+static struct lease_namespace *space_of(struct fsm *fsm)
 {
-    struct space *space = space_find(&fsm->table, slice_text(NAMESPACE_DEFAULT));
+    struct lease_namespace *space = namespace_find(&fsm->table, slice_text(NAMESPACE_DEFAULT));
     assert_non_null(space);
     return space;
 }
@@ -66,7 +66,7 @@ static void test_invariants__notice_scalars_and_sums(void **state)
     check_noticed(fsm, &fsm->table.tombstone_count, 0);
     check_noticed(fsm, &fsm->table.lease_digest, 0);
     check_noticed(fsm, &fsm->table.tombstone_digest, 0);
-    check_noticed(fsm, &fsm->table.space_digest, 0);
+    check_noticed(fsm, &fsm->table.namespace_digest, 0);
     check_noticed(fsm, &fsm->table.forgotten.until_ms, 11);
     check_noticed(fsm, &fsm->table.forgotten.token, UINT64_MAX);
     check_noticed(fsm, &fsm->owners.owner_count, 0);
@@ -87,7 +87,7 @@ static void test_invariants__notice_broken_records(void **state)
     (void)state;
     struct driver *driver = full();
     struct fsm *fsm = driver->fsm;
-    struct space *space = space_of(fsm);
+    struct lease_namespace *space = space_of(fsm);
     struct lease *lease = lease_find(space, slice_text("k"));
     check_noticed(fsm, &lease->token, 1);
     check_noticed(fsm, &lease->token, UINT64_MAX);
@@ -127,7 +127,7 @@ static void test_invariants__notice_broken_links(void **state)
     (void)state;
     struct driver *driver = full();
     struct fsm *fsm = driver->fsm;
-    struct space *space = space_of(fsm);
+    struct lease_namespace *space = space_of(fsm);
     struct lease *lease = lease_find(space, slice_text("k"));
     list_remove(&lease->token_link);
     assert_non_null(invariants_check(fsm));
@@ -140,11 +140,11 @@ static void test_invariants__notice_broken_links(void **state)
     list_remove(&marker->token_link);
     list_append(&space->by_token, &marker->token_link);
     assert_null(invariants_check(fsm));
-    space_loosen(&fsm->table, space);
+    namespace_loosen(&fsm->table, space);
     assert_non_null(invariants_check(fsm));
     list_remove(&space->loose);
     assert_null(invariants_check(fsm));
-    (void)space_get(&fsm->table, slice_text("empty"));
+    (void)namespace_get(&fsm->table, slice_text("empty"));
     assert_string_equal(invariants_check(fsm), "a namespace is kept without need");
     driver_destroy(driver);
 }

@@ -36,13 +36,13 @@ static int teardown(void **state)
     struct tables *tables = *state;
     marks_deinit(&tables->marks);
     owner_index_deinit(&tables->owners);
-    for (struct tree_node *node = tree_first(&tables->table.spaces); node != NULL;
+    for (struct tree_node *node = tree_first(&tables->table.namespaces); node != NULL;
          node = tree_next(node)) {
-        owner_free_all(CONTAINER_OF(node, struct space, node));
+        owner_free_all(CONTAINER_OF(node, struct lease_namespace, node));
     }
     lease_table_deinit(&tables->table);
     assert_true(tables->table.lease_digest == 0 && tables->table.tombstone_digest == 0 &&
-                tables->table.space_digest == 0 && tables->table.memory_len == 0 &&
+                tables->table.namespace_digest == 0 && tables->table.memory_len == 0 &&
                 tables->table.index_len == 0);
     free(tables);
     return 0;
@@ -51,7 +51,7 @@ static int teardown(void **state)
 static struct lease *add(struct tables *tables, const char *ns, const char *owner,
                          const char *key, uint64_t expiry_ms)
 {
-    struct space *space = space_get(&tables->table, slice_text(ns));
+    struct lease_namespace *space = namespace_get(&tables->table, slice_text(ns));
     struct lease_grant grant = {
         .state = LEASE_STATE_OWN,
         .token = ++tables->token,
@@ -85,21 +85,21 @@ static void test_lease_table__a_namespace_lives_as_long_as_something_is_in_it(vo
 {
     struct tables *tables = *state;
     struct lease *lease = add(tables, "ns", "A", "k", 10);
-    struct space *space = lease_space(lease);
+    struct lease_namespace *space = lease_namespace(lease);
     tidy(tables);
-    assert_ptr_equal(space_find(&tables->table, slice_text("ns")), space);
-    space_set_purged(&tables->table, space, 5);
+    assert_ptr_equal(namespace_find(&tables->table, slice_text("ns")), space);
+    namespace_set_purged(&tables->table, space, 5);
     drop(tables, lease);
     tidy(tables);
-    assert_ptr_equal(space_find(&tables->table, slice_text("ns")), space);
+    assert_ptr_equal(namespace_find(&tables->table, slice_text("ns")), space);
     struct tombstone_end end = {.owner = slice_text("A"), .state = LEASE_STATE_OWN, .token = 1};
     tombstone_add(&tables->table, space, slice_text("k"), &end);
-    space_set_purged(&tables->table, space, 0);
+    namespace_set_purged(&tables->table, space, 0);
     tidy(tables);
-    assert_ptr_equal(space_find(&tables->table, slice_text("ns")), space);
+    assert_ptr_equal(namespace_find(&tables->table, slice_text("ns")), space);
     tombstone_remove(&tables->table, tombstone_find(space, slice_text("k")));
     tidy(tables);
-    assert_null(space_find(&tables->table, slice_text("ns")));
+    assert_null(namespace_find(&tables->table, slice_text("ns")));
     assert_int_equal(tables->owners.owner_count, 0);
     assert_true(tables->owners.owner_digest == 0 && tables->owners.memory_len == 0);
 }
@@ -137,10 +137,10 @@ static void test_lease_table__leases_are_found_whatever_the_hash_key(void **stat
             key[1] = (char)('0' + k / 10);
             key[2] = (char)('0' + k % 10);
             struct lease *lease = add(tables, "ns", "A", key, 100 - k);
-            assert_ptr_equal(lease_find(lease_space(lease), slice_text(key)), lease);
+            assert_ptr_equal(lease_find(lease_namespace(lease), slice_text(key)), lease);
         }
         digests[i] = tables->table.lease_digest;
-        struct space *space = space_find(&tables->table, slice_text("ns"));
+        struct lease_namespace *space = namespace_find(&tables->table, slice_text("ns"));
         assert_int_equal(tables->table.index_len,
                          key_index_memory(&space->keys) + space->leases.memory_len);
         assert_null(lease_find(space, slice_text("k")));
@@ -150,7 +150,7 @@ static void test_lease_table__leases_are_found_whatever_the_hash_key(void **stat
             drop(tables, lease);
         }
         tidy(tables);
-        assert_null(space_find(&tables->table, slice_text("ns")));
+        assert_null(namespace_find(&tables->table, slice_text("ns")));
     }
     assert_true(digests[0] == digests[1]);
 }
@@ -160,7 +160,7 @@ static void test_lease_table__a_regrant_moves_to_the_end_of_the_tokens(void **st
     struct tables *tables = *state;
     struct lease *first = add(tables, "ns", "A", "1", 10);
     struct lease *second = add(tables, "ns", "A", "2", 10);
-    struct list *tokens = &lease_space(first)->by_token;
+    struct list *tokens = &lease_namespace(first)->by_token;
     assert_ptr_equal(list_first(tokens), &first->token_link);
     struct lease_grant grant = {
         .state = LEASE_STATE_DEL, .token = ++tables->token, .ttl_ms = 100, .expiry_ms = 50};
@@ -207,7 +207,7 @@ static void test_lease_table__attachments_are_replaced_one_by_one(void **state)
 static void test_lease_table__the_oldest_tombstone_is_forgotten_first(void **state)
 {
     struct tables *tables = *state;
-    struct space *space = space_get(&tables->table, slice_text("ns"));
+    struct lease_namespace *space = namespace_get(&tables->table, slice_text("ns"));
     const char *const keys[] = {"b", "a", "c"};
     const uint64_t ended_ms[] = {7, 7, 3};
     for (size_t i = 0; i < 3; i++) {
@@ -278,11 +278,11 @@ static void test_owner_index__departures_are_forgotten_oldest_first(void **state
 
 /* --- Marks. */
 
-static void set_mark(struct tables *tables, struct space *space, struct owner *owner,
+static void set_mark(struct tables *tables, struct lease_namespace *space, struct owner *owner,
                      uint64_t remaining)
 {
     struct mark_scope scope = {
-        .space = space,
+        .ns = space,
         .owner = owner,
         .upto = ++tables->token,
         .set_ms = tables->token,
@@ -296,7 +296,7 @@ static void test_marks__a_lease_belongs_to_the_mark_that_was_set_first(void **st
     struct tables *tables = *state;
     struct lease *a1 = add(tables, "ns", "A", "1", 10);
     struct lease *b1 = add(tables, "ns", "B", "2", 10);
-    struct space *space = lease_space(a1);
+    struct lease_namespace *space = lease_namespace(a1);
     set_mark(tables, space, a1->owner, 1);
     struct lease *a2 = add(tables, "ns", "A", "3", 10);
     assert_true(lease_marked(a1) && !lease_marked(b1) && !lease_marked(a2));
@@ -315,11 +315,11 @@ static void test_marks__a_lease_belongs_to_the_mark_that_was_set_first(void **st
     struct lease *order[] = {a1, b1, a2, b2};
     for (size_t i = 0; i < 4; i++) {
         assert_ptr_equal(marks_first_lease(&tables->marks), order[i]);
-        assert_ptr_equal(space_first_marked(space), order[i]);
+        assert_ptr_equal(namespace_first_marked(space), order[i]);
         drop(tables, order[i]);
     }
     assert_null(marks_first_lease(&tables->marks));
-    assert_null(space_first_marked(space));
+    assert_null(namespace_first_marked(space));
     assert_int_equal(tables->marks.count, 0);
     assert_true(tables->marks.digest == 0);
     assert_int_equal(space->marked, 0);
@@ -332,10 +332,10 @@ static void test_marks__a_mark_goes_with_its_last_lease_whatever_the_order(void 
 {
     struct tables *tables = *state;
     struct lease *one = add(tables, "ns", "A", "1", 10);
-    set_mark(tables, lease_space(one), one->owner, 1);
+    set_mark(tables, lease_namespace(one), one->owner, 1);
     uint64_t first_upto = tables->token;
     struct lease *two = add(tables, "ns", "A", "2", 10);
-    set_mark(tables, lease_space(one), one->owner, 1);
+    set_mark(tables, lease_namespace(one), one->owner, 1);
     drop(tables, two);
     assert_int_equal(tables->marks.count, 1);
     assert_true(one->owner->mark_upto == first_upto);
@@ -352,7 +352,7 @@ static void test_marks__of_release_all_spare_markers(void **state)
     owner_unlink(&tables->owners, del, 0);
     lease_regrant(&tables->table, del, del->owner, &grant);
     owner_link(&tables->owners, del);
-    set_mark(tables, lease_space(own), own->owner, 1);
+    set_mark(tables, lease_namespace(own), own->owner, 1);
     assert_true(lease_marked(own));
     assert_false(lease_marked(del));
     assert_null(mark_of(del));

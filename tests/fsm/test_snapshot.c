@@ -362,10 +362,10 @@ static void test_snapshot__has_its_bytes_and_its_digest(void **state)
 
 static void expect_hash_key(const struct fsm *fsm, const struct hash_key *hash_key)
 {
-    assert_true(fsm->table.spaces.count > 1);
-    for (struct tree_node *node = tree_first(&fsm->table.spaces); node != NULL;
+    assert_true(fsm->table.namespaces.count > 1);
+    for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;
          node = tree_next(node)) {
-        const struct space *space = CONTAINER_OF(node, struct space, node);
+        const struct lease_namespace *space = CONTAINER_OF(node, struct lease_namespace, node);
         assert_memory_equal(&space->keys.hash_key, hash_key, sizeof *hash_key);
     }
 }
