@@ -243,9 +243,10 @@ static struct slice answer_numbered(struct fsm *fsm, const struct command *comma
     if (command->sequence <= origin->confirmed) {
         return answer_status(fsm, kind, STATUS_FORGOTTEN);
     }
-    struct origin_outcome *kept = origin_outcome_find(origin, command->sequence);
-    if (kept != NULL) {
-        return kept->is_void ? answer_status(fsm, kind, STATUS_VOID) : origin_outcome_result(kept);
+    struct origin_outcome *retained = origin_outcome_find(origin, command->sequence);
+    if (retained != NULL) {
+        return retained->is_void ? answer_status(fsm, kind, STATUS_VOID)
+                                 : origin_outcome_result(retained);
     }
     if (origin_full(origin)) {
         return answer_status(fsm, kind, STATUS_OVERLOADED);

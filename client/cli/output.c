@@ -348,8 +348,8 @@ static size_t len_before_secret(const char *text)
     size_t len = strlen(text);
     for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
         const char *found = strcasestr(text, prefixes[i]);
-        size_t kept = found == NULL ? len : (size_t)(found - text) + strlen(prefixes[i]);
-        len = kept < len ? kept : len;
+        size_t retained = found == NULL ? len : (size_t)(found - text) + strlen(prefixes[i]);
+        len = retained < len ? retained : len;
     }
     return len;
 }

@@ -35,15 +35,15 @@ void keeper_wake(struct tenure_keeper *keeper)
 static void tell(struct tenure_keeper *keeper, const struct lease_set_event *news)
 {
     struct buf id; /* the entry may go meanwhile */
-    buf_init(&id, news->kept->id.len);
-    buf_append(&id, news->kept->id.base, news->kept->id.len);
+    buf_init(&id, news->entry->id.len);
+    buf_append(&id, news->entry->id.base, news->entry->id.len);
     const struct tenure_event event = {
         .kind = news->state == HELD_LEASE_STATE_SAFE       ? TENURE_EVENT_SAFE
                 : news->state == HELD_LEASE_STATE_JEOPARDY ? TENURE_EVENT_JEOPARDY
                                                            : TENURE_EVENT_LOST,
         .final = news->is_final,
         .verdict = {.ns = (const char *)id.base,
-                    .key = (const char *)id.base + news->kept->ns.len + 1,
+                    .key = (const char *)id.base + news->entry->ns.len + 1,
                     .token = news->token,
                     .epoch = news->epoch},
         .present_token = news->present_token,
@@ -71,11 +71,11 @@ static void *run_teller(void *ctx)
         if (lease_set_news(&keeper->lease_set, tenure_now_ns(), &news)) {
             if (keeper->options.on_event != NULL) {
                 tell(keeper, &news);
-            } else if (news.is_final && news.kept->acquires == 0) {
+            } else if (news.is_final && news.entry->acquires == 0) {
                 /* Nobody will ever drop it. */
-                struct kept *kept =
-                    lease_set_drop(&keeper->lease_set, news.kept->ns, news.kept->key, news.epoch);
-                lease_set_dropped(&keeper->lease_set, kept);
+                struct lease_set_entry *entry =
+                    lease_set_drop(&keeper->lease_set, news.entry->ns, news.entry->key, news.epoch);
+                lease_set_dropped(&keeper->lease_set, entry);
             }
             continue;
         }
@@ -322,7 +322,7 @@ enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure
 
 /* One key of a call while it runs. */
 struct part {
-    struct kept *kept;
+    struct lease_set_entry *entry;
     uint64_t number;
     uint64_t sent_ns;
 };
@@ -369,7 +369,7 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
                           LEASE_SET_ADMISSION_RESERVED;
         if (!out_reserved[i]) {
             parts[i].sent_ns = wish.sent_ns;
-            parts[i].kept = lease_set_acquire(&keeper->lease_set, &wish, &parts[i].number);
+            parts[i].entry = lease_set_acquire(&keeper->lease_set, &wish, &parts[i].number);
         }
     }
     keeper_unlock(keeper);
@@ -392,11 +392,11 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
         const struct tenure_item *item = &call->items[i];
         struct outcome outcome;
         struct held_lease_answer answer;
-        if (parts[i].kept == NULL) {
+        if (parts[i].entry == NULL) {
             continue;
         }
         if (reply == NULL) {
-            lease_set_not_acquired(&keeper->lease_set, parts[i].kept, parts[i].number, unknown,
+            lease_set_not_acquired(&keeper->lease_set, parts[i].entry, parts[i].number, unknown,
                                    now_ns);
             continue;
         }
@@ -407,7 +407,7 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
             .meta = optional_bytes(item->meta, item->meta_len),
             .identity = optional_bytes(item->identity, item->identity_len),
         };
-        lease_set_acquired(&keeper->lease_set, parts[i].kept, &answer, &attached, now_ns);
+        lease_set_acquired(&keeper->lease_set, parts[i].entry, &answer, &attached, now_ns);
     }
     if (!keeper->watches) {
         sleeper_wake(&keeper->watcher_sleeper);
@@ -482,10 +482,10 @@ uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, co
         return 0;
     }
     keeper_lock(keeper);
-    const struct kept *kept =
+    const struct lease_set_entry *entry =
         lease_set_find(&keeper->lease_set, keeper_namespace(keeper, ns), slice_text(key));
-    bool holds = kept != NULL && lease_set_believes(kept, tenure_now_ns());
-    uint64_t until_ns = holds ? held_lease_until_ns(&kept->lease) : 0;
+    bool holds = entry != NULL && lease_set_believes(entry, tenure_now_ns());
+    uint64_t until_ns = holds ? held_lease_until_ns(&entry->lease) : 0;
     keeper_unlock(keeper);
     return until_ns;
 }
@@ -497,15 +497,15 @@ bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdic
         return false;
     }
     keeper_lock(keeper);
-    struct kept *kept = lease_set_drop(&keeper->lease_set, slice_text(verdict->ns),
-                                       slice_text(verdict->key), verdict->epoch);
+    struct lease_set_entry *entry = lease_set_drop(&keeper->lease_set, slice_text(verdict->ns),
+                                                   slice_text(verdict->key), verdict->epoch);
     keeper_unlock(keeper);
-    if (kept == NULL) {
+    if (entry == NULL) {
         return false;
     }
     drop(ctx);
     keeper_lock(keeper);
-    lease_set_dropped(&keeper->lease_set, kept);
+    lease_set_dropped(&keeper->lease_set, entry);
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     return true;

@@ -18,7 +18,8 @@ struct tenure_keeper {
     struct tenure_keeper_options options;
     uint64_t process; /* whose threads they are */
     pthread_t thread[KEEPER_THREADS];
-    struct kept **due; /* the renewer's; a child that inherits the keeper knows whose it was */
+    struct lease_set_entry *
+        *due; /* the renewer's; a child that inherits the keeper knows whose it was */
     struct sleeper renewer_sleeper;
     struct sleeper teller_sleeper;
     struct sleeper watcher_sleeper;

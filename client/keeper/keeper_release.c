@@ -119,7 +119,7 @@ static void end_releases(struct release_call *run, enum tenure_error error,
         if (stale && !release->named) { /* the caller has asked about no token */
             reply_outcome(reply, i)->kind = TENURE_OUTCOME_NOT_OWNER;
         }
-        while (waits && !stale && release->kept != NULL && release->kept->renewal != 0) {
+        while (waits && !stale && release->entry != NULL && release->entry->renewal != 0) {
             waits = keeper_wait(keeper, &run->time);
         }
         release_end(&keeper->lease_set, release, error == TENURE_ERROR_INVALID ? NULL : &answer,

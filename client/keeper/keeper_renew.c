@@ -37,15 +37,16 @@ static struct tenure_item *items_of(const struct pass *pass)
     return (struct tenure_item *)(void *)pass->items.base;
 }
 
-static void add_item(struct pass *pass, const struct kept *kept, uint64_t token, bool reestablish)
+static void add_item(struct pass *pass, const struct lease_set_entry *entry, uint64_t token,
+                     bool reestablish)
 {
     struct tenure_item item = {
-        .key = (const char *)kept->key.base, .has_if_token = true, .if_token = token};
+        .key = (const char *)entry->key.base, .has_if_token = true, .if_token = token};
     if (reestablish) {
-        item.meta_len = kept->meta.len;
-        item.identity_len = kept->identity.len;
-        buf_append(&pass->attached, kept->meta.base, kept->meta.len);
-        buf_append(&pass->attached, kept->identity.base, kept->identity.len);
+        item.meta_len = entry->meta.len;
+        item.identity_len = entry->identity.len;
+        buf_append(&pass->attached, entry->meta.base, entry->meta.len);
+        buf_append(&pass->attached, entry->identity.base, entry->identity.len);
     }
     buf_append(&pass->items, &item, sizeof item);
 }
@@ -60,7 +61,7 @@ static void add_call(struct pass *pass, enum proto_method method,
 {
     const struct pipeline_call call = {
         .method = method,
-        .call = {.ns = (const char *)batch->kept[0]->ns.base,
+        .call = {.ns = (const char *)batch->entries[0]->ns.base,
                  .deadline_ms = call_ms(batch->ttl_ms),
                  .ttl_ms = method == PROTO_METHOD_RENEW ? batch->ttl_ms : 0,
                  .reestablish = batch->reestablish,
@@ -83,7 +84,7 @@ static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
 static bool gather_renewal(struct pass *pass)
 {
     struct tenure_keeper *keeper = pass->keeper;
-    struct lease_set_batch batch = {.kept = keeper->due + pass->count, .joins = pass->count > 0};
+    struct lease_set_batch batch = {.entries = keeper->due + pass->count, .joins = pass->count > 0};
     unsigned more = 0;
     do {
         unsigned gathered = pass->count + batch.count;
@@ -91,7 +92,7 @@ static bool gather_renewal(struct pass *pass)
             (unsigned)min_u64(SLICE_COUNT - gathered % SLICE_COUNT, LEASE_SET_BATCH_MAX - gathered);
         more = lease_set_due(&keeper->lease_set, tenure_now_ns(), room, &batch);
         for (unsigned i = batch.count - more; i < batch.count; i++) {
-            add_item(pass, batch.kept[i], batch.kept[i]->token, batch.reestablish);
+            add_item(pass, batch.entries[i], batch.entries[i]->token, batch.reestablish);
         }
         if (more > 0 && (gathered + more) % SLICE_COUNT == 0) {
             end_slice(keeper, pass->called_ns);
@@ -106,18 +107,18 @@ static bool gather_renewal(struct pass *pass)
 /* Adds one call for what came too late. The lock is held. False: nothing more did, or fits. */
 static bool gather_release(struct pass *pass)
 {
-    struct lease_set_batch batch = {.kept = pass->keeper->due + pass->count};
+    struct lease_set_batch batch = {.entries = pass->keeper->due + pass->count};
     if (pass->count < LEASE_SET_BATCH_MAX) {
-        batch.count =
-            lease_set_late(&pass->keeper->lease_set, batch.kept, LEASE_SET_BATCH_MAX - pass->count);
+        batch.count = lease_set_late(&pass->keeper->lease_set, batch.entries,
+                                     LEASE_SET_BATCH_MAX - pass->count);
     }
     if (batch.count == 0) {
         return false;
     }
     for (unsigned i = 0; i < batch.count; i++) {
-        add_item(pass, batch.kept[i], batch.kept[i]->leftover, false);
+        add_item(pass, batch.entries[i], batch.entries[i]->leftover, false);
     }
-    batch.ttl_ms = batch.kept[0]->group->ttl_ms;
+    batch.ttl_ms = batch.entries[0]->group->ttl_ms;
     add_call(pass, PROTO_METHOD_RELEASE, &batch);
     return true;
 }
@@ -149,7 +150,7 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
     const struct pass *pass = ctx;
     struct tenure_keeper *keeper = pass->keeper;
     const struct pipeline_call *done = &calls_of(pass)[idx];
-    struct kept **leases = keeper->due + (done->call.items - items_of(pass));
+    struct lease_set_entry **leases = keeper->due + (done->call.items - items_of(pass));
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock_first(keeper);
     uint64_t began_ns = tenure_now_ns();

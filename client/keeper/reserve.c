@@ -13,7 +13,7 @@
 
 struct tenure_reservation {
     struct tenure_keeper *keeper;
-    struct kept *kept;
+    struct lease_set_entry *entry;
 };
 
 /* After any change to what acquires and releases wait for. The lock is held. */
@@ -31,20 +31,20 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
         return NULL;
     }
     keeper_lock(keeper);
-    struct kept *kept =
+    struct lease_set_entry *entry =
         lease_set_ask_idle(&keeper->lease_set, keeper_namespace(keeper, ns), slice_text(key));
     keeper_unlock(keeper);
-    if (kept == NULL) {
+    if (entry == NULL) {
         return NULL;
     }
     bool idle = is_idle == NULL || is_idle(ctx);
     struct tenure_reservation *reservation = idle ? calloc(1, sizeof *reservation) : NULL;
     keeper_lock(keeper);
     if (reservation != NULL) {
-        *reservation = (struct tenure_reservation){.keeper = keeper, .kept = kept};
-        lease_set_reserve(&keeper->lease_set, kept);
+        *reservation = (struct tenure_reservation){.keeper = keeper, .entry = entry};
+        lease_set_reserve(&keeper->lease_set, entry);
     } else {
-        lease_set_unreserve(&keeper->lease_set, kept);
+        lease_set_unreserve(&keeper->lease_set, entry);
     }
     unlock_changed(keeper);
     return reservation;
@@ -58,13 +58,14 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
     }
     struct slice ns_name = keeper_namespace(keeper, ns);
     keeper_lock(keeper);
-    const struct kept *kept = lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
-    while (kept != NULL && kept->mark == KEPT_MARK_ASKED) {
+    const struct lease_set_entry *entry =
+        lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
+    while (entry != NULL && entry->mark == ENTRY_MARK_ASKED) {
         (void)pthread_cond_wait(&keeper->changed, &keeper->lock);
-        kept = lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
+        entry = lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
     }
-    bool reusable =
-        kept != NULL && kept->mark == KEPT_MARK_NONE && lease_set_believes(kept, tenure_now_ns());
+    bool reusable = entry != NULL && entry->mark == ENTRY_MARK_NONE &&
+                    lease_set_believes(entry, tenure_now_ns());
     keeper_unlock(keeper);
     return reusable;
 }
@@ -76,7 +77,7 @@ void tenure_reservation_end(struct tenure_reservation *reservation)
     }
     struct tenure_keeper *keeper = reservation->keeper;
     keeper_lock(keeper);
-    lease_set_unreserve(&keeper->lease_set, reservation->kept);
+    lease_set_unreserve(&keeper->lease_set, reservation->entry);
     unlock_changed(keeper);
     free(reservation);
 }
@@ -93,14 +94,14 @@ static void on_teardown_ended(void *ctx)
 static bool begin_claim(struct tenure_reservation *reservation, const struct keeper_time *time)
 {
     struct tenure_keeper *keeper = reservation->keeper;
-    const struct kept *kept = reservation->kept;
+    const struct lease_set_entry *entry = reservation->entry;
     keeper_lock(keeper);
-    bool busy = lease_set_busy(&keeper->lease_set, kept->ns, kept->key);
+    bool busy = lease_set_busy(&keeper->lease_set, entry->ns, entry->key);
     while (busy && keeper_wait(keeper, time)) {
-        busy = lease_set_busy(&keeper->lease_set, kept->ns, kept->key);
+        busy = lease_set_busy(&keeper->lease_set, entry->ns, entry->key);
     }
     if (!busy) {
-        (void)lease_set_release(&keeper->lease_set, kept->ns, kept->key);
+        (void)lease_set_release(&keeper->lease_set, entry->ns, entry->key);
     }
     keeper_unlock(keeper);
     return !busy;
@@ -119,7 +120,7 @@ static void end_claim(struct tenure_reservation *reservation, uint64_t called_ns
     }
     answer.owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock(keeper);
-    lease_set_claimed(&keeper->lease_set, reservation->kept, &answer, tenure_now_ns());
+    lease_set_claimed(&keeper->lease_set, reservation->entry, &answer, tenure_now_ns());
     unlock_changed(keeper);
     keeper_wake(keeper);
 }
@@ -147,8 +148,8 @@ enum tenure_error tenure_reservation_promote(struct tenure_reservation **reserva
         violation_set_u64(&violation, "keys", call->item_count, RULE_NO_KEYS);
         return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
     }
-    const struct tenure_item item = {.key = (const char *)reserved->kept->key.base};
-    claim.ns = (const char *)reserved->kept->ns.base;
+    const struct tenure_item item = {.key = (const char *)reserved->entry->key.base};
+    claim.ns = (const char *)reserved->entry->ns.base;
     claim.items = &item;
     claim.item_count = 1;
     int cancel_state = keeper_defer_cancel();

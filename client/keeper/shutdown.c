@@ -35,10 +35,10 @@ static bool is_gone(enum tenure_outcome_kind kind)
 
 /* An acquire of ours that was not answered may have drawn another token than the one we know. Then
  * the refusal names the lease that we mean. */
-static bool is_renamed(const struct kept *kept, uint64_t token,
+static bool is_renamed(const struct lease_set_entry *entry, uint64_t token,
                        const struct tenure_outcome *outcome)
 {
-    return outcome->kind == TENURE_OUTCOME_STALE && kept->unsettled != 0 &&
+    return outcome->kind == TENURE_OUTCOME_STALE && entry->unsettled != 0 &&
            outcome->holder.state == TENURE_STATE_OWN && outcome->holder.token > token;
 }
 
@@ -46,15 +46,15 @@ static bool is_renamed(const struct kept *kept, uint64_t token,
 
 /* The token keeps us from what another process has under our name (hazard D18). Where the lease has
  * lapsed there is none to name. Returns NULL also where a peer has it; *out_gone tells. */
-static struct tenure_teardown *claim(const struct ending *ending, const struct kept *kept,
-                                     bool *out_gone)
+static struct tenure_teardown *claim(const struct ending *ending,
+                                     const struct lease_set_entry *entry, bool *out_gone)
 {
     struct tenure_teardown *teardown = NULL;
     struct tenure_reply *reply = NULL;
     struct tenure_item item = {
-        .key = (const char *)kept->key.base, .has_if_token = true, .if_token = kept->token};
-    struct tenure_call call = {.ns = (const char *)kept->ns.base,
-                               .ttl_ms = kept->group->ttl_ms,
+        .key = (const char *)entry->key.base, .has_if_token = true, .if_token = entry->token};
+    struct tenure_call call = {.ns = (const char *)entry->ns.base,
+                               .ttl_ms = entry->group->ttl_ms,
                                .items = &item,
                                .item_count = 1};
     *out_gone = false;
@@ -63,7 +63,7 @@ static struct tenure_teardown *claim(const struct ending *ending, const struct k
                TENURE_ERROR_NONE) {
         const struct tenure_outcome *outcome = &reply->outcomes[0];
         bool lapsed = outcome->kind == TENURE_OUTCOME_LAPSED && item.has_if_token;
-        bool again = lapsed || is_renamed(kept, item.if_token, outcome);
+        bool again = lapsed || is_renamed(entry, item.if_token, outcome);
         *out_gone = is_gone(outcome->kind);
         item.has_if_token = !lapsed;
         item.if_token = outcome->holder.token;
@@ -75,13 +75,13 @@ static struct tenure_teardown *claim(const struct ending *ending, const struct k
     return teardown;
 }
 
-static void tear_down(struct ending *ending, const struct kept *kept)
+static void tear_down(struct ending *ending, const struct lease_set_entry *entry)
 {
     bool gone = false;
-    struct tenure_teardown *teardown = claim(ending, kept, &gone);
+    struct tenure_teardown *teardown = claim(ending, entry, &gone);
     if (teardown != NULL) {
-        ending->how->stop(ending->how->ctx, (const char *)kept->ns.base,
-                          (const char *)kept->key.base, ending->end_ns);
+        ending->how->stop(ending->how->ctx, (const char *)entry->ns.base,
+                          (const char *)entry->key.base, ending->end_ns);
         uint64_t ms = max_u64(left_ms(ending), DEADLINE_MS_MIN);
         gone = tenure_teardown_end(teardown, ms, NULL) == TENURE_ERROR_NONE;
     }
@@ -93,7 +93,7 @@ static void tear_down(struct ending *ending, const struct kept *kept)
 /* Leases in the order of their namespaces, each with its item. */
 struct releases {
     struct ending *ending;
-    struct kept **leases; /* NULL: nothing more is to be asked for it */
+    struct lease_set_entry **leases; /* NULL: nothing more is to be asked for it */
     struct tenure_item *items;
     size_t count;
     struct pipeline_call *calls;
@@ -131,31 +131,31 @@ static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
     size_t count = 0;
     size_t len = 0;
     for (size_t i = 0; i < releases->count; i++) {
-        struct kept *kept = releases->leases[i];
-        if (kept == NULL) {
+        struct lease_set_entry *entry = releases->leases[i];
+        if (entry == NULL) {
             continue;
         }
         if (call == NULL || call->item_count == LEASE_SET_BATCH_MAX ||
-            len > LEASE_SET_BATCH_LEN_MAX || !slice_equal(slice_text(call->ns), kept->ns)) {
+            len > LEASE_SET_BATCH_LEN_MAX || !slice_equal(slice_text(call->ns), entry->ns)) {
             releases->calls[call_count] =
                 (struct pipeline_call){.method = PROTO_METHOD_RELEASE,
-                                       .call = {.ns = (const char *)kept->ns.base,
+                                       .call = {.ns = (const char *)entry->ns.base,
                                                 .deadline_ms = deadline_ms,
                                                 .items = &releases->items[count]}};
             call = &releases->calls[call_count++].call;
             len = 0;
         }
-        releases->leases[count] = kept;
+        releases->leases[count] = entry;
         releases->items[count++] = releases->items[i];
         call->item_count++;
-        len += kept->id.len;
+        len += entry->id.len;
     }
     releases->count = count;
     return call_count;
 }
 
 /* All namespaces at once. `leases` is written to. */
-static void release_all(struct ending *ending, struct kept **leases, size_t count)
+static void release_all(struct ending *ending, struct lease_set_entry **leases, size_t count)
 {
     const struct io *io = ending->client->io;
     struct releases releases = {.ending = ending, .leases = leases, .count = count};
@@ -183,16 +183,17 @@ static void release_all(struct ending *ending, struct kept **leases, size_t coun
 /* --- all of it -------------------------------------------------------------------------------- */
 
 /* What is held now, in the order of namespaces. The lock is held. */
-static struct kept **list_held(const struct lease_set *lease_set, size_t *out_count)
+static struct lease_set_entry **list_held(const struct lease_set *lease_set, size_t *out_count)
 {
-    struct kept **leases = xcalloc(lease_set->all.count + 1, sizeof(struct kept *));
+    struct lease_set_entry **leases =
+        xcalloc(lease_set->all.count + 1, sizeof(struct lease_set_entry *));
     size_t count = 0;
     uint64_t now_ns = tenure_now_ns();
     for (struct tree_node *node = tree_first(&lease_set->all); node != NULL;
          node = tree_next(node)) {
-        struct kept *kept = CONTAINER_OF(node, struct kept, node);
-        if (lease_set_believes(kept, now_ns)) {
-            leases[count++] = kept;
+        struct lease_set_entry *entry = CONTAINER_OF(node, struct lease_set_entry, node);
+        if (lease_set_believes(entry, now_ns)) {
+            leases[count++] = entry;
         }
     }
     *out_count = count;
@@ -205,7 +206,7 @@ static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
     size_t count = 0;
     bool stopped = keeper_stop(keeper, ending->end_ns);
     keeper_lock(keeper);
-    struct kept **leases = list_held(&keeper->lease_set, &count);
+    struct lease_set_entry **leases = list_held(&keeper->lease_set, &count);
     keeper_unlock(keeper);
     if (!stopped) {
         ending->left = count;

@@ -178,16 +178,16 @@ static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns)
  * what an owner asks until such a write is settled, so this answer has seen all of it. */
 static void close_open(struct held_lease *lease, uint64_t number, bool answered)
 {
-    unsigned kept = 0;
+    unsigned retained = 0;
     for (unsigned i = 0; i < lease->open_count; i++) {
         const struct held_lease_open *open = &lease->open[i];
         bool over =
             open->number == number || (answered && open->ended != 0 && open->ended < number);
         if (!over) {
-            lease->open[kept++] = *open;
+            lease->open[retained++] = *open;
         }
     }
-    lease->open_count = kept;
+    lease->open_count = retained;
 }
 
 /* Something newer was heard. Whoever is granted it by that answer has to hear that it is over. */

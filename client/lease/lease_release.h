@@ -17,8 +17,8 @@ struct release {
     bool named;     /* the caller has given `token` */
     uint64_t token; /* the guard to send; 0 matches no lease */
 
-    struct kept *kept; /* closed until the end; NULL: the keeper's lease is not meant */
-    bool unsettled;    /* an acquire that ended UNKNOWN may have drawn a later token */
+    struct lease_set_entry *entry; /* closed until the end; NULL: the keeper's lease is not meant */
+    bool unsettled;                /* an acquire that ended UNKNOWN may have drawn a later token */
 };
 
 /* Call it when lease_set_busy() is false, or true only through this call's other keys. False: the

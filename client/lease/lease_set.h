@@ -34,15 +34,15 @@
 #define LEASE_SET_RETRY_NS_MAX  1000000000ull
 
 /* Whether somebody here is after it to tear it down. */
-enum kept_mark {
-    KEPT_MARK_NONE,
-    KEPT_MARK_ASKED,    /* whether it is idle: acquires wait */
-    KEPT_MARK_RESERVED, /* acquires are refused */
-    KEPT_MARK_CLAIMED,  /* its marker stands: releases are refused, too */
+enum entry_mark {
+    ENTRY_MARK_NONE,
+    ENTRY_MARK_ASKED,    /* whether it is idle: acquires wait */
+    ENTRY_MARK_RESERVED, /* acquires are refused */
+    ENTRY_MARK_CLAIMED,  /* its marker stands: releases are refused, too */
 };
 
 /* Leases that can be renewed in one call: of one namespace and TTL. */
-struct kept_group {
+struct renew_group {
     struct tree_node node; /* in keeping.groups */
     struct heap_node turn; /* in keeping.turns */
     struct buf id;         /* TTL and namespace */
@@ -50,17 +50,17 @@ struct kept_group {
     struct heap due; /* by due_ns; never empty */
 };
 
-struct kept {
+struct lease_set_entry {
     /* Side by side: a step in a heap of many leases then misses the cache once, not twice. */
     struct heap_node end; /* in keeping.ends */
     uint64_t end_ns;      /* when it can't be believed any more */
     struct heap_node due; /* in group->due */
     uint64_t due_ns;      /* when to renew it */
 
-    struct tree_node node;    /* in keeping.all */
-    struct list news;         /* in keeping.news */
-    struct list late;         /* in keeping.late */
-    struct kept_group *group; /* NULL: it was never granted */
+    struct tree_node node;     /* in keeping.all */
+    struct list news;          /* in keeping.news */
+    struct list late;          /* in keeping.late */
+    struct renew_group *group; /* NULL: it was never granted */
     struct held_lease lease;
     struct buf id;   /* namespace and key, C strings behind each other */
     struct slice ns; /* into `id`, as the next */
@@ -84,7 +84,7 @@ struct kept {
     bool lapsed;        /* the table has lost it */
     unsigned acquires;  /* under way */
     bool closed;        /* while it is released or dropped: nobody may acquire or renew it */
-    enum kept_mark mark;
+    enum entry_mark mark;
 };
 
 struct lease_set {
@@ -102,10 +102,11 @@ void lease_set_init(struct lease_set *lease_set);
 /* No call may be under way. */
 void lease_set_deinit(struct lease_set *lease_set);
 
-struct kept *lease_set_find(const struct lease_set *lease_set, struct slice ns, struct slice key);
+struct lease_set_entry *lease_set_find(const struct lease_set *lease_set, struct slice ns,
+                                       struct slice key);
 
 /* May it be believed to be ours? */
-bool lease_set_believes(const struct kept *kept, uint64_t now_ns);
+bool lease_set_believes(const struct lease_set_entry *entry, uint64_t now_ns);
 
 /* --- Acquiring. Each begin has one end, of either kind, with the number that it was given; the
  * entry stays until then. */
@@ -126,8 +127,8 @@ struct lease_set_wish {
     uint64_t ttl_ms;
 };
 
-struct kept *lease_set_acquire(struct lease_set *lease_set, const struct lease_set_wish *wish,
-                               uint64_t *out_number);
+struct lease_set_entry *lease_set_acquire(struct lease_set *lease_set,
+                                          const struct lease_set_wish *wish, uint64_t *out_number);
 
 /* As it was asked for; absent ones leave what there is. */
 struct lease_set_attached {
@@ -136,11 +137,11 @@ struct lease_set_attached {
 };
 
 /* `attached` NULL: nothing was. */
-void lease_set_acquired(struct lease_set *lease_set, struct kept *kept,
+void lease_set_acquired(struct lease_set *lease_set, struct lease_set_entry *entry,
                         const struct held_lease_answer *answer,
                         const struct lease_set_attached *attached, uint64_t now_ns);
-void lease_set_not_acquired(struct lease_set *lease_set, struct kept *kept, uint64_t number,
-                            bool unknown, uint64_t now_ns);
+void lease_set_not_acquired(struct lease_set *lease_set, struct lease_set_entry *entry,
+                            uint64_t number, bool unknown, uint64_t now_ns);
 
 /* --- Releasing. lease_release.h decides which releases concern the lease. */
 
@@ -149,8 +150,9 @@ bool lease_set_busy(const struct lease_set *lease_set, struct slice ns, struct s
 
 /* A release is about to be sent: `closed`, and not ours, until it has ended. `refused`: its guard
  * named another token, and nothing was released. */
-struct kept *lease_set_release(struct lease_set *lease_set, struct slice ns, struct slice key);
-void lease_set_released(struct lease_set *lease_set, struct kept *kept, bool refused);
+struct lease_set_entry *lease_set_release(struct lease_set *lease_set, struct slice ns,
+                                          struct slice key);
+void lease_set_released(struct lease_set *lease_set, struct lease_set_entry *entry, bool refused);
 
 /* --- Reserving for a teardown, whether the key is ours or not. To the cluster an acquire and a
  * reaper of one process are one owner; only here they are two.
@@ -160,13 +162,14 @@ void lease_set_released(struct lease_set *lease_set, struct kept *kept, bool ref
  */
 
 /* The entry stays until its mark is gone. NULL: it is being acquired, or somebody else's. */
-struct kept *lease_set_ask_idle(struct lease_set *lease_set, struct slice ns, struct slice key);
-void lease_set_reserve(struct lease_set *lease_set, struct kept *kept);
-void lease_set_unreserve(struct lease_set *lease_set, struct kept *kept);
+struct lease_set_entry *lease_set_ask_idle(struct lease_set *lease_set, struct slice ns,
+                                           struct slice key);
+void lease_set_reserve(struct lease_set *lease_set, struct lease_set_entry *entry);
+void lease_set_unreserve(struct lease_set *lease_set, struct lease_set_entry *entry);
 
 /* The claim of its marker has ended, for which it was closed as for a release. Where there is no
  * marker the lease learns from that what it would from an acquire; the number is drawn here. */
-void lease_set_claimed(struct lease_set *lease_set, struct kept *kept,
+void lease_set_claimed(struct lease_set *lease_set, struct lease_set_entry *entry,
                        const struct held_lease_answer *answer, uint64_t now_ns);
 
 /* Is the marker of a teardown what there is to be released? */
@@ -175,10 +178,11 @@ bool lease_set_is_claimed(const struct lease_set *lease_set, struct slice ns, st
 /* --- Renewing. */
 
 /* Leases that may be asked for in one call: of one namespace and TTL, and all to be renewed or all
- * to be established again. It begins with nothing but `kept` and `joins`. */
+ * to be established again. It begins with nothing but `entries` and `joins`. */
 struct lease_set_batch {
-    struct kept **kept; /* borrowed; room for all that are added, at most LEASE_SET_BATCH_MAX */
-    bool joins;         /* it is sent with another batch: none of its leases has to be quite due */
+    struct lease_set_entry *
+        *entries; /* borrowed; room for all that are added, at most LEASE_SET_BATCH_MAX */
+    bool joins;   /* it is sent with another batch: none of its leases has to be quite due */
     unsigned count;
     size_t len; /* of keys and metadata */
     uint64_t ttl_ms;
@@ -191,9 +195,9 @@ unsigned lease_set_due(struct lease_set *lease_set, uint64_t now_ns, unsigned mo
                        struct lease_set_batch *batch);
 
 /* `answer->number` is the renewal's. */
-void lease_set_renewed(struct lease_set *lease_set, struct kept *kept,
+void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entry,
                        const struct held_lease_answer *answer, uint64_t now_ns);
-void lease_set_not_renewed(struct lease_set *lease_set, struct kept *kept, bool unknown,
+void lease_set_not_renewed(struct lease_set *lease_set, struct lease_set_entry *entry, bool unknown,
                            uint64_t now_ns);
 
 /* The lease was not ours any more at that place in the log, or may have been lost unseen: unless
@@ -229,13 +233,14 @@ uint64_t lease_set_due_ns(const struct lease_set *lease_set);
 
 /* Leases of one namespace, to be released by the token `leftover`; acquires of them wait. Returns
  * how many. Each ends once, however that went: what is not released then ends by itself. */
-unsigned lease_set_late(struct lease_set *lease_set, struct kept **out_kept, unsigned kept_max);
-void lease_set_late_ended(struct lease_set *lease_set, struct kept *kept);
+unsigned lease_set_late(struct lease_set *lease_set, struct lease_set_entry **out_entry,
+                        unsigned entries_max);
+void lease_set_late_ended(struct lease_set *lease_set, struct lease_set_entry *entry);
 
 /* --- Telling. */
 
 struct lease_set_event {
-    struct kept *kept; /* borrowed until the next call */
+    struct lease_set_entry *entry; /* borrowed until the next call */
     enum held_lease_state state;
     uint64_t token;
     uint64_t present_token; /* as in struct tenure_event */
@@ -252,8 +257,8 @@ uint64_t lease_set_news_ns(const struct lease_set *lease_set);
 
 /* May somebody act upon that verdict? Then the entry is `closed` until lease_set_dropped(), and
  * gone with it. NULL: no. */
-struct kept *lease_set_drop(struct lease_set *lease_set, struct slice ns, struct slice key,
-                            uint64_t epoch);
-void lease_set_dropped(struct lease_set *lease_set, struct kept *kept);
+struct lease_set_entry *lease_set_drop(struct lease_set *lease_set, struct slice ns,
+                                       struct slice key, uint64_t epoch);
+void lease_set_dropped(struct lease_set *lease_set, struct lease_set_entry *entry);
 
 #endif

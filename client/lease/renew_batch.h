@@ -9,20 +9,22 @@
 void renew_groups_init(struct lease_set *lease_set);
 
 /* It may be in another group, or in none. There it is due never, until somebody says when. */
-void renew_batch_join(struct lease_set *lease_set, struct kept *kept, uint64_t ttl_ms);
+void renew_batch_join(struct lease_set *lease_set, struct lease_set_entry *entry, uint64_t ttl_ms);
 
 /* Harmless where it is in none. The last one takes the group with it. */
-void renew_batch_leave(struct lease_set *lease_set, struct kept *kept);
+void renew_batch_leave(struct lease_set *lease_set, struct lease_set_entry *entry);
 
 /* It is in a group, and due then. */
-void renew_batch_schedule(struct lease_set *lease_set, struct kept *kept, uint64_t due_ns);
+void renew_batch_schedule(struct lease_set *lease_set, struct lease_set_entry *entry,
+                          uint64_t due_ns);
 
 /* Where its next leases come from; for an empty one the group that is due first. NULL: none. */
-const struct kept_group *renew_batch_of_batch(const struct lease_set *lease_set,
-                                              const struct lease_set_batch *batch, uint64_t now_ns);
+const struct renew_group *renew_batch_of_batch(const struct lease_set *lease_set,
+                                               const struct lease_set_batch *batch,
+                                               uint64_t now_ns);
 
 /* Adds the lease that is due first. False: it is not due yet, or is for another call. */
-bool renew_batch_pick(const struct kept_group *group, uint64_t now_ns,
+bool renew_batch_pick(const struct renew_group *group, uint64_t now_ns,
                       struct lease_set_batch *batch);
 
 #endif

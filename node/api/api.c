@@ -43,7 +43,7 @@ struct api {
     struct buf busy;      /* what a connection over the limit is told */
     struct buf malformed; /* what is told before closing for malformed bytes */
     struct api_stats stats;
-    size_t kept_len; /* by the owner, for calls */
+    size_t retained_len; /* by the owner, for calls */
     bool closing;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
@@ -66,7 +66,7 @@ struct api_conn {
 };
 
 _Static_assert(offsetof(struct api_conn, client) == 0, "the port allocates the connection");
-_Static_assert(MESSAGE_LEN_MAX < API_KEPT_LEN_MAX, "every message fits when nothing is kept");
+_Static_assert(MESSAGE_LEN_MAX < API_RETAINED_LEN_MAX, "every message fits when nothing is kept");
 
 static void on_listening(void *ctx);
 static bool on_open(void *ctx, struct port_client *client);
@@ -140,7 +140,7 @@ void api_call_begin(struct api_conn *conn, struct api_call *call)
 {
     call->conn = conn;
     call->end = 0;
-    call->kept_len = 0;
+    call->retained_len = 0;
     list_init(&call->link);
     list_append(&conn->calls, &call->link);
     conn->in_flight++;
@@ -149,8 +149,8 @@ void api_call_begin(struct api_conn *conn, struct api_call *call)
 void api_call_keep(struct api *api, struct api_call *call, size_t len)
 {
     CHECK(call->conn != NULL && call->conn->api == api);
-    api->kept_len = api->kept_len - call->kept_len + len;
-    call->kept_len = len;
+    api->retained_len = api->retained_len - call->retained_len + len;
+    call->retained_len = len;
 }
 
 void api_call_reply(struct api *api, struct api_call *call, struct slice reply)
@@ -245,7 +245,7 @@ void api_stats(const struct api *api, struct api_stats *out_stats)
     out_stats->connections_accepted = port_stats(api->port)->accepted;
     out_stats->connections_refused = port_stats(api->port)->refused;
     out_stats->input_len = port_pool(api->port)->input_len;
-    out_stats->kept_len = api->kept_len;
+    out_stats->retained_len = api->retained_len;
 }
 
 const char *api_why_unreachable(const struct api *api)
@@ -440,14 +440,14 @@ static bool has_room(const struct api_conn *conn)
 /* How much the owner makes of a message is known only when it has it. */
 static bool may_keep(const struct api *api, size_t len)
 {
-    size_t len_max = len <= API_SMALL_LEN ? 2 * API_KEPT_LEN_MAX : API_KEPT_LEN_MAX;
-    return api->kept_len + len <= len_max;
+    size_t len_max = len <= API_SMALL_LEN ? 2 * API_RETAINED_LEN_MAX : API_RETAINED_LEN_MAX;
+    return api->retained_len + len <= len_max;
 }
 
 static void forget_call(struct api *api, struct api_call *call)
 {
-    api->kept_len -= call->kept_len;
-    call->kept_len = 0;
+    api->retained_len -= call->retained_len;
+    call->retained_len = 0;
     call->conn = NULL;
 }
 

@@ -5,7 +5,7 @@
  * API_INPUT_LEN_MAX (reading pauses before it), a connection has at most API_IN_FLIGHT_MAX calls
  * unanswered (the rest waits in its socket), connections are counted. What the owner keeps of calls
  * is counted too: a message waits, and its connection with it, until there is room for as many
- * bytes below API_KEPT_LEN_MAX; small ones have as much again, so that they pass whoever keeps
+ * bytes below API_RETAINED_LEN_MAX; small ones have as much again, so that they pass whoever keeps
  * much. An incomplete message that is older than API_MESSAGE_AGE_MS_MAX ends its connection.
  *
  * A caller that does not read must not keep others waiting, since a number is confirmed only when
@@ -22,7 +22,7 @@
 #include "node/os/loop.h"
 
 #define API_INPUT_LEN_MAX      (64u * 1024u * 1024u)
-#define API_KEPT_LEN_MAX       (64u * 1024u * 1024u)
+#define API_RETAINED_LEN_MAX   (64u * 1024u * 1024u)
 #define API_SMALL_LEN          4096u
 #define API_IN_FLIGHT_MAX      1024u
 #define API_CONNECTIONS_MAX    16384u
@@ -49,7 +49,7 @@ struct api_call {
     struct api_conn *conn; /* NULL once the connection is gone */
     struct list link;      /* in the connection's calls */
     uint64_t end;          /* the API's own: where the reply ends in the stream */
-    size_t kept_len;       /* the API's own: see api_call_keep */
+    size_t retained_len;   /* the API's own: see api_call_keep */
 };
 
 struct api_callbacks {
@@ -133,7 +133,7 @@ struct api_stats {
     uint64_t refused; /* connections closed for what they sent */
     uint64_t unread;  /* connections closed for what they did not read */
     uint64_t input_len;
-    uint64_t kept_len; /* by calls */
+    uint64_t retained_len; /* by calls */
 };
 void api_stats(const struct api *api, struct api_stats *out_stats);
 

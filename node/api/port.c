@@ -258,7 +258,7 @@ static void renew_certificate(struct port *port)
     if (renewal == SERVER_TLS_RENEWAL_DONE) {
         log_event(config->log, LOG_LEVEL_INFO, config->certificate_renewed_event);
     } else if (renewal == SERVER_TLS_RENEWAL_FAILED) {
-        LOG_EVENT(config->log, LOG_LEVEL_WARN, config->certificate_kept_event,
+        LOG_EVENT(config->log, LOG_LEVEL_WARN, config->certificate_retained_event,
                   log_text("why", why));
     }
 }

@@ -81,7 +81,7 @@ struct port_config {
 
     struct server_tls *tls; /* NULL: plaintext */
     const char *certificate_renewed_event;
-    const char *certificate_kept_event;
+    const char *certificate_retained_event;
     uint8_t plaintext_lead;       /* a client that begins with this byte has forgotten TLS, */
     struct slice plaintext_reply; /* and is told this */
 

@@ -120,9 +120,9 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
     struct service *service = ctx;
     struct service_call *call = call_take(service);
     service->stats.calls++;
-    struct slice kept = call_keep_message(call, message);
+    struct slice retained = call_keep_message(call, message);
     struct violation violation = {0};
-    enum status st = decode_request(call, peer, kept, &violation);
+    enum status st = decode_request(call, peer, retained, &violation);
     if (st == STATUS_MALFORMED) {
         call_put(call);
         api_conn_refuse(conn);

@@ -362,7 +362,7 @@ void join_on_reply(struct join *join, const char *address, struct slice payload)
         frame_join_reply_decode(payload, &reply) != STATUS_OK) {
         return;
     }
-    roster_set_kept_out(join->roster, reply.status == STATUS_LIMIT);
+    roster_set_excluded(join->roster, reply.status == STATUS_LIMIT);
     if (reply.status == STATUS_OK) {
         become_member(join, &reply);
         return;
@@ -563,11 +563,11 @@ void join_on_admit_reply(struct join *join, struct slice payload)
     if (reply.status == STATUS_LIMIT) {
         struct replica_view view;
         replica_view(join->context->replica, &view);
-        roster_set_kept_out(join->roster, true);
+        roster_set_excluded(join->roster, true);
         roster_log_full(join->roster, view.node_id);
     }
     if (reply.status == STATUS_OK) {
-        roster_set_kept_out(join->roster, false);
+        roster_set_excluded(join->roster, false);
         roster_set_admitted(join->roster, true);
         return;
     }

@@ -353,7 +353,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
         }
     }
     dispatch->unfinished =
-        dispatch->unfinished || read_queue_kept_waiting(router_reads(dispatch->router));
+        dispatch->unfinished || read_queue_has_waited(router_reads(dispatch->router));
     bool unfit = !consistency_is_ok(dispatch->consistency) || dispatch->drain_cb != NULL;
     if (health_monitor_turn(dispatch->monitor, unfit)) {
         dispatch->stats.connectivity_transfers++;

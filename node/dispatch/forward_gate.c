@@ -126,13 +126,13 @@ static struct gate_peer *find(struct forward_gate *gate, uint64_t peer_id)
 
 static void forget_departed(struct forward_gate *gate)
 {
-    uint32_t kept = 0;
+    uint32_t retained = 0;
     for (uint32_t i = 0; i < gate->peer_count; i++) {
         if (!gate->peers[i].down || gate->peers[i].in_flight > 0) {
-            gate->peers[kept++] = gate->peers[i];
+            gate->peers[retained++] = gate->peers[i];
         }
     }
-    gate->peer_count = kept;
+    gate->peer_count = retained;
 }
 
 /* NULL when there is no room for another one. */

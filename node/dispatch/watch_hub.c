@@ -6,8 +6,8 @@
 #include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
 
-#define KEPT_NS (600u * NS_PER_S) /* the history, while nobody watches */
-#define TURN_NS (5u * NS_PER_MS)  /* for streams in one turn; the rest waits */
+#define RETAINED_NS (600u * NS_PER_S) /* the history, while nobody watches */
+#define TURN_NS     (5u * NS_PER_MS)  /* for streams in one turn; the rest waits */
 
 /* Takeovers come in bursts: after one, more are expected for so long. */
 #define TAKEOVERS_NS (60u * NS_PER_S)
@@ -151,7 +151,7 @@ bool watch_hub_turn(struct watch_hub *hub)
     }
     if (is_watched(hub)) {
         hub->watched_ns = view_now_ns(hub->deps.view);
-    } else if (view_now_ns(hub->deps.view) - hub->watched_ns >= KEPT_NS) {
+    } else if (view_now_ns(hub->deps.view) - hub->watched_ns >= RETAINED_NS) {
         watchers_destroy(hub->watchers);
         hub->watchers = NULL;
     }

@@ -126,17 +126,17 @@ static uint64_t dead_ns(const struct members_view *view, const struct members_se
 
 static void forget_others(struct members *members, const struct members_view *view)
 {
-    unsigned kept = 0;
+    unsigned retained = 0;
     for (unsigned i = 0; i < members->count; i++) {
         bool seated = false;
         for (unsigned k = 0; k < view->seat_count && !seated; k++) {
             seated = view->seats[k].id == members->notes[i].id;
         }
         if (seated) {
-            members->notes[kept++] = members->notes[i];
+            members->notes[retained++] = members->notes[i];
         }
     }
-    members->count = kept;
+    members->count = retained;
 }
 
 void members_for_roles(struct members *members, const struct members_view *view,

@@ -126,7 +126,7 @@ void read_queue_rest(struct read_queue *reads, bool resting)
     reads->resting = resting;
 }
 
-bool read_queue_kept_waiting(const struct read_queue *reads)
+bool read_queue_has_waited(const struct read_queue *reads)
 {
     return reads->resting && !list_empty(&reads->answering);
 }

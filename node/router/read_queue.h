@@ -105,7 +105,7 @@ void read_queue_want_probe(struct read_queue *reads);
 void read_queue_rest(struct read_queue *reads, bool resting);
 
 /* True when a read only waits for that. */
-bool read_queue_kept_waiting(const struct read_queue *reads);
+bool read_queue_has_waited(const struct read_queue *reads);
 
 bool read_queue_next_effect(struct read_queue *reads, uint64_t now_ns,
                             struct read_effect *out_effect);

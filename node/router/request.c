@@ -125,9 +125,9 @@ enum status request_part_answer(struct request *request, uint32_t idx,
                                 struct result_decoder *decoder, struct slice bytes)
 {
     CHECK(idx < request->part_count && !request->parts[idx].done);
-    struct slice kept = keep_bytes(request, idx, bytes);
+    struct slice retained = keep_bytes(request, idx, bytes);
     struct result result;
-    enum status st = result_decode(decoder, kept, &result);
+    enum status st = result_decode(decoder, retained, &result);
     if (st != STATUS_OK) {
         return st;
     }

@@ -2,7 +2,7 @@
  * kept while its parts are fetched. One at a time: it may be as large as the table.
  *
  * A caller that went away in the middle keeps the next one waiting for PAUSE_NS only; one that is
- * merely slow finds its snapshot for KEPT_NS, unless another was begun since. */
+ * merely slow finds its snapshot for RETAINED_NS, unless another was begun since. */
 #include "node/server/backup.h"
 
 #include <stdlib.h>
@@ -11,8 +11,8 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define PAUSE_NS (2000 * NS_PER_MS)
-#define KEPT_NS  (10000 * NS_PER_MS)
+#define PAUSE_NS    (2000 * NS_PER_MS)
+#define RETAINED_NS (10000 * NS_PER_MS)
 
 struct backup {
     struct context *context;
@@ -75,7 +75,7 @@ enum status backup_part(struct backup *backup, const struct proto_request *reque
 
 void backup_tick(struct backup *backup, uint64_t now_ns)
 {
-    if (backup->number != 0 && now_ns - backup->used_ns >= KEPT_NS) {
+    if (backup->number != 0 && now_ns - backup->used_ns >= RETAINED_NS) {
         table_copy_destroy(backup->copy);
         *backup = (struct backup){.context = backup->context};
     }

@@ -238,7 +238,7 @@ static void add_traffic_metrics(const struct status_sources *sources, struct fie
         {"tenure_api_messages_total", api.messages},
         {"tenure_api_messages_refused_total", api.refused},
         {"tenure_api_input_bytes", api.input_len},
-        {"tenure_api_kept_bytes", api.kept_len},
+        {"tenure_api_kept_bytes", api.retained_len},
         {"tenure_link_up", links.up},
         {"tenure_link_accepted_total", links.accepted},
         {"tenure_link_dialled_total", links.dialled},
@@ -612,7 +612,7 @@ static const char *why_outside(const struct status_sources *sources)
         return waiting;
     }
     const char *refusal = join_why_refused(sources->cluster->join);
-    return roster_is_kept_out(sources->cluster->roster)  ? ROSTER_WHY_FULL
+    return roster_is_excluded(sources->cluster->roster)  ? ROSTER_WHY_FULL
            : !join_is_unanswered(sources->cluster->join) ? NULL
            : refusal != NULL                             ? refusal
                              : "no cluster member answers at the --join addresses";

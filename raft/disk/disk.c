@@ -100,7 +100,7 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
         disk_meet_failure(disk, place->what, text);
         return;
     case TRACE_KIND_SNAPSHOT_STAYS:
-        atomic_store(&disk->put_kept_old, true);
+        atomic_store(&disk->put_retained_old, true);
         return;
     case TRACE_KIND_SEGMENT_CLOSING:
         disk_watch_segment_closing(disk->watch);

@@ -81,13 +81,13 @@ struct disk {
                              raft_io_snapshot_put_cb cb);
     struct raft_io_snapshot_put put;
     struct raft_io_snapshot_put *put_outer;
-    bool put_installs;        /* it replaces the log */
-    uint64_t put_keeps_from;  /* index of the first entry to be kept behind it */
-    atomic_bool put_kept_old; /* it is stored, and one before it could not be removed */
-    uint64_t keep_from;       /* segments that end before are to be removed; 0: none */
+    bool put_installs;            /* it replaces the log */
+    uint64_t put_keeps_from;      /* index of the first entry to be kept behind it */
+    atomic_bool put_retained_old; /* it is stored, and one before it could not be removed */
+    uint64_t keep_from;           /* segments that end before are to be removed; 0: none */
     uint64_t job_keep_from;
-    struct disk_detail kept; /* the first file that could not be removed, and why */
-    unsigned kept_count;
+    struct disk_detail retained; /* the first file that could not be removed, and why */
+    unsigned retained_count;
     struct sole_snapshot put_sole; /* likewise: while it is stored, after that, and for the job */
     struct sole_snapshot sole;
     struct sole_snapshot job_sole;

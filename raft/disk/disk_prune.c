@@ -22,14 +22,14 @@
 #include "raft/disk/disk_internal.h"
 #include "raft/fsck/fsck_internal.h"
 
-#define SNAPSHOTS_KEPT 2u
+#define SNAPSHOTS_RETAINED 2u
 
 static void on_put_done(struct raft_io_snapshot_put *put, int status)
 {
     struct disk *disk = put->data;
     struct raft_io_snapshot_put *outer = disk->put_outer;
     disk->put_outer = NULL;
-    if (status == RAFT_IOERR && !disk->put_installs && atomic_load(&disk->put_kept_old)) {
+    if (status == RAFT_IOERR && !disk->put_installs && atomic_load(&disk->put_retained_old)) {
         status = 0;
     }
     if (status == 0) {
@@ -55,9 +55,9 @@ static int disk_snapshot_put(struct raft_io *io, unsigned trailing,
     disk->put_keeps_from = snapshot->index > trailing ? snapshot->index - trailing + 1 : 1;
     disk->put_sole = (struct sole_snapshot){.index = trailing == UINT_MAX ? snapshot->index : 0,
                                             .time = uv_now(disk->loop)};
-    atomic_store(&disk->put_kept_old, false);
-    unsigned kept = disk->put_installs ? 0 : UINT_MAX;
-    int code = disk->raft_snapshot_put(io, kept, &disk->put, snapshot, on_put_done);
+    atomic_store(&disk->put_retained_old, false);
+    unsigned retained = disk->put_installs ? 0 : UINT_MAX;
+    int code = disk->raft_snapshot_put(io, retained, &disk->put, snapshot, on_put_done);
     if (code != 0) {
         disk->put_outer = NULL;
     }
@@ -75,8 +75,8 @@ static void remove_old(struct disk *disk, int dir, const char *name)
     if (unlinkat(dir, name, 0) == 0 || errno == ENOENT) {
         return;
     }
-    if (disk->kept_count++ == 0) {
-        disk_say(&disk->kept, "%s can't be removed: %s", name, strerror(errno));
+    if (disk->retained_count++ == 0) {
+        disk_say(&disk->retained, "%s can't be removed: %s", name, strerror(errno));
     }
 }
 
@@ -89,13 +89,14 @@ static void remove_old_of(struct disk *disk, const struct check *check)
         }
     }
     /* A half may be one that is being stored. */
-    unsigned kept = 0;
+    unsigned retained = 0;
     for (size_t idx = check->snapshot_count; idx > 0; idx--) {
         const struct snapshot_file *snapshot = &check->snapshots[idx - 1];
         const struct sole_snapshot *sole = &disk->job_sole;
         bool superseded = snapshot->index < sole->index ||
                           (snapshot->index == sole->index && snapshot->time != sole->time);
-        if (!superseded && (!snapshot->data || !snapshot->meta || kept++ < SNAPSHOTS_KEPT)) {
+        if (!superseded &&
+            (!snapshot->data || !snapshot->meta || retained++ < SNAPSHOTS_RETAINED)) {
             continue;
         }
         char meta[NAME_LEN_MAX + 8];
@@ -114,7 +115,7 @@ int disk_old_remove(struct disk *disk)
     if (check.dir < 0) {
         return -1;
     }
-    disk->kept_count = 0;
+    disk->retained_count = 0;
     int code = check_list_dir(&check, path) == STATUS_OK ? 0 : -1;
     if (code == 0) {
         remove_old_of(disk, &check);
@@ -131,10 +132,10 @@ void disk_old_report(struct disk *disk)
 {
     if (disk->job_error != 0) {
         disk_retries_fail(disk->retries, DISK_TASK_PRUNE, strerror(disk->job_error));
-    } else if (disk->kept_count > 0) {
+    } else if (disk->retained_count > 0) {
         struct disk_detail why;
-        disk_say(&why, "%u old files could not be removed: %.350s", disk->kept_count,
-                 disk->kept.text);
+        disk_say(&why, "%u old files could not be removed: %.350s", disk->retained_count,
+                 disk->retained.text);
         disk_retries_fail(disk->retries, DISK_TASK_PRUNE, why.text);
     } else {
         disk_retries_succeed(disk->retries, DISK_TASK_PRUNE);

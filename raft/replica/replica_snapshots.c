@@ -33,8 +33,8 @@
 
 /* The memory of a compacted log is kept so long for the next entries, which saves page faults.
  * Beside a large table there is more of it, and less room. */
-#define LOG_KEPT_NS       (60000ull * NS_PER_MS)
-#define LOG_KEPT_NS_LARGE (2000ull * NS_PER_MS)
+#define LOG_RETAINED_NS       (60000ull * NS_PER_MS)
+#define LOG_RETAINED_NS_LARGE (2000ull * NS_PER_MS)
 
 /* What libraft's log in memory needs for an entry beside its bytes, roughly. */
 #define ENTRY_OVERHEAD_LEN 128u
@@ -115,7 +115,7 @@ void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns
     const struct raft *raft = &replica->raft;
     schedule_turn(snapshots, now_ns);
     bool large = replica->adapter.snapshot_len >= SNAPSHOT_STRETCH_LEN;
-    log_memory_turn(now_ns, large ? LOG_KEPT_NS_LARGE : LOG_KEPT_NS);
+    log_memory_turn(now_ns, large ? LOG_RETAINED_NS_LARGE : LOG_RETAINED_NS);
     if (replica->disk != NULL && !raft->snapshot.installing) {
         const char *why = disk_snapshot_lost(replica->disk, raft->trail.snapshot.index);
         if (why != NULL) {

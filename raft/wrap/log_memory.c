@@ -55,7 +55,7 @@ void log_memory_enable(void)
     raft_heap_set(&log_memory.heap);
 }
 
-void log_memory_turn(uint64_t now_ns, uint64_t kept_ns)
+void log_memory_turn(uint64_t now_ns, uint64_t retained_ns)
 {
     if (log_memory.base == NULL || now_ns < log_memory.now_ns + LOG_MEMORY_PERIOD_NS) {
         return;
@@ -63,7 +63,8 @@ void log_memory_turn(uint64_t now_ns, uint64_t kept_ns)
     log_memory.now_ns = now_ns;
     for (size_t idx = 0; idx < LOG_MEMORY_CHUNK_COUNT; idx++) {
         struct chunk *chunk = &log_memory.chunks[idx];
-        if (chunk->entry_count == 0 && chunk->used_len > 0 && now_ns >= chunk->freed_ns + kept_ns) {
+        if (chunk->entry_count == 0 && chunk->used_len > 0 &&
+            now_ns >= chunk->freed_ns + retained_ns) {
             (void)madvise(log_memory.base + idx * LOG_MEMORY_CHUNK_LEN, LOG_MEMORY_CHUNK_LEN,
                           MADV_DONTNEED);
             chunk->used_len = 0;

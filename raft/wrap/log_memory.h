@@ -21,8 +21,8 @@
 /* For the rest of the process; before libraft has started a thread. May be called again. */
 void log_memory_enable(void);
 
-/* Returns a chunk to the kernel that has been empty for `kept_ns`, if one is due. It needs no
+/* Returns a chunk to the kernel that has been empty for `retained_ns`, if one is due. It needs no
  * timer: an idle node has several turns a second. */
-void log_memory_turn(uint64_t now_ns, uint64_t kept_ns);
+void log_memory_turn(uint64_t now_ns, uint64_t retained_ns);
 
 #endif

@@ -64,14 +64,14 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
         .tcp_fd = tcp_fd,
         .tls = clients->tls,
         .certificate_renewed_event = "redis_certificate_renewed",
-        .certificate_kept_event = "redis_certificate_kept",
+        .certificate_retained_event = "redis_certificate_kept",
         .plaintext_lead = '*',
         .plaintext_reply = slice_text("-INVALID this port needs TLS: use rediss://\r\n"),
         .connections_max = clients->config->connections_max,
         .full_reply = slice_text("-ERR max number of clients reached\r\n"),
         .needs_password = clients->shared->password != NULL,
         .unauthenticated_max = RESP_STRANGERS_MAX,
-        .input_len_max = RESP_KEPT_LEN_MAX,
+        .input_len_max = RESP_RETAINED_LEN_MAX,
         .wait_ns = {[PORT_WAIT_LOGIN] = RESP_STRANGER_NS,
                     [PORT_WAIT_MESSAGE] = RESP_INCOMPLETE_NS,
                     [PORT_WAIT_READ] = RESP_UNREAD_NS},
@@ -199,7 +199,7 @@ static void bound_input(struct client *client)
         client->base.received_len > RESP_STRANGER_LEN_MAX) {
         write_replies(client);
         port_client_drop(&client->base, "too many bytes without the password");
-    } else if (grew && clients->input_cap > RESP_KEPT_LEN_MAX) {
+    } else if (grew && clients->input_cap > RESP_RETAINED_LEN_MAX) {
         port_client_drop(&client->base, "all connections together keep too much input");
     } else if (len >= RESP_COMMAND_LEN_MAX) {
         conn_pause(client->base.conn);
@@ -222,7 +222,7 @@ static void flush_client(struct client *client)
         return;
     }
     bool written = client->base.broken || conn_output_len(client->base.conn) == 0;
-    if (!written && port_pool(clients->port)->output_len > RESP_KEPT_LEN_MAX) {
+    if (!written && port_pool(clients->port)->output_len > RESP_RETAINED_LEN_MAX) {
         port_client_drop(&client->base, "all connections together leave too many replies unread");
     } else if (written && client->next == RESP_NEXT_END && client->session.fault != NULL) {
         port_client_drop(&client->base, client->session.fault);

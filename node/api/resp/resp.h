@@ -9,7 +9,7 @@
  *     handshake is not over;
  *   - when a command stays incomplete for RESP_INCOMPLETE_NS;
  *   - when it takes none of its replies for RESP_UNREAD_NS;
- *   - when it keeps much while all together keep RESP_KEPT_LEN_MAX of input, or of output.
+ *   - when it keeps much while all together keep RESP_RETAINED_LEN_MAX of input, or of output.
  *
  * Idle connections stay, since clients pool them; TCP keep-alive finds the dead ones. */
 #ifndef NODE_API_RESP_RESP_H_
@@ -29,7 +29,7 @@
 #define RESP_STRANGER_NS      (10 * NS_PER_S)
 #define RESP_INCOMPLETE_NS    (10 * NS_PER_S)
 #define RESP_UNREAD_NS        (5 * NS_PER_S)
-#define RESP_KEPT_LEN_MAX     (32 * MIB)
+#define RESP_RETAINED_LEN_MAX (32 * MIB)
 #define RESP_WHY_LEN          512u
 
 struct resp;

@@ -2,7 +2,7 @@
  * keep their memory between commands unless they have grown large. */
 #include "node/api/resp/session.h"
 
-#define KEPT_CAP_MAX 4096u
+#define RETAINED_CAP_MAX 4096u
 
 static bool run_next_command(struct resp_session *session, uint64_t now_ns);
 static void count_error(struct resp_session *session, size_t reply_at);
@@ -126,7 +126,7 @@ static void count_error(struct resp_session *session, size_t reply_at)
 
 static void empty_buffer(struct buf *buf)
 {
-    if (buf->cap > KEPT_CAP_MAX) {
+    if (buf->cap > RETAINED_CAP_MAX) {
         buf_deinit(buf);
     } else {
         buf_clear(buf);

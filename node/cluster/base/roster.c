@@ -30,7 +30,7 @@ struct roster {
     struct peer_table *peers; /* the address book's */
     struct atomic_file *file;
     bool admitted;
-    bool kept_out;
+    bool excluded;
     struct replica_member announced[REPLICA_MEMBERS_MAX];
     unsigned announced_count;
     uint64_t full_logged_ns; /* 0: never */
@@ -108,14 +108,14 @@ void roster_set_admitted(struct roster *roster, bool admitted)
     }
 }
 
-bool roster_is_kept_out(const struct roster *roster)
+bool roster_is_excluded(const struct roster *roster)
 {
-    return roster->kept_out;
+    return roster->excluded;
 }
 
-void roster_set_kept_out(struct roster *roster, bool kept_out)
+void roster_set_excluded(struct roster *roster, bool excluded)
 {
-    roster->kept_out = kept_out;
+    roster->excluded = excluded;
 }
 
 static void membership_text(const struct roster *roster, struct buf *out)
@@ -206,7 +206,7 @@ bool roster_is_full(const struct roster *roster)
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = roster_configuration(roster, members);
     count = count == 0 ? roster->announced_count : count; /* who has the log was told long ago */
-    return (roster->kept_out && !roster->admitted) || count >= REPLICA_MEMBERS_MAX;
+    return (roster->excluded && !roster->admitted) || count >= REPLICA_MEMBERS_MAX;
 }
 
 void roster_log_full(struct roster *roster, uint64_t refused_id)

@@ -28,8 +28,8 @@ bool roster_is_admitted(const struct roster *roster);
 void roster_set_admitted(struct roster *roster, bool admitted);
 
 /* A leader has refused this node because the cluster is full. */
-bool roster_is_kept_out(const struct roster *roster);
-void roster_set_kept_out(struct roster *roster, bool kept_out);
+bool roster_is_excluded(const struct roster *roster);
+void roster_set_excluded(struct roster *roster, bool excluded);
 
 /* As replica_members(), but none on a spare, whose log is out of date. */
 unsigned roster_configuration(const struct roster *roster,

@@ -571,8 +571,8 @@ void credentials_keep_anchor(struct credentials *credentials, bool keeps)
 {
     CHECK(credentials->authority_rotation == CREDENTIALS_ROTATION_KNOWN);
     uint8_t secret[ANCHOR_LEN];
-    bool kept = keeps && credentials_anchor(credentials, secret);
-    replace(&credentials->anchor, kept ? slice_from(secret, sizeof secret) : (struct slice){0});
+    bool retained = keeps && credentials_anchor(credentials, secret);
+    replace(&credentials->anchor, retained ? slice_from(secret, sizeof secret) : (struct slice){0});
     explicit_bzero(secret, sizeof secret);
 }
 

@@ -185,16 +185,16 @@ static void end(struct channel *channel, enum status status)
     }
 }
 
-static void give_on(struct channel *channel, size_t kept_before)
+static void give_on(struct channel *channel, size_t retained_before)
 {
-    if (channel->input.len > kept_before) {
+    if (channel->input.len > retained_before) {
         size_t used = channel->callbacks.on_bytes(channel->ctx, buf_slice(&channel->input));
         CHECK(used <= channel->input.len);
         buf_consume(&channel->input, used);
         shrink(&channel->input);
     }
     channel->pool->input_len += channel->input.len;
-    channel->pool->input_len -= kept_before;
+    channel->pool->input_len -= retained_before;
 }
 
 static size_t on_bytes(void *ctx, struct slice bytes)
@@ -206,7 +206,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     if (channel->ended) {
         return bytes.len;
     }
-    size_t kept = channel->input.len;
+    size_t retained = channel->input.len;
     bool was_ready = tls_session_ready(channel->session);
     enum status status =
         tls_session_receive(channel->session, bytes, &channel->input, &channel->sealed);
@@ -217,7 +217,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     }
     bool over = status == STATUS_NOT_CONNECTED;
     channel->verdict = over ? STATUS_OK : status;
-    give_on(channel, kept);
+    give_on(channel, retained);
     if (channel->sealed.len > 0) {
         send_sealed(channel); /* a greeting, or why not */
         conn_flush(channel->conn);

@@ -6,10 +6,11 @@
 
 /* A batch that is gathered in one go; returns how many are in it. */
 static inline unsigned gather_due(struct lease_set *keeping, uint64_t now_ns,
-                                  struct kept **out_kept, unsigned kept_max, bool *out_reestablish)
+                                  struct lease_set_entry **out_kept, unsigned entries_max,
+                                  bool *out_reestablish)
 {
-    struct lease_set_batch batch = {.kept = out_kept};
-    unsigned count = lease_set_due(keeping, now_ns, kept_max, &batch);
+    struct lease_set_batch batch = {.entries = out_kept};
+    unsigned count = lease_set_due(keeping, now_ns, entries_max, &batch);
     *out_reestablish = batch.reestablish;
     return count;
 }

@@ -43,7 +43,7 @@ static void acquire(struct lease_set *keeping, const char *key, uint64_t token, 
     uint64_t number = 0;
     struct lease_set_wish wish = wish_of(key, now_ns);
     struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
-    struct kept *kept = lease_set_acquire(keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(keeping, &wish, &number);
     struct held_lease_answer answer = answer_of(number, now_ns, &granted);
     const struct lease_set_attached attached = {.meta = slice_text("url")};
     lease_set_acquired(keeping, kept, &answer, &attached, now_ns);
@@ -52,7 +52,7 @@ static void acquire(struct lease_set *keeping, const char *key, uint64_t token, 
 /* What is due gets that answer; returns how many were. */
 static unsigned renew(struct lease_set *keeping, uint64_t now_ns, const struct outcome *outcome)
 {
-    static struct kept *due[LEASE_SET_BATCH_MAX];
+    static struct lease_set_entry *due[LEASE_SET_BATCH_MAX];
     bool reestablish = false;
     unsigned count = gather_due(keeping, now_ns, due, LEASE_SET_BATCH_MAX, &reestablish);
     for (unsigned i = 0; i < count; i++) {
@@ -150,7 +150,7 @@ static void test_lease_set__a_doubt_outlasts_an_acquire(void **state)
     for (unsigned round = 0; round < 2; round++) {
         uint64_t number = 0;
         struct lease_set_wish wish = wish_of("a", S(1));
-        struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+        struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
         struct held_lease_answer answer = answer_of(number, S(1), &granted);
         const struct position next = {.index = ++last_index};
         if (round == 0) {
@@ -178,7 +178,7 @@ static void test_lease_set__who_waits_for_a_key_does_not_shorten_its_lease(void 
     uint64_t numbers[2];
     lease_set_init(&keeping);
     struct lease_set_wish wish = wish_of("a", S(1));
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &numbers[0]);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &numbers[0]);
     (void)lease_set_acquire(&keeping, &wish, &numbers[1]);
     struct held_lease_answer answer = answer_of(numbers[0], S(20), &granted);
     lease_set_acquired(&keeping, kept, &answer, NULL, answer.sent_ns);
@@ -203,7 +203,7 @@ static void test_lease_set__short_leases_work(void **state)
     struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 5};
     lease_set_init(&keeping);
     wish.ttl_ms = TTL;
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     struct held_lease_answer answer = answer_of(number, now_ns, &granted);
     answer.ttl_ms = TTL;
     lease_set_acquired(&keeping, kept, &answer, NULL, now_ns);
@@ -211,7 +211,7 @@ static void test_lease_set__short_leases_work(void **state)
     unsigned renewals = 0;
     uint64_t sent_ns = now_ns;
     for (; now_ns < S(11); renewals++) {
-        struct kept *due = NULL;
+        struct lease_set_entry *due = NULL;
         bool reestablish = false;
         sent_ns = max_u64(lease_set_due_ns(&keeping), now_ns);
         assert_int_equal(gather_due(&keeping, sent_ns, &due, 1, &reestablish), 1);
@@ -275,7 +275,7 @@ static void test_lease_set__danger_loss_and_return_are_told_once(void **state)
     assert_true(lease_set_news_ns(&keeping) < S(13)); /* one hundredth of the TTL early */
     expect_news(&keeping, S(13), HELD_LEASE_STATE_LOST);
     bool reestablish = true;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     assert_int_equal(gather_due(&keeping, S(13), &due, 1, &reestablish), 1);
     assert_false(reestablish); /* its owner counts it as lost: nobody wants a new one */
     struct held_lease_answer answer = answer_of(due->renewal, S(13), &renewed_5);
@@ -293,7 +293,7 @@ static void test_lease_set__what_the_table_has_lost_is_established_again(void **
     (void)state;
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct lease_set keeping;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -321,7 +321,7 @@ static void test_lease_set__after_its_deadline_nothing_is_established_again(void
 {
     (void)state;
     struct lease_set keeping;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = true;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -351,7 +351,7 @@ static void test_lease_set__another_token_is_a_loss_unless_it_may_be_ours(void *
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
     struct lease_set_wish wish = wish_of("a", S(4));
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     lease_set_not_acquired(&keeping, kept, number, true, S(4)); /* it may have been done */
     expect_news(&keeping, S(4), HELD_LEASE_STATE_JEOPARDY);
     assert_int_equal(kept->token, 5);
@@ -380,13 +380,13 @@ static void test_lease_set__so_it_may_be_where_an_acquire_failed_during_a_renewa
     (void)state;
     const struct outcome stale_9 = stale_of(9);
     struct lease_set keeping;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     uint64_t number = 0;
     bool reestablish = false;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
     struct lease_set_wish wish = wish_of("a", S(5));
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     assert_int_equal(gather_due(&keeping, S(5), &due, 1, &reestablish), 1);
     lease_set_not_acquired(&keeping, kept, number, true, S(5));
     struct held_lease_answer answer = answer_of(due->renewal, S(5), &renewed_5);
@@ -432,7 +432,7 @@ static void test_lease_set__a_verdict_counts_until_the_next_acquire(void **state
     uint64_t epoch = event.epoch;
     uint64_t number = 0;
     struct lease_set_wish wish = wish_of("a", S(6));
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     assert_null(lease_set_drop(&keeping, ns, key, epoch)); /* it has begun */
     lease_set_not_acquired(&keeping, kept, number, false, S(6));
     assert_null(lease_set_drop(&keeping, ns, key, epoch)); /* and ended, who knows how */
@@ -468,14 +468,14 @@ static void test_lease_set__what_is_dropped_is_not_revived(void **state)
     (void)state;
     struct lease_set keeping;
     struct lease_set_event event;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
     assert_true(lease_set_news(&keeping, S(13), &event));
     assert_int_equal(gather_due(&keeping, S(13), &due, 1, &reestablish), 1);
-    struct kept *kept =
+    struct lease_set_entry *kept =
         lease_set_drop(&keeping, slice_text("default"), slice_text("a"), event.epoch);
     assert_non_null(kept);
     struct held_lease_answer answer = answer_of(due->renewal, S(13), &renewed_5);
@@ -491,7 +491,7 @@ static void test_lease_set__a_release_ends_belief_before_it_is_sent(void **state
 {
     (void)state;
     struct lease_set keeping;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
@@ -499,7 +499,7 @@ static void test_lease_set__a_release_ends_belief_before_it_is_sent(void **state
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
     for (unsigned round = 0; round < 2; round++) { /* its guard named another token; it did not */
-        struct kept *kept = lease_set_release(&keeping, ns, key);
+        struct lease_set_entry *kept = lease_set_release(&keeping, ns, key);
         assert_true(lease_set_busy(&keeping, ns, key));
         assert_false(lease_set_believes(kept, S(2)));
         assert_int_equal(gather_due(&keeping, S(9), &due, 1, &reestablish), 0);
@@ -527,7 +527,7 @@ static void test_lease_set__what_it_never_had_is_forgotten(void **state)
     struct lease_set_wish wish = wish_of("b", S(1));
     struct outcome held = {.kind = OUTCOME_KIND_HELD, .holder = {.token = 9}};
     lease_set_init(&keeping);
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     struct held_lease_answer answer = answer_of(number, S(1), &held);
     lease_set_acquired(&keeping, kept, &answer, NULL, answer.sent_ns);
     assert_int_equal(keeping.all.count, 0);
@@ -541,7 +541,7 @@ static void test_lease_set__what_it_never_had_is_forgotten(void **state)
 static void test_lease_set__many_leases_take_turns(void **state)
 {
     (void)state;
-    static struct kept *due[LEASE_SET_BATCH_MAX];
+    static struct lease_set_entry *due[LEASE_SET_BATCH_MAX];
     static char meta[1000];
     struct lease_set keeping;
     char key[16];
@@ -552,7 +552,7 @@ static void test_lease_set__many_leases_take_turns(void **state)
         (void)snprintf(key, sizeof key, "k%u", i);
         struct lease_set_wish wish = wish_of(key, S(1));
         struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 5};
-        struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+        struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
         struct held_lease_answer answer = answer_of(number, S(1), &granted);
         const struct lease_set_attached attached = {.meta = slice_from(meta, sizeof meta)};
         lease_set_acquired(&keeping, kept, &answer, &attached, S(1));
@@ -583,7 +583,7 @@ static void test_lease_set__reserving_and_acquiring_exclude_each_other(void **st
     struct slice key = slice_text("a");
     lease_set_init(&keeping);
     struct lease_set_wish wish = wish_of("a", S(1));
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     assert_null(lease_set_ask_idle(&keeping, ns, key));
     lease_set_not_acquired(&keeping, kept, number, false, S(1));
     assert_int_equal(lease_set_admission(&keeping, ns, key), LEASE_SET_ADMISSION_FREE);
@@ -617,7 +617,7 @@ static void test_lease_set__a_marker_that_may_have_been_claimed_shortens_belief(
     struct lease_set keeping;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
-    struct kept *kept = lease_set_ask_idle(&keeping, ns, key);
+    struct lease_set_entry *kept = lease_set_ask_idle(&keeping, ns, key);
     lease_set_reserve(&keeping, kept);
     (void)lease_set_release(&keeping, ns, key);
     struct held_lease_answer answer = answer_of(0, S(2), &unknown);
@@ -640,7 +640,8 @@ static void test_lease_set__what_is_reserved_is_renewed(void **state)
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
-    struct kept *kept = lease_set_ask_idle(&keeping, slice_text("default"), slice_text("a"));
+    struct lease_set_entry *kept =
+        lease_set_ask_idle(&keeping, slice_text("default"), slice_text("a"));
     lease_set_reserve(&keeping, kept);
     assert_int_equal(renew(&keeping, S(5), &renewed_5), 1);
     assert_true(lease_set_believes(kept, S(16)));

@@ -27,23 +27,23 @@ static struct held_lease_answer answer_of(uint64_t number, uint64_t sent_ns,
 }
 
 /* Granted at that index. */
-static struct kept *acquire(struct lease_set *keeping, uint64_t token, uint64_t now_ns,
+static struct lease_set_entry *acquire(struct lease_set *keeping, uint64_t token, uint64_t now_ns,
                             uint64_t index, const char *meta)
 {
     uint64_t number = 0;
     const struct lease_set_wish wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = now_ns, .ttl_ms = TTL_MS};
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
-    struct kept *kept = lease_set_acquire(keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(keeping, &wish, &number);
     const struct held_lease_answer answer = answer_of(number, now_ns, &granted, index);
     const struct lease_set_attached attached = {.meta = slice_text(meta)};
     lease_set_acquired(keeping, kept, &answer, &attached, now_ns);
     return kept;
 }
 
-static struct kept *begin_renewal(struct lease_set *keeping, uint64_t now_ns)
+static struct lease_set_entry *begin_renewal(struct lease_set *keeping, uint64_t now_ns)
 {
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     assert_int_equal(gather_due(keeping, now_ns, &due, 1, &reestablish), 1);
     return due;
@@ -52,7 +52,7 @@ static struct kept *begin_renewal(struct lease_set *keeping, uint64_t now_ns)
 static void renew(struct lease_set *keeping, uint64_t now_ns, const struct outcome *outcome,
                   uint64_t index)
 {
-    struct kept *due = begin_renewal(keeping, now_ns);
+    struct lease_set_entry *due = begin_renewal(keeping, now_ns);
     const struct held_lease_answer answer = answer_of(due->renewal, now_ns, outcome, index);
     lease_set_renewed(keeping, due, &answer, now_ns);
 }
@@ -65,7 +65,7 @@ static void test_lease_set__a_cluster_made_anew_is_believed(void **state)
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 900};
     struct lease_set keeping;
     lease_set_init(&keeping);
-    const struct kept *kept = acquire(&keeping, 5, S(1), 5000, "url");
+    const struct lease_set_entry *kept = acquire(&keeping, 5, S(1), 5000, "url");
     renew(&keeping, S(5), &lapsed, 1);
     renew(&keeping, S(5), &again, 2);
     assert_true(lease_set_believes(kept, S(16)));
@@ -81,7 +81,7 @@ static void test_lease_set__a_grant_after_a_recovery_counts_whole(void **state)
     (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
-    const struct kept *kept = acquire(&keeping, 5, S(1), 5000, "url");
+    const struct lease_set_entry *kept = acquire(&keeping, 5, S(1), 5000, "url");
     renew(&keeping, S(5), &renewed_5, 1);
     assert_true(lease_set_believes(kept, S(16)));
     (void)acquire(&keeping, 900, S(6), 2, "new");
@@ -96,7 +96,7 @@ static void test_lease_set__a_doubt_outlasts_a_renewal(void **state)
     struct lease_set keeping;
     lease_set_init(&keeping);
     (void)acquire(&keeping, 5, S(1), 5000, "url");
-    struct kept *due = begin_renewal(&keeping, S(5));
+    struct lease_set_entry *due = begin_renewal(&keeping, S(5));
     lease_set_doubt(&keeping, due->ns, due->key, (struct position){.index = 2}, S(6));
     const struct held_lease_answer answer = answer_of(due->renewal, S(5), &renewed_5, 1);
     lease_set_renewed(&keeping, due, &answer, S(6));
@@ -114,7 +114,7 @@ static void test_lease_set__what_the_old_log_says_is_overtaken(void **state)
     static const struct outcome taken = {.kind = OUTCOME_KIND_LOST, .holder = {.token = 900}};
     struct lease_set keeping;
     lease_set_init(&keeping);
-    struct kept *kept = acquire(&keeping, 5, S(1), 5000, "url");
+    struct lease_set_entry *kept = acquire(&keeping, 5, S(1), 5000, "url");
     uint64_t numbers[2];
     for (int i = 0; i < 2; i++) {
         const struct lease_set_wish wish = {

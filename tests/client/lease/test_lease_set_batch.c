@@ -22,9 +22,9 @@ static struct lease_set_batch batch;
 static int set_up(void **state)
 {
     (void)state;
-    static struct kept *due[LEASE_SET_BATCH_MAX];
+    static struct lease_set_entry *due[LEASE_SET_BATCH_MAX];
     lease_set_init(&keeping);
-    batch = (struct lease_set_batch){.kept = due};
+    batch = (struct lease_set_batch){.entries = due};
     return 0;
 }
 
@@ -32,7 +32,7 @@ static int tear_down(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < batch.count; i++) {
-        lease_set_not_renewed(&keeping, batch.kept[i], false, DUE_NS);
+        lease_set_not_renewed(&keeping, batch.entries[i], false, DUE_NS);
     }
     lease_set_deinit(&keeping);
     return 0;
@@ -49,7 +49,7 @@ static void acquire(const char *ns, const char *key, uint64_t ttl_ms, enum outco
                                     .token = kind == OUTCOME_KIND_GRANTED ? index : 0};
     struct held_lease_answer answer = {
         .ttl_ms = ttl_ms, .outcome = &outcome, .position = {.index = index}};
-    struct kept *kept = lease_set_acquire(&keeping, &wish, &answer.number);
+    struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &answer.number);
     lease_set_acquired(&keeping, kept, &answer, NULL, DUE_NS);
 }
 
@@ -64,7 +64,7 @@ static void test_lease_set_batch__keeps_to_its_namespace_and_ttl(void **state)
     assert_int_equal(lease_set_due(&keeping, DUE_NS, 9, &batch), 0);
     acquire("one", "d", TTL_MS, OUTCOME_KIND_GRANTED);
     assert_int_equal(lease_set_due(&keeping, DUE_NS, 9, &batch), 1);
-    assert_true(slice_equal(batch.kept[1]->key, slice_text("d")));
+    assert_true(slice_equal(batch.entries[1]->key, slice_text("d")));
     assert_int_equal(batch.ttl_ms, TTL_MS);
 }
 

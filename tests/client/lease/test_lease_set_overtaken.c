@@ -32,7 +32,7 @@ static struct held_lease_answer answer_of(uint64_t number, uint64_t sent_ns,
 
 struct table {
     struct lease_set keeping;
-    struct kept *kept; /* "a" */
+    struct lease_set_entry *kept; /* "a" */
 };
 
 static uint64_t begin_acquire_for(struct table *table, uint64_t now_ns, uint64_t ttl_ms)
@@ -59,7 +59,7 @@ static void end_acquire(struct table *table, uint64_t number, uint64_t now_ns,
 static void renew(struct table *table, uint64_t now_ns, const struct outcome *outcome,
                   uint64_t index)
 {
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     assert_int_equal(gather_due(&table->keeping, now_ns, &due, 1, &reestablish), 1);
     const struct held_lease_answer answer = answer_of(due->renewal, now_ns, outcome, index);

@@ -25,7 +25,7 @@ struct race {
     uint64_t index;
     uint64_t token; /* of the lease that the node has; 0: none */
     uint64_t last_token;
-    struct kept *renewed; /* whose renewal is under way; NULL: none */
+    struct lease_set_entry *renewed; /* whose renewal is under way; NULL: none */
     uint64_t sent_ns;
     bool reestablish;
     bool done; /* it has taken effect */
@@ -52,7 +52,7 @@ static void acquire(struct race *race)
                                         .key = slice_text("a"),
                                         .sent_ns = race->now_ns,
                                         .ttl_ms = TTL_MS};
-    struct kept *kept = lease_set_acquire(&race->keeping, &wish, &number);
+    struct lease_set_entry *kept = lease_set_acquire(&race->keeping, &wish, &number);
     race->token = ++race->last_token;
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = race->token};
     const struct held_lease_answer answer = answer_of(race, number, race->now_ns, &granted);
@@ -95,7 +95,7 @@ static void do_renewal(struct race *race)
 /* With what was done, or UNKNOWN, whether it was done or never will be. */
 static void answer_renewal(struct race *race)
 {
-    struct kept *kept = race->renewed;
+    struct lease_set_entry *kept = race->renewed;
     if (kept == NULL) {
         return;
     }
@@ -135,7 +135,7 @@ static void release(struct race *race)
     while (lease_set_busy(&race->keeping, ns, key)) {
         step(race);
     }
-    struct kept *kept = lease_set_release(&race->keeping, ns, key);
+    struct lease_set_entry *kept = lease_set_release(&race->keeping, ns, key);
     for (uint64_t left = rng_below(&race->rng, STEPS_MAX); left > 0; left--) {
         step(race);
     }

@@ -16,7 +16,7 @@
 /* "a", which is ours by token 5, granted at index 10. */
 struct table {
     struct lease_set keeping;
-    struct kept *kept;
+    struct lease_set_entry *kept;
 };
 
 static struct held_lease_answer answer_of(uint64_t number, const struct outcome *outcome,
@@ -30,7 +30,7 @@ static struct held_lease_answer answer_of(uint64_t number, const struct outcome 
                                       .owner = slice_text("me")};
 }
 
-static struct kept *begin_acquire(struct table *table, uint64_t *out_number)
+static struct lease_set_entry *begin_acquire(struct table *table, uint64_t *out_number)
 {
     const struct lease_set_wish wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = S(1), .ttl_ms = TTL_MS};
@@ -94,7 +94,7 @@ static void test_lease_set__who_is_taken_from_asks_nobody(void **state)
     static const uint64_t indexes[] = {20, 2};
     for (unsigned i = 0; i < 8; i++) {
         struct table table;
-        struct kept *due = NULL;
+        struct lease_set_entry *due = NULL;
         bool reestablish = false;
         set_up(&table);
         assert_int_equal(gather_due(&table.keeping, S(5), &due, 1, &reestablish), 1);
@@ -158,7 +158,7 @@ static void test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours(voi
     static const struct outcome stale = {.kind = OUTCOME_KIND_STALE,
                                          .holder = {.token = 7, .state = LEASE_STATE_OWN}};
     struct table table;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     uint64_t number = 0;
     set_up(&table);

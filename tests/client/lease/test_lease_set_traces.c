@@ -41,7 +41,7 @@ struct open_call {
     char name[2 * LINE_LEN];
     struct place place;
     char meta[LINE_LEN];
-    struct kept *kept;
+    struct lease_set_entry *kept;
     struct held_lease_answer answer;
     struct release release;
 };
@@ -94,7 +94,7 @@ static void place_set(struct place *place, const char *text)
     place->key = slice_text(place->text + len + 1);
 }
 
-static struct place *place_of_kept(struct place *place, const struct kept *kept)
+static struct place *place_of_kept(struct place *place, const struct lease_set_entry *kept)
 {
     char text[LINE_LEN];
     (void)snprintf(text, sizeof text, "%s/%s", (const char *)kept->ns.base,
@@ -216,7 +216,7 @@ static void play_answer(struct player *player, const char *const *words, const s
 }
 
 static void send_renewal(struct player *player, const struct lease_set_batch *batch,
-                         struct kept *kept)
+                         struct lease_set_entry *kept)
 {
     struct place place;
     const char *key = place_of_kept(&place, kept)->text;
@@ -224,7 +224,7 @@ static void send_renewal(struct player *player, const struct lease_set_batch *ba
     call->kept = kept;
     call->answer.number = kept->renewal;
     call->answer.ttl_ms = batch->ttl_ms;
-    assert_true(slice_equal(kept->ns, batch->kept[0]->ns));
+    assert_true(slice_equal(kept->ns, batch->entries[0]->ns));
     if (!batch->reestablish) {
         say(player, "renew %s %" PRIu64 " %" PRIu64, key, batch->ttl_ms, kept->token);
         return;
@@ -238,13 +238,13 @@ static void play_due(struct player *player, const char *const *words, const stru
 {
     (void)words;
     (void)place;
-    struct kept *leases[TABLE_LEN];
-    struct lease_set_batch batch = {.kept = leases};
+    struct lease_set_entry *leases[TABLE_LEN];
+    struct lease_set_batch batch = {.entries = leases};
     while (lease_set_due(&player->keeping, player->now_ns, TABLE_LEN, &batch) > 0) {
         for (unsigned i = 0; i < batch.count; i++) {
             send_renewal(player, &batch, leases[i]);
         }
-        batch = (struct lease_set_batch){.kept = leases, .joins = true};
+        batch = (struct lease_set_batch){.entries = leases, .joins = true};
     }
     while (lease_set_late(&player->keeping, leases, 1) > 0) {
         struct place late;
@@ -288,7 +288,7 @@ static void play_release(struct player *player, const char *const *words, const 
 static void play_holds(struct player *player, const char *const *words, const struct place *place)
 {
     (void)words;
-    const struct kept *kept = lease_set_find(&player->keeping, place->ns, place->key);
+    const struct lease_set_entry *kept = lease_set_find(&player->keeping, place->ns, place->key);
     if (kept != NULL && lease_set_believes(kept, player->now_ns)) {
         say(player, "until %" PRIu64, ns_to_ms_floor(held_lease_until_ns(&kept->lease)));
     } else {
@@ -317,7 +317,7 @@ static void play_news(struct player *player, const char *const *words, const str
     struct lease_set_event news;
     while (lease_set_news(&player->keeping, player->now_ns, &news)) {
         struct place told;
-        verdict_of(player, place_of_kept(&told, news.kept))->epoch = news.epoch;
+        verdict_of(player, place_of_kept(&told, news.entry))->epoch = news.epoch;
         if (news.state == HELD_LEASE_STATE_LOST && news.is_final) {
             say(player, "final %s %" PRIu64 " %" PRIu64, told.text, news.token, news.present_token);
         } else {
@@ -329,7 +329,7 @@ static void play_news(struct player *player, const char *const *words, const str
 static void play_drop(struct player *player, const char *const *words, const struct place *place)
 {
     (void)words;
-    struct kept *kept =
+    struct lease_set_entry *kept =
         lease_set_drop(&player->keeping, place->ns, place->key, verdict_of(player, place)->epoch);
     say(player, kept != NULL ? "dropped" : "outdated");
     if (kept != NULL) {
@@ -370,7 +370,7 @@ static void play_doubt_all(struct player *player, const char *const *words,
 static void play_reserve(struct player *player, const char *const *words, const struct place *place)
 {
     (void)words;
-    struct kept *kept = lease_set_ask_idle(&player->keeping, place->ns, place->key);
+    struct lease_set_entry *kept = lease_set_ask_idle(&player->keeping, place->ns, place->key);
     if (kept != NULL) {
         lease_set_reserve(&player->keeping, kept);
     } else {

@@ -27,7 +27,7 @@ static struct outcome stale_of(uint64_t token)
 
 struct bed {
     struct lease_set keeping;
-    struct kept *kept; /* "a", held with token 5 since second 1, which was told */
+    struct lease_set_entry *kept; /* "a", held with token 5 since second 1, which was told */
     uint64_t last_index;
 };
 
@@ -94,7 +94,7 @@ static int tear_down(void **state)
 /* It is due now, to be renewed or to be established again, and gets that answer. */
 static void renew(struct bed *bed, uint64_t now_ns, bool reestablish, const struct outcome *outcome)
 {
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablishes = !reestablish;
     assert_int_equal(gather_due(&bed->keeping, now_ns, &due, 1, &reestablishes), 1);
     assert_int_equal(reestablishes, reestablish);
@@ -104,7 +104,7 @@ static void renew(struct bed *bed, uint64_t now_ns, bool reestablish, const stru
 
 static void expect_late(struct bed *bed, uint64_t token)
 {
-    struct kept *late[2] = {NULL};
+    struct lease_set_entry *late[2] = {NULL};
     assert_int_equal(lease_set_late(&bed->keeping, late, 2), token != 0);
     if (token != 0) {
         assert_ptr_equal(late[0], bed->kept);
@@ -215,7 +215,7 @@ static void test_lease_set__what_may_have_been_shortened_is_renewed_at_once(void
 static void test_lease_set__a_lost_acquire_excuses_one_token(void **state)
 {
     struct bed *bed = *state;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     const struct outcome ours = stale_of(9);
     const struct outcome elsewhere = stale_of(12);
@@ -295,7 +295,7 @@ static void test_lease_set__what_comes_back_too_late_is_let_go(void **state)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
@@ -307,7 +307,7 @@ static void test_lease_set__what_comes_back_too_late_is_let_go(void **state)
     expect_news(bed, S(13), HELD_LEASE_STATE_LOST, 5);
     expect_late(bed, 8);
     assert_int_equal(lease_set_admission(&bed->keeping, ns, key), LEASE_SET_ADMISSION_WAIT);
-    struct kept *dropped = lease_set_drop(&bed->keeping, ns, key, bed->kept->epoch);
+    struct lease_set_entry *dropped = lease_set_drop(&bed->keeping, ns, key, bed->kept->epoch);
     assert_ptr_equal(dropped, bed->kept); /* which need not wait */
     lease_set_dropped(&bed->keeping, dropped);
     assert_int_equal(bed->keeping.all.count, 1);
@@ -320,7 +320,7 @@ static void test_lease_set__what_comes_back_too_late_is_let_go(void **state)
 static void test_lease_set__what_may_have_come_back_unheard_is_let_go(void **state)
 {
     struct bed *bed = *state;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     const struct outcome stale = {
         .kind = OUTCOME_KIND_STALE,
@@ -340,7 +340,7 @@ static void test_lease_set__what_is_renewed_too_late_is_let_go(void **state)
 {
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     const struct outcome stale = stale_of(9);
     uint64_t number = begin_acquire(bed, S(5), TTL_MS);
@@ -361,7 +361,7 @@ static void test_lease_set__a_grant_is_heard_behind_its_own_renewal(void **state
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 9};
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     const struct outcome stale = stale_of(9);
     uint64_t lost = begin_acquire(bed, S(11), TTL_MS);
@@ -383,7 +383,7 @@ static void test_lease_set__what_is_acquired_again_is_not_let_go(void **state)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
-    struct kept *due = NULL;
+    struct lease_set_entry *due = NULL;
     bool reestablish = false;
     renew(bed, S(12), false, &lapsed);
     assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);

@@ -490,7 +490,7 @@ static void test_api__what_calls_keep_is_bounded(void **state)
     assert_true(held(4));
     drive_for(bed.loop, 100);
     assert_int_equal(bed.held_count, 4);
-    assert_int_equal(stats_of().kept_len, 80 * MIB);
+    assert_int_equal(stats_of().retained_len, 80 * MIB);
 
     int small = bed_connect(&bed);
     buf_clear(&in);
@@ -507,7 +507,7 @@ static void test_api__what_calls_keep_is_bounded(void **state)
     assert_true(held(7));
     bed_answer_one(&bed);
     assert_true(held(7));
-    assert_int_equal(stats_of().kept_len, 140 * MIB);
+    assert_int_equal(stats_of().retained_len, 140 * MIB);
     for (unsigned i = 0; i < 3; i++) {
         bed_answer_one(&bed);
     }
@@ -521,7 +521,7 @@ static void test_api__what_calls_keep_is_bounded(void **state)
     (void)close(small);
     (void)close(greedy);
     assert_true(connections(0));
-    assert_int_equal(stats_of().kept_len, 0);
+    assert_int_equal(stats_of().retained_len, 0);
     int last = bed_connect(&bed);
     buf_clear(&in);
     bed_message(1, API_SMALL_LEN, &in);
@@ -535,7 +535,7 @@ static void test_api__a_message_that_waits_for_room_is_served_whole(void **state
 {
     (void)state;
     bed.hold = true;
-    bed.keep_len = API_KEPT_LEN_MAX;
+    bed.keep_len = API_RETAINED_LEN_MAX;
     int greedy = bed_connect(&bed);
     bed_message(1, 10, &in);
     say(greedy, &in);
@@ -550,7 +550,7 @@ static void test_api__a_message_that_waits_for_room_is_served_whole(void **state
     bed_answer_one(&bed);
     assert_true(bed_read(&bed, fd, in.len, &out));
     assert_memory_equal(out.base, in.base, in.len);
-    assert_int_equal(stats_of().kept_len, 0);
+    assert_int_equal(stats_of().retained_len, 0);
     assert_int_equal(stats_of().input_len, 0);
     (void)close(greedy);
     (void)close(fd);

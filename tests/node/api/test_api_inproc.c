@@ -129,7 +129,7 @@ static void test_api_direct__a_message_waits_for_room_like_others(void **state)
 {
     (void)state;
     bed.hold = true;
-    bed.keep_len = 2 * (size_t)API_KEPT_LEN_MAX;
+    bed.keep_len = 2 * (size_t)API_RETAINED_LEN_MAX;
     assert_true(say("hello"));
     assert_false(say("again"));
     assert_int_equal(bed.messages, 1);

@@ -205,7 +205,7 @@ static void test_inproc__a_message_waits_until_there_is_room(void **state)
 {
     (void)state;
     bed.hold = true;
-    bed.keep_len = 2 * (size_t)API_KEPT_LEN_MAX;
+    bed.keep_len = 2 * (size_t)API_RETAINED_LEN_MAX;
     int first = join();
     int second = join();
     assert_int_equal(say(first, "hello"), STATUS_OK);

@@ -117,7 +117,7 @@ static void test_service__a_watch_keeps_nothing_of_its_message(void **state)
     int fd = watch_with(1024 * 1024);
     struct api_stats stats;
     api_stats(bed.api, &stats);
-    assert_in_range(stats.kept_len, 1, CALL_LEN_MAX);
+    assert_in_range(stats.retained_len, 1, CALL_LEN_MAX);
     (void)close(fd);
 }
 
@@ -127,7 +127,7 @@ static void test_service__whoever_waits_says_so_in_4096_bytes(void **state)
     int fd = wait_with(API_SMALL_LEN);
     struct api_stats stats;
     api_stats(bed.api, &stats);
-    assert_int_equal(stats.kept_len, 0);
+    assert_int_equal(stats.retained_len, 0);
     (void)close(fd);
     assert_true(drive(bed.loop, nobody, NULL));
 

@@ -115,10 +115,10 @@ static void test_node_membership__who_has_been_dead_the_longest_makes_room(void 
     bed_run(sim, HOUR_MS - 60000);
     assert_int_not_equal(newcomer->node_id, 0);
     assert_false(is_member(sim, newcomer->node_id));
-    assert_true(roster_is_kept_out(newcomer->self->roster) && is_member(sim, 1));
+    assert_true(roster_is_excluded(newcomer->self->roster) && is_member(sim, 1));
     bed_run(sim, 120000);
     assert_true(is_member(sim, newcomer->node_id));
-    assert_false(roster_is_kept_out(newcomer->self->roster) || is_member(sim, 1));
+    assert_false(roster_is_excluded(newcomer->self->roster) || is_member(sim, 1));
     assert_true(is_member(sim, 2) && is_member(sim, old_id));
 }
 

@@ -97,9 +97,9 @@ static void test_read_queue__resting_keeps_answers_and_nothing_else(void **state
     read_queue_add(&bed.reads, &bed.requests[1]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
     (void)read_queue_reached(&bed.reads, bed.effect.round, STATUS_OK, 77, S);
-    assert_false(read_queue_kept_waiting(&bed.reads)); /* they wait for nothing */
+    assert_false(read_queue_has_waited(&bed.reads)); /* they wait for nothing */
     read_queue_rest(&bed.reads, true);
-    assert_true(read_queue_kept_waiting(&bed.reads));
+    assert_true(read_queue_has_waited(&bed.reads));
     assert_int_equal(bed.requests[0].last_status, STATUS_OVERLOADED);
     read_queue_add(&bed.reads, &bed.requests[2]);
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ASK_HERE);
@@ -113,11 +113,11 @@ static void test_read_queue__resting_keeps_answers_and_nothing_else(void **state
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
     assert_ptr_equal(bed.effect.request, &bed.requests[1]);
     read_queue_rest(&bed.reads, true);
-    assert_false(read_queue_kept_waiting(&bed.reads)); /* one is due, one asks for its point */
+    assert_false(read_queue_has_waited(&bed.reads)); /* one is due, one asks for its point */
     (void)read_queue_reached(&bed.reads, round, STATUS_OK, 78, S);
-    assert_true(read_queue_kept_waiting(&bed.reads));
+    assert_true(read_queue_has_waited(&bed.reads));
     read_queue_remove(&bed.reads, &bed.requests[2]);
-    assert_false(read_queue_kept_waiting(&bed.reads));
+    assert_false(read_queue_has_waited(&bed.reads));
 }
 
 static void test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time(void **state)
