@@ -127,7 +127,7 @@ enum option_group {
     OPTION_GROUP_DATA = 1 << 15,
     OPTION_GROUP_INVITE = 1 << 16,
     OPTION_GROUP_RECOVER = 1 << 17,
-    OPTION_GROUP_ORDER = 1 << 18, /* --dry-run */
+    OPTION_GROUP_RECONFIG = 1 << 18, /* --dry-run */
     OPTION_GROUP_FORCE = 1 << 19,
     OPTION_GROUP_RUN = 1 << 20, /* --wait; runs a command and ends with its exit code */
     OPTION_GROUP_WAIT = 1 << 21,

@@ -124,7 +124,7 @@ const struct command command_table[] = {
     },
     {
         .name = "purge",
-        .groups = OPTION_GROUP_NAMESPACE | OPTION_GROUP_ORDER | OPTION_GROUP_CONFIRM,
+        .groups = OPTION_GROUP_NAMESPACE | OPTION_GROUP_RECONFIG | OPTION_GROUP_CONFIRM,
         .run = command_purge,
         .summary = "End every lease and teardown marker of a namespace",
         .description = "Asks first if standard input and output are a terminal." ADMIN,
@@ -262,7 +262,7 @@ const struct command command_table[] = {
     {
         .name = "cluster transfer",
         .arguments = "[NODE]",
-        .groups = OPTION_GROUP_ORDER,
+        .groups = OPTION_GROUP_RECONFIG,
         .run = command_cluster_transfer,
         .summary = "Move leadership to another voter",
         .description = "Without NODE the leader chooses its successor." NODE ADMIN,
@@ -271,7 +271,7 @@ const struct command command_table[] = {
     {
         .name = "cluster remove",
         .arguments = "NODE",
-        .groups = OPTION_GROUP_ORDER | OPTION_GROUP_FORCE,
+        .groups = OPTION_GROUP_RECONFIG | OPTION_GROUP_FORCE,
         .run = command_cluster_remove,
         .summary = "Remove a dead member for good",
         .description =
@@ -281,7 +281,7 @@ const struct command command_table[] = {
     {
         .name = "cluster replace",
         .arguments = "NODE",
-        .groups = OPTION_GROUP_ORDER,
+        .groups = OPTION_GROUP_RECONFIG,
         .run = command_cluster_replace,
         .summary = "Promote a standby in place of a dead voter now",
         .description = "The leader does this by itself after the time in the setting "
@@ -290,7 +290,7 @@ const struct command command_table[] = {
     },
     {
         .name = "cluster leave",
-        .groups = OPTION_GROUP_ORDER | OPTION_GROUP_CONFIRM,
+        .groups = OPTION_GROUP_RECONFIG | OPTION_GROUP_CONFIRM,
         .run = command_cluster_leave,
         .summary = "Remove this node from the cluster and stop it",
         .description = "If that takes three voters down to one, it asks first where standard input "

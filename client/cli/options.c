@@ -96,7 +96,7 @@ const struct option option_table[] = {
     {"--redis", FLAG(redis), .groups = OPTION_GROUP_DEV,
      .help = "Serve Redis lock clients on loopback, and print the URL to standard error"},
     {"--stop", FLAG(stop), .groups = OPTION_GROUP_DEV, .help = "Stop the nodes; their data stays"},
-    {"--dry-run", FLAG(dry_run), .groups = OPTION_GROUP_RECOVER | OPTION_GROUP_ORDER,
+    {"--dry-run", FLAG(dry_run), .groups = OPTION_GROUP_RECOVER | OPTION_GROUP_RECONFIG,
      .help = "Only show what would happen"},
     {"--force", FLAG(force), .groups = OPTION_GROUP_FORCE,
      .help = "Even if it is running, or fewer than a majority of the wanted voters would remain"},

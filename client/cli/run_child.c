@@ -89,7 +89,7 @@ uint64_t ahead_ns_of(uint64_t ttl_ms)
 
 enum exit_code run_child(const struct run_plan *plan, int *out_code)
 {
-    struct run run = {.plan = plan, .signal_fd = -1, .gate_fd = -1, .watchdog = {.orders_fd = -1}};
+    struct run run = {.plan = plan, .signal_fd = -1, .gate_fd = -1, .watchdog = {.control_fd = -1}};
     terminal_open(&run.terminal);
     if (!begin(&run)) {
         complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);

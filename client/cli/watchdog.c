@@ -27,14 +27,14 @@ enum verdict {
 };
 
 /* One of the two is given; neither: it is over. */
-struct order {
+struct instruction {
     uint64_t until_ns;
     uint64_t signal_number;
 };
 
 struct watch {
     struct watchdog_plan plan;
-    int orders_fd; /* -1: nobody is there any more to give any */
+    int control_fd; /* -1: nobody is there any more to give any */
     int timer_fd;
     int leader_fd; /* readable when the command has ended; -1: the kernel can't tell */
     int loss_fd;   /* reports of the loss watch; -1: it has ended, or could not start */
@@ -44,8 +44,8 @@ struct watch {
     bool acted;
 };
 
-static void give(const struct watchdog *watchdog, struct order order);
-__attribute__((noreturn)) static void run(int orders_fd, const struct watchdog_plan *plan);
+static void give(const struct watchdog *watchdog, struct instruction instruction);
+__attribute__((noreturn)) static void run(int control_fd, const struct watchdog_plan *plan);
 static void change_name(char *const *argv);
 static bool pin(pid_t group);
 static bool open_files(struct watch *watch);
@@ -59,7 +59,7 @@ bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan)
 {
     int ends[2];
     char ready = 0;
-    *watchdog = (struct watchdog){.orders_fd = -1};
+    *watchdog = (struct watchdog){.control_fd = -1};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return false;
     }
@@ -69,7 +69,7 @@ bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan)
     }
     (void)close(ends[1]);
     if (pid > 0 && recv(ends[0], &ready, sizeof ready, 0) == sizeof ready) {
-        *watchdog = (struct watchdog){.pid = pid, .orders_fd = ends[0]};
+        *watchdog = (struct watchdog){.pid = pid, .control_fd = ends[0]};
         return true;
     }
     (void)close(ends[0]);
@@ -81,54 +81,54 @@ bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan)
 
 bool watchdog_await_watch(const struct watchdog *watchdog, int timeout_ms)
 {
-    return poll(&(struct pollfd){.fd = watchdog->orders_fd, .events = POLLIN}, 1, timeout_ms) > 0;
+    return poll(&(struct pollfd){.fd = watchdog->control_fd, .events = POLLIN}, 1, timeout_ms) > 0;
 }
 
 void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns)
 {
-    give(watchdog, (struct order){.until_ns = until_ns});
+    give(watchdog, (struct instruction){.until_ns = until_ns});
 }
 
 void watchdog_signal(const struct watchdog *watchdog, int signal_number)
 {
-    give(watchdog, (struct order){.signal_number = (uint64_t)signal_number});
+    give(watchdog, (struct instruction){.signal_number = (uint64_t)signal_number});
 }
 
 bool watchdog_end(struct watchdog *watchdog)
 {
     int status = 0;
-    give(watchdog, (struct order){0});
+    give(watchdog, (struct instruction){0});
     bool ended = watchdog->pid != 0 && waitpid(watchdog->pid, &status, 0) == watchdog->pid;
-    if (watchdog->orders_fd >= 0) {
-        (void)close(watchdog->orders_fd);
+    if (watchdog->control_fd >= 0) {
+        (void)close(watchdog->control_fd);
     }
-    *watchdog = (struct watchdog){.orders_fd = -1};
+    *watchdog = (struct watchdog){.control_fd = -1};
     return ended && WIFEXITED(status) && WEXITSTATUS(status) == VERDICT_ACTED;
 }
 
 /* To one that is gone: nothing. */
-static void give(const struct watchdog *watchdog, struct order order)
+static void give(const struct watchdog *watchdog, struct instruction instruction)
 {
-    (void)!send(watchdog->orders_fd, &order, sizeof order, MSG_NOSIGNAL);
+    (void)!send(watchdog->control_fd, &instruction, sizeof instruction, MSG_NOSIGNAL);
 }
 
 /* --- the process ------------------------------------------------------------------------------ */
 
-__attribute__((noreturn)) static void run(int orders_fd, const struct watchdog_plan *plan)
+__attribute__((noreturn)) static void run(int control_fd, const struct watchdog_plan *plan)
 {
-    struct watch watch = {.plan = *plan, .orders_fd = orders_fd, .loss_fd = -1};
+    struct watch watch = {.plan = *plan, .control_fd = control_fd, .loss_fd = -1};
     sigset_t all;
     char ready = 1;
     (void)sigfillset(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
     change_name(plan->argv);
     if (!pin(plan->group) || setsid() < 0 || !open_files(&watch) ||
-        send(watch.orders_fd, &ready, sizeof ready, MSG_NOSIGNAL) != sizeof ready) {
+        send(watch.control_fd, &ready, sizeof ready, MSG_NOSIGNAL) != sizeof ready) {
         _exit(VERDICT_BROKEN);
     }
     watch.loss_pid = loss_watch_start(plan->lease, &watch.loss_fd);
     if (watch.loss_pid < 0) {
-        (void)!send(watch.orders_fd, &ready, sizeof ready, MSG_NOSIGNAL);
+        (void)!send(watch.control_fd, &ready, sizeof ready, MSG_NOSIGNAL);
     }
     (void)!chdir("/"); /* only now, since the socket's path may be relative */
     while (step(&watch)) {
@@ -172,22 +172,22 @@ static bool pin(pid_t group)
 /* What was inherited would keep a pipe open that somebody reads to its end. */
 static bool open_files(struct watch *watch)
 {
-    watch->orders_fd = dup2(watch->orders_fd, 0);
+    watch->control_fd = dup2(watch->control_fd, 0);
     closefrom(1); /* unlike close_range, this works before Linux 5.9 */
     watch->timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
     watch->leader_fd = pidfd_open(watch->plan.group, 0);
-    return watch->orders_fd >= 0 && watch->timer_fd >= 0;
+    return watch->control_fd >= 0 && watch->timer_fd >= 0;
 }
 
 /* False: there is nothing left to guard. */
 static bool step(struct watch *watch)
 {
-    bool orphaned = watch->orders_fd < 0;
+    bool orphaned = watch->control_fd < 0;
     uint64_t at_ns = watch->plan.until_ns - (watch->warned ? 0 : watch->plan.ahead_ns);
     const struct itimerspec timer = {
         .it_value = {.tv_sec = (time_t)(at_ns / NS_PER_S), .tv_nsec = (long)(at_ns % NS_PER_S)}};
     struct pollfd files[] = {{.fd = watch->killed ? -1 : watch->timer_fd, .events = POLLIN},
-                             {.fd = watch->orders_fd, .events = POLLIN},
+                             {.fd = watch->control_fd, .events = POLLIN},
                              {.fd = orphaned ? watch->leader_fd : -1, .events = POLLIN},
                              {.fd = watch->loss_fd, .events = POLLIN}};
     (void)timerfd_settime(watch->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL);
@@ -200,7 +200,7 @@ static bool step(struct watch *watch)
         read_loss_report(watch);
     }
     look_at_clock(watch);
-    return !watch->killed || watch->orders_fd >= 0;
+    return !watch->killed || watch->control_fd >= 0;
 }
 
 static void read_loss_report(struct watch *watch)
@@ -214,27 +214,28 @@ static void read_loss_report(struct watch *watch)
         act(watch, SIGKILL);
     }
     /* Any report, and the end of the watch too, ends the parent's watchdog_await_watch(). */
-    (void)!send(watch->orders_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
+    (void)!send(watch->control_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
 /* All that was said, so that the clock is held against the newest deadline. False: it is over. */
 static bool obey(struct watch *watch)
 {
-    struct order order;
+    struct instruction instruction;
     ssize_t len = 0;
-    while ((len = recv(watch->orders_fd, &order, sizeof order, MSG_DONTWAIT)) == sizeof order) {
-        if (order.signal_number != 0) {
-            (void)kill(-watch->plan.group, (int)order.signal_number);
-        } else if (order.until_ns != 0) {
-            watch->plan.until_ns = order.until_ns;
+    while ((len = recv(watch->control_fd, &instruction, sizeof instruction, MSG_DONTWAIT)) ==
+           sizeof instruction) {
+        if (instruction.signal_number != 0) {
+            (void)kill(-watch->plan.group, (int)instruction.signal_number);
+        } else if (instruction.until_ns != 0) {
+            watch->plan.until_ns = instruction.until_ns;
             watch->warned = false;
         } else {
             return false;
         }
     }
     if (len >= 0 || errno != EAGAIN) {
-        (void)close(watch->orders_fd);
-        watch->orders_fd = -1;
+        (void)close(watch->control_fd);
+        watch->control_fd = -1;
         return !watch->plan.nested;
     }
     return true;

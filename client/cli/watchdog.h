@@ -23,7 +23,7 @@
 
 struct watchdog {
     pid_t pid; /* a child of ours; 0: there is none */
-    int orders_fd;
+    int control_fd;
 };
 
 struct watchdog_plan {

@@ -67,8 +67,8 @@ struct service_node {
 
     /* Have something done to a member, by whoever leads; `cb` once and later, unless the status is
      * not OK. INVALID: that can't be asked of this member. */
-    enum status (*order)(void *ctx, const struct order *order, uint64_t deadline_ns,
-                         service_later_cb cb, void *call);
+    enum status (*reconfigure)(void *ctx, const struct reconfig_request *order,
+                               uint64_t deadline_ns, service_later_cb cb, void *call);
 
     /* The part at the request's offset. Without a number: the first of a new one, of a table that
      * has reached `index`. INVALID: that one is not kept, or there is no such table here. BUSY:

@@ -20,7 +20,7 @@ static void on_task_deadline(void *ctx, uint64_t now_ns);
 static void task_answer(struct task *task, enum status status, const char *text);
 static void answer_founded(struct service_call *call, const char *text);
 static void answer_done(struct service_call *call, const char *text);
-static struct order order_of(const struct proto_request *request);
+static struct reconfig_request reconfig_request_of(const struct proto_request *request);
 
 void call_ask_task(struct service_call *call)
 {
@@ -60,8 +60,8 @@ static enum status task_begin(struct task *task, struct service_call *call, uint
     } else if (call->request.method == PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY) {
         st = node->rotate_authority(node->ctx, &detail, on_task_done, task);
     } else {
-        struct order order = order_of(&call->request);
-        st = node->order(node->ctx, &order, deadline_ns, on_task_done, task);
+        struct reconfig_request reconfig = reconfig_request_of(&call->request);
+        st = node->reconfigure(node->ctx, &reconfig, deadline_ns, on_task_done, task);
     }
     if (st == STATUS_INVALID && detail != NULL) {
         struct violation violation;
@@ -138,15 +138,15 @@ static void answer_done(struct service_call *call, const char *text)
     call_answer_fields(call, &fields);
 }
 
-static struct order order_of(const struct proto_request *request)
+static struct reconfig_request reconfig_request_of(const struct proto_request *request)
 {
     enum proto_method method = request->method;
-    enum order_kind kind = method == PROTO_METHOD_CLUSTER_TRANSFER  ? ORDER_KIND_TRANSFER
-                           : method == PROTO_METHOD_CLUSTER_REMOVE  ? ORDER_KIND_REMOVE
-                           : method == PROTO_METHOD_CLUSTER_REPLACE ? ORDER_KIND_REPLACE
-                                                                    : ORDER_KIND_LEAVE;
-    CHECK(kind != ORDER_KIND_LEAVE || method == PROTO_METHOD_CLUSTER_LEAVE);
-    return (struct order){
+    enum reconfig_kind kind = method == PROTO_METHOD_CLUSTER_TRANSFER  ? RECONFIG_KIND_TRANSFER
+                              : method == PROTO_METHOD_CLUSTER_REMOVE  ? RECONFIG_KIND_REMOVE
+                              : method == PROTO_METHOD_CLUSTER_REPLACE ? RECONFIG_KIND_REPLACE
+                                                                       : RECONFIG_KIND_LEAVE;
+    CHECK(kind != RECONFIG_KIND_LEAVE || method == PROTO_METHOD_CLUSTER_LEAVE);
+    return (struct reconfig_request){
         .kind = kind,
         .id = request->node_id,
         .force = request->force,

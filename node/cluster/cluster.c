@@ -356,7 +356,7 @@ static bool is_for_ephemeral_peers(enum frame_type type)
 {
     return type == FRAME_TYPE_FORWARD || type == FRAME_TYPE_READ_POINT ||
            type == FRAME_TYPE_QUERY || type == FRAME_TYPE_ADMIT || type == FRAME_TYPE_GOSSIP ||
-           type == FRAME_TYPE_TRUST_ASK || type == FRAME_TYPE_ORDER;
+           type == FRAME_TYPE_TRUST_ASK || type == FRAME_TYPE_RECONFIG;
 }
 
 static void on_frame(void *ctx, uint64_t peer_id, enum frame_type type, struct slice payload)

@@ -203,10 +203,10 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
     case FRAME_TYPE_DIGEST:
         consistency_receive(dispatch->consistency, peer_id, payload);
         return;
-    case FRAME_TYPE_ORDER:
+    case FRAME_TYPE_RECONFIG:
         reconfig_receive_request(dispatch->reconfig, peer_id, payload);
         return;
-    case FRAME_TYPE_ORDER_REPLY:
+    case FRAME_TYPE_RECONFIG_REPLY:
         reconfig_receive_reply(dispatch->reconfig, payload);
         return;
     case FRAME_TYPE_ROLE:
@@ -295,9 +295,9 @@ void dispatch_begin_anew(struct dispatch *dispatch)
     refresh_view(dispatch);
 }
 
-enum status dispatch_order(struct dispatch *dispatch, struct dispatch_order *order)
+enum status dispatch_reconfigure(struct dispatch *dispatch, struct reconfig_call *call)
 {
-    return reconfig_submit(dispatch->reconfig, order);
+    return reconfig_submit(dispatch->reconfig, call);
 }
 
 uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t newcomer_id)
@@ -305,7 +305,7 @@ uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t newcomer_id
     return reconfig_eviction_candidate(dispatch->reconfig, newcomer_id);
 }
 
-void dispatch_end_orders(struct dispatch *dispatch)
+void dispatch_end_reconfigs(struct dispatch *dispatch)
 {
     reconfig_abort(dispatch->reconfig);
 }

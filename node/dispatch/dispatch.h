@@ -94,14 +94,14 @@ void dispatch_begin_anew(struct dispatch *dispatch);
 /* Have it done by whoever leads (reconfig.h). A node that is still joining leaves once it is a
  * member; HINDERED: it was none by the deadline. Refused at once: OVERLOADED, CLOSING,
  * UNINITIALISED. */
-NODISCARD enum status dispatch_order(struct dispatch *dispatch, struct dispatch_order *order);
+NODISCARD enum status dispatch_reconfigure(struct dispatch *dispatch, struct reconfig_call *call);
 
-/* The cluster is full, and somebody would join: whom to remove for it (order_room). 0: nobody, or
- * this node does not lead. */
+/* The cluster is full, and somebody would join: whom to remove for it (reconfig_member_to_evict).
+ * 0: nobody, or this node does not lead. */
 uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t newcomer_id);
 
 /* The node closes: what is under way ends UNKNOWN. */
-void dispatch_end_orders(struct dispatch *dispatch);
+void dispatch_end_reconfigs(struct dispatch *dispatch);
 
 /* The replica's callbacks, passed on by the owner. */
 void dispatch_on_view(struct dispatch *dispatch);

@@ -198,7 +198,7 @@ static void look(struct autopilot *autopilot)
     }
     struct roles_step step = roles_next(&autopilot->roles, &view);
     bool soon = step.id != 0 ? !take_step(autopilot, &view, &step) : waits_for_standby(&view);
-    uint64_t dead_id = order_dead_ephemeral(&view);
+    uint64_t dead_id = reconfig_dead_ephemeral(&view);
     if (dead_id != 0) { /* refused while a step is under way, whose end brings the next look */
         (void)!replica_assign(autopilot->replica, dead_id, ROLE_NONE, on_changed, autopilot);
     }

@@ -1,4 +1,4 @@
-/* A struct dispatch_order is one request; each sending of it is an asking. */
+/* A struct reconfig_call is one request; each sending of it is an asking. */
 #include "node/membership/reconfig.h"
 
 #include <inttypes.h>
@@ -10,8 +10,8 @@
 #include "node/membership/health_monitor.h"
 #include "node/membership/role_notice.h"
 
-#define ORDERS_MAX 64u
-#define ASK_NS     (100u * NS_PER_MS)
+#define RECONFIGS_MAX 64u
+#define ASK_NS        (100u * NS_PER_MS)
 
 /* So long an answer is waited for. It is dropped where the leader's queue is full; what else may
  * keep it, a link that breaks or a leader that is none any more, is known at once. */
@@ -24,43 +24,43 @@
 
 struct reconfig {
     struct reconfig_deps deps;
-    struct list orders; /* given here */
-    uint32_t order_count;
-    uint64_t order_ticket;
+    struct list calls; /* given here */
+    uint32_t call_count;
+    uint64_t last_ticket;
     bool left; /* this node, by its own wish */
 };
 
-static void order_turn(struct reconfig *reconfig, struct dispatch_order *order);
-static void end_judged(struct reconfig *reconfig, struct dispatch_order *order);
-static void ask(struct reconfig *reconfig, struct dispatch_order *order);
-static bool is_final(const struct dispatch_order *order);
-static bool may_have_begun(const struct dispatch_order *order);
-static void finish(struct reconfig *reconfig, struct dispatch_order *order, enum status status);
-static void judge(struct reconfig *reconfig, const struct order *order,
-                  struct order_verdict *out_verdict);
-static void await_majority(const struct reconfig *reconfig, const struct order *order,
-                           struct order_verdict *verdict);
-static void take_step(struct reconfig *reconfig, const struct order *order,
-                      struct order_verdict *verdict);
+static void advance_call(struct reconfig *reconfig, struct reconfig_call *call);
+static void end_judged(struct reconfig *reconfig, struct reconfig_call *call);
+static void ask(struct reconfig *reconfig, struct reconfig_call *call);
+static bool is_final(const struct reconfig_call *call);
+static bool may_have_begun(const struct reconfig_call *call);
+static void finish(struct reconfig *reconfig, struct reconfig_call *call, enum status status);
+static void judge(struct reconfig *reconfig, const struct reconfig_request *request,
+                  struct reconfig_verdict *out_verdict);
+static void await_majority(const struct reconfig *reconfig, const struct reconfig_request *request,
+                           struct reconfig_verdict *verdict);
+static void take_step(struct reconfig *reconfig, const struct reconfig_request *request,
+                      struct reconfig_verdict *verdict);
 static void on_step_done(void *ctx, enum status status);
 
 struct reconfig *reconfig_create(const struct reconfig_deps *deps)
 {
     struct reconfig *reconfig = xcalloc(1, sizeof *reconfig);
     reconfig->deps = *deps;
-    list_init(&reconfig->orders);
+    list_init(&reconfig->calls);
     return reconfig;
 }
 
 void reconfig_destroy(struct reconfig *reconfig)
 {
-    CHECK(list_empty(&reconfig->orders) == (reconfig->order_count == 0));
+    CHECK(list_empty(&reconfig->calls) == (reconfig->call_count == 0));
     free(reconfig);
 }
 
 /* --- where it is given */
 
-enum status reconfig_submit(struct reconfig *reconfig, struct dispatch_order *order)
+enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call)
 {
     view_sync(reconfig->deps.view);
     if (view_replica(reconfig->deps.view)->state != REPLICA_STATE_RUNNING) {
@@ -68,29 +68,29 @@ enum status reconfig_submit(struct reconfig *reconfig, struct dispatch_order *or
                    ? STATUS_UNINITIALISED
                    : STATUS_CLOSING;
     }
-    if (reconfig->order_count >= ORDERS_MAX) {
+    if (reconfig->call_count >= RECONFIGS_MAX) {
         return STATUS_OVERLOADED;
     }
-    if (order->order.kind == ORDER_KIND_LEAVE) {
-        order->order.id = view_replica(reconfig->deps.view)->node_id;
+    if (call->request.kind == RECONFIG_KIND_LEAVE) {
+        call->request.id = view_replica(reconfig->deps.view)->node_id;
     }
-    order->ticket = ++reconfig->order_ticket;
-    order->ask_at_ns = view_now_ns(reconfig->deps.view);
-    order->unheard = 0;
-    order->answered = false;
-    order->verdict = (struct order_verdict){.status = STATUS_NO_LEADER};
-    list_init(&order->link);
-    list_append(&reconfig->orders, &order->link);
-    reconfig->order_count++;
+    call->ticket = ++reconfig->last_ticket;
+    call->ask_at_ns = view_now_ns(reconfig->deps.view);
+    call->unheard = 0;
+    call->answered = false;
+    call->verdict = (struct reconfig_verdict){.status = STATUS_NO_LEADER};
+    list_init(&call->link);
+    list_append(&reconfig->calls, &call->link);
+    reconfig->call_count++;
     return STATUS_OK;
 }
 
 void reconfig_abort(struct reconfig *reconfig)
 {
     struct list *link;
-    while ((link = list_first(&reconfig->orders)) != NULL) {
-        struct dispatch_order *order = CONTAINER_OF(link, struct dispatch_order, link);
-        finish(reconfig, order, may_have_begun(order) ? STATUS_UNKNOWN : STATUS_CLOSING);
+    while ((link = list_first(&reconfig->calls)) != NULL) {
+        struct reconfig_call *call = CONTAINER_OF(link, struct reconfig_call, link);
+        finish(reconfig, call, may_have_begun(call) ? STATUS_UNKNOWN : STATUS_CLOSING);
     }
 }
 
@@ -98,19 +98,19 @@ void reconfig_turn(struct reconfig *reconfig)
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &reconfig->orders)
+    LIST_FOR_EACH(link, after, &reconfig->calls)
     {
-        order_turn(reconfig, CONTAINER_OF(link, struct dispatch_order, link));
+        advance_call(reconfig, CONTAINER_OF(link, struct reconfig_call, link));
     }
 }
 
 uint64_t reconfig_next_timer_ns(const struct reconfig *reconfig)
 {
     uint64_t next_ns = UINT64_MAX;
-    for (const struct list *link = reconfig->orders.next; link != &reconfig->orders;
+    for (const struct list *link = reconfig->calls.next; link != &reconfig->calls;
          link = link->next) {
-        const struct dispatch_order *order = CONTAINER_OF_CONST(link, struct dispatch_order, link);
-        next_ns = min_u64(next_ns, min_u64(order->ask_at_ns, order->deadline_ns));
+        const struct reconfig_call *call = CONTAINER_OF_CONST(link, struct reconfig_call, link);
+        next_ns = min_u64(next_ns, min_u64(call->ask_at_ns, call->deadline_ns));
     }
     return next_ns;
 }
@@ -120,24 +120,24 @@ uint64_t reconfig_next_timer_ns(const struct reconfig *reconfig)
  * what is asked from then on has a ticket of its own. */
 void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload)
 {
-    struct frame_order_reply frame;
-    if (frame_order_reply_decode(payload, &frame) != STATUS_OK) {
+    struct frame_reconfig_reply frame;
+    if (frame_reconfig_reply_decode(payload, &frame) != STATUS_OK) {
         return;
     }
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &reconfig->orders)
+    LIST_FOR_EACH(link, after, &reconfig->calls)
     {
-        struct dispatch_order *order = CONTAINER_OF(link, struct dispatch_order, link);
-        bool ended = order->answered && is_final(order); /* by ROLE, in this same turn */
-        if (order->ticket == frame.ticket && !ended) {
-            order->answered = true;
-            order->unheard -= order->unheard > 0 ? 1 : 0;
-            order->verdict = (struct order_verdict){.status = frame.status, .state = frame.state};
-            memcpy(order->verdict.text, frame.text.base, frame.text.len);
-            if (frame.status == STATUS_OK && !order->order.begun) {
-                order->order.begun = true;
-                order->ticket = ++reconfig->order_ticket;
+        struct reconfig_call *call = CONTAINER_OF(link, struct reconfig_call, link);
+        bool ended = call->answered && is_final(call); /* by ROLE, in this same turn */
+        if (call->ticket == frame.ticket && !ended) {
+            call->answered = true;
+            call->unheard -= call->unheard > 0 ? 1 : 0;
+            call->verdict = (struct reconfig_verdict){.status = frame.status, .state = frame.state};
+            memcpy(call->verdict.text, frame.text.base, frame.text.len);
+            if (frame.status == STATUS_OK && !call->request.begun) {
+                call->request.begun = true;
+                call->ticket = ++reconfig->last_ticket;
             }
         }
     }
@@ -145,9 +145,9 @@ void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload)
 
 void reconfig_retry_now(struct reconfig *reconfig)
 {
-    for (struct list *link = reconfig->orders.next; link != &reconfig->orders; link = link->next) {
-        struct dispatch_order *order = CONTAINER_OF(link, struct dispatch_order, link);
-        order->ask_at_ns = min_u64(order->ask_at_ns, view_now_ns(reconfig->deps.view));
+    for (struct list *link = reconfig->calls.next; link != &reconfig->calls; link = link->next) {
+        struct reconfig_call *call = CONTAINER_OF(link, struct reconfig_call, link);
+        call->ask_at_ns = min_u64(call->ask_at_ns, view_now_ns(reconfig->deps.view));
     }
 }
 
@@ -155,14 +155,14 @@ void reconfig_on_removed(struct reconfig *reconfig)
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &reconfig->orders)
+    LIST_FOR_EACH(link, after, &reconfig->calls)
     {
-        struct dispatch_order *order = CONTAINER_OF(link, struct dispatch_order, link);
-        if (order->order.kind == ORDER_KIND_LEAVE && !order->order.dry_run) {
-            order->answered = true;
-            order->verdict = (struct order_verdict){.state = ORDER_STATE_DONE};
-            (void)snprintf(order->verdict.text, sizeof order->verdict.text,
-                           "%016" PRIx64 " has left the cluster", order->order.id);
+        struct reconfig_call *call = CONTAINER_OF(link, struct reconfig_call, link);
+        if (call->request.kind == RECONFIG_KIND_LEAVE && !call->request.dry_run) {
+            call->answered = true;
+            call->verdict = (struct reconfig_verdict){.state = RECONFIG_STATE_DONE};
+            (void)snprintf(call->verdict.text, sizeof call->verdict.text,
+                           "%016" PRIx64 " has left the cluster", call->request.id);
         }
     }
 }
@@ -172,117 +172,119 @@ bool reconfig_has_left(const struct reconfig *reconfig)
     return reconfig->left;
 }
 
-static void order_turn(struct reconfig *reconfig, struct dispatch_order *order)
+static void advance_call(struct reconfig *reconfig, struct reconfig_call *call)
 {
-    if (!order->answered && view_now_ns(reconfig->deps.view) >= order->ask_at_ns) {
-        ask(reconfig, order);
+    if (!call->answered && view_now_ns(reconfig->deps.view) >= call->ask_at_ns) {
+        ask(reconfig, call);
     }
-    if (order->answered) {
-        order->answered = false;
-        if (is_final(order)) {
-            end_judged(reconfig, order);
+    if (call->answered) {
+        call->answered = false;
+        if (is_final(call)) {
+            end_judged(reconfig, call);
             return;
         }
-        order->order.begun = order->order.begun || order->verdict.status == STATUS_OK;
-        order->ask_at_ns = min_u64(order->ask_at_ns, view_now_ns(reconfig->deps.view) + ASK_NS);
+        call->request.begun = call->request.begun || call->verdict.status == STATUS_OK;
+        call->ask_at_ns = min_u64(call->ask_at_ns, view_now_ns(reconfig->deps.view) + ASK_NS);
     }
-    if (view_now_ns(reconfig->deps.view) >= order->deadline_ns) {
-        finish(reconfig, order, may_have_begun(order) ? STATUS_UNKNOWN : order->verdict.status);
+    if (view_now_ns(reconfig->deps.view) >= call->deadline_ns) {
+        finish(reconfig, call, may_have_begun(call) ? STATUS_UNKNOWN : call->verdict.status);
     }
 }
 
 /* Another asking may have been accepted, and be carried out, though this one is refused. Not so of
  * a transfer: who is asked still leads, or leads now, and that is what became of it. */
-static void end_judged(struct reconfig *reconfig, struct dispatch_order *order)
+static void end_judged(struct reconfig *reconfig, struct reconfig_call *call)
 {
-    bool refused = order->verdict.status != STATUS_OK;
-    if (refused && !order->order.begun && may_have_begun(order) &&
-        order->order.kind != ORDER_KIND_TRANSFER) {
-        order->verdict = (struct order_verdict){.status = STATUS_UNKNOWN, .text = TEXT_UNHEARD};
+    bool refused = call->verdict.status != STATUS_OK;
+    if (refused && !call->request.begun && may_have_begun(call) &&
+        call->request.kind != RECONFIG_KIND_TRANSFER) {
+        call->verdict = (struct reconfig_verdict){.status = STATUS_UNKNOWN, .text = TEXT_UNHEARD};
     }
-    finish(reconfig, order, order->verdict.status);
+    finish(reconfig, call, call->verdict.status);
 }
 
 /* A newcomer joins before it leaves. It may be no member when the leader is asked, and one when the
  * answer comes: its admission is under way, and would outlast it. */
-static void ask(struct reconfig *reconfig, struct dispatch_order *order)
+static void ask(struct reconfig *reconfig, struct reconfig_call *call)
 {
-    order->ask_at_ns = view_now_ns(reconfig->deps.view) + ASK_NS;
-    if (order->order.kind == ORDER_KIND_LEAVE && !role_notice_has_joined(reconfig->deps.notice)) {
-        order->verdict = (struct order_verdict){.status = STATUS_HINDERED, .text = TEXT_JOINS};
+    call->ask_at_ns = view_now_ns(reconfig->deps.view) + ASK_NS;
+    if (call->request.kind == RECONFIG_KIND_LEAVE &&
+        !role_notice_has_joined(reconfig->deps.notice)) {
+        call->verdict = (struct reconfig_verdict){.status = STATUS_HINDERED, .text = TEXT_JOINS};
         return;
     }
-    if (order->order.kind != ORDER_KIND_TRANSFER && !may_have_begun(order)) {
-        order->order.term = 0;
+    if (call->request.kind != RECONFIG_KIND_TRANSFER && !may_have_begun(call)) {
+        call->request.term = 0;
     }
     const struct route *route = view_route(reconfig->deps.view);
     if (route->kind == ROUTE_KIND_SELF) {
-        judge(reconfig, &order->order, &order->verdict);
-        order->answered = true;
+        judge(reconfig, &call->request, &call->verdict);
+        call->answered = true;
     } else if (route->kind == ROUTE_KIND_PEER) {
-        struct frame_order frame = {.ticket = order->ticket, .order = order->order};
-        frame_order_encode(&frame, outbox_frame(reconfig->deps.outbox));
-        bool sent = outbox_send(reconfig->deps.outbox, route->peer_id, FRAME_TYPE_ORDER, false);
-        order->unheard += sent ? 1 : 0;
+        struct frame_reconfig frame = {.ticket = call->ticket, .request = call->request};
+        frame_reconfig_encode(&frame, outbox_frame(reconfig->deps.outbox));
+        bool sent = outbox_send(reconfig->deps.outbox, route->peer_id, FRAME_TYPE_RECONFIG, false);
+        call->unheard += sent ? 1 : 0;
         /* Of two askings one may be refused and the other accepted. What has begun is not refused
          * any more, and has to be asked for often: autopilot_demote(). */
-        order->ask_at_ns += sent && !order->order.begun ? ANSWER_NS - ASK_NS : 0;
+        call->ask_at_ns += sent && !call->request.begun ? ANSWER_NS - ASK_NS : 0;
     }
-    if (route->kind != ROUTE_KIND_NONE && order->order.term == 0) {
-        order->order.term = route->term;
+    if (route->kind != ROUTE_KIND_NONE && call->request.term == 0) {
+        call->request.term = route->term;
     }
 }
 
 /* Who does not lead is no judge; and what has begun is not given up for what may be a moment. */
-static bool is_final(const struct dispatch_order *order)
+static bool is_final(const struct reconfig_call *call)
 {
-    const struct order_verdict *verdict = &order->verdict;
+    const struct reconfig_verdict *verdict = &call->verdict;
     if (verdict->status == STATUS_OK) {
-        return verdict->state != ORDER_STATE_UNDER_WAY;
+        return verdict->state != RECONFIG_STATE_UNDER_WAY;
     }
     return verdict->status == STATUS_INVALID ||
            (verdict->status == STATUS_HINDERED &&
-            (!order->order.begun || order->order.kind == ORDER_KIND_TRANSFER));
+            (!call->request.begun || call->request.kind == RECONFIG_KIND_TRANSFER));
 }
 
 /* A leader acts on what it is asked before it answers, and its answer may be lost. */
-static bool may_have_begun(const struct dispatch_order *order)
+static bool may_have_begun(const struct reconfig_call *call)
 {
-    return !order->order.dry_run && (order->order.begun || order->unheard > 0);
+    return !call->request.dry_run && (call->request.begun || call->unheard > 0);
 }
 
-static void finish(struct reconfig *reconfig, struct dispatch_order *order, enum status status)
+static void finish(struct reconfig *reconfig, struct reconfig_call *call, enum status status)
 {
-    CHECK(reconfig->order_count > 0);
-    list_remove(&order->link);
-    reconfig->order_count--;
-    if (order->order.kind == ORDER_KIND_LEAVE && !order->order.dry_run && status == STATUS_OK) {
+    CHECK(reconfig->call_count > 0);
+    list_remove(&call->link);
+    reconfig->call_count--;
+    if (call->request.kind == RECONFIG_KIND_LEAVE && !call->request.dry_run &&
+        status == STATUS_OK) {
         reconfig->left = true;
     }
-    order->on_done(order, status, order->verdict.text);
+    call->on_done(call, status, call->verdict.text);
 }
 
 /* --- where it is judged */
 
 void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload)
 {
-    struct frame_order frame;
-    if (frame_order_decode(payload, &frame) != STATUS_OK ||
-        (frame.order.kind == ORDER_KIND_LEAVE && frame.order.id != peer_id)) {
+    struct frame_reconfig frame;
+    if (frame_reconfig_decode(payload, &frame) != STATUS_OK ||
+        (frame.request.kind == RECONFIG_KIND_LEAVE && frame.request.id != peer_id)) {
         return;
     }
-    struct order_verdict verdict = {.status = STATUS_DENIED};
-    if (frame.order.kind == ORDER_KIND_LEAVE || !node_id_is_ephemeral(peer_id)) {
-        judge(reconfig, &frame.order, &verdict);
+    struct reconfig_verdict verdict = {.status = STATUS_DENIED};
+    if (frame.request.kind == RECONFIG_KIND_LEAVE || !node_id_is_ephemeral(peer_id)) {
+        judge(reconfig, &frame.request, &verdict);
     }
-    struct frame_order_reply reply = {
+    struct frame_reconfig_reply reply = {
         .ticket = frame.ticket,
         .status = verdict.status,
         .state = verdict.state,
         .text = slice_text(verdict.text),
     };
-    frame_order_reply_encode(&reply, outbox_frame(reconfig->deps.outbox));
-    (void)outbox_send(reconfig->deps.outbox, peer_id, FRAME_TYPE_ORDER_REPLY, false);
+    frame_reconfig_reply_encode(&reply, outbox_frame(reconfig->deps.outbox));
+    (void)outbox_send(reconfig->deps.outbox, peer_id, FRAME_TYPE_RECONFIG_REPLY, false);
 }
 
 uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcomer_id)
@@ -293,71 +295,72 @@ uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcome
     struct roles_member members[MEMBERS_SEATS_MAX];
     struct roles_view view;
     autopilot_members(reconfig->deps.autopilot, members, &view);
-    return order_room(&view, newcomer_id);
+    return reconfig_member_to_evict(&view, newcomer_id);
 }
 
-static void judge(struct reconfig *reconfig, const struct order *order,
-                  struct order_verdict *out_verdict)
+static void judge(struct reconfig *reconfig, const struct reconfig_request *request,
+                  struct reconfig_verdict *out_verdict)
 {
     view_sync(reconfig->deps.view);
     if (!view_replica(reconfig->deps.view)->serving ||
         view_replica(reconfig->deps.view)->transferring) {
-        *out_verdict = (struct order_verdict){.status = STATUS_NOT_LEADER};
+        *out_verdict = (struct reconfig_verdict){.status = STATUS_NOT_LEADER};
         return;
     }
     struct roles_member members[MEMBERS_SEATS_MAX];
     struct roles_view view;
     autopilot_members(reconfig->deps.autopilot, members, &view);
-    order_judge(order, &view, view_replica(reconfig->deps.view)->term, out_verdict);
-    if (out_verdict->status == STATUS_OK && out_verdict->state == ORDER_STATE_DONE &&
-        order->kind != ORDER_KIND_TRANSFER) {
-        await_majority(reconfig, order, out_verdict);
+    reconfig_validate(request, &view, view_replica(reconfig->deps.view)->term, out_verdict);
+    if (out_verdict->status == STATUS_OK && out_verdict->state == RECONFIG_STATE_DONE &&
+        request->kind != RECONFIG_KIND_TRANSFER) {
+        await_majority(reconfig, request, out_verdict);
     }
     if (out_verdict->status == STATUS_OK) {
-        take_step(reconfig, order, out_verdict);
+        take_step(reconfig, request, out_verdict);
     }
 }
 
 /* Members are shown with the change that is under way, and the next leader may never hear of it. */
-static void await_majority(const struct reconfig *reconfig, const struct order *order,
-                           struct order_verdict *verdict)
+static void await_majority(const struct reconfig *reconfig, const struct reconfig_request *request,
+                           struct reconfig_verdict *verdict)
 {
     struct replica_view replica;
     replica_view(reconfig->deps.replica, &replica);
     if (replica.changing) {
-        verdict->state = ORDER_STATE_UNDER_WAY;
+        verdict->state = RECONFIG_STATE_UNDER_WAY;
         (void)snprintf(verdict->text, sizeof verdict->text,
-                       "the change of %016" PRIx64 " waits for a majority", order->id);
+                       "the change of %016" PRIx64 " waits for a majority", request->id);
     }
 }
 
 /* What the replica refuses now is asked again, like everything that is under way; a transfer that
  * it refuses has not begun, since it is tried once. */
-static void take_step(struct reconfig *reconfig, const struct order *order,
-                      struct order_verdict *verdict)
+static void take_step(struct reconfig *reconfig, const struct reconfig_request *request,
+                      struct reconfig_verdict *verdict)
 {
     switch (verdict->step) {
-    case ORDER_STEP_NONE:
+    case RECONFIG_STEP_NONE:
         return;
-    case ORDER_STEP_TRANSFER: {
-        bool once = order->kind == ORDER_KIND_TRANSFER;
-        uint64_t id = once && order->id != 0
-                          ? order->id
+    case RECONFIG_STEP_TRANSFER: {
+        bool once = request->kind == RECONFIG_KIND_TRANSFER;
+        uint64_t id = once && request->id != 0
+                          ? request->id
                           : health_monitor_transfer_target(reconfig->deps.monitor);
         if (view_transfer_leadership(reconfig->deps.view, id) != STATUS_OK && once) {
-            *verdict = (struct order_verdict){.status = STATUS_NOT_LEADER};
+            *verdict = (struct reconfig_verdict){.status = STATUS_NOT_LEADER};
         }
         view_invalidate(reconfig->deps.view);
         return;
     }
-    case ORDER_STEP_RELIEVE:
-        autopilot_demote(reconfig->deps.autopilot, order->id);
+    case RECONFIG_STEP_RELIEVE:
+        autopilot_demote(reconfig->deps.autopilot, request->id);
         return;
-    case ORDER_STEP_TAKE_OUT:
-        (void)!replica_assign(reconfig->deps.replica, order->id, ROLE_NONE, on_step_done, reconfig);
+    case RECONFIG_STEP_TAKE_OUT:
+        (void)!replica_assign(reconfig->deps.replica, request->id, ROLE_NONE, on_step_done,
+                              reconfig);
         return;
-    case ORDER_STEP_TELL:
-        role_notice_send_removed(reconfig->deps.notice, order->id);
+    case RECONFIG_STEP_NOTIFY:
+        role_notice_send_removed(reconfig->deps.notice, request->id);
         return;
     }
 }

@@ -13,15 +13,15 @@ struct reconfig;
 
 /* Something that an administrator wants done to a member (reconfig_plan.h). Embedded in the
  * caller's own struct, which must live until on_done. */
-struct dispatch_order {
+struct reconfig_call {
     /* Set by the caller; of the order kind, id, force and dry_run. */
-    struct order order;
+    struct reconfig_request request;
     uint64_t deadline_ns;
 
     /* Exactly once, never inside reconfig_submit(). OK: done, or it can be; INVALID, with the rule
      * that the member breaks; UNKNOWN: it may have begun, or be done; others: not begun. `text`
      * is a sentence or empty, valid during the call. */
-    void (*on_done)(struct dispatch_order *order, enum status status, const char *text);
+    void (*on_done)(struct reconfig_call *request, enum status status, const char *text);
     void *ctx;
 
     /* Private to reconfig.c. */
@@ -30,7 +30,7 @@ struct dispatch_order {
     uint64_t ask_at_ns;
     uint64_t unheard; /* so many askings were sent to others and never answered */
     bool answered;
-    struct order_verdict verdict; /* the last one */
+    struct reconfig_verdict verdict; /* the last one */
 };
 
 /* All borrowed. */
@@ -49,7 +49,7 @@ struct reconfig *reconfig_create(const struct reconfig_deps *deps);
 void reconfig_destroy(struct reconfig *reconfig);
 
 /* Refused at once, without on_done: OVERLOADED, CLOSING, UNINITIALISED. */
-NODISCARD enum status reconfig_submit(struct reconfig *reconfig, struct dispatch_order *order);
+NODISCARD enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call);
 
 /* Completes all pending requests: UNKNOWN if one may have begun, else CLOSING. */
 void reconfig_abort(struct reconfig *reconfig);
@@ -71,8 +71,8 @@ bool reconfig_has_left(const struct reconfig *reconfig);
 void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload);
 void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload);
 
-/* The member to remove from a full cluster for a joining node (order_room). 0: none, or this node
- * does not serve. */
+/* The member to remove from a full cluster for a joining node (reconfig_member_to_evict). 0: none,
+ * or this node does not serve. */
 uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcomer_id);
 
 #endif

@@ -26,47 +26,47 @@ struct rest {
     const struct roles_member *lost; /* a voter that is missed */
 };
 
-static void judge_transfer(const struct order *order, const struct roles_view *view, uint64_t term,
-                           struct order_verdict *out);
-static void judge_remove(const struct order *order, const struct roles_view *view,
-                         struct order_verdict *out);
-static void judge_replace(const struct order *order, const struct roles_view *view,
-                          struct order_verdict *out);
-static void judge_leave(const struct order *order, const struct roles_view *view,
-                        struct order_verdict *out);
-static void let_go(const struct order *order, const struct roles_view *view,
-                   struct order_verdict *out);
+static void judge_transfer(const struct reconfig_request *request, const struct roles_view *view,
+                           uint64_t term, struct reconfig_verdict *out);
+static void judge_remove(const struct reconfig_request *request, const struct roles_view *view,
+                         struct reconfig_verdict *out);
+static void judge_replace(const struct reconfig_request *request, const struct roles_view *view,
+                          struct reconfig_verdict *out);
+static void judge_leave(const struct reconfig_request *request, const struct roles_view *view,
+                        struct reconfig_verdict *out);
+static void let_go(const struct reconfig_request *request, const struct roles_view *view,
+                   struct reconfig_verdict *out);
 static const struct roles_member *find(const struct roles_view *view, uint64_t id);
 static void see_rest(const struct roles_view *view, uint64_t without_id, struct rest *out);
-static void refuse(struct order_verdict *out, const char *rule);
-static void hinder(struct order_verdict *out, const char *format, ...)
+static void refuse(struct reconfig_verdict *out, const char *rule);
+static void hinder(struct reconfig_verdict *out, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-static void say(struct order_verdict *out, enum order_state state, const char *format, ...)
+static void say(struct reconfig_verdict *out, enum reconfig_state state, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-void order_judge(const struct order *order, const struct roles_view *view, uint64_t term,
-                 struct order_verdict *out_verdict)
+void reconfig_validate(const struct reconfig_request *request, const struct roles_view *view,
+                       uint64_t term, struct reconfig_verdict *out_verdict)
 {
-    *out_verdict = (struct order_verdict){0};
-    switch (order->kind) {
-    case ORDER_KIND_TRANSFER:
-        judge_transfer(order, view, term, out_verdict);
+    *out_verdict = (struct reconfig_verdict){0};
+    switch (request->kind) {
+    case RECONFIG_KIND_TRANSFER:
+        judge_transfer(request, view, term, out_verdict);
         break;
-    case ORDER_KIND_REMOVE:
-        judge_remove(order, view, out_verdict);
+    case RECONFIG_KIND_REMOVE:
+        judge_remove(request, view, out_verdict);
         break;
-    case ORDER_KIND_REPLACE:
-        judge_replace(order, view, out_verdict);
+    case RECONFIG_KIND_REPLACE:
+        judge_replace(request, view, out_verdict);
         break;
-    case ORDER_KIND_LEAVE:
-        judge_leave(order, view, out_verdict);
+    case RECONFIG_KIND_LEAVE:
+        judge_leave(request, view, out_verdict);
         break;
     }
-    if (order->dry_run && out_verdict->status == STATUS_OK &&
-        out_verdict->state != ORDER_STATE_DONE) {
-        out_verdict->step = ORDER_STEP_NONE;
-        out_verdict->state = ORDER_STATE_PLANNED;
-        char planned[ORDER_TEXT_LEN];
+    if (request->dry_run && out_verdict->status == STATUS_OK &&
+        out_verdict->state != RECONFIG_STATE_DONE) {
+        out_verdict->step = RECONFIG_STEP_NONE;
+        out_verdict->state = RECONFIG_STATE_PLANNED;
+        char planned[RECONFIG_TEXT_LEN];
         (void)snprintf(planned, sizeof planned, "it can be done: %.200s", out_verdict->text);
         memcpy(out_verdict->text, planned, sizeof planned);
     }
@@ -86,16 +86,16 @@ static uint64_t longest_dead(const struct roles_view *view, bool ephemeral, uint
     return found == NULL ? 0 : found->id;
 }
 
-uint64_t order_room(const struct roles_view *view, uint64_t newcomer_id)
+uint64_t reconfig_member_to_evict(const struct roles_view *view, uint64_t newcomer_id)
 {
     uint64_t id = longest_dead(view, true, 1);
-    id = id != 0 ? id : longest_dead(view, false, ORDER_DEAD_NS);
+    id = id != 0 ? id : longest_dead(view, false, RECONFIG_DEAD_NS);
     return id != 0 || node_id_is_ephemeral(newcomer_id) ? id : longest_dead(view, true, 0);
 }
 
-uint64_t order_dead_ephemeral(const struct roles_view *view)
+uint64_t reconfig_dead_ephemeral(const struct roles_view *view)
 {
-    return longest_dead(view, true, ORDER_EPHEMERAL_DEAD_NS);
+    return longest_dead(view, true, RECONFIG_EPHEMERAL_DEAD_NS);
 }
 
 /* NULL: there is none. */
@@ -113,30 +113,30 @@ static const char *why_not_heir(const struct roles_member *heir)
 
 /* The first leader that is not the one that was asked is its end. So is the one that was asked,
  * where it serves again: nobody is served while leadership is handed over in vain. */
-static void judge_transfer(const struct order *order, const struct roles_view *view, uint64_t term,
-                           struct order_verdict *out)
+static void judge_transfer(const struct reconfig_request *request, const struct roles_view *view,
+                           uint64_t term, struct reconfig_verdict *out)
 {
-    if (order->term != 0 && order->term != term && !order->dry_run) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " leads now", view->self_id);
-        if (order->id != 0 && order->id != view->self_id) {
+    if (request->term != 0 && request->term != term && !request->dry_run) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " leads now", view->self_id);
+        if (request->id != 0 && request->id != view->self_id) {
             out->status = STATUS_HINDERED;
         }
         return;
     }
-    if (order->begun && !order->dry_run) {
+    if (request->begun && !request->dry_run) {
         hinder(out, "%016" PRIx64 " still leads: no other voter took over", view->self_id);
         return;
     }
-    if (order->id == view->self_id) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " leads already", view->self_id);
+    if (request->id == view->self_id) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " leads already", view->self_id);
         return;
     }
-    const struct roles_member *heir = find(view, order->id);
-    if (order->id != 0 && (heir == NULL || heir->role != ROLE_VOTER)) {
+    const struct roles_member *heir = find(view, request->id);
+    if (request->id != 0 && (heir == NULL || heir->role != ROLE_VOTER)) {
         refuse(out, RULE_HEIR);
         return;
     }
-    for (unsigned i = 0; i < view->count && order->id == 0; i++) {
+    for (unsigned i = 0; i < view->count && request->id == 0; i++) {
         const struct roles_member *member = &view->members[i];
         if (member->id != view->self_id && member->role == ROLE_VOTER && roles_well(member)) {
             heir = member;
@@ -146,95 +146,95 @@ static void judge_transfer(const struct order *order, const struct roles_view *v
         hinder(out, "%s", why_not_heir(heir));
         return;
     }
-    out->step = ORDER_STEP_TRANSFER;
-    if (order->id == 0) {
-        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to another voter",
+    out->step = RECONFIG_STEP_TRANSFER;
+    if (request->id == 0) {
+        say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to another voter",
             view->self_id);
     } else {
-        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to %016" PRIx64,
+        say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to %016" PRIx64,
             view->self_id, heir->id);
     }
 }
 
-static void judge_remove(const struct order *order, const struct roles_view *view,
-                         struct order_verdict *out)
+static void judge_remove(const struct reconfig_request *request, const struct roles_view *view,
+                         struct reconfig_verdict *out)
 {
-    const struct roles_member *member = find(view, order->id);
-    if (member == NULL && order->begun) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a member", order->id);
-    } else if (member == NULL && order->term != 0) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do", order->id);
+    const struct roles_member *member = find(view, request->id);
+    if (member == NULL && request->begun) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is no longer a member", request->id);
+    } else if (member == NULL && request->term != 0) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do", request->id);
     } else if (member == NULL) {
         refuse(out, RULE_MEMBER);
     } else if (member->id == view->self_id) {
         refuse(out, RULE_LEADER);
-    } else if (member->there && !order->force && !order->begun) {
+    } else if (member->there && !request->force && !request->begun) {
         refuse(out, RULE_THERE);
     } else {
-        let_go(order, view, out);
+        let_go(request, view, out);
     }
 }
 
-static void judge_replace(const struct order *order, const struct roles_view *view,
-                          struct order_verdict *out)
+static void judge_replace(const struct reconfig_request *request, const struct roles_view *view,
+                          struct reconfig_verdict *out)
 {
-    const struct roles_member *member = find(view, order->id);
+    const struct roles_member *member = find(view, request->id);
     bool votes = member != NULL && member->role == ROLE_VOTER;
     struct rest rest;
-    see_rest(view, order->id, &rest);
-    if (!votes && order->begun) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is no longer a voter; there are %u voters",
-            order->id, rest.voters);
-    } else if (!votes && order->term != 0) {
-        say(out, ORDER_STATE_DONE, "%016" PRIx64 " is not a voter; there are %u voters", order->id,
-            rest.voters);
+    see_rest(view, request->id, &rest);
+    if (!votes && request->begun) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is no longer a voter; there are %u voters",
+            request->id, rest.voters);
+    } else if (!votes && request->term != 0) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is not a voter; there are %u voters",
+            request->id, rest.voters);
     } else if (!votes || member->id == view->self_id) {
         refuse(out, RULE_VOTER);
-    } else if (roles_well(member) && !order->begun) {
+    } else if (roles_well(member) && !request->begun) {
         refuse(out, RULE_WELL);
-    } else if (rest.heir == NULL && !order->begun) {
+    } else if (rest.heir == NULL && !request->begun) {
         hinder(out, "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
-        let_go(order, view, out);
+        let_go(request, view, out);
     }
 }
 
 /* Never done by this word: a leader that was replaced may not know of a member, which would end and
  * stay one for ever (hazard M11). */
-static void judge_leave(const struct order *order, const struct roles_view *view,
-                        struct order_verdict *out)
+static void judge_leave(const struct reconfig_request *request, const struct roles_view *view,
+                        struct reconfig_verdict *out)
 {
-    const struct roles_member *member = find(view, order->id);
+    const struct roles_member *member = find(view, request->id);
     struct rest rest;
-    see_rest(view, order->id, &rest);
+    see_rest(view, request->id, &rest);
     if (member == NULL) {
-        out->step = ORDER_STEP_TELL;
-        say(out, ORDER_STATE_UNDER_WAY,
-            "a majority has to confirm that %016" PRIx64 " is no longer a member", order->id);
+        out->step = RECONFIG_STEP_NOTIFY;
+        say(out, RECONFIG_STATE_UNDER_WAY,
+            "a majority has to confirm that %016" PRIx64 " is no longer a member", request->id);
     } else if (view->count == 1) {
         hinder(out, "this node is the only member: stop it instead");
     } else if (member->id == view->self_id && rest.voters == 0 && rest.heir == NULL) {
         hinder(out, "no other member has the whole log yet; wait until one has caught up");
     } else {
-        let_go(order, view, out);
+        let_go(request, view, out);
         bool heirs = member->id == view->self_id && rest.well > 0;
-        out->step = heirs && out->status == STATUS_OK ? ORDER_STEP_TRANSFER : out->step;
+        out->step = heirs && out->status == STATUS_OK ? RECONFIG_STEP_TRANSFER : out->step;
     }
 }
 
 /* The next step of one that goes, or why it can't. */
-static void let_go(const struct order *order, const struct roles_view *view,
-                   struct order_verdict *out)
+static void let_go(const struct reconfig_request *request, const struct roles_view *view,
+                   struct reconfig_verdict *out)
 {
-    const struct roles_member *member = find(view, order->id);
+    const struct roles_member *member = find(view, request->id);
     if (member->role != ROLE_VOTER) {
-        out->step = ORDER_STEP_TAKE_OUT;
-        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 ", which does not vote, is being removed",
+        out->step = RECONFIG_STEP_TAKE_OUT;
+        say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 ", which does not vote, is being removed",
             member->id);
         return;
     }
     struct rest rest;
-    see_rest(view, order->id, &rest);
+    see_rest(view, request->id, &rest);
     unsigned voters = rest.voters + (rest.heir != NULL ? 1 : 0);
     unsigned within_reach = rest.well + (rest.heir != NULL ? 1 : 0);
     if (within_reach <= voters / 2) {
@@ -247,7 +247,7 @@ static void let_go(const struct order *order, const struct roles_view *view,
     /* An even number of voters does not last (roles.h). */
     unsigned left = rest.voters == 0 ? 0 : (rest.voters - 1) / 2 * 2 + 1;
     bool alone = rest.heir == NULL && rest.next == NULL;
-    if (alone && order->kind != ORDER_KIND_LEAVE && !order->force &&
+    if (alone && request->kind != RECONFIG_KIND_LEAVE && !request->force &&
         left < view->voters_wanted / 2 + 1) {
         hinder(out,
                "no standby can replace it, and of %u configured voters only %u would remain: "
@@ -255,16 +255,16 @@ static void let_go(const struct order *order, const struct roles_view *view,
                view->voters_wanted, left);
         return;
     }
-    out->step = ORDER_STEP_RELIEVE;
+    out->step = RECONFIG_STEP_RELIEVE;
     if (alone) {
-        say(out, ORDER_STATE_UNDER_WAY,
+        say(out, RECONFIG_STATE_UNDER_WAY,
             "%016" PRIx64 " is demoted without a replacement; voters that remain: %u", member->id,
             left);
     } else if (rest.heir != NULL) {
-        say(out, ORDER_STATE_UNDER_WAY, "%016" PRIx64 " becomes a voter in place of %016" PRIx64,
+        say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " becomes a voter in place of %016" PRIx64,
             rest.heir->id, member->id);
     } else {
-        say(out, ORDER_STATE_UNDER_WAY,
+        say(out, RECONFIG_STATE_UNDER_WAY,
             "%016" PRIx64 " is catching up to become a voter in place of %016" PRIx64,
             rest.next->id, member->id);
     }
@@ -301,14 +301,14 @@ static void see_rest(const struct roles_view *view, uint64_t without_id, struct 
 }
 
 /* It can never be asked of this member. */
-static void refuse(struct order_verdict *out, const char *rule)
+static void refuse(struct reconfig_verdict *out, const char *rule)
 {
     out->status = STATUS_INVALID;
     (void)snprintf(out->text, sizeof out->text, "%s", rule);
 }
 
 /* It can't be done as things are. */
-static void hinder(struct order_verdict *out, const char *format, ...)
+static void hinder(struct reconfig_verdict *out, const char *format, ...)
 {
     out->status = STATUS_HINDERED;
     va_list args;
@@ -317,7 +317,7 @@ static void hinder(struct order_verdict *out, const char *format, ...)
     va_end(args);
 }
 
-static void say(struct order_verdict *out, enum order_state state, const char *format, ...)
+static void say(struct reconfig_verdict *out, enum reconfig_state state, const char *format, ...)
 {
     out->state = state;
     va_list args;

@@ -32,9 +32,9 @@
 
 #include "fsm/base/byte_cursor.h"
 
-#define ORDER_FORCE   1u
-#define ORDER_DRY_RUN 2u
-#define ORDER_BEGUN   4u
+#define RECONFIG_FORCE   1u
+#define RECONFIG_DRY_RUN 2u
+#define RECONFIG_BEGUN   4u
 
 #define WISH_OTHER_KEY       1u
 #define WISH_OTHER_AUTHORITY 2u
@@ -550,35 +550,35 @@ static struct slice read_certificate(struct byte_cursor *cursor)
     return cursor_bytes(cursor, len);
 }
 
-void frame_order_encode(const struct frame_order *frame, struct buf *out)
+void frame_reconfig_encode(const struct frame_reconfig *frame, struct buf *out)
 {
-    const struct order *order = &frame->order;
+    const struct reconfig_request *request = &frame->request;
     buf_append_u64(out, frame->ticket);
-    buf_append_u8(out, (uint8_t)order->kind);
-    buf_append_u8(out, (uint8_t)((order->force ? ORDER_FORCE : 0) |
-                                 (order->dry_run ? ORDER_DRY_RUN : 0) |
-                                 (order->begun ? ORDER_BEGUN : 0)));
-    buf_append_u64(out, order->id);
-    buf_append_u64(out, order->term);
+    buf_append_u8(out, (uint8_t)request->kind);
+    buf_append_u8(out, (uint8_t)((request->force ? RECONFIG_FORCE : 0) |
+                                 (request->dry_run ? RECONFIG_DRY_RUN : 0) |
+                                 (request->begun ? RECONFIG_BEGUN : 0)));
+    buf_append_u64(out, request->id);
+    buf_append_u64(out, request->term);
 }
 
 /* A flag that this version does not know may change what is meant. */
-enum status frame_order_decode(struct slice payload, struct frame_order *out_frame)
+enum status frame_reconfig_decode(struct slice payload, struct frame_reconfig *out_frame)
 {
     struct byte_cursor cursor = {.rest = payload};
-    struct frame_order frame = {.ticket = read_u64(&cursor)};
+    struct frame_reconfig frame = {.ticket = read_u64(&cursor)};
     uint64_t kind = cursor_number(&cursor, 1);
     uint64_t flags = cursor_number(&cursor, 1);
-    frame.order = (struct order){
-        .kind = (enum order_kind)kind,
-        .force = (flags & ORDER_FORCE) != 0,
-        .dry_run = (flags & ORDER_DRY_RUN) != 0,
-        .begun = (flags & ORDER_BEGUN) != 0,
+    frame.request = (struct reconfig_request){
+        .kind = (enum reconfig_kind)kind,
+        .force = (flags & RECONFIG_FORCE) != 0,
+        .dry_run = (flags & RECONFIG_DRY_RUN) != 0,
+        .begun = (flags & RECONFIG_BEGUN) != 0,
     };
-    frame.order.id = read_u64(&cursor);
-    frame.order.term = read_u64(&cursor);
-    if (kind < ORDER_KIND_TRANSFER || kind > ORDER_KIND_LEAVE ||
-        flags > (ORDER_FORCE | ORDER_DRY_RUN | ORDER_BEGUN)) {
+    frame.request.id = read_u64(&cursor);
+    frame.request.term = read_u64(&cursor);
+    if (kind < RECONFIG_KIND_TRANSFER || kind > RECONFIG_KIND_LEAVE ||
+        flags > (RECONFIG_FORCE | RECONFIG_DRY_RUN | RECONFIG_BEGUN)) {
         cursor.failed = true;
     }
     enum status st = verdict(&cursor);
@@ -588,24 +588,25 @@ enum status frame_order_decode(struct slice payload, struct frame_order *out_fra
     return st;
 }
 
-void frame_order_reply_encode(const struct frame_order_reply *frame, struct buf *out)
+void frame_reconfig_reply_encode(const struct frame_reconfig_reply *frame, struct buf *out)
 {
-    CHECK(frame->text.len < ORDER_TEXT_LEN);
+    CHECK(frame->text.len < RECONFIG_TEXT_LEN);
     buf_append_u64(out, frame->ticket);
     append_status(out, frame->status);
     buf_append_u8(out, frame->status == STATUS_OK ? (uint8_t)frame->state : 0);
     buf_append(out, frame->text.base, frame->text.len);
 }
 
-enum status frame_order_reply_decode(struct slice payload, struct frame_order_reply *out_frame)
+enum status frame_reconfig_reply_decode(struct slice payload,
+                                        struct frame_reconfig_reply *out_frame)
 {
     struct byte_cursor cursor = {.rest = payload};
-    struct frame_order_reply frame = {.ticket = read_u64(&cursor)};
+    struct frame_reconfig_reply frame = {.ticket = read_u64(&cursor)};
     frame.status = read_status(&cursor);
     uint64_t state = cursor_number(&cursor, 1);
-    frame.state = (enum order_state)state;
-    frame.text = check_printable(&cursor, read_rest(&cursor, ORDER_TEXT_LEN - 1), ' ');
-    if (frame.status == STATUS_OK ? state < ORDER_STATE_DONE || state > ORDER_STATE_UNDER_WAY
+    frame.state = (enum reconfig_state)state;
+    frame.text = check_printable(&cursor, read_rest(&cursor, RECONFIG_TEXT_LEN - 1), ' ');
+    if (frame.status == STATUS_OK ? state < RECONFIG_STATE_DONE || state > RECONFIG_STATE_UNDER_WAY
                                   : state != 0) {
         cursor.failed = true;
     }

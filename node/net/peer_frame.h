@@ -178,18 +178,18 @@ struct frame_trust {
     struct slice trust;
 };
 
-#define ORDER_TEXT_LEN 256u
+#define RECONFIG_TEXT_LEN 256u
 
 /* The values are part of the peer protocol. */
-enum order_kind {
-    ORDER_KIND_TRANSFER = 1,
-    ORDER_KIND_REMOVE = 2,
-    ORDER_KIND_REPLACE = 3,
-    ORDER_KIND_LEAVE = 4,
+enum reconfig_kind {
+    RECONFIG_KIND_TRANSFER = 1,
+    RECONFIG_KIND_REMOVE = 2,
+    RECONFIG_KIND_REPLACE = 3,
+    RECONFIG_KIND_LEAVE = 4,
 };
 
-struct order {
-    enum order_kind kind;
+struct reconfig_request {
+    enum reconfig_kind kind;
     uint64_t id;  /* of the member; transfer: 0 for whoever is best */
     bool force;   /* remove: also one that is there */
     bool dry_run; /* only say what would be done */
@@ -199,23 +199,23 @@ struct order {
     uint64_t term;
 };
 
-enum order_state {
-    ORDER_STATE_DONE = 1,
-    ORDER_STATE_PLANNED = 2,   /* a dry run: it can be done */
-    ORDER_STATE_UNDER_WAY = 3, /* ask again */
+enum reconfig_state {
+    RECONFIG_STATE_DONE = 1,
+    RECONFIG_STATE_PLANNED = 2,   /* a dry run: it can be done */
+    RECONFIG_STATE_UNDER_WAY = 3, /* ask again */
 };
 
-/* ORDER: what order_judge() is asked; from a member that leaves only for itself. */
-struct frame_order {
+/* ORDER: what reconfig_validate() is asked; from a member that leaves only for itself. */
+struct frame_reconfig {
     uint64_t ticket;
-    struct order order;
+    struct reconfig_request request;
 };
 
-struct frame_order_reply {
+struct frame_reconfig_reply {
     uint64_t ticket;
-    enum status status;     /* OK, those of order_judge(), or why this node can't judge */
-    enum order_state state; /* OK only */
-    struct slice text;      /* printable ASCII, shorter than ORDER_TEXT_LEN */
+    enum status status;        /* OK, those of reconfig_validate(), or why this node can't judge */
+    enum reconfig_state state; /* OK only */
+    struct slice text;         /* printable ASCII, shorter than RECONFIG_TEXT_LEN */
 };
 
 /* ROLE: from the leader to those who don't hear it from the log. */
@@ -237,8 +237,8 @@ void frame_admit_encode(const struct frame_admit *frame, struct buf *out);
 void frame_admit_reply_encode(const struct frame_admit_reply *frame, struct buf *out);
 void frame_digest_encode(const struct frame_digest *frame, struct buf *out);
 void frame_gossip_encode(const struct frame_gossip *frame, struct buf *out);
-void frame_order_encode(const struct frame_order *frame, struct buf *out);
-void frame_order_reply_encode(const struct frame_order_reply *frame, struct buf *out);
+void frame_reconfig_encode(const struct frame_reconfig *frame, struct buf *out);
+void frame_reconfig_reply_encode(const struct frame_reconfig_reply *frame, struct buf *out);
 void frame_role_encode(const struct frame_role_told *frame, struct buf *out);
 void frame_join_encode(const struct frame_join *frame, struct buf *out);
 void frame_join_reply_encode(const struct frame_join_reply *frame, struct buf *out);
@@ -268,9 +268,9 @@ NODISCARD enum status frame_admit_reply_decode(struct slice payload,
                                                struct frame_admit_reply *out_frame);
 NODISCARD enum status frame_digest_decode(struct slice payload, struct frame_digest *out_frame);
 NODISCARD enum status frame_gossip_decode(struct slice payload, struct frame_gossip *out_frame);
-NODISCARD enum status frame_order_decode(struct slice payload, struct frame_order *out_frame);
-NODISCARD enum status frame_order_reply_decode(struct slice payload,
-                                               struct frame_order_reply *out_frame);
+NODISCARD enum status frame_reconfig_decode(struct slice payload, struct frame_reconfig *out_frame);
+NODISCARD enum status frame_reconfig_reply_decode(struct slice payload,
+                                                  struct frame_reconfig_reply *out_frame);
 NODISCARD enum status frame_role_decode(struct slice payload, struct frame_role_told *out_frame);
 
 /* STATUS_INCOMPATIBLE as well: of another version. */

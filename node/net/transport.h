@@ -35,8 +35,8 @@ enum frame_type {
     FRAME_TYPE_GOSSIP = 28,    /* all that the sender knows of members */
     FRAME_TYPE_TRUST_ASK = 29, /* what the sender has of the cluster's keys, and wants */
     FRAME_TYPE_TRUST = 30,     /* keys and certificates */
-    FRAME_TYPE_ORDER = 31,     /* asks the leader for a change of a member */
-    FRAME_TYPE_ORDER_REPLY = 32,
+    FRAME_TYPE_RECONFIG = 31,  /* asks the leader for a change of a member */
+    FRAME_TYPE_RECONFIG_REPLY = 32,
     FRAME_TYPE_ROLE = 33, /* the leader's: the receiver is a spare, or no member */
 };
 

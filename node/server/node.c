@@ -626,8 +626,9 @@ static bool leave(struct node *node)
     }
     if (!node->context.config.ephemeral || known.left ||
         !roster_is_admitted(node->cluster->roster) ||
-        roster_reconfigure(node->cluster->roster, &(struct order){.kind = ORDER_KIND_LEAVE},
-                           deadline_ns, on_left, node) != STATUS_OK) {
+        roster_reconfigure(node->cluster->roster,
+                           &(struct reconfig_request){.kind = RECONFIG_KIND_LEAVE}, deadline_ns,
+                           on_left, node) != STATUS_OK) {
         return false;
     }
     loop_timer_set(node->context.tick, deadline_ns);
@@ -680,7 +681,7 @@ static void close_all(struct node *node)
     loop_timer_destroy(node->context.tick);
     cluster_abort(node->cluster);
     if (node->context.dispatch != NULL) {
-        dispatch_end_orders(node->context.dispatch);
+        dispatch_end_reconfigs(node->context.dispatch);
     }
     if (node->resp != NULL) {
         node->parts_open++;
@@ -885,11 +886,11 @@ static enum status on_snapshot(void *ctx, const struct proto_request *request, u
     return backup_part(node->backup, request, index, out_part);
 }
 
-static enum status on_reconfigure(void *ctx, const struct order *order, uint64_t deadline_ns,
-                                  service_later_cb cb, void *call)
+static enum status on_reconfigure(void *ctx, const struct reconfig_request *request,
+                                  uint64_t deadline_ns, service_later_cb cb, void *call)
 {
     struct node *node = ctx;
-    return roster_reconfigure(node->cluster->roster, order, deadline_ns, cb, call);
+    return roster_reconfigure(node->cluster->roster, request, deadline_ns, cb, call);
 }
 
 static struct service_node service_node_of(struct node *node)
@@ -906,6 +907,6 @@ static struct service_node service_node_of(struct node *node)
         .rotate_authority = on_rotate_ca,
         .wall_s = on_wall_s,
         .snapshot = on_snapshot,
-        .order = on_reconfigure,
+        .reconfigure = on_reconfigure,
     };
 }

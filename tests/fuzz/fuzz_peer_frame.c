@@ -120,15 +120,15 @@ static void try_trust(uint8_t type, struct slice payload, struct buf *again)
 
 static void try_orders(uint8_t type, struct slice payload, struct buf *again)
 {
-    struct frame_order order;
-    struct frame_order_reply reply;
+    struct frame_reconfig order;
+    struct frame_reconfig_reply reply;
     struct frame_role_told role;
-    if (type == FRAME_TYPE_ORDER && frame_order_decode(payload, &order) == STATUS_OK) {
-        frame_order_encode(&order, again);
+    if (type == FRAME_TYPE_RECONFIG && frame_reconfig_decode(payload, &order) == STATUS_OK) {
+        frame_reconfig_encode(&order, again);
         compare(again, payload, true);
-    } else if (type == FRAME_TYPE_ORDER_REPLY &&
-               frame_order_reply_decode(payload, &reply) == STATUS_OK) {
-        frame_order_reply_encode(&reply, again);
+    } else if (type == FRAME_TYPE_RECONFIG_REPLY &&
+               frame_reconfig_reply_decode(payload, &reply) == STATUS_OK) {
+        frame_reconfig_reply_encode(&reply, again);
         compare(again, payload, reply.status != STATUS_UNKNOWN);
     } else if (type == FRAME_TYPE_ROLE && frame_role_decode(payload, &role) == STATUS_OK) {
         frame_role_encode(&role, again);

@@ -27,7 +27,7 @@ struct farewell {
 
 static void on_designed(struct dispatch_call *call, const struct proto_reply *reply);
 static void on_design_delivered(void *arg);
-static void on_order_done(struct dispatch_order *order, enum status status, const char *text);
+static void on_order_done(struct reconfig_call *order, enum status status, const char *text);
 static void check_removed(struct sim_node *node);
 static void on_gone(void *arg);
 
@@ -92,13 +92,14 @@ static uint64_t anybody(struct sim *sim)
 
 void sim_members_remove(struct sim_node *leader, uint64_t id)
 {
-    struct dispatch_order *order = calloc(1, sizeof *order);
+    struct reconfig_call *order = calloc(1, sizeof *order);
     CHECK(order != NULL);
-    order->order = (struct order){.kind = ORDER_KIND_REMOVE, .id = id, .force = true};
+    order->request =
+        (struct reconfig_request){.kind = RECONFIG_KIND_REMOVE, .id = id, .force = true};
     order->deadline_ns = sim_local_ns(leader) + ORDER_MS_MAX * SIM_MS;
     order->on_done = on_order_done;
     order->ctx = leader->sim;
-    if (dispatch_order(leader->dispatch, order) != STATUS_OK) {
+    if (dispatch_reconfigure(leader->dispatch, order) != STATUS_OK) {
         free(order);
         return;
     }
@@ -111,10 +112,10 @@ bool sim_members_order(struct sim *sim)
     if (node->replica == NULL || node->paused || node->stopped) {
         return false;
     }
-    struct dispatch_order *order = calloc(1, sizeof *order);
+    struct reconfig_call *order = calloc(1, sizeof *order);
     CHECK(order != NULL);
-    order->order = (struct order){
-        .kind = (enum order_kind)(ORDER_KIND_TRANSFER + rng_below(&sim->rng, 4)),
+    order->request = (struct reconfig_request){
+        .kind = (enum reconfig_kind)(RECONFIG_KIND_TRANSFER + rng_below(&sim->rng, 4)),
         .id = anybody(sim),
         .force = rng_chance(&sim->rng, 500),
         .dry_run = rng_chance(&sim->rng, 100),
@@ -122,26 +123,26 @@ bool sim_members_order(struct sim *sim)
     order->deadline_ns = sim_local_ns(node) + (1 + rng_below(&sim->rng, ORDER_MS_MAX)) * SIM_MS;
     order->on_done = on_order_done;
     order->ctx = sim;
-    if (dispatch_order(node->dispatch, order) != STATUS_OK) {
+    if (dispatch_reconfigure(node->dispatch, order) != STATUS_OK) {
         free(order);
         return false;
     }
-    sim_note(sim, "order", (uint64_t)order->order.kind, order->order.id);
+    sim_note(sim, "order", (uint64_t)order->request.kind, order->request.id);
     sim_turn_soon(node);
     return true;
 }
 
-static void on_order_done(struct dispatch_order *order, enum status status, const char *text)
+static void on_order_done(struct reconfig_call *order, enum status status, const char *text)
 {
     struct sim *sim = order->ctx;
     (void)text;
-    sim_note(sim, "ordered", (uint64_t)order->order.kind, (uint64_t)status);
+    sim_note(sim, "ordered", (uint64_t)order->request.kind, (uint64_t)status);
     free(order);
 }
 
 void sim_members_died(struct sim_node *node)
 {
-    dispatch_end_orders(node->dispatch);
+    dispatch_end_reconfigs(node->dispatch);
 }
 
 void sim_members_ends(struct sim_node *node)

@@ -15,14 +15,15 @@
 #define PEM_LEN_MAX 8192u /* as nodes take it */
 
 /* A standby may have to take a vote over first, and catch up before. */
-#define ORDER_DEADLINE_MS 30000u
+#define RECONFIG_DEADLINE_MS 30000u
 
 typedef enum tenure_error cluster_call(struct tenure_client *client,
                                        const struct tenure_cluster_call *call,
                                        struct tenure_reply **out_reply,
                                        struct tenure_failure *out_failure);
 
-static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, size_t ids_max);
+static enum exit_code reconfigure(struct cli *cli, cluster_call *ask, size_t ids_min,
+                                  size_t ids_max);
 static enum exit_code init_cluster(const struct cli *cli, const struct tenure_cluster_call *call);
 static void print_next_after_init(const struct cli *cli);
 static void put_names(const struct tenure_reply *members, const char *text, char *out, size_t len);
@@ -143,17 +144,17 @@ static char *read_text(const char *path)
 
 enum exit_code command_cluster_transfer(struct cli *cli)
 {
-    return order(cli, tenure_cluster_transfer, 0, 1);
+    return reconfigure(cli, tenure_cluster_transfer, 0, 1);
 }
 
 enum exit_code command_cluster_remove(struct cli *cli)
 {
-    return order(cli, tenure_cluster_remove, 1, 1);
+    return reconfigure(cli, tenure_cluster_remove, 1, 1);
 }
 
 enum exit_code command_cluster_replace(struct cli *cli)
 {
-    return order(cli, tenure_cluster_replace, 1, 1);
+    return reconfigure(cli, tenure_cluster_replace, 1, 1);
 }
 
 enum exit_code command_cluster_leave(struct cli *cli)
@@ -163,15 +164,16 @@ enum exit_code command_cluster_leave(struct cli *cli)
     }
     bool asks = !cli->options.dry_run && screen_should_ask(cli);
     enum exit_code code = asks ? members_confirm_leave(cli) : EXIT_CODE_DONE;
-    return code == EXIT_CODE_DONE ? order(cli, tenure_cluster_leave, 0, 0) : code;
+    return code == EXIT_CODE_DONE ? reconfigure(cli, tenure_cluster_leave, 0, 0) : code;
 }
 
 /* What goes to the leader, with so many ids, and is answered with a sentence. */
-static enum exit_code order(struct cli *cli, cluster_call *ask, size_t ids_min, size_t ids_max)
+static enum exit_code reconfigure(struct cli *cli, cluster_call *ask, size_t ids_min,
+                                  size_t ids_max)
 {
     const struct options *options = &cli->options;
     struct tenure_cluster_call call = {
-        .deadline_ms = options->has_deadline ? options->deadline_ms : ORDER_DEADLINE_MS,
+        .deadline_ms = options->has_deadline ? options->deadline_ms : RECONFIG_DEADLINE_MS,
         .force = options->force,
         .dry_run = options->dry_run,
     };

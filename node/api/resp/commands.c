@@ -25,7 +25,7 @@ struct run {
     const struct spec *spec;
     const struct slice *args; /* behind the name */
     uint32_t count;
-    struct resp_order *order;
+    struct resp_action *action;
 };
 
 struct spec {
@@ -54,7 +54,7 @@ static bool run_info(const struct run *run);
 static bool run_role(const struct run *run);
 static bool is_master(const struct resp_caller *caller);
 static const struct spec *find_spec(struct slice name);
-static bool order_script(const struct run *run, const struct resp_row *row);
+static bool parse_script(const struct run *run, const struct resp_row *row);
 static bool read_script_arg(const struct run *run, char letter, struct slice arg);
 static const struct resp_row *find_script(const struct run *run, struct slice text,
                                           char out_digest[RESP_DIGEST_LEN]);
@@ -92,7 +92,7 @@ static const struct spec specs[] = {
 };
 
 bool resp_command_run(struct resp_caller *caller, const struct resp_command *command,
-                      struct resp_order *out_order)
+                      struct resp_action *out_action)
 {
     CHECK(command->count > 0);
     const struct spec *spec = find_spec(command->args[0]);
@@ -102,7 +102,7 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
         .spec = spec,
         .args = command->args + 1,
         .count = command->count - 1,
-        .order = out_order,
+        .action = out_action,
     };
     if (!caller->authenticated && (spec == NULL || !spec->before_auth)) {
         return refuse_with(&run, "NOAUTH Authentication required.");
@@ -113,7 +113,7 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
     if (run.count < spec->count_min || run.count > spec->count_max) {
         return refuse_usage(&run);
     }
-    *out_order = (struct resp_order){.verb = spec->verb, .database = caller->database};
+    *out_action = (struct resp_action){.verb = spec->verb, .database = caller->database};
     return spec->run(&run);
 }
 
@@ -141,30 +141,30 @@ static bool run_set(const struct run *run)
                                 "EX (redis-py: timeout=SECONDS; Laravel: Cache::lock(NAME, "
                                 "SECONDS))");
     }
-    run->order->style = RESP_STYLE_STATUS;
+    run->action->style = RESP_STYLE_STATUS;
     return read_ttl(run, *ttl, unit_ms) && run_keyed(run);
 }
 
 /* A key, and maybe a value. */
 static bool run_keyed(const struct run *run)
 {
-    run->order->key = run->args[0];
-    run->order->value = run->count > 1 ? run->args[1] : (struct slice){0};
+    run->action->key = run->args[0];
+    run->action->value = run->count > 1 ? run->args[1] : (struct slice){0};
     return true;
 }
 
 static bool run_scan(const struct run *run)
 {
-    struct resp_order *order = run->order;
-    order->value = slice_text("*");
-    order->count = LIST_PAGE_MAX;
-    bool fine = resp_number(run->args[0], &order->cursor) && run->count % 2 == 1;
+    struct resp_action *reconfig = run->action;
+    reconfig->value = slice_text("*");
+    reconfig->count = LIST_PAGE_MAX;
+    bool fine = resp_number(run->args[0], &reconfig->cursor) && run->count % 2 == 1;
     for (uint32_t i = 1; fine && i < run->count; i += 2) {
         if (resp_is(run->args[i], "match")) {
-            order->value = run->args[i + 1];
+            reconfig->value = run->args[i + 1];
         } else {
-            fine = resp_is(run->args[i], "count") && resp_number(run->args[i + 1], &order->count) &&
-                   order->count > 0;
+            fine = resp_is(run->args[i], "count") &&
+                   resp_number(run->args[i + 1], &reconfig->count) && reconfig->count > 0;
         }
     }
     return fine || refuse_usage(run);
@@ -173,7 +173,7 @@ static bool run_scan(const struct run *run)
 static bool run_evalsha(const struct run *run)
 {
     const struct resp_row *row = resp_scripts_find(&run->caller->shared->scripts, run->args[0]);
-    return row != NULL ? order_script(run, row)
+    return row != NULL ? parse_script(run, row)
                        : refuse_with(run, "NOSCRIPT No matching script. Please use EVAL.");
 }
 
@@ -181,7 +181,7 @@ static bool run_eval(const struct run *run)
 {
     char digest[RESP_DIGEST_LEN];
     const struct resp_row *row = find_script(run, run->args[0], digest);
-    return row != NULL && order_script(run, row);
+    return row != NULL && parse_script(run, row);
 }
 
 static bool run_script(const struct run *run)
@@ -359,7 +359,7 @@ static const struct spec *find_spec(struct slice name)
 }
 
 /* The arguments are the script, the number of keys, the key, the value, and those of the row. */
-static bool order_script(const struct run *run, const struct resp_row *row)
+static bool parse_script(const struct run *run, const struct resp_row *row)
 {
     size_t more_count = strlen(row->args);
     if (!resp_is(run->args[1], "1") || run->count != 4 + more_count) {
@@ -367,10 +367,10 @@ static bool order_script(const struct run *run, const struct resp_row *row)
                        row->name, 1 + more_count, more_count > 0 ? "s" : "");
         return false;
     }
-    run->order->verb = row->verb;
-    run->order->style = row->style;
-    run->order->key = run->args[2];
-    run->order->value = run->args[3];
+    run->action->verb = row->verb;
+    run->action->style = row->style;
+    run->action->key = run->args[2];
+    run->action->value = run->args[3];
     /* Backwards: what a TTL may be depends on the switch behind it. */
     for (size_t i = more_count; i-- > 0;) {
         if (!read_script_arg(run, row->args[i], run->args[4 + i])) {
@@ -382,18 +382,18 @@ static bool order_script(const struct run *run, const struct resp_row *row)
 
 static bool read_script_arg(const struct run *run, char letter, struct slice arg)
 {
-    struct resp_order *order = run->order;
+    struct resp_action *reconfig = run->action;
     if (letter == 't') {
         return read_ttl(run, arg, 1);
     }
     if (letter == 'n') {
-        return (resp_number(arg, &order->token_len) && order->token_len > 0 &&
-                order->token_len <= order->value.len) ||
+        return (resp_number(arg, &reconfig->token_len) && reconfig->token_len > 0 &&
+                reconfig->token_len <= reconfig->value.len) ||
                refuse_with(run, "INVALID the token's length must be 1..the value's length");
     }
     CHECK(letter == 'r' || letter == 'd');
     if (resp_is(arg, "1")) {
-        order->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
+        reconfig->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
         return true;
     }
     return resp_is(arg, "0") ||
@@ -421,12 +421,12 @@ static const struct resp_row *find_script(const struct run *run, struct slice te
 static bool read_ttl(const struct run *run, struct slice arg, uint64_t unit_ms)
 {
     uint64_t number = 0;
-    bool adds = run->order->verb == RESP_VERB_EXTEND;
+    bool adds = run->action->verb == RESP_VERB_EXTEND;
     if (!resp_number(arg, &number) || number > TTL_MS_MAX / unit_ms || (number == 0 && !adds)) {
         return refuse_with(run, "INVALID a lock's TTL must be a whole number, above 0 and at most "
                                 "24 h (86400 s, 86400000 ms)");
     }
-    run->order->ttl_ms = max_u64(number * unit_ms, adds ? 0 : TTL_MS_MIN);
+    run->action->ttl_ms = max_u64(number * unit_ms, adds ? 0 : TTL_MS_MIN);
     return true;
 }
 

@@ -37,8 +37,8 @@ struct resp_caller {
     bool quit;
 };
 
-/* True: *out_order is to be carried out. False: the reply is written. */
+/* True: *out_action is to be carried out. False: the reply is written. */
 bool resp_command_run(struct resp_caller *caller, const struct resp_command *command,
-                      struct resp_order *out_order);
+                      struct resp_action *out_action);
 
 #endif

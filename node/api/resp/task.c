@@ -48,9 +48,9 @@ static bool step_read(struct resp_task *task, const struct proto_reply *reply,
                       struct resp_writer *writer);
 static bool step_write(struct resp_task *task, const struct outcome *outcome,
                        struct resp_writer *writer);
-static void put_read(const struct resp_order *order, const struct lease_view *lease,
+static void put_read(const struct resp_action *reconfig, const struct lease_view *lease,
                      uint64_t clock_ms, struct resp_writer *writer);
-static void put_page(const struct resp_order *order, struct resp_table *table,
+static void put_page(const struct resp_action *reconfig, struct resp_table *table,
                      const struct proto_reply *reply, struct resp_writer *writer);
 static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer);
 static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer);
@@ -63,34 +63,34 @@ static bool is_acquiring(enum resp_verb verb);
 static bool is_deerflow(enum resp_verb verb);
 
 bool resp_task_begin(struct resp_task *task, struct resp_table *table,
-                     const struct resp_order *order, struct resp_writer *writer)
+                     const struct resp_action *reconfig, struct resp_writer *writer)
 {
-    CHECK(order->database < RESP_DATABASES);
-    size_t state_len = is_deerflow(order->verb) ? STATE_LEN : 0;
+    CHECK(reconfig->database < RESP_DATABASES);
+    size_t state_len = is_deerflow(reconfig->verb) ? STATE_LEN : 0;
     struct violation violation;
-    if (order->verb != RESP_VERB_SCAN && key_validate(order->key, &violation) != STATUS_OK) {
+    if (reconfig->verb != RESP_VERB_SCAN && key_validate(reconfig->key, &violation) != STATUS_OK) {
         resp_put_error(writer, "INVALID the key " RULE_KEY);
         return false;
     }
-    if (state_len + order->value.len > META_LEN_MAX) {
+    if (state_len + reconfig->value.len > META_LEN_MAX) {
         resp_put_error(writer, "INVALID the %s " RULE_META,
-                       order->verb == RESP_VERB_SCAN ? "pattern" : "value");
+                       reconfig->verb == RESP_VERB_SCAN ? "pattern" : "value");
         return false;
     }
-    task->order = *order;
-    task->order.key = keep_in(task->key, order->key);
-    task->order.value = keep_in(task->meta + state_len, order->value);
-    memcpy(task->meta, order->verb == RESP_VERB_DEERFLOW_DESTROY ? "del:" : "own:", state_len);
-    if (order->verb == RESP_VERB_SCAN) {
+    task->action = *reconfig;
+    task->action.key = keep_in(task->key, reconfig->key);
+    task->action.value = keep_in(task->meta + state_len, reconfig->value);
+    memcpy(task->meta, reconfig->verb == RESP_VERB_DEERFLOW_DESTROY ? "del:" : "own:", state_len);
+    if (reconfig->verb == RESP_VERB_SCAN) {
         return begin_scan(task, table, writer);
     }
-    if (methods[order->verb] == PROTO_METHOD_OWNER) {
+    if (methods[reconfig->verb] == PROTO_METHOD_OWNER) {
         ask(task, PROTO_METHOD_OWNER);
         return true;
     }
     task->identity = rng_next(&table->rng);
     ask_write(task);
-    if (is_acquiring(order->verb) && seems_held(task, table)) {
+    if (is_acquiring(reconfig->verb) && seems_held(task, table)) {
         ask(task, PROTO_METHOD_OWNER);
     }
     task->refused_hash = 0;
@@ -106,7 +106,7 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
         return false;
     }
     if (task->request.method == PROTO_METHOD_LIST) {
-        put_page(&task->order, table, reply, writer);
+        put_page(&task->action, table, reply, writer);
         return false;
     }
     bool reads = task->request.method == PROTO_METHOD_OWNER;
@@ -121,25 +121,25 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
 static bool begin_scan(struct resp_task *task, const struct resp_table *table,
                        struct resp_writer *writer)
 {
-    const struct resp_order *order = &task->order;
-    struct slice after = resp_cursor_find(&table->cursors, order->cursor);
-    if (order->cursor != 0 && after.base == NULL) {
+    const struct resp_action *reconfig = &task->action;
+    struct slice after = resp_cursor_find(&table->cursors, reconfig->cursor);
+    if (reconfig->cursor != 0 && after.base == NULL) {
         resp_put_error(writer, "INVALID this node does not know the cursor: scan again from 0, "
                                "at one node");
         return false;
     }
     ask(task, PROTO_METHOD_LIST);
     struct violation violation;
-    struct slice prefix = resp_pattern_prefix(order->value);
+    struct slice prefix = resp_pattern_prefix(reconfig->value);
     if (key_validate(prefix, &violation) == STATUS_OK) {
         task->request.prefix = prefix;
     }
     if (after.base != NULL) {
         task->request.after = keep_in(task->key, after);
     }
-    uint64_t key_steps = (order->value.len - prefix.len + 1) * KEY_LEN_MAX;
+    uint64_t key_steps = (reconfig->value.len - prefix.len + 1) * KEY_LEN_MAX;
     task->request.limit =
-        (uint32_t)min_u64(min_u64(order->count, LIST_PAGE_MAX), MATCH_STEPS_MAX / key_steps);
+        (uint32_t)min_u64(min_u64(reconfig->count, LIST_PAGE_MAX), MATCH_STEPS_MAX / key_steps);
     return true;
 }
 
@@ -152,19 +152,19 @@ static bool seems_held(const struct resp_task *task, const struct resp_table *ta
         return hash == task->refused_hash;
     }
     const struct op *op = &task->request.op;
-    struct slice holder = table->peek(table->ctx, op->ns, task->order.key);
+    struct slice holder = table->peek(table->ctx, op->ns, task->action.key);
     return holder.base != NULL &&
-           (task->order.verb == RESP_VERB_SET_NX || !slice_equal(holder, op->owner));
+           (task->action.verb == RESP_VERB_SET_NX || !slice_equal(holder, op->owner));
 }
 
 static void ask(struct resp_task *task, enum proto_method method)
 {
-    task->item = (struct key_item){.key = task->order.key};
+    task->item = (struct key_item){.key = task->action.key};
     task->request = (struct proto_request){.id = 1, .method = method};
     struct op *op = &task->request.op;
     op->kind = proto_method_op(method);
     op->redis = true;
-    op->ns = slice_text(namespaces[task->order.database]);
+    op->ns = slice_text(namespaces[task->action.database]);
     if (method != PROTO_METHOD_LIST) {
         op->keys = &task->item;
         op->key_count = 1;
@@ -173,19 +173,19 @@ static void ask(struct resp_task *task, enum proto_method method)
 
 static void ask_write(struct resp_task *task)
 {
-    enum resp_verb verb = task->order.verb;
+    enum resp_verb verb = task->action.verb;
     ask(task, methods[verb]);
     struct op *op = &task->request.op;
     op->owner = owner_of_value(task);
-    op->ttl_ms = task->order.ttl_ms;
+    op->ttl_ms = task->action.ttl_ms;
     op->destroy = verb == RESP_VERB_DEERFLOW_DESTROY;
     op->reestablish = verb == RESP_VERB_OBTAIN;
     op->add = verb == RESP_VERB_EXTEND;
     if (is_deerflow(verb)) {
-        task->item.meta = slice_from(task->meta, STATE_LEN + task->order.value.len);
+        task->item.meta = slice_from(task->meta, STATE_LEN + task->action.value.len);
         task->item.identity = slice_text(DEERFLOW_IDENTITY);
     } else if (is_acquiring(verb)) {
-        task->item.meta = task->order.value;
+        task->item.meta = task->action.value;
         task->item.identity = slice_from(&task->identity, sizeof task->identity);
     }
 }
@@ -202,18 +202,18 @@ static void ask_release_of(struct resp_task *task, const struct lease_view *leas
 static bool step_read(struct resp_task *task, const struct proto_reply *reply,
                       struct resp_writer *writer)
 {
-    const struct resp_order *order = &task->order;
+    const struct resp_action *reconfig = &task->action;
     const struct lease_view *lease = reply->leases[0].key.base != NULL ? &reply->leases[0] : NULL;
-    if (order->verb == RESP_VERB_DEL && lease != NULL) {
+    if (reconfig->verb == RESP_VERB_DEL && lease != NULL) {
         ask_release_of(task, lease);
         return true;
     }
-    if (!is_acquiring(order->verb)) {
-        put_read(order, lease, reply->clock_ms, writer);
+    if (!is_acquiring(reconfig->verb)) {
+        put_read(reconfig, lease, reply->clock_ms, writer);
         return false;
     }
     if (lease == NULL ||
-        (order->verb == RESP_VERB_OBTAIN && slice_equal(value_of(lease), order->value))) {
+        (reconfig->verb == RESP_VERB_OBTAIN && slice_equal(value_of(lease), reconfig->value))) {
         ask_write(task);
         return true;
     }
@@ -224,17 +224,17 @@ static bool step_read(struct resp_task *task, const struct proto_reply *reply,
 static bool step_write(struct resp_task *task, const struct outcome *outcome,
                        struct resp_writer *writer)
 {
-    const struct resp_order *order = &task->order;
+    const struct resp_action *reconfig = &task->action;
     switch (outcome->kind) {
     case OUTCOME_KIND_RELEASED:
         task->released_hash = key_hash(task);
         task->refused_hash = 0;
-        put_styled(order->style, 1, writer);
+        put_styled(reconfig->style, 1, writer);
         return false;
     case OUTCOME_KIND_GRANTED:
     case OUTCOME_KIND_RENEWED:
     case OUTCOME_KIND_REESTABLISHED:
-        put_styled(order->style, 1, writer);
+        put_styled(reconfig->style, 1, writer);
         return false;
     case OUTCOME_KIND_UNAVAILABLE:
     case OUTCOME_KIND_UNKNOWN:
@@ -250,26 +250,26 @@ static bool step_write(struct resp_task *task, const struct outcome *outcome,
     case OUTCOME_KIND_MISMATCH:
         break;
     }
-    if (order->verb == RESP_VERB_DEL) {
+    if (reconfig->verb == RESP_VERB_DEL) {
         ask(task, PROTO_METHOD_OWNER);
         return true;
     }
-    if (outcome->kind == OUTCOME_KIND_MISMATCH && is_deerflow(order->verb)) {
+    if (outcome->kind == OUTCOME_KIND_MISMATCH && is_deerflow(reconfig->verb)) {
         resp_put_error(writer, "INVALID the key is a plain lock: DeerFlow's scripts need keys of "
                                "their own");
-    } else if (is_acquiring(order->verb)) {
+    } else if (is_acquiring(reconfig->verb)) {
         put_held(task, outcome->holder.owner, writer);
     } else {
-        put_styled(order->style, outcome->holder.owner.base == NULL ? -1 : 0, writer);
+        put_styled(reconfig->style, outcome->holder.owner.base == NULL ? -1 : 0, writer);
     }
     return false;
 }
 
 /* `lease` is NULL where the key is absent. */
-static void put_read(const struct resp_order *order, const struct lease_view *lease,
+static void put_read(const struct resp_action *reconfig, const struct lease_view *lease,
                      uint64_t clock_ms, struct resp_writer *writer)
 {
-    enum resp_verb verb = order->verb;
+    enum resp_verb verb = reconfig->verb;
     int64_t left_ms = lease == NULL ? 0 : (int64_t)sub_or_zero_u64(lease->expiry_ms, clock_ms);
     if (verb == RESP_VERB_EXISTS || verb == RESP_VERB_DEL) {
         resp_put_integer(writer, lease != NULL ? 1 : 0);
@@ -278,8 +278,8 @@ static void put_read(const struct resp_order *order, const struct lease_view *le
     } else if (verb == RESP_VERB_TTL) {
         resp_put_integer(writer, lease != NULL ? (left_ms + 500) / 1000 : -2);
     } else if (lease == NULL ||
-               (verb != RESP_VERB_GET && !slice_equal(value_of(lease), order->value))) {
-        if (order->style == RESP_STYLE_SIGNED) {
+               (verb != RESP_VERB_GET && !slice_equal(value_of(lease), reconfig->value))) {
+        if (reconfig->style == RESP_STYLE_SIGNED) {
             resp_put_integer(writer, -3);
         } else {
             resp_put_nil(writer);
@@ -294,19 +294,19 @@ static void put_read(const struct resp_order *order, const struct lease_view *le
     }
 }
 
-static void put_page(const struct resp_order *order, struct resp_table *table,
+static void put_page(const struct resp_action *reconfig, struct resp_table *table,
                      const struct proto_reply *reply, struct resp_writer *writer)
 {
     bool matches[LIST_PAGE_MAX];
     uint32_t lease_count = (uint32_t)min_u64(reply->lease_count, LIST_PAGE_MAX);
     uint32_t match_count = 0;
     for (uint32_t i = 0; i < lease_count; i++) {
-        matches[i] = resp_pattern_matches(order->value, reply->leases[i].key);
+        matches[i] = resp_pattern_matches(reconfig->value, reply->leases[i].key);
         match_count += matches[i] ? 1 : 0;
     }
     uint64_t cursor = 0;
     if (reply->more && lease_count > 0) {
-        cursor = resp_cursor_save(&table->cursors, &table->rng, order->cursor,
+        cursor = resp_cursor_save(&table->cursors, &table->rng, reconfig->cursor,
                                   reply->leases[lease_count - 1].key);
     }
     resp_put_array(writer, 2);
@@ -322,14 +322,14 @@ static void put_page(const struct resp_order *order, struct resp_table *table,
 /* The key could not be acquired; `holder` is its value, or the owner made of that. */
 static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer)
 {
-    const struct resp_order *order = &task->order;
+    const struct resp_action *reconfig = &task->action;
     task->refused_hash = key_hash(task);
-    if (order->token_len > 0 &&
-        slice_starts_with(holder, slice_from(order->value.base, order->token_len))) {
+    if (reconfig->token_len > 0 &&
+        slice_starts_with(holder, slice_from(reconfig->value.base, reconfig->token_len))) {
         resp_put_error(writer, "INVALID the lock is held with this token and other metadata: "
                                "obtain it with the same metadata, or release it first");
     } else {
-        put_styled(order->style, 0, writer);
+        put_styled(reconfig->style, 0, writer);
     }
 }
 
@@ -368,7 +368,7 @@ static void put_failure(const struct proto_reply *reply, struct resp_writer *wri
 /* The value itself where it can be an owner, else the mark and its SHA-256. */
 static struct slice owner_of_value(struct resp_task *task)
 {
-    struct slice value = task->order.value;
+    struct slice value = task->action.value;
     struct violation violation;
     if (owner_validate(value, &violation) == STATUS_OK && value.base[0] != HASHED_MARK) {
         return value;
@@ -394,7 +394,7 @@ static struct slice keep_in(uint8_t *room, struct slice bytes)
 
 static uint64_t key_hash(const struct resp_task *task)
 {
-    return hash64(task->order.database, task->order.key.base, task->order.key.len);
+    return hash64(task->action.database, task->action.key.base, task->action.key.len);
 }
 
 static bool is_acquiring(enum resp_verb verb)

@@ -45,7 +45,7 @@ enum resp_style {
 };
 
 /* What a command asks for. The slices are borrowed from it. */
-struct resp_order {
+struct resp_action {
     enum resp_verb verb;
     enum resp_style style;
     uint32_t database;
@@ -70,7 +70,7 @@ struct resp_table {
 /* One of a connection, used again for each command. Zeroed at first. */
 struct resp_task {
     struct proto_request request; /* the next one; it points into this struct */
-    struct resp_order order;      /* likewise */
+    struct resp_action action;    /* likewise */
     struct key_item item;
     uint64_t identity;
     uint64_t refused_hash;  /* of the key that the last task could not acquire, or 0 */
@@ -82,7 +82,7 @@ struct resp_task {
 
 /* Both return true if task->request is to be submitted, and false once the reply is written. */
 bool resp_task_begin(struct resp_task *task, struct resp_table *table,
-                     const struct resp_order *order, struct resp_writer *writer);
+                     const struct resp_action *reconfig, struct resp_writer *writer);
 bool resp_task_step(struct resp_task *task, struct resp_table *table,
                     const struct proto_reply *reply, struct resp_writer *writer);
 

@@ -19,7 +19,7 @@
 #define MEMBER_FILE_LEN_MAX 256u
 
 /* Why an order was not carried out is said before the caller gives up. */
-#define ORDER_MARGIN_NS (50u * NS_PER_MS)
+#define RECONFIG_MARGIN_NS (50u * NS_PER_MS)
 
 #define FULL_NS (60 * NS_PER_S) /* between two lines about it */
 _Static_assert(REPLICA_MEMBERS_MAX == 64u, "as ROSTER_WHY_FULL has it");
@@ -37,7 +37,7 @@ struct roster {
 };
 
 struct wish {
-    struct dispatch_order order;
+    struct reconfig_call reconfig;
     context_done_cb cb;
     void *call;
 };
@@ -54,7 +54,7 @@ static void save_membership(struct roster *roster);
 static void on_member_written(void *ctx, int error);
 static void on_removed(void *ctx, enum status status);
 static void learn_roles(struct roster *roster, const struct frame_peer *told, uint32_t count);
-static void on_order_done(struct dispatch_order *order, enum status status, const char *text);
+static void on_reconfig_done(struct reconfig_call *call, enum status status, const char *text);
 
 struct roster *roster_create(struct context *context, struct address_book *book)
 {
@@ -334,7 +334,7 @@ static void learn_roles(struct roster *roster, const struct frame_peer *told, ui
 
 /* --- reconfiguration */
 
-enum status roster_reconfigure(struct roster *roster, const struct order *order,
+enum status roster_reconfigure(struct roster *roster, const struct reconfig_request *request,
                                uint64_t deadline_ns, context_done_cb cb, void *call)
 {
     if (roster->context->phase != NODE_PHASE_RUNNING) {
@@ -342,22 +342,22 @@ enum status roster_reconfigure(struct roster *roster, const struct order *order,
     }
     struct wish *wish = xcalloc(1, sizeof *wish);
     *wish = (struct wish){
-        .order = {.order = *order,
-                  .deadline_ns = sub_or_zero_u64(deadline_ns, ORDER_MARGIN_NS),
-                  .on_done = on_order_done},
+        .reconfig = {.request = *request,
+                     .deadline_ns = sub_or_zero_u64(deadline_ns, RECONFIG_MARGIN_NS),
+                     .on_done = on_reconfig_done},
         .cb = cb,
         .call = call,
     };
-    enum status st = dispatch_order(roster->context->dispatch, &wish->order);
+    enum status st = dispatch_reconfigure(roster->context->dispatch, &wish->reconfig);
     if (st != STATUS_OK) {
         free(wish);
     }
     return st;
 }
 
-static void on_order_done(struct dispatch_order *order, enum status status, const char *text)
+static void on_reconfig_done(struct reconfig_call *call, enum status status, const char *text)
 {
-    struct wish *wish = CONTAINER_OF(order, struct wish, order);
+    struct wish *wish = CONTAINER_OF(call, struct wish, call);
     wish->cb(wish->call, status, text);
     free(wish);
 }

@@ -54,7 +54,8 @@ bool roster_is_full(const struct roster *roster);
 void roster_log_full(struct roster *roster, uint64_t refused_id);
 
 /* The answer of a full cluster's leader to a joining node. BUSY: a member is being removed
- * (order_room), so the node should ask again. LIMIT: there is none, which is logged. */
+ * (reconfig_member_to_evict), so the node should ask again. LIMIT: there is none, which is logged.
+ */
 enum status roster_make_room(struct roster *roster, uint64_t newcomer_id);
 
 /* Sends the PEERS frame to all linked peers, or to one. Does nothing unless this node leads. */
@@ -65,7 +66,7 @@ void roster_announce_to(struct roster *roster, uint64_t peer_id);
 void roster_receive(struct roster *roster, struct slice payload);
 
 /* Submits a reconfiguration. Calls `cb` once and later, unless the status is not OK. */
-enum status roster_reconfigure(struct roster *roster, const struct order *order,
+enum status roster_reconfigure(struct roster *roster, const struct reconfig_request *request,
                                uint64_t deadline_ns, context_done_cb cb, void *call);
 
 /* At the end of a turn: stops a node that has left or was removed. */

@@ -6,7 +6,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define ORDER_NS (10 * NS_PER_S) /* then it is given anew */
+#define RECONFIG_NS (10 * NS_PER_S) /* then it is given anew */
 
 struct succession {
     struct context *context;
@@ -38,13 +38,13 @@ bool succession_tick(struct succession *succession, uint64_t now_ns)
     if (succession->ordered_id != 0) {
         return true;
     }
-    struct order order = {.kind = ORDER_KIND_REMOVE,
-                          .id = find_predecessor(succession, ROLE_SPARE)};
-    if (order.id != 0 && roster_reconfigure(succession->roster, &order, now_ns + ORDER_NS, on_done,
-                                            succession) == STATUS_OK) {
-        succession->ordered_id = order.id;
+    struct reconfig_request request = {.kind = RECONFIG_KIND_REMOVE,
+                                       .id = find_predecessor(succession, ROLE_SPARE)};
+    if (request.id != 0 && roster_reconfigure(succession->roster, &request, now_ns + RECONFIG_NS,
+                                              on_done, succession) == STATUS_OK) {
+        succession->ordered_id = request.id;
     }
-    return order.id != 0;
+    return request.id != 0;
 }
 
 /* The leader promotes before it demotes (roles.h), so an even number of voters means that a

@@ -62,8 +62,8 @@ size_t link_frame_len_max(enum frame_type type)
     case FRAME_TYPE_ADMIT_REPLY:
     case FRAME_TYPE_DIGEST:
     case FRAME_TYPE_TRUST_ASK:
-    case FRAME_TYPE_ORDER:
-    case FRAME_TYPE_ORDER_REPLY:
+    case FRAME_TYPE_RECONFIG:
+    case FRAME_TYPE_RECONFIG_REPLY:
     case FRAME_TYPE_ROLE:
         return SMALL_LEN_MAX;
     }

@@ -21,7 +21,7 @@ static struct buf in;
 
 /* The node: one task at a time, which ends when the test says so. */
 static enum status answer;
-static struct order asked_order;
+static struct reconfig_request asked_order;
 static uint64_t asked_id;
 static service_later_cb task_done;
 static void *task;
@@ -35,7 +35,7 @@ static enum status begin_task(service_later_cb cb, void *call)
     return answer;
 }
 
-static enum status on_order(void *ctx, const struct order *order, uint64_t deadline_ns,
+static enum status on_order(void *ctx, const struct reconfig_request *order, uint64_t deadline_ns,
                             service_later_cb cb, void *call)
 {
     (void)ctx;
@@ -122,7 +122,7 @@ static int setup(void **state)
     buf_init(&in, 65536);
     service = service_create(&(struct service_config){
         .loop = bed.loop,
-        .node = {.order = on_order,
+        .node = {.reconfigure = on_order,
                  .cluster_init = on_cluster_init,
                  .hello = on_hello,
                  .join_token = on_join_token,
@@ -239,19 +239,19 @@ static void test_service__orders_reach_the_node_as_they_were_given(void **state)
     (void)state;
     static const struct {
         enum proto_method method;
-        enum order_kind kind;
+        enum reconfig_kind kind;
     } orders[] = {
-        {PROTO_METHOD_CLUSTER_TRANSFER, ORDER_KIND_TRANSFER},
-        {PROTO_METHOD_CLUSTER_REMOVE, ORDER_KIND_REMOVE},
-        {PROTO_METHOD_CLUSTER_REPLACE, ORDER_KIND_REPLACE},
-        {PROTO_METHOD_CLUSTER_LEAVE, ORDER_KIND_LEAVE},
+        {PROTO_METHOD_CLUSTER_TRANSFER, RECONFIG_KIND_TRANSFER},
+        {PROTO_METHOD_CLUSTER_REMOVE, RECONFIG_KIND_REMOVE},
+        {PROTO_METHOD_CLUSTER_REPLACE, RECONFIG_KIND_REPLACE},
+        {PROTO_METHOD_CLUSTER_LEAVE, RECONFIG_KIND_LEAVE},
     };
     for (unsigned i = 0; i < 4; i++) {
-        bool remove = orders[i].kind == ORDER_KIND_REMOVE;
+        bool remove = orders[i].kind == RECONFIG_KIND_REMOVE;
         int fd = send_request(&(struct proto_request){
             .id = 1,
             .method = orders[i].method,
-            .node_id = orders[i].kind == ORDER_KIND_LEAVE ? 0 : 7,
+            .node_id = orders[i].kind == RECONFIG_KIND_LEAVE ? 0 : 7,
             .force = remove,
             .dry_run = !remove,
         });

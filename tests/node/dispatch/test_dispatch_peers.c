@@ -37,24 +37,24 @@ static void test_dispatch__a_spare_that_was_silent_is_there_again(void **state)
     assert_true(link_up_at_leader(sim, spare));
 }
 
-static void on_ordered(struct dispatch_order *order, enum status status, const char *text)
+static void on_ordered(struct reconfig_call *order, enum status status, const char *text)
 {
     (void)text;
     *(enum status *)order->ctx = status;
 }
 
 /* What the node answers to an order that may take so long. */
-static enum status give(struct sim_node *node, struct order asked, uint64_t ms)
+static enum status give(struct sim_node *node, struct reconfig_request asked, uint64_t ms)
 {
     struct sim *sim = node->sim;
     enum status status = STATUS_BUSY;
-    struct dispatch_order order = {
-        .order = asked,
+    struct reconfig_call order = {
+        .request = asked,
         .deadline_ns = sim->clock.now_ns + ms * SIM_MS,
         .on_done = on_ordered,
         .ctx = &status,
     };
-    assert_int_equal(dispatch_order(node->dispatch, &order), STATUS_OK);
+    assert_int_equal(dispatch_reconfigure(node->dispatch, &order), STATUS_OK);
     sim_turn_soon(node);
     bed_run(sim, ms + 50);
     return status;
@@ -62,12 +62,12 @@ static enum status give(struct sim_node *node, struct order asked, uint64_t ms)
 
 static enum status leave(struct sim_node *node, uint64_t ms)
 {
-    return give(node, (struct order){.kind = ORDER_KIND_LEAVE}, ms);
+    return give(node, (struct reconfig_request){.kind = RECONFIG_KIND_LEAVE}, ms);
 }
 
 static enum status remove_member(struct sim_node *node, uint64_t id, uint64_t ms)
 {
-    return give(node, (struct order){.kind = ORDER_KIND_REMOVE, .id = id}, ms);
+    return give(node, (struct reconfig_request){.kind = RECONFIG_KIND_REMOVE, .id = id}, ms);
 }
 
 static bool has_left(const struct sim_node *node)
@@ -133,20 +133,20 @@ static void test_dispatch__who_was_told_that_he_has_left_has_left(void **state)
     uint64_t leader_id = bed_leader(sim)->node_id;
     bed_hold_up(sim, bed_leader(sim));
     enum status status = STATUS_BUSY;
-    struct dispatch_order order = {
-        .order.kind = ORDER_KIND_LEAVE,
+    struct reconfig_call order = {
+        .request.kind = RECONFIG_KIND_LEAVE,
         .deadline_ns = sim->clock.now_ns + 1000 * SIM_MS,
         .on_done = on_ordered,
         .ctx = &status,
     };
-    assert_int_equal(dispatch_order(spare->dispatch, &order), STATUS_OK);
+    assert_int_equal(dispatch_reconfigure(spare->dispatch, &order), STATUS_OK);
     sim_turn_soon(spare);
     bed_run(sim, 10);
 
     struct frame_role_told role = {.term = 1000000, .member = false};
-    struct frame_order_reply reply = {
+    struct frame_reconfig_reply reply = {
         .ticket = order.ticket,
-        .state = ORDER_STATE_UNDER_WAY,
+        .state = RECONFIG_STATE_UNDER_WAY,
         .text = slice_text("it is taken out"),
     };
     struct buf frame;
@@ -155,8 +155,8 @@ static void test_dispatch__who_was_told_that_he_has_left_has_left(void **state)
     dispatch_receive(spare->dispatch, leader_id, FRAME_TYPE_ROLE, buf_slice(&frame),
                      sim->clock.now_ns);
     buf_clear(&frame);
-    frame_order_reply_encode(&reply, &frame);
-    dispatch_receive(spare->dispatch, leader_id, FRAME_TYPE_ORDER_REPLY, buf_slice(&frame),
+    frame_reconfig_reply_encode(&reply, &frame);
+    dispatch_receive(spare->dispatch, leader_id, FRAME_TYPE_RECONFIG_REPLY, buf_slice(&frame),
                      sim->clock.now_ns);
     buf_deinit(&frame);
     sim_turn_soon(spare);
@@ -197,13 +197,13 @@ static void test_dispatch__an_order_that_was_refused_is_not_done(void **state)
     set_distance(bed_leader(sim), follower, 75);
     bed_run(sim, 1000);
     enum status status = STATUS_BUSY;
-    struct dispatch_order order = {
-        .order = {.kind = ORDER_KIND_REMOVE, .id = id},
+    struct reconfig_call order = {
+        .request = {.kind = RECONFIG_KIND_REMOVE, .id = id},
         .deadline_ns = sim->clock.now_ns + 3000 * SIM_MS,
         .on_done = on_ordered,
         .ctx = &status,
     };
-    assert_int_equal(dispatch_order(follower->dispatch, &order), STATUS_OK);
+    assert_int_equal(dispatch_reconfigure(follower->dispatch, &order), STATUS_OK);
     sim_turn_soon(follower);
     bed_run(sim, 90);
     sim_kill(spare);
@@ -221,13 +221,13 @@ static void test_dispatch__a_refusal_does_not_speak_for_who_did_not_answer(void 
     set_distance(leader, follower, 75);
     bed_run(sim, 1000);
     enum status status = STATUS_BUSY;
-    struct dispatch_order order = {
-        .order = {.kind = ORDER_KIND_REMOVE, .id = sim->nodes[BED_SPARE].node_id},
+    struct reconfig_call order = {
+        .request = {.kind = RECONFIG_KIND_REMOVE, .id = sim->nodes[BED_SPARE].node_id},
         .deadline_ns = sim->clock.now_ns + 5000 * SIM_MS,
         .on_done = on_ordered,
         .ctx = &status,
     };
-    assert_int_equal(dispatch_order(follower->dispatch, &order), STATUS_OK);
+    assert_int_equal(dispatch_reconfigure(follower->dispatch, &order), STATUS_OK);
     sim_turn_soon(follower);
     bed_run(sim, 50);
     sim_kill(leader);
@@ -235,12 +235,12 @@ static void test_dispatch__a_refusal_does_not_speak_for_who_did_not_answer(void 
     assert_int_equal(status, STATUS_UNKNOWN);
 }
 
-static void answer(struct sim_node *node, uint64_t leader_id, struct frame_order_reply reply)
+static void answer(struct sim_node *node, uint64_t leader_id, struct frame_reconfig_reply reply)
 {
     struct buf frame;
     buf_init(&frame, 1024);
-    frame_order_reply_encode(&reply, &frame);
-    dispatch_receive(node->dispatch, leader_id, FRAME_TYPE_ORDER_REPLY, buf_slice(&frame),
+    frame_reconfig_reply_encode(&reply, &frame);
+    dispatch_receive(node->dispatch, leader_id, FRAME_TYPE_RECONFIG_REPLY, buf_slice(&frame),
                      node->sim->clock.now_ns);
     buf_deinit(&frame);
 }
@@ -253,18 +253,18 @@ static void test_dispatch__a_late_refusal_does_not_end_what_has_begun(void **sta
     uint64_t leader_id = bed_leader(sim)->node_id;
     bed_hold_up(sim, spare);
     enum status status = STATUS_BUSY;
-    struct dispatch_order order = {
-        .order = {.kind = ORDER_KIND_REPLACE, .id = 7},
+    struct reconfig_call order = {
+        .request = {.kind = RECONFIG_KIND_REPLACE, .id = 7},
         .deadline_ns = sim->clock.now_ns + 200 * SIM_MS,
         .on_done = on_ordered,
         .ctx = &status,
     };
-    assert_int_equal(dispatch_order(spare->dispatch, &order), STATUS_OK);
+    assert_int_equal(dispatch_reconfigure(spare->dispatch, &order), STATUS_OK);
     uint64_t ticket = order.ticket;
     answer(spare, leader_id,
-           (struct frame_order_reply){.ticket = ticket, .state = ORDER_STATE_UNDER_WAY});
+           (struct frame_reconfig_reply){.ticket = ticket, .state = RECONFIG_STATE_UNDER_WAY});
     answer(spare, leader_id,
-           (struct frame_order_reply){.ticket = ticket, .status = STATUS_INVALID});
+           (struct frame_reconfig_reply){.ticket = ticket, .status = STATUS_INVALID});
     sim_turn_soon(spare);
     bed_run(sim, 10);
     assert_int_equal(status, STATUS_BUSY);
@@ -279,7 +279,7 @@ static void test_dispatch__an_order_without_an_answer_may_be_done(void **state)
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
     set_distance(bed_leader(sim), spare, 75);
-    struct order dry = {.kind = ORDER_KIND_LEAVE, .dry_run = true};
+    struct reconfig_request dry = {.kind = RECONFIG_KIND_LEAVE, .dry_run = true};
     assert_int_equal(give(spare, dry, 10), STATUS_NO_LEADER); /* which changes nothing */
     uint64_t spare_id = spare->node_id; /* its machine may join again, under another id */
     assert_int_equal(leave(spare, 10), STATUS_UNKNOWN);
@@ -305,13 +305,13 @@ static void test_dispatch__an_order_outlives_a_leader_that_did_not_answer(void *
     bed_run(sim, 1000);
     sim->network.ways[leader->idx][spares[0]->idx].delay_ns = 500 * SIM_MS;
     enum status status = STATUS_BUSY;
-    struct dispatch_order order = {
-        .order = {.kind = ORDER_KIND_REMOVE, .id = id},
+    struct reconfig_call order = {
+        .request = {.kind = RECONFIG_KIND_REMOVE, .id = id},
         .deadline_ns = sim->clock.now_ns + 5000 * SIM_MS,
         .on_done = on_ordered,
         .ctx = &status,
     };
-    assert_int_equal(dispatch_order(spares[0]->dispatch, &order), STATUS_OK);
+    assert_int_equal(dispatch_reconfigure(spares[0]->dispatch, &order), STATUS_OK);
     sim_turn_soon(spares[0]);
     bed_run(sim, 50);
     assert_false(is_listed(sim, id));

@@ -48,10 +48,10 @@ static void draw(struct picture *picture, const char *text)
 
 struct row {
     const char *picture;
-    struct order order;
+    struct reconfig_request order;
     enum status status;
-    enum order_state state;
-    enum order_step step;
+    enum reconfig_state state;
+    enum reconfig_step step;
     const char *text; /* a part of it */
 };
 
@@ -61,8 +61,8 @@ static void judge_rows(const struct row *rows, size_t count)
         const struct row *row = &rows[i];
         struct picture picture;
         draw(&picture, row->picture);
-        struct order_verdict verdict;
-        order_judge(&row->order, &picture.view, TERM, &verdict);
+        struct reconfig_verdict verdict;
+        reconfig_validate(&row->order, &picture.view, TERM, &verdict);
         if (verdict.status != row->status || verdict.step != row->step ||
             (row->status == STATUS_OK && verdict.state != row->state) ||
             strstr(verdict.text, row->text) == NULL) {
@@ -74,28 +74,28 @@ static void judge_rows(const struct row *rows, size_t count)
 }
 #define JUDGE(rows) judge_rows(rows, sizeof(rows) / sizeof(rows)[0])
 
-#define DONE      STATUS_OK, ORDER_STATE_DONE, ORDER_STEP_NONE
-#define UNDER_WAY STATUS_OK, ORDER_STATE_UNDER_WAY
-#define NEVER     STATUS_INVALID, (enum order_state)0, ORDER_STEP_NONE
-#define NOT_NOW   STATUS_HINDERED, (enum order_state)0, ORDER_STEP_NONE
+#define DONE      STATUS_OK, RECONFIG_STATE_DONE, RECONFIG_STEP_NONE
+#define UNDER_WAY STATUS_OK, RECONFIG_STATE_UNDER_WAY
+#define NEVER     STATUS_INVALID, (enum reconfig_state)0, RECONFIG_STEP_NONE
+#define NOT_NOW   STATUS_HINDERED, (enum reconfig_state)0, RECONFIG_STEP_NONE
 #define ORDER(what, whom, ...)                                                                     \
     {                                                                                              \
-        .kind = ORDER_KIND_##what, .id = (whom), __VA_ARGS__                                       \
+        .kind = RECONFIG_KIND_##what, .id = (whom), __VA_ARGS__                                       \
     }
 
 static void test_reconfig_plan__transfer(void **state)
 {
     (void)state;
     const struct row rows[] = {
-        {"1V* 2V 3V", ORDER(TRANSFER, 0, ), UNDER_WAY, ORDER_STEP_TRANSFER, "another voter"},
-        {"1V* 2V 3V", ORDER(TRANSFER, 2, ), UNDER_WAY, ORDER_STEP_TRANSFER, "0002"},
-        {"1V* 2V 3V", ORDER(TRANSFER, 2, .term = TERM), UNDER_WAY, ORDER_STEP_TRANSFER, "0002"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 0, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, "another voter"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 2, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, "0002"},
+        {"1V* 2V 3V", ORDER(TRANSFER, 2, .term = TERM), UNDER_WAY, RECONFIG_STEP_TRANSFER, "0002"},
         {"1V* 2V 3V", ORDER(TRANSFER, 2, .begun = true, .term = TERM), NOT_NOW, "still leads"},
         {"1V* 2V 3V", ORDER(TRANSFER, 0, .begun = true, .term = TERM), NOT_NOW, "still leads"},
         {"1V 2V* 3V", ORDER(TRANSFER, 2, .begun = true, .term = TERM - 1), DONE, "0002 leads"},
         {"1V* 2V~ 3V", ORDER(TRANSFER, 2, ), NOT_NOW, "behind"},
         {"1V* 2V~ 3V", ORDER(TRANSFER, 2, .dry_run = true), NOT_NOW, "behind"},
-        {"1V* 2V~ 3V", ORDER(TRANSFER, 0, ), UNDER_WAY, ORDER_STEP_TRANSFER, "another voter"},
+        {"1V* 2V~ 3V", ORDER(TRANSFER, 0, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, "another voter"},
         {"1V* 2V~ 3V-", ORDER(TRANSFER, 0, ), NOT_NOW, "none can become the leader"},
         {"1V* 2V 3V", ORDER(TRANSFER, 1, ), DONE, "0001 leads already"},
         {"1V* 2V 3V", ORDER(TRANSFER, 1, .dry_run = true), DONE, "0001 leads already"},
@@ -105,8 +105,8 @@ static void test_reconfig_plan__transfer(void **state)
         {"1V* 2S", ORDER(TRANSFER, 0, ), NOT_NOW, "none can become the leader"},
         {"1V 2V* 3V", ORDER(TRANSFER, 0, .term = TERM - 1), DONE, "0002 leads"},
         {"1V 2V* 3V", ORDER(TRANSFER, 2, .term = TERM - 1), DONE, "0002 leads"},
-        {"1V 2V* 3V", ORDER(TRANSFER, 3, .term = TERM - 1), STATUS_HINDERED, ORDER_STATE_DONE,
-         ORDER_STEP_NONE, "0002 leads"},
+        {"1V 2V* 3V", ORDER(TRANSFER, 3, .term = TERM - 1), STATUS_HINDERED, RECONFIG_STATE_DONE,
+         RECONFIG_STEP_NONE, "0002 leads"},
     };
     JUDGE(rows);
 }
@@ -122,22 +122,27 @@ static void test_reconfig_plan__remove(void **state)
         {"1V* 2V 3V", ORDER(REMOVE, 3, .term = TERM - 1), NEVER, "must be unreachable"},
         {"1V* 2V 3V-", ORDER(REMOVE, 1, .force = true), NEVER, "transfer leadership first"},
         {"1V* 2V 3V", ORDER(REMOVE, 3, ), NEVER, "--force"},
-        {"1V* 2V 3V", ORDER(REMOVE, 3, .force = true), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 1"},
+        {"1V* 2V 3V", ORDER(REMOVE, 3, .force = true), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+         "remain: 1"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, ), NOT_NOW, "only 1 would remain"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, .dry_run = true), NOT_NOW, "--force"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, .begun = true), NOT_NOW, "--force"},
-        {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 1"},
-        {"1V* 2V 3V 4V 5V-", ORDER(REMOVE, 5, ), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 3"},
-        {"1V* 2V 3V- 4S~", ORDER(REMOVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "4 is catching up"},
-        {"1V* 2V 3V- 4s", ORDER(REMOVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "4 is catching up"},
+        {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+         "remain: 1"},
+        {"1V* 2V 3V 4V 5V-", ORDER(REMOVE, 5, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "remain: 3"},
+        {"1V* 2V 3V- 4S~", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+         "4 is catching up"},
+        {"1V* 2V 3V- 4s", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "4 is catching up"},
         {"1V* 2V 3V- 4s-", ORDER(REMOVE, 3, ), NOT_NOW, "--force"},
-        {"1V* 2V 3V- 4S", ORDER(REMOVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "4 becomes a"},
-        {"1V* 2V 3S-", ORDER(REMOVE, 3, .begun = true), UNDER_WAY, ORDER_STEP_TAKE_OUT, "removed"},
-        {"1V* 2V- 3V 4s-", ORDER(REMOVE, 4, ), UNDER_WAY, ORDER_STEP_TAKE_OUT, "removed"},
+        {"1V* 2V 3V- 4S", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "4 becomes a"},
+        {"1V* 2V 3S-", ORDER(REMOVE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_TAKE_OUT,
+         "removed"},
+        {"1V* 2V- 3V 4s-", ORDER(REMOVE, 4, ), UNDER_WAY, RECONFIG_STEP_TAKE_OUT, "removed"},
         {"1V* 2V 3V-", ORDER(REMOVE, 2, .force = true), NOT_NOW, "start 0000000000000003 first"},
-        {"1V* 2V 3V- 4S", ORDER(REMOVE, 2, .force = true), UNDER_WAY, ORDER_STEP_RELIEVE, "0004"},
+        {"1V* 2V 3V- 4S", ORDER(REMOVE, 2, .force = true), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+         "0004"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true, .dry_run = true), STATUS_OK,
-         ORDER_STATE_PLANNED, ORDER_STEP_NONE, "can be done: 0000000000000003 is demoted"},
+         RECONFIG_STATE_PLANNED, RECONFIG_STEP_NONE, "can be done: 0000000000000003 is demoted"},
     };
     JUDGE(rows);
 }
@@ -146,8 +151,8 @@ static void test_reconfig_plan__replace(void **state)
 {
     (void)state;
     const struct row rows[] = {
-        {"1V* 2V 3V- 4S", ORDER(REPLACE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "0004 becomes a"},
-        {"1V* 2V 3V~ 4S", ORDER(REPLACE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "0004 becomes a"},
+        {"1V* 2V 3V- 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "0004 becomes a"},
+        {"1V* 2V 3V~ 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "0004 becomes a"},
         {"1V* 2V 3V 4S", ORDER(REPLACE, 3, ), NEVER, "unreachable or far behind"},
         {"1V* 2V 3V- 4S~", ORDER(REPLACE, 3, ), NOT_NOW, "no standby is reachable"},
         {"1V* 2V 3V- 4S<", ORDER(REPLACE, 3, ), NOT_NOW, "reachable and up to date"},
@@ -157,7 +162,7 @@ static void test_reconfig_plan__replace(void **state)
         {"1V* 2V 3S- 4V", ORDER(REPLACE, 3, .term = TERM - 1), DONE,
          "not a voter; there are 3 voters"},
         {"1V* 2V 3V", ORDER(REPLACE, 9, .term = TERM - 1), DONE, "is not a voter"},
-        {"1V* 2V 3V 4V", ORDER(REPLACE, 3, .begun = true), UNDER_WAY, ORDER_STEP_RELIEVE, ""},
+        {"1V* 2V 3V 4V", ORDER(REPLACE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_RELIEVE, ""},
     };
     JUDGE(rows);
 }
@@ -168,14 +173,15 @@ static void test_reconfig_plan__leave(void **state)
     const struct row rows[] = {
         {"1V*", ORDER(LEAVE, 1, ), NOT_NOW, "only member"},
         {"1V* 2S~", ORDER(LEAVE, 1, ), NOT_NOW, "whole log"},
-        {"1V* 2S", ORDER(LEAVE, 1, ), UNDER_WAY, ORDER_STEP_RELIEVE, "0002 becomes a"},
-        {"1V* 2V", ORDER(LEAVE, 1, ), UNDER_WAY, ORDER_STEP_TRANSFER, ""},
-        {"1V* 2V 3V", ORDER(LEAVE, 3, ), UNDER_WAY, ORDER_STEP_RELIEVE, "remain: 1"},
+        {"1V* 2S", ORDER(LEAVE, 1, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "0002 becomes a"},
+        {"1V* 2V", ORDER(LEAVE, 1, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, ""},
+        {"1V* 2V 3V", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "remain: 1"},
         {"1V* 2V 3V-", ORDER(LEAVE, 2, ), NOT_NOW, "start 0000000000000003 first"},
         {"1V* 2V 3V-", ORDER(LEAVE, 1, ), NOT_NOW, "start 0000000000000003 first"},
-        {"1V* 2V 3S", ORDER(LEAVE, 3, ), UNDER_WAY, ORDER_STEP_TAKE_OUT, "being removed"},
-        {"1V* 2V", ORDER(LEAVE, 3, ), UNDER_WAY, ORDER_STEP_TELL, "has to confirm"},
-        {"1V* 2V", ORDER(LEAVE, 3, .begun = true), UNDER_WAY, ORDER_STEP_TELL, "has to confirm"},
+        {"1V* 2V 3S", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_TAKE_OUT, "being removed"},
+        {"1V* 2V", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_NOTIFY, "has to confirm"},
+        {"1V* 2V", ORDER(LEAVE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_NOTIFY,
+         "has to confirm"},
     };
     JUDGE(rows);
 }
@@ -184,17 +190,18 @@ static void test_reconfig_plan__leave(void **state)
 
 static void encode(enum frame_type type, struct buf *out)
 {
-    const struct frame_order order = {
+    const struct frame_reconfig order = {
         .ticket = 6,
-        .order = {.kind = ORDER_KIND_REMOVE, .id = 7, .force = true, .begun = true, .term = 8}};
-    const struct frame_order_reply reply = {.ticket = 6,
+        .request = {
+            .kind = RECONFIG_KIND_REMOVE, .id = 7, .force = true, .begun = true, .term = 8}};
+    const struct frame_reconfig_reply reply = {.ticket = 6,
                                             .status = STATUS_OK,
-                                            .state = ORDER_STATE_UNDER_WAY,
+                                            .state = RECONFIG_STATE_UNDER_WAY,
                                             .text = slice_text("it goes on")};
-    if (type == FRAME_TYPE_ORDER) {
-        frame_order_encode(&order, out);
-    } else if (type == FRAME_TYPE_ORDER_REPLY) {
-        frame_order_reply_encode(&reply, out);
+    if (type == FRAME_TYPE_RECONFIG) {
+        frame_reconfig_encode(&order, out);
+    } else if (type == FRAME_TYPE_RECONFIG_REPLY) {
+        frame_reconfig_reply_encode(&reply, out);
     } else {
         frame_role_encode(&(struct frame_role_told){.term = 8, .member = true}, out);
     }
@@ -204,16 +211,17 @@ static void encode(enum frame_type type, struct buf *out)
 static enum status decode(enum frame_type type, struct slice payload)
 {
     struct buf again = {.len_max = 4096};
-    struct frame_order order;
-    struct frame_order_reply reply = {.status = STATUS_OK};
+    struct frame_reconfig order;
+    struct frame_reconfig_reply reply = {.status = STATUS_OK};
     struct frame_role_told role;
-    enum status st = type == FRAME_TYPE_ORDER         ? frame_order_decode(payload, &order)
-                     : type == FRAME_TYPE_ORDER_REPLY ? frame_order_reply_decode(payload, &reply)
-                                                      : frame_role_decode(payload, &role);
-    if (st == STATUS_OK && type == FRAME_TYPE_ORDER) {
-        frame_order_encode(&order, &again);
-    } else if (st == STATUS_OK && type == FRAME_TYPE_ORDER_REPLY) {
-        frame_order_reply_encode(&reply, &again);
+    enum status st = type == FRAME_TYPE_RECONFIG ? frame_reconfig_decode(payload, &order)
+                     : type == FRAME_TYPE_RECONFIG_REPLY
+                         ? frame_reconfig_reply_decode(payload, &reply)
+                         : frame_role_decode(payload, &role);
+    if (st == STATUS_OK && type == FRAME_TYPE_RECONFIG) {
+        frame_reconfig_encode(&order, &again);
+    } else if (st == STATUS_OK && type == FRAME_TYPE_RECONFIG_REPLY) {
+        frame_reconfig_reply_encode(&reply, &again);
     } else if (st == STATUS_OK) {
         frame_role_encode(&role, &again);
     }
@@ -230,28 +238,29 @@ static void test_reconfig_plan__who_has_been_dead_the_longest_makes_room(void **
     struct picture picture;
     draw(&picture, "1V* 2V- 3S- 4s- 5s- 6s- 7s");
     for (unsigned i = 1; i < 6; i++) {
-        picture.members[i].dead_ns = ORDER_DEAD_NS - 1;
+        picture.members[i].dead_ns = RECONFIG_DEAD_NS - 1;
     }
-    picture.members[1].dead_ns = picture.members[2].dead_ns = 9 * ORDER_DEAD_NS; /* have a role */
-    assert_int_equal(order_room(&picture.view, 9), 0);
-    picture.members[4].dead_ns = ORDER_DEAD_NS;
-    assert_int_equal(order_room(&picture.view, 9), 5);
-    picture.members[3].dead_ns = picture.members[5].dead_ns = ORDER_DEAD_NS + 1;
-    assert_int_equal(order_room(&picture.view, 9), 4);
+    picture.members[1].dead_ns = picture.members[2].dead_ns =
+        9 * RECONFIG_DEAD_NS; /* have a role */
+    assert_int_equal(reconfig_member_to_evict(&picture.view, 9), 0);
+    picture.members[4].dead_ns = RECONFIG_DEAD_NS;
+    assert_int_equal(reconfig_member_to_evict(&picture.view, 9), 5);
+    picture.members[3].dead_ns = picture.members[5].dead_ns = RECONFIG_DEAD_NS + 1;
+    assert_int_equal(reconfig_member_to_evict(&picture.view, 9), 4);
 
     /* An ephemeral member goes first when it is dead; alive, last and only for a lasting one. */
     uint64_t id = picture.members[6].id = node_id_ephemeral(7);
-    assert_int_equal(order_room(&picture.view, 9), 4);
+    assert_int_equal(reconfig_member_to_evict(&picture.view, 9), 4);
     picture.members[6].dead_ns = 1;
-    assert_int_equal(order_room(&picture.view, node_id_ephemeral(9)), id);
-    assert_int_equal(order_dead_ephemeral(&picture.view), 0);
-    picture.members[6].dead_ns = ORDER_EPHEMERAL_DEAD_NS;
-    assert_int_equal(order_dead_ephemeral(&picture.view), id);
+    assert_int_equal(reconfig_member_to_evict(&picture.view, node_id_ephemeral(9)), id);
+    assert_int_equal(reconfig_dead_ephemeral(&picture.view), 0);
+    picture.members[6].dead_ns = RECONFIG_EPHEMERAL_DEAD_NS;
+    assert_int_equal(reconfig_dead_ephemeral(&picture.view), id);
     for (unsigned i = 3; i < 7; i++) {
         picture.members[i].dead_ns = 0;
     }
-    assert_int_equal(order_room(&picture.view, node_id_ephemeral(9)), 0);
-    assert_int_equal(order_room(&picture.view, 9), id);
+    assert_int_equal(reconfig_member_to_evict(&picture.view, node_id_ephemeral(9)), 0);
+    assert_int_equal(reconfig_member_to_evict(&picture.view, 9), id);
 }
 
 static void test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_exact(void **state)
@@ -259,10 +268,10 @@ static void test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_e
     (void)state;
     static const char *const names[] = {"order", "order_reply", "role"};
     struct golden *golden = golden_open("order_frames.hex");
-    for (int type = FRAME_TYPE_ORDER; type <= FRAME_TYPE_ROLE; type++) {
+    for (int type = FRAME_TYPE_RECONFIG; type <= FRAME_TYPE_ROLE; type++) {
         struct buf bytes = {.len_max = 4096};
         encode((enum frame_type)type, &bytes);
-        assert_true(golden_matches(golden, names[type - FRAME_TYPE_ORDER], buf_slice(&bytes)));
+        assert_true(golden_matches(golden, names[type - FRAME_TYPE_RECONFIG], buf_slice(&bytes)));
         assert_int_equal(decode((enum frame_type)type, buf_slice(&bytes)), STATUS_OK);
         for (size_t len = 0; len < bytes.len; len++) {
             uint8_t *cut = malloc(len > 0 ? len : 1); /* so that a sanitizer sees its end */
@@ -285,16 +294,16 @@ static void test_reconfig_plan__a_text_drives_no_terminal(void **state)
 {
     (void)state;
     struct buf bytes = {.len_max = 4096};
-    encode(FRAME_TYPE_ORDER_REPLY, &bytes);
+    encode(FRAME_TYPE_RECONFIG_REPLY, &bytes);
     bytes.base[bytes.len - 1] = 0x1b;
-    assert_int_equal(decode(FRAME_TYPE_ORDER_REPLY, buf_slice(&bytes)), STATUS_MALFORMED);
+    assert_int_equal(decode(FRAME_TYPE_RECONFIG_REPLY, buf_slice(&bytes)), STATUS_MALFORMED);
     bytes.base[bytes.len - 1] = 'x';
-    while (bytes.len < 11 + ORDER_TEXT_LEN - 1) {
+    while (bytes.len < 11 + RECONFIG_TEXT_LEN - 1) {
         buf_append_u8(&bytes, 'x');
     }
-    assert_int_equal(decode(FRAME_TYPE_ORDER_REPLY, buf_slice(&bytes)), STATUS_OK);
+    assert_int_equal(decode(FRAME_TYPE_RECONFIG_REPLY, buf_slice(&bytes)), STATUS_OK);
     buf_append_u8(&bytes, 'x');
-    assert_int_equal(decode(FRAME_TYPE_ORDER_REPLY, buf_slice(&bytes)), STATUS_MALFORMED);
+    assert_int_equal(decode(FRAME_TYPE_RECONFIG_REPLY, buf_slice(&bytes)), STATUS_MALFORMED);
     buf_deinit(&bytes);
 }
 
@@ -303,12 +312,12 @@ static void test_reconfig_plan__a_hindrance_arrives_as_one(void **state)
 {
     (void)state;
     struct buf bytes = {.len_max = 4096};
-    frame_order_reply_encode(&(struct frame_order_reply){.ticket = 7,
+    frame_reconfig_reply_encode(&(struct frame_reconfig_reply){.ticket = 7,
                                                          .status = STATUS_HINDERED,
                                                          .text = slice_text("start 2 first")},
                              &bytes);
-    struct frame_order_reply reply;
-    assert_int_equal(frame_order_reply_decode(buf_slice(&bytes), &reply), STATUS_OK);
+    struct frame_reconfig_reply reply;
+    assert_int_equal(frame_reconfig_reply_decode(buf_slice(&bytes), &reply), STATUS_OK);
     assert_int_equal(reply.status, STATUS_HINDERED);
     assert_true(slice_equal(reply.text, slice_text("start 2 first")));
     buf_deinit(&bytes);

@@ -89,8 +89,8 @@ static void encode(enum frame_type type, struct buf *out)
     case FRAME_TYPE_GOSSIP:
         frame_gossip_encode(&sent_gossip, out);
         return;
-    case FRAME_TYPE_ORDER: /* these have a test of their own, test_orders */
-    case FRAME_TYPE_ORDER_REPLY:
+    case FRAME_TYPE_RECONFIG: /* these have a test of their own, test_orders */
+    case FRAME_TYPE_RECONFIG_REPLY:
     case FRAME_TYPE_ROLE:
     case FRAME_TYPE_HELLO:
     case FRAME_TYPE_WELCOME:
