@@ -32,7 +32,7 @@ void keeper_wake(struct tenure_keeper *keeper)
 }
 
 /* The lock is held, but while the event is handled. */
-static void tell(struct tenure_keeper *keeper, const struct lease_set_event *news)
+static void notify(struct tenure_keeper *keeper, const struct lease_set_event *news)
 {
     struct buf id; /* the entry may go meanwhile */
     buf_init(&id, news->entry->id.len);
@@ -70,7 +70,7 @@ static void *run_teller(void *ctx)
         struct lease_set_event news;
         if (lease_set_news(&keeper->lease_set, tenure_now_ns(), &news)) {
             if (keeper->options.on_event != NULL) {
-                tell(keeper, &news);
+                notify(keeper, &news);
             } else if (news.is_final && news.entry->acquires == 0) {
                 /* Nobody will ever drop it. */
                 struct lease_set_entry *entry =

@@ -26,7 +26,7 @@ bool held_lease_is_later(struct position a, struct position b)
 
 void held_lease_init(struct held_lease *lease)
 {
-    *lease = (struct held_lease){.state = HELD_LEASE_STATE_NONE, .told = HELD_LEASE_STATE_NONE};
+    *lease = (struct held_lease){.state = HELD_LEASE_STATE_NONE, .reported = HELD_LEASE_STATE_NONE};
 }
 
 uint64_t held_lease_ask(struct held_lease *lease, uint64_t sent_ns, uint64_t ttl_ms)
@@ -96,9 +96,9 @@ void held_lease_not_done(struct held_lease *lease, uint64_t number)
 void held_lease_let_go(struct held_lease *lease)
 {
     lease->state = HELD_LEASE_STATE_NONE;
-    lease->told = HELD_LEASE_STATE_NONE;
+    lease->reported = HELD_LEASE_STATE_NONE;
     lease->token = 0;
-    lease->told_token = 0;
+    lease->reported_token = 0;
     lease->lost_token = 0;
     lease->let_go = lease->asked;
 }
@@ -137,8 +137,8 @@ uint64_t held_lease_renew_ns(const struct held_lease *lease, uint64_t now_ns)
 
 bool held_lease_has_news(const struct held_lease *lease)
 {
-    return lease->lost_token != 0 || lease->state != lease->told ||
-           lease->token != lease->told_token;
+    return lease->lost_token != 0 || lease->state != lease->reported ||
+           lease->token != lease->reported_token;
 }
 
 bool held_lease_news(struct held_lease *lease, uint64_t now_ns, enum held_lease_state *out_state)
@@ -148,10 +148,10 @@ bool held_lease_news(struct held_lease *lease, uint64_t now_ns, enum held_lease_
         return false;
     }
     bool lost = lease->lost_token != 0;
-    lease->told = lost ? HELD_LEASE_STATE_LOST : lease->state;
-    lease->told_token = lost ? lease->lost_token : lease->token;
+    lease->reported = lost ? HELD_LEASE_STATE_LOST : lease->state;
+    lease->reported_token = lost ? lease->lost_token : lease->token;
     lease->lost_token = 0;
-    *out_state = lease->told;
+    *out_state = lease->reported;
     return true;
 }
 
@@ -200,8 +200,8 @@ static void overtake(struct held_lease *lease, const struct held_lease_answer *a
         lease->state = HELD_LEASE_STATE_LOST;
         lease->is_final = true;
         lease->token = answer->outcome->token;
-    } else if (is_held(lease) && lease->told == HELD_LEASE_STATE_LOST) {
-        lease->told = HELD_LEASE_STATE_NONE; /* he thinks that he has it again */
+    } else if (is_held(lease) && lease->reported == HELD_LEASE_STATE_LOST) {
+        lease->reported = HELD_LEASE_STATE_NONE; /* he thinks that he has it again */
     }
 }
 
@@ -221,7 +221,7 @@ static void extend(struct held_lease *lease, const struct held_lease_answer *ans
     lease->state = HELD_LEASE_STATE_SAFE;
     if (granted) { /* whoever acquired it knows better than what he was told, or was not */
         lease->lost_token = 0;
-        lease->told = HELD_LEASE_STATE_NONE;
+        lease->reported = HELD_LEASE_STATE_NONE;
     }
     lease->is_final = false;
     lease->token = answer->outcome->token;
@@ -251,7 +251,7 @@ static void refuse(struct held_lease *lease, const struct held_lease_answer *ans
 
 static void lose(struct held_lease *lease)
 {
-    if (is_held(lease) && lease->told != HELD_LEASE_STATE_LOST) {
+    if (is_held(lease) && lease->reported != HELD_LEASE_STATE_LOST) {
         lease->lost_token = lease->token;
     }
     lease->state = HELD_LEASE_STATE_LOST;

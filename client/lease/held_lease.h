@@ -44,10 +44,10 @@ struct held_lease_open {
 
 struct held_lease {
     enum held_lease_state state;
-    enum held_lease_state told; /* by held_lease_news */
-    uint64_t told_token;        /* with that */
-    uint64_t lost_token;        /* of a loss that was not told yet, but may be over; 0: none */
-    bool is_final;              /* lost by a verdict: no renewal brings it back */
+    enum held_lease_state reported; /* by held_lease_news */
+    uint64_t reported_token;        /* with that */
+    uint64_t lost_token;            /* of a loss that was not told yet, but may be over; 0: none */
+    bool is_final;                  /* lost by a verdict: no renewal brings it back */
     uint64_t token;
     struct position position; /* of the newest answer */
     uint64_t until_ns;        /* by that answer */
@@ -107,8 +107,8 @@ uint64_t held_lease_renew_ns(const struct held_lease *lease, uint64_t now_ns);
 /* Is there something that was not told yet? A loss is, also when it is over, and another token. */
 bool held_lease_has_news(const struct held_lease *lease);
 
-/* The next state that was not told yet, once each, and in `told_token` whose; false: there is no
- * news. The deadline is looked at here. */
+/* The next state that was not told yet, once each, and in `reported_token` whose; false: there is
+ * no news. The deadline is looked at here. */
 bool held_lease_news(struct held_lease *lease, uint64_t now_ns, enum held_lease_state *out_state);
 
 #endif

@@ -162,9 +162,9 @@ static void expire(struct lease_set *lease_set, uint64_t now_ns)
 }
 
 /* What was told does not count any more: the same state is news again. */
-static void tell_again(struct lease_set_entry *entry)
+static void resend(struct lease_set_entry *entry)
 {
-    entry->lease.told = HELD_LEASE_STATE_NONE;
+    entry->lease.reported = HELD_LEASE_STATE_NONE;
 }
 
 /* --- writes ----------------------------------------------------------------------------------- */
@@ -305,7 +305,7 @@ static void end_acquire(struct lease_set *lease_set, struct lease_set_entry *ent
     }
     entry->epoch = ++lease_set->epoch;
     if (entry->lease.state == HELD_LEASE_STATE_LOST) {
-        tell_again(entry); /* the verdict of before is of no use */
+        resend(entry); /* the verdict of before is of no use */
     }
     settle(lease_set, entry);
 }
@@ -541,7 +541,7 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
     }
     note_settled(entry, answer->number, outcome);
     if (entry->lease.is_final && !was_final) {
-        tell_again(entry); /* also where it was told lost before */
+        resend(entry); /* also where it was told lost before */
     }
     uint64_t leftover = leftover_of(entry, outcome, ours);
     if (leftover != 0) {
@@ -618,7 +618,7 @@ void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *l
     };
     meet(entry, &answer);
     take_answer(entry, &answer);
-    tell_again(entry); /* it may have been told lost before, but not for good */
+    resend(entry); /* it may have been told lost before, but not for good */
     entry->lapsed = false;
     entry->retry_ns = 0;
     settle(lease_set, entry);
@@ -663,7 +663,7 @@ bool lease_set_news(struct lease_set *lease_set, uint64_t now_ns, struct lease_s
     *out_event = (struct lease_set_event){
         .entry = entry,
         .state = state,
-        .token = entry->lease.told_token,
+        .token = entry->lease.reported_token,
         .present_token = succeeded ? entry->named : 0,
         .epoch = entry->epoch,
         .is_final = entry->lease.is_final,

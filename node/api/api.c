@@ -78,7 +78,7 @@ static void on_drop(struct port_client *client, enum port_wait cause, const char
 static void on_port_closed(void *ctx);
 static void give_up_calls(struct api_conn *conn);
 static void flush_direct(struct api_conn *conn);
-static void tell_handed_over(struct api_conn *conn);
+static void report_handed_over(struct api_conn *conn);
 static void end_direct(struct api_conn *conn);
 static bool has_room(const struct api_conn *conn);
 static bool may_keep(const struct api *api, size_t len);
@@ -216,7 +216,7 @@ bool api_direct_message(struct api_conn *conn, struct slice message)
 
 void api_direct_close(struct api_conn *conn)
 {
-    tell_handed_over(conn);
+    report_handed_over(conn);
     list_remove(&conn->link);
     list_remove(&conn->dirty);
     give_up_calls(conn);
@@ -403,14 +403,14 @@ static void give_up_calls(struct api_conn *conn)
 
 static void flush_direct(struct api_conn *conn)
 {
-    tell_handed_over(conn);
+    report_handed_over(conn);
     if (conn->refused) {
         end_direct(conn);
     }
 }
 
 /* What was handed over is written. */
-static void tell_handed_over(struct api_conn *conn)
+static void report_handed_over(struct api_conn *conn)
 {
     struct api *api = conn->api;
     struct list *link;

@@ -174,9 +174,9 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
     struct service_call *call = CONTAINER_OF(api_call, struct service_call, api);
     struct service *service = call->service;
     CHECK(call->state == CALL_STATE_REPLYING);
-    if (call->told != NULL) {
+    if (call->subscriber != NULL) {
         /* Whoever watches outlives what was written to him before. */
-        dispatch_watch_written(service->config.dispatch, &call->told->watch, call->told_len,
+        dispatch_watch_written(service->config.dispatch, &call->subscriber->watch, call->sent_len,
                                loop_now_ns(service->config.loop));
     } else if (call->subscription != NULL) {
         subscription_end(call);

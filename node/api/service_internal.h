@@ -51,8 +51,8 @@ struct service_call {
     struct task *task;             /* borrowed; NULL unless it waits for one */
     struct loop_timer *part_timer; /* owned; NULL unless it waits for a snapshot's first part */
     struct subscription *subscription; /* owned; NULL unless it watches */
-    struct subscription *told;         /* borrowed; of a message with changes: for whom */
-    size_t told_len;
+    struct subscription *subscriber;   /* borrowed; of a message with changes: for whom */
+    size_t sent_len;
     uint8_t invite[INVITE_HASH_LEN]; /* cluster_invite, cluster_revoke: what the operation names */
     struct buf join_token;           /* cluster_invite: the reply, once the cluster knows it */
     uint8_t *message_long;           /* owned; NULL where the inline bytes suffice */

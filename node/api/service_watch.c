@@ -79,11 +79,11 @@ static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct wat
     CHECK(!buf_overflown(&service->reply));
     struct service_call *message = call_take(service);
     message->state = CALL_STATE_REPLYING;
-    message->told = subscription;
-    message->told_len = service->reply.len + sizeof *message;
+    message->subscriber = subscription;
+    message->sent_len = service->reply.len + sizeof *message;
     api_call_begin(subscription->call->api.conn, &message->api);
     api_call_reply(service->api, &message->api, buf_slice(&service->reply));
-    return message->told_len;
+    return message->sent_len;
 }
 
 static void on_watch_end(struct dispatch_watch *dispatch_watch, bool slow)

@@ -9,7 +9,7 @@
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
 
 /* Several tries before a peer that waits for this node's word gives up and stops serving. */
-#define TELL_AGAIN_NS (DIGEST_VOTE_PATIENCE_NS / 5)
+#define RESEND_NS (DIGEST_VOTE_PATIENCE_NS / 5)
 
 _Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter is heard");
 
@@ -23,10 +23,10 @@ struct consistency {
 };
 
 static void say(struct consistency *consistency);
-static void tell(struct consistency *consistency, uint64_t peer_id,
-                 const struct digest_vote_word *word);
-static void tell_members(struct consistency *consistency, const struct digest_vote_word *word);
-static void tell_again(struct consistency *consistency);
+static void send_digest(struct consistency *consistency, uint64_t peer_id,
+                        const struct digest_vote_word *word);
+static void notify_members(struct consistency *consistency, const struct digest_vote_word *word);
+static void resend(struct consistency *consistency);
 static enum replica_standing standing_of(enum digest_vote_verdict verdict);
 static void hand_over(struct consistency *consistency);
 
@@ -87,11 +87,11 @@ void consistency_turn(struct consistency *consistency)
         say(consistency);
     }
     if (view_now_ns(consistency->deps.view) >= consistency->digests_at_ns) {
-        tell_again(consistency);
+        resend(consistency);
     }
     struct digest_vote_word word;
-    while (digest_vote_next_to_tell(digest_vote, &word)) {
-        tell_members(consistency, &word);
+    while (digest_vote_next_to_send(digest_vote, &word)) {
+        notify_members(consistency, &word);
     }
     if (digest_vote_judge(digest_vote, view_now_ns(consistency->deps.view)) ||
         consistency->standing_changed) {
@@ -120,7 +120,7 @@ void consistency_peer_up(struct consistency *consistency, uint64_t peer_id)
     struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
     uint32_t word_count = digest_vote_words(&consistency->digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
-        tell(consistency, peer_id, &words[i]);
+        send_digest(consistency, peer_id, &words[i]);
     }
 }
 
@@ -141,39 +141,39 @@ static void say(struct consistency *consistency)
     }
 }
 
-static void tell(struct consistency *consistency, uint64_t peer_id,
-                 const struct digest_vote_word *word)
+static void send_digest(struct consistency *consistency, uint64_t peer_id,
+                        const struct digest_vote_word *word)
 {
     struct frame_digest frame = {.index = word->index, .digest = word->digest};
     frame_digest_encode(&frame, outbox_frame(consistency->deps.outbox));
     if (!outbox_send(consistency->deps.outbox, peer_id, FRAME_TYPE_DIGEST, false) &&
         outbox_is_linked(consistency->deps.outbox, peer_id)) {
-        consistency->digests_at_ns = min_u64(consistency->digests_at_ns,
-                                             view_now_ns(consistency->deps.view) + TELL_AGAIN_NS);
+        consistency->digests_at_ns =
+            min_u64(consistency->digests_at_ns, view_now_ns(consistency->deps.view) + RESEND_NS);
     }
 }
 
 /* Whoever keeps the log compares, whether it votes or not. */
-static void tell_members(struct consistency *consistency, const struct digest_vote_word *word)
+static void notify_members(struct consistency *consistency, const struct digest_vote_word *word)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned member_count = replica_members(consistency->deps.replica, members);
     for (unsigned i = 0; i < member_count; i++) {
         if (members[i].id != view_replica(consistency->deps.view)->node_id &&
             members[i].role != ROLE_SPARE) {
-            tell(consistency, members[i].id, word);
+            send_digest(consistency, members[i].id, word);
         }
     }
 }
 
 /* A word found a queue full, and may be the last: a leader in doubt appends nothing. */
-static void tell_again(struct consistency *consistency)
+static void resend(struct consistency *consistency)
 {
     consistency->digests_at_ns = UINT64_MAX;
     struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
     uint32_t word_count = digest_vote_words(&consistency->digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
-        tell_members(consistency, &words[i]);
+        notify_members(consistency, &words[i]);
     }
 }
 

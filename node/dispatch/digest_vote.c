@@ -93,7 +93,7 @@ void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index)
     memset(digest_vote->self.words, 0, sizeof digest_vote->self.words);
     digest_vote->applied_index = index;
     digest_vote->said_index = 0;
-    digest_vote->told_index = 0;
+    digest_vote->sent_index = 0;
     digest_vote->moved = true;
     digest_vote->doubt_since_ns = 0;
     digest_vote->finding = (struct digest_vote_finding){0};
@@ -119,21 +119,21 @@ void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest)
          &(struct digest_vote_word){.index = digest_vote->said_index, .digest = digest});
 }
 
-bool digest_vote_next_to_tell(struct digest_vote *digest_vote, struct digest_vote_word *out_word)
+bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_word *out_word)
 {
-    if (digest_vote->told_index == digest_vote->said_index || !speaks(digest_vote)) {
+    if (digest_vote->sent_index == digest_vote->said_index || !speaks(digest_vote)) {
         return false;
     }
     struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
     uint32_t word_count = digest_vote_words(digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
-        if (words[i].index > digest_vote->told_index) {
-            digest_vote->told_index = words[i].index;
+        if (words[i].index > digest_vote->sent_index) {
+            digest_vote->sent_index = words[i].index;
             *out_word = words[i];
             return true;
         }
     }
-    digest_vote->told_index = digest_vote->said_index;
+    digest_vote->sent_index = digest_vote->said_index;
     return false;
 }
 
@@ -276,7 +276,7 @@ static struct tally count(const struct digest_vote *digest_vote, const struct di
     struct tally tally = {.index = own->index, .own = own->digest};
     uint64_t digests[DIGEST_VOTE_VOTERS_MAX + 1];
     tally.self_counts =
-        digest_vote->self_votes && (speaks(digest_vote) || own->index <= digest_vote->told_index);
+        digest_vote->self_votes && (speaks(digest_vote) || own->index <= digest_vote->sent_index);
     if (tally.self_counts) {
         digests[tally.heard++] = own->digest;
     }

@@ -65,7 +65,7 @@ struct digest_vote {
 
     uint64_t applied_index; /* 0: none */
     uint64_t said_index;    /* the last one that this node has a digest of */
-    uint64_t told_index;    /* and that its peers were told of */
+    uint64_t sent_index;    /* and that its peers were told of */
     uint64_t asked_index;   /* the largest one that a voter has spoken of */
     bool moved;             /* something was applied since the clock was seen last */
     uint64_t quiet_since_ns;
@@ -102,7 +102,7 @@ bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns);
 void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest);
 
 /* The next word of this node that its peers are to be told; false: none. */
-bool digest_vote_next_to_tell(struct digest_vote *digest_vote, struct digest_vote_word *out_word);
+bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_word *out_word);
 
 /* All that this node says, for a peer that it has just met: at most DIGEST_VOTE_WORDS_MAX, smallest
  * index first; returns how many. */

@@ -47,7 +47,7 @@ void peer_table_deinit(struct peer_table *peers)
 }
 
 bool peer_table_learn(struct peer_table *peers, uint64_t id, struct slice address,
-                      bool told_by_itself)
+                      bool self_reported)
 {
     if (id == 0 || address.len == 0 || address.len >= PEER_ADDRESS_LEN_MAX ||
         !address_plain(address)) {
@@ -59,10 +59,10 @@ bool peer_table_learn(struct peer_table *peers, uint64_t id, struct slice addres
     if (found) {
         bool same = slice_equal(slice_text(peer->address), address);
         if (same) {
-            peer->told_by_itself = peer->told_by_itself || told_by_itself;
+            peer->self_reported = peer->self_reported || self_reported;
             return false;
         }
-        if (!told_by_itself) {
+        if (!self_reported) {
             return false;
         }
     } else {
@@ -75,7 +75,7 @@ bool peer_table_learn(struct peer_table *peers, uint64_t id, struct slice addres
     if (!found) {
         *peer = (struct peer){.id = id};
     }
-    peer->told_by_itself = told_by_itself;
+    peer->self_reported = self_reported;
     memcpy(peer->address, address.base, address.len);
     peer->address[address.len] = '\0';
     return true;

@@ -20,7 +20,7 @@
 struct peer {
     uint64_t id;
     char address[PEER_ADDRESS_LEN_MAX];
-    bool told_by_itself;
+    bool self_reported;
     char name[MEMBER_NAME_LEN_MAX + 1]; /* empty: not known, as the next two */
     char version[MEMBER_VERSION_LEN_MAX + 1];
     char zone[MEMBER_ZONE_LEN_MAX + 1];
@@ -47,7 +47,7 @@ void peer_table_deinit(struct peer_table *peers);
 /* Learn an address. True when something changed. Refused (false) for id 0, for an address that is
  * too long, and for a new peer beyond PEER_TABLE_MAX. */
 bool peer_table_learn(struct peer_table *peers, uint64_t id, struct slice address,
-                      bool told_by_itself);
+                      bool self_reported);
 
 /* NULL when unknown. Valid until the next peer_table_learn or peer_table_forget. */
 const struct peer *peer_table_find(const struct peer_table *peers, uint64_t id);

@@ -7,7 +7,7 @@
 #include "node/net/peer_frame.h"
 
 /* A spare hears of its leader this often; below LEADERSHIP_HEARD_NS / 2. */
-#define TELL_NS (400u * NS_PER_MS)
+#define SEND_NS (400u * NS_PER_MS)
 
 #define STRANGERS_MAX 16u
 
@@ -24,8 +24,8 @@ struct role_notice {
     struct outbox *outbox;
     struct view *view;
 
-    uint64_t told_term;  /* the last term of its own that this node told its peers of */
-    uint64_t tell_at_ns; /* spares are told again; UINT64_MAX: there are none */
+    uint64_t sent_term;  /* the last term of its own that this node told its peers of */
+    uint64_t send_at_ns; /* spares are told again; UINT64_MAX: there are none */
     struct strangers strangers;
 
     bool admitted;        /* a leader has added this node */
@@ -33,8 +33,8 @@ struct role_notice {
     uint64_t spare_index; /* where its log ended when it was told that it is a spare; 0: not */
 };
 
-static void tell_peers(struct role_notice *notice);
-static void tell_role(struct role_notice *notice, uint64_t peer_id, bool member);
+static void notify_peers(struct role_notice *notice);
+static void send_role(struct role_notice *notice, uint64_t peer_id, bool member);
 static void prove_strangers(struct role_notice *notice);
 static void on_leads(struct replica_read *read, enum status status, struct read_point point);
 
@@ -45,7 +45,7 @@ struct role_notice *role_notice_create(struct replica *replica, struct outbox *o
     notice->replica = replica;
     notice->outbox = outbox;
     notice->view = view;
-    notice->tell_at_ns = UINT64_MAX;
+    notice->send_at_ns = UINT64_MAX;
     return notice;
 }
 
@@ -57,15 +57,15 @@ void role_notice_destroy(struct role_notice *notice)
 void role_notice_on_view(struct role_notice *notice)
 {
     if (view_route(notice->view)->kind != ROUTE_KIND_SELF) {
-        notice->tell_at_ns = UINT64_MAX;
-    } else if (notice->told_term != view_route(notice->view)->term) {
-        notice->told_term = view_route(notice->view)->term;
+        notice->send_at_ns = UINT64_MAX;
+    } else if (notice->sent_term != view_route(notice->view)->term) {
+        notice->sent_term = view_route(notice->view)->term;
         for (uint32_t i = 0; i < outbox_peer_count(notice->outbox); i++) {
             view_send_leader(notice->view, outbox_peer(notice->outbox, i));
         }
-        notice->tell_at_ns = view_now_ns(notice->view) + TELL_NS;
+        notice->send_at_ns = view_now_ns(notice->view) + SEND_NS;
     } else {
-        notice->tell_at_ns = min_u64(notice->tell_at_ns, view_now_ns(notice->view) + TELL_NS);
+        notice->send_at_ns = min_u64(notice->send_at_ns, view_now_ns(notice->view) + SEND_NS);
     }
 }
 
@@ -73,7 +73,7 @@ void role_notice_peer_up(struct role_notice *notice, uint64_t peer_id)
 {
     if (view_route(notice->view)->kind == ROUTE_KIND_SELF) {
         view_send_leader(notice->view, peer_id);
-        notice->tell_at_ns = min_u64(notice->tell_at_ns, view_now_ns(notice->view) + TELL_NS);
+        notice->send_at_ns = min_u64(notice->send_at_ns, view_now_ns(notice->view) + SEND_NS);
     }
 }
 
@@ -91,19 +91,19 @@ void role_notice_peer_down(struct role_notice *notice, uint64_t peer_id)
 
 void role_notice_turn(struct role_notice *notice)
 {
-    if (view_now_ns(notice->view) >= notice->tell_at_ns) {
-        tell_peers(notice);
+    if (view_now_ns(notice->view) >= notice->send_at_ns) {
+        notify_peers(notice);
     }
 }
 
 uint64_t role_notice_next_timer_ns(const struct role_notice *notice)
 {
-    return notice->tell_at_ns;
+    return notice->send_at_ns;
 }
 
 void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id)
 {
-    tell_role(notice, peer_id, false);
+    send_role(notice, peer_id, false);
     prove_strangers(notice);
 }
 
@@ -112,7 +112,7 @@ void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id)
  * it may have stood for election in vain. */
 bool role_notice_receive(struct role_notice *notice, struct slice payload)
 {
-    struct frame_role_told frame;
+    struct frame_role_notice frame;
     struct replica_view view;
     replica_view(notice->replica, &view);
     if (frame_role_decode(payload, &frame) != STATUS_OK ||
@@ -165,18 +165,18 @@ bool role_notice_is_removed(const struct role_notice *notice)
 
 /* Peers without a log hear of their leader in no other way, nor of what they are to the cluster;
  * members do by their log. */
-static void tell_peers(struct role_notice *notice)
+static void notify_peers(struct role_notice *notice)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned member_count = replica_members(notice->replica, members);
-    notice->tell_at_ns = UINT64_MAX;
+    notice->send_at_ns = UINT64_MAX;
     for (uint32_t i = 0; i < outbox_peer_count(notice->outbox); i++) {
         uint64_t peer_id = outbox_peer(notice->outbox, i);
         enum role role = view_role_of(members, member_count, peer_id);
         if (role == ROLE_NONE || role == ROLE_SPARE) {
             view_send_leader(notice->view, peer_id);
-            tell_role(notice, peer_id, role == ROLE_SPARE);
-            notice->tell_at_ns = view_now_ns(notice->view) + TELL_NS;
+            send_role(notice, peer_id, role == ROLE_SPARE);
+            notice->send_at_ns = view_now_ns(notice->view) + SEND_NS;
         }
     }
     prove_strangers(notice);
@@ -185,7 +185,7 @@ static void tell_peers(struct role_notice *notice)
 /* A spare may have been more before; then it has a log that says so, and ends there. While a change
  * is under way spares are told nothing: it may be lost with this leader, and would leave a standby
  * that takes itself for a spare. */
-static void tell_role(struct role_notice *notice, uint64_t peer_id, bool member)
+static void send_role(struct role_notice *notice, uint64_t peer_id, bool member)
 {
     struct strangers *strangers = &notice->strangers;
     struct replica_view replica;
@@ -194,7 +194,7 @@ static void tell_role(struct role_notice *notice, uint64_t peer_id, bool member)
         return;
     }
     if (member) {
-        struct frame_role_told frame = {.term = view_replica(notice->view)->term, .member = true};
+        struct frame_role_notice frame = {.term = view_replica(notice->view)->term, .member = true};
         frame_role_encode(&frame, outbox_frame(notice->outbox));
         (void)outbox_send(notice->outbox, peer_id, FRAME_TYPE_ROLE, false);
     } else if (!strangers->reading && strangers->count < STRANGERS_MAX) {
@@ -228,7 +228,7 @@ static void on_leads(struct replica_read *read, enum status status, struct read_
     unsigned member_count = replica_members(notice->replica, members);
     struct replica_view view;
     replica_view(notice->replica, &view);
-    struct frame_role_told frame = {.term = view.term};
+    struct frame_role_notice frame = {.term = view.term};
     for (uint32_t i = 0; i < strangers->count && status == STATUS_OK && !view.changing; i++) {
         if (view_role_of(members, member_count, strangers->ids[i]) == ROLE_NONE) {
             frame_role_encode(&frame, outbox_frame(notice->outbox));

@@ -68,16 +68,16 @@ void view_sync(struct view *view)
 void view_load_replica(struct view *view, bool spare)
 {
     view->stale = false;
-    replica_view_told(view->config.replica, &view->replica);
-    const struct replica_view *told = &view->replica;
+    replica_view_reported(view->config.replica, &view->replica);
+    const struct replica_view *reported = &view->replica;
     struct leadership_replica replica = {
-        .node_id = told->node_id,
-        .running = told->state == REPLICA_STATE_RUNNING,
-        .has_table = (told->role == ROLE_VOTER || told->role == ROLE_STANDBY) && !spare,
-        .leader = told->leader,
-        .serving = told->serving && !told->transferring,
-        .term = told->term,
-        .leader_id = told->leader_id,
+        .node_id = reported->node_id,
+        .running = reported->state == REPLICA_STATE_RUNNING,
+        .has_table = (reported->role == ROLE_VOTER || reported->role == ROLE_STANDBY) && !spare,
+        .leader = reported->leader,
+        .serving = reported->serving && !reported->transferring,
+        .term = reported->term,
+        .leader_id = reported->leader_id,
     };
     leadership_set_replica(&view->leadership, &replica);
     view->keeps_log = replica.has_table;

@@ -617,16 +617,16 @@ enum status frame_reconfig_reply_decode(struct slice payload,
     return st;
 }
 
-void frame_role_encode(const struct frame_role_told *frame, struct buf *out)
+void frame_role_encode(const struct frame_role_notice *frame, struct buf *out)
 {
     buf_append_u64(out, frame->term);
     buf_append_u8(out, frame->member ? 1 : 0);
 }
 
-enum status frame_role_decode(struct slice payload, struct frame_role_told *out_frame)
+enum status frame_role_decode(struct slice payload, struct frame_role_notice *out_frame)
 {
     struct byte_cursor cursor = {.rest = payload};
-    struct frame_role_told frame = {.term = read_u64(&cursor)};
+    struct frame_role_notice frame = {.term = read_u64(&cursor)};
     frame.member = read_bool(&cursor);
     if (!cursor.failed) {
         *out_frame = frame;

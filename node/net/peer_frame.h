@@ -219,7 +219,7 @@ struct frame_reconfig_reply {
 };
 
 /* ROLE: from the leader to those who don't hear it from the log. */
-struct frame_role_told {
+struct frame_role_notice {
     uint64_t term;
     bool member; /* as a spare; false: it is none */
 };
@@ -239,7 +239,7 @@ void frame_digest_encode(const struct frame_digest *frame, struct buf *out);
 void frame_gossip_encode(const struct frame_gossip *frame, struct buf *out);
 void frame_reconfig_encode(const struct frame_reconfig *frame, struct buf *out);
 void frame_reconfig_reply_encode(const struct frame_reconfig_reply *frame, struct buf *out);
-void frame_role_encode(const struct frame_role_told *frame, struct buf *out);
+void frame_role_encode(const struct frame_role_notice *frame, struct buf *out);
 void frame_join_encode(const struct frame_join *frame, struct buf *out);
 void frame_join_reply_encode(const struct frame_join_reply *frame, struct buf *out);
 void frame_trust_ask_encode(const struct frame_trust_ask *frame, struct buf *out);
@@ -271,7 +271,7 @@ NODISCARD enum status frame_gossip_decode(struct slice payload, struct frame_gos
 NODISCARD enum status frame_reconfig_decode(struct slice payload, struct frame_reconfig *out_frame);
 NODISCARD enum status frame_reconfig_reply_decode(struct slice payload,
                                                   struct frame_reconfig_reply *out_frame);
-NODISCARD enum status frame_role_decode(struct slice payload, struct frame_role_told *out_frame);
+NODISCARD enum status frame_role_decode(struct slice payload, struct frame_role_notice *out_frame);
 
 /* STATUS_INCOMPATIBLE as well: of another version. */
 NODISCARD enum status frame_join_decode(struct slice payload, struct frame_join *out_frame);

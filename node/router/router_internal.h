@@ -10,11 +10,12 @@
 #include "node/router/window.h"
 
 /* Numbers of this origin and of the one before, and the entry that opens one. */
-#define ROUTER_JOBS_MAX  4096u
-#define ROUTER_POOL_MAX  1024u         /* free requests that are kept */
-#define ROUTER_LARGE_LEN (64u * 1024u) /* bytes of outcomes; more, or several parts: a large one   \
-                                        */
-#define ROUTER_SENDINGS_TOLD_APART 64u /* bits of `open` */
+#define ROUTER_JOBS_MAX 4096u
+#define ROUTER_POOL_MAX 1024u /* free requests that are kept */
+#define ROUTER_LARGE_LEN                                                                           \
+    (64u * 1024u)                   /* bytes of outcomes; more, or several parts: a large one      \
+                                     */
+#define ROUTER_SENDINGS_TRACKED 64u /* bits of `open` */
 
 _Static_assert((ROUTER_JOBS_MAX & (ROUTER_JOBS_MAX - 1)) == 0, "a ticket's slot is a mask");
 _Static_assert(ROUTER_JOBS_MAX > 2 * UNCONFIRMED_MAX, "two windows and an opening fit");
@@ -49,7 +50,7 @@ struct job {
     uint32_t attempts;   /* sendings so far */
     uint64_t open;       /* a bit for each sending that may have been done */
     uint32_t open_first; /* which sending the lowest bit is of */
-    bool untold;         /* an older one may have been done too; nobody remembers which */
+    bool untracked;      /* an older one may have been done too; nobody remembers which */
     uint64_t sent_peer;  /* of the last sending; 0: here */
     uint64_t sent_term;
     uint64_t sent_ns;

@@ -662,7 +662,7 @@ static struct command command_of(const struct router *router, const struct job *
 /* True when a sending of this number may have been done, or may yet be. */
 static bool may_be_done(const struct job *job)
 {
-    return job->open != 0 || job->untold;
+    return job->open != 0 || job->untracked;
 }
 
 static void sending_begins(struct job *job)
@@ -671,8 +671,8 @@ static void sending_begins(struct job *job)
         job->open >>= 1;
         job->open_first++;
     }
-    if (job->attempts - job->open_first == ROUTER_SENDINGS_TOLD_APART) {
-        job->untold = true;
+    if (job->attempts - job->open_first == ROUTER_SENDINGS_TRACKED) {
+        job->untracked = true;
         job->open >>= 1;
         job->open_first++;
     }
@@ -697,7 +697,7 @@ static void forget_sendings(struct job *job)
     job->attempts = 0;
     job->open = 0;
     job->open_first = 0;
-    job->untold = false;
+    job->untracked = false;
     job->pause_ns = 0;
     job->silence_ns = 0;
 }

@@ -28,9 +28,9 @@ struct watcher {
     uint64_t at;         /* the entry that it sees next */
     uint32_t place;      /* and the change in it */
     uint64_t from_index; /* nothing before it */
-    bool told;           /* it was given a part */
-    uint64_t told_count; /* what the history had seen then */
-    uint64_t told_len;
+    bool sent;           /* it was given a part */
+    uint64_t sent_count; /* what the history had seen then */
+    uint64_t sent_len;
     struct slice ns; /* these point behind this struct */
     struct slice prefix;
     struct slice owner;
@@ -65,8 +65,8 @@ static void wake_idle(struct watchers *watchers);
 static uint32_t look(struct watchers *watchers, struct watcher *watcher, uint32_t *budget);
 static bool is_for(const struct watcher *watcher, const struct change *change);
 static bool wants_progress(const struct watchers *watchers, const struct watcher *watcher);
-static void tell(struct watchers *watchers, struct watcher *watcher, uint32_t count,
-                 struct watch_part *out_part);
+static void notify(struct watchers *watchers, struct watcher *watcher, uint32_t count,
+                   struct watch_part *out_part);
 
 struct watchers *watchers_create(void)
 {
@@ -274,7 +274,7 @@ enum watch_step watchers_next(struct watchers *watchers, uint64_t now_ns,
         bool seen_all = watcher->at == watchers->next;
         list_append(seen_all ? &watchers->idle : &watchers->busy, link);
         if (count > 0 || (seen_all && wants_progress(watchers, watcher))) {
-            tell(watchers, watcher, count, out_part);
+            notify(watchers, watcher, count, out_part);
             return WATCH_STEP_PART;
         }
         if (budget == 0) {
@@ -421,13 +421,13 @@ static bool is_for(const struct watcher *watcher, const struct change *change)
 
 static bool wants_progress(const struct watchers *watchers, const struct watcher *watcher)
 {
-    return !watcher->told ||
-           watchers->count_total - watcher->told_count >= WATCHERS_HISTORY_MAX / PROGRESS_PER ||
-           watchers->len_total - watcher->told_len >= WATCHERS_HISTORY_LEN_MAX / PROGRESS_PER;
+    return !watcher->sent ||
+           watchers->count_total - watcher->sent_count >= WATCHERS_HISTORY_MAX / PROGRESS_PER ||
+           watchers->len_total - watcher->sent_len >= WATCHERS_HISTORY_LEN_MAX / PROGRESS_PER;
 }
 
-static void tell(struct watchers *watchers, struct watcher *watcher, uint32_t count,
-                 struct watch_part *out_part)
+static void notify(struct watchers *watchers, struct watcher *watcher, uint32_t count,
+                   struct watch_part *out_part)
 {
     uint64_t index = watcher->at == watchers->next ? watchers->last_index + 1
                                                    : (*entry_slot(watchers, watcher->at))->index;
@@ -435,8 +435,8 @@ static void tell(struct watchers *watchers, struct watcher *watcher, uint32_t co
     out_part->position.index = max_u64(index, watcher->from_index);
     out_part->changes = watchers->part;
     out_part->change_count = count;
-    watcher->told = true;
-    watcher->told_count = watchers->count_total;
-    watcher->told_len = watchers->len_total;
+    watcher->sent = true;
+    watcher->sent_count = watchers->count_total;
+    watcher->sent_len = watchers->len_total;
     watchers->stats.changes += count;
 }

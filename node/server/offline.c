@@ -126,10 +126,10 @@ static enum status read_snapshot(const char *path, struct buf *out, struct disk_
 static bool await_input(int fd);
 static enum status inspect_snapshot(const char *path, struct offline_report *report,
                                     struct disk_detail *detail);
-static void tell_directory(const struct recovery_found *found, struct offline_report *report);
-static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *report);
-static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
-                        struct offline_report *report);
+static void report_directory(const struct recovery_found *found, struct offline_report *report);
+static void report_cluster(const struct cluster_identity *cluster, struct offline_report *report);
+static void report_others(const char *name, const char *dir, const struct recovery_found *found,
+                          struct offline_report *report);
 static void read_peers(const char *dir, struct peer_table *peers);
 static enum status failed(struct disk_detail *detail, const char *what);
 static enum node_exit exit_of(enum status status);
@@ -161,13 +161,13 @@ enum node_exit offline_run(int argc, char **argv)
     }
     config_text_redact(detail.text); /* it may quote the command line */
     enum status shown = status == STATUS_IO && names_missing_path(&asked) ? STATUS_INVALID : status;
-    bool told = status == STATUS_OK ? offline_report_print(&report)
-                                    : offline_report_refuse(json, shown, detail.text);
+    bool printed = status == STATUS_OK ? offline_report_print(&report)
+                                       : offline_report_refuse(json, shown, detail.text);
     offline_report_deinit(&report);
     if (status == STATUS_OK && !json && asked.mode == WORD_RECOVER) {
         (void)fputs(asked.values[WORD_DRY_RUN] != NULL ? ADVICE_COMPARE : ADVICE_LEFT, stderr);
     }
-    return told || status != STATUS_OK ? exit_of(status) : NODE_EXIT_FAILED;
+    return printed || status != STATUS_OK ? exit_of(status) : NODE_EXIT_FAILED;
 }
 
 /* --- what is asked */
@@ -286,8 +286,8 @@ static enum status inspect(const char *path, struct offline_report *report,
         status = recovery_look(path, &found, detail);
     }
     if (status == STATUS_OK) {
-        tell_directory(&found, report);
-        tell_others("other_nodes", path, &found, report);
+        report_directory(&found, report);
+        report_others("other_nodes", path, &found, report);
     }
     return status;
 }
@@ -322,7 +322,7 @@ static enum status recover(const struct asked *asked, struct offline_report *rep
     if (status != STATUS_OK) {
         return status;
     }
-    tell_others("left_behind", dir, &found, report);
+    report_others("left_behind", dir, &found, report);
     if (!dry && !superseded_forget(dir)) {
         return failed(detail, MARK_STAYS);
     }
@@ -333,7 +333,7 @@ static enum status recover(const struct asked *asked, struct offline_report *rep
         status = have_trust(dir, &found.cluster, detail);
     }
     if (status == STATUS_OK) {
-        tell_directory(&found, report);
+        report_directory(&found, report);
         fields_add_bool(&report->fields, "recovered", !dry);
     }
     if (status == STATUS_OK && dry) {
@@ -421,7 +421,7 @@ static enum status restore(const struct asked *asked, struct offline_report *rep
         status = recovery_look(dir, &found, detail);
     }
     if (status == STATUS_OK) {
-        tell_directory(&found, report);
+        report_directory(&found, report);
         (void)fprintf(stderr, ADVICE_RESTORED, leases_before - found.leases, found.leases);
     }
     return status;
@@ -578,7 +578,7 @@ static enum status inspect_snapshot(const char *path, struct offline_report *rep
         fsm_stats(fsm, &stats);
         fields_add_u64(out, "format_version", version);
         fields_add_u64(out, "bytes", bytes.len);
-        tell_cluster(fsm_identity(fsm), report);
+        report_cluster(fsm_identity(fsm), report);
         fields_add_u64(out, "index", fsm_index(fsm));
         fields_add_u64(out, "clock_ms", fsm_clock_ms(fsm));
         fields_add_u64(out, "token", fsm_token(fsm));
@@ -594,10 +594,10 @@ static enum status inspect_snapshot(const char *path, struct offline_report *rep
 
 /* --- what people are told */
 
-static void tell_directory(const struct recovery_found *found, struct offline_report *report)
+static void report_directory(const struct recovery_found *found, struct offline_report *report)
 {
     struct fields *out = &report->fields;
-    tell_cluster(&found->cluster, report);
+    report_cluster(&found->cluster, report);
     fields_add_id(out, "node_id", found->node_id);
     fields_add_u64(out, "term", found->term);
     fields_add_u64(out, "index", found->index);
@@ -610,7 +610,7 @@ static void tell_directory(const struct recovery_found *found, struct offline_re
 }
 
 /* Named as in the status of a node. */
-static void tell_cluster(const struct cluster_identity *cluster, struct offline_report *report)
+static void report_cluster(const struct cluster_identity *cluster, struct offline_report *report)
 {
     char id[2 * CLUSTER_ID_LEN + 1];
     hex_encode(cluster->id, CLUSTER_ID_LEN, id);
@@ -620,8 +620,8 @@ static void tell_cluster(const struct cluster_identity *cluster, struct offline_
 
 /* The other voters. Where there are none, as after a recovery, whoever was known here: what was
  * left behind is among them. */
-static void tell_others(const char *name, const char *dir, const struct recovery_found *found,
-                        struct offline_report *report)
+static void report_others(const char *name, const char *dir, const struct recovery_found *found,
+                          struct offline_report *report)
 {
     struct peer_table peers;
     peer_table_init(&peers);

@@ -456,8 +456,8 @@ static void add_health(const struct status_sources *sources, const struct replic
     fields_add_bool(out, "read", reason == NULL || (reads && unsound == NULL));
     fields_add_bool(out, "write", reason == NULL);
     /* Who is not let in may be served all the same, by the leader. */
-    const char *told = reason != NULL ? reason : outside;
-    fields_add_text(out, "reason", told == NULL ? "" : told);
+    const char *reported = reason != NULL ? reason : outside;
+    fields_add_text(out, "reason", reported == NULL ? "" : reported);
     fields_add_bool(out, "members_full", roster_is_full(sources->cluster->roster));
     fields_add_u64(out, "voters_designed", census.voters_wanted);
     fields_add_u64(out, "voters", census.voters);

@@ -303,11 +303,11 @@ static void add_member(const struct status_sources *sources, const struct roll *
     bool self = row->id == roll->view.node_id;
     const char *address = self ? links_address(sources->context->links)
                                : links_peer_address(sources->context->links, row->id);
-    const char *told = row->about == NULL ? "" : row->about->address;
+    const char *reported = row->about == NULL ? "" : row->about->address;
     enum role role = row->seated ? row->role : ROLE_NONE;
     fields_add_id(out, "id", row->id);
     fields_add_text(out, "name", row->about == NULL ? "" : row->about->name);
-    fields_add_text(out, "address", address == NULL ? told : address);
+    fields_add_text(out, "address", address == NULL ? reported : address);
     fields_add_text(out, "role", status_role_name(role));
     fields_add_text(out, "state", reach_name(row->reach));
     fields_add_u64(out, "since_s", row->known ? (roll->now_ns - row->since_ns) / NS_PER_S : 0);

@@ -193,13 +193,13 @@ static bool detect_log_incomplete(const struct status_sources *sources, char out
 {
     struct replica_view view;
     replica_view(sources->context->replica, &view);
-    struct dispatch_view told;
-    dispatch_view(sources->context->dispatch, &told);
+    struct dispatch_view reported;
+    dispatch_view(sources->context->dispatch, &reported);
     (void)snprintf(out_what, WHAT_LEN,
                    "The log ends at entry %llu and may lack entries that this node acknowledged. "
                    "It does not vote until a leader has refilled it or all voters are running.",
                    (unsigned long long)view.last_index);
-    return view.log_incomplete && !told.spare && view.role != ROLE_SPARE;
+    return view.log_incomplete && !reported.spare && view.role != ROLE_SPARE;
 }
 
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN])

@@ -54,10 +54,10 @@ static void on_failure_async(uv_async_t *async)
 {
     struct disk *disk = async->data;
     uv_mutex_lock(&disk->failure_mutex);
-    bool tell = disk->failure_met && !disk->failure_told && !disk->closing;
-    disk->failure_told = disk->failure_told || tell;
+    bool notify = disk->failure_met && !disk->failure_reported && !disk->closing;
+    disk->failure_reported = disk->failure_reported || notify;
     uv_mutex_unlock(&disk->failure_mutex);
-    if (tell) {
+    if (notify) {
         disk->options.on_failure(disk->options.ctx, STATUS_IO, disk->failure_text);
     }
 }

@@ -66,7 +66,7 @@ struct disk {
     uv_async_t failure_async;
     bool failure_met; /* under the mutex, like the text */
     char failure_text[DISK_DETAIL_LEN];
-    bool failure_told;
+    bool failure_reported;
     uv_thread_t loop_thread;
     atomic_bool runs; /* since the first tick: a failure ends the node */
 

@@ -140,7 +140,7 @@ struct guard_stats {
     uint64_t results_dropped;   /* answers to a campaign that was over */
     uint64_t votes_opened;      /* requests for a vote that libraft would have refused unread */
     uint64_t votes_ignored;     /* requests of those who are no voters any more */
-    uint64_t terms_told;        /* to who asked for a vote in an older term */
+    uint64_t terms_sent;        /* to who asked for a vote in an older term */
     uint64_t commits_notified;  /* turns in which followers were told of a commit at once */
 };
 

@@ -49,7 +49,7 @@ struct guard_peer {
     raft_index snapshot_index; /* that libraft believes to have sent it last; 0: not known */
     /* The last AppendEntries sent to it, as one that has nothing to add: without its entries, and
      * what was the last of them is what it follows. */
-    struct raft_append_entries told;
+    struct raft_append_entries sent;
     uint64_t repeat_tick;      /* from this tick on it may get again what it was sent */
     raft_index repeated_index; /* it had been sent so much when it last got some again */
     bool link_new;             /* it has acknowledged nothing since its link was lost */

@@ -74,7 +74,7 @@ void guard_note_regression(struct guard *guard, raft_id peer_id,
     progress->match_index = 0;
     progress->next_index = result->rejected + 1; /* libraft goes back from here by itself */
     progress->snapshot_index = 0;
-    peer->told.term = 0;
+    peer->sent.term = 0;
     peer->snapshot_index = 0;
     peer->doubted_tick = 0;
     if (guard->options.on_regression != NULL) {

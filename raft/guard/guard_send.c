@@ -12,7 +12,7 @@ void guard_link_lost(struct guard *guard, raft_id peer_id)
 {
     for (size_t idx = 0; idx < GUARD_PEERS_MAX; idx++) {
         if (guard->peers[idx].id == peer_id) {
-            guard->peers[idx].told.term = 0; /* of no leader */
+            guard->peers[idx].sent.term = 0; /* of no leader */
             guard->peers[idx].link_new = true;
         }
     }
@@ -70,7 +70,7 @@ static bool guard_admit_snapshot(struct guard *guard, struct raft_message *messa
  * term is higher. Whoever asked never learns of that term and goes on asking in the old one; if its
  * log is the only one that is good enough, nobody is elected any more. False: nothing to correct.
  */
-static bool guard_tell_term(struct guard *guard, struct raft_message *message)
+static bool guard_send_term(struct guard *guard, struct raft_message *message)
 {
     struct raft_request_vote_result *result = &message->request_vote_result;
     raft_term term = guard_raft(guard)->current_term;
@@ -79,7 +79,7 @@ static bool guard_tell_term(struct guard *guard, struct raft_message *message)
         return false;
     }
     result->term = term;
-    guard->stats.terms_told++;
+    guard->stats.terms_sent++;
     return true;
 }
 
@@ -93,17 +93,17 @@ static void guard_spare_entries(struct guard *guard, struct raft_message *messag
 {
     struct guard_peer *peer = guard_peer(guard, message->server_id);
     struct raft_append_entries *append = &message->append_entries;
-    if (append->n_entries == 0 || peer->told.term != append->term ||
-        peer->told.prev_log_index <= append->prev_log_index ||
+    if (append->n_entries == 0 || peer->sent.term != append->term ||
+        peer->sent.prev_log_index <= append->prev_log_index ||
         !guard_cures(guard, GUARD_CURE_REPEATS)) {
         return;
     }
     if (guard->rejected || guard->ticks >= peer->repeat_tick) {
         peer->repeat_tick = guard->ticks + GUARD_SILENT_TICKS;
-        peer->repeated_index = peer->told.prev_log_index;
+        peer->repeated_index = peer->sent.prev_log_index;
         return;
     }
-    raft_index known = peer->told.prev_log_index - append->prev_log_index;
+    raft_index known = peer->sent.prev_log_index - append->prev_log_index;
     unsigned count = known < append->n_entries ? (unsigned)known : append->n_entries;
     append->prev_log_index += count;
     append->prev_log_term = append->entries[count - 1].term;
@@ -111,21 +111,21 @@ static void guard_spare_entries(struct guard *guard, struct raft_message *messag
     append->n_entries -= count;
 }
 
-static void guard_note_told(struct guard *guard, const struct raft_message *message)
+static void guard_note_sent(struct guard *guard, const struct raft_message *message)
 {
     struct guard_peer *peer = guard_peer(guard, message->server_id);
-    struct raft_append_entries *told = &peer->told;
-    if (told->term != message->append_entries.term) {
+    struct raft_append_entries *sent = &peer->sent;
+    if (sent->term != message->append_entries.term) {
         peer->repeated_index = 0; /* of another log, or never sent */
-        peer->snapshot_index = told->term == 0 ? peer->snapshot_index : 0;
+        peer->snapshot_index = sent->term == 0 ? peer->snapshot_index : 0;
     }
-    *told = message->append_entries;
-    if (told->n_entries > 0) {
-        told->prev_log_index += told->n_entries;
-        told->prev_log_term = told->entries[told->n_entries - 1].term;
+    *sent = message->append_entries;
+    if (sent->n_entries > 0) {
+        sent->prev_log_index += sent->n_entries;
+        sent->prev_log_term = sent->entries[sent->n_entries - 1].term;
     }
-    told->entries = NULL;
-    told->n_entries = 0;
+    sent->entries = NULL;
+    sent->n_entries = 0;
 }
 
 /* The guard says it itself. A tick with a heartbeat time-out of 0 would make libraft say it, but
@@ -145,17 +145,17 @@ bool guard_notify_commit(struct guard *guard)
             continue;
         }
         struct guard_peer *peer = guard_peer(guard, server->id);
-        struct raft_append_entries *told = &peer->told;
-        if (told->term != raft->current_term || told->leader_commit >= raft->commit_index ||
+        struct raft_append_entries *sent = &peer->sent;
+        if (sent->term != raft->current_term || sent->leader_commit >= raft->commit_index ||
             peer->snapshot_in_flight) {
             continue;
         }
-        told->leader_commit = raft->commit_index;
+        sent->leader_commit = raft->commit_index;
         struct raft_message message = {
             .type = RAFT_APPEND_ENTRIES,
             .server_id = server->id,
             .server_address = server->address,
-            .append_entries = *told,
+            .append_entries = *sent,
         };
         guard->options.on_send(guard->options.ctx, &message);
         notified = true;
@@ -209,7 +209,7 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
     if (message->type == RAFT_APPEND_ENTRIES) {
         struct raft_message spared = *message;
         guard_spare_entries(guard, &spared);
-        guard_note_told(guard, &spared);
+        guard_note_sent(guard, &spared);
         guard->options.on_send(guard->options.ctx, &spared);
         return 0;
     }
@@ -228,7 +228,7 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
     }
     struct raft_message corrected = *message;
     guard->options.on_send(guard->options.ctx,
-                           guard_tell_term(guard, &corrected) ? &corrected : message);
+                           guard_send_term(guard, &corrected) ? &corrected : message);
     return 0;
 }
 

@@ -263,7 +263,7 @@ void replica_view(const struct replica *replica, struct replica_view *out_view);
 /* The view of the last on_view; before the first one, the present view. Who acts upon changes looks
  * at this: what replica_view() shows in the middle of a turn may be undone by its end, and then
  * nobody tells of it. */
-void replica_view_told(const struct replica *replica, struct replica_view *out_view);
+void replica_view_reported(const struct replica *replica, struct replica_view *out_view);
 void replica_stats(const struct replica *replica, struct replica_stats *out_stats);
 
 /* A sentence with the values while that problem stands, else NULL. Valid until the next turn. */

@@ -157,8 +157,8 @@ struct replica {
 
     struct replica_snapshots *snapshots; /* owned */
 
-    struct replica_view told; /* what on_view was last called for */
-    uint64_t told_configuration;
+    struct replica_view reported; /* what on_view was last called for */
+    uint64_t reported_configuration;
     struct replica_stats stats;
 };
 

@@ -297,12 +297,12 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
     }
 }
 
-void replica_view_told(const struct replica *replica, struct replica_view *out_view)
+void replica_view_reported(const struct replica *replica, struct replica_view *out_view)
 {
-    if (replica->told.state == REPLICA_STATE_EMPTY) {
+    if (replica->reported.state == REPLICA_STATE_EMPTY) {
         replica_view(replica, out_view);
     } else {
-        *out_view = replica->told;
+        *out_view = replica->reported;
     }
 }
 
@@ -324,7 +324,7 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
     out_stats->guard_cures =
         guard->commits_held + guard->messages_split + guard->snapshots_refused +
         guard->snapshots_spared + guard->terms_corrected + guard->snapshots_unread +
-        guard->results_dropped + guard->votes_opened + guard->votes_ignored + guard->terms_told;
+        guard->results_dropped + guard->votes_opened + guard->votes_ignored + guard->terms_sent;
 }
 
 const char *replica_problem(const struct replica *replica, enum replica_problem problem)
@@ -358,21 +358,23 @@ static void view_turn(struct replica *replica)
         view.state == REPLICA_STATE_RUNNING
             ? raft->configuration_committed_index + raft->configuration_uncommitted_index
             : 0;
-    const struct replica_view *told = &replica->told;
-    bool same = view.state == told->state && view.node_id == told->node_id &&
-                view.role == told->role && view.leader == told->leader &&
-                view.serving == told->serving && view.transferring == told->transferring &&
-                view.term == told->term && view.leader_id == told->leader_id &&
-                view.disk_full == told->disk_full && configuration == replica->told_configuration;
+    const struct replica_view *reported = &replica->reported;
+    bool same = view.state == reported->state && view.node_id == reported->node_id &&
+                view.role == reported->role && view.leader == reported->leader &&
+                view.serving == reported->serving && view.transferring == reported->transferring &&
+                view.term == reported->term && view.leader_id == reported->leader_id &&
+                view.disk_full == reported->disk_full &&
+                configuration == replica->reported_configuration;
     if (same) {
         return;
     }
-    if (view.role != told->role || view.leader != told->leader || view.serving != told->serving) {
+    if (view.role != reported->role || view.leader != reported->leader ||
+        view.serving != reported->serving) {
         static const char *const roles[] = {"none", "spare", "standby", "voter"};
         replica_log(replica, 3, "event=role role=%s leader=%d serving=%d term=%" PRIu64,
                     roles[view.role], view.leader, view.serving, view.term);
     }
-    replica->told = view;
-    replica->told_configuration = configuration;
+    replica->reported = view;
+    replica->reported_configuration = configuration;
     replica->callbacks.on_view(replica->callbacks.ctx);
 }

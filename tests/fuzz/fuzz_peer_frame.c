@@ -122,7 +122,7 @@ static void try_orders(uint8_t type, struct slice payload, struct buf *again)
 {
     struct frame_reconfig order;
     struct frame_reconfig_reply reply;
-    struct frame_role_told role;
+    struct frame_role_notice role;
     if (type == FRAME_TYPE_RECONFIG && frame_reconfig_decode(payload, &order) == STATUS_OK) {
         frame_reconfig_encode(&order, again);
         compare(again, payload, true);

@@ -109,10 +109,10 @@ enum status discovery_open(struct discovery *discovery, const char *listen, char
     enum status st = address_parse(slice_text(listen), &address);
     CHECK(st == STATUS_OK); /* the links listen there */
     if (address.port == 0) {
-        struct address told;
-        st = address_parse(slice_text(links_address(discovery->context->links)), &told);
+        struct address reported;
+        st = address_parse(slice_text(links_address(discovery->context->links)), &reported);
         CHECK(st == STATUS_OK);
-        address.port = told.port;
+        address.port = reported.port;
     }
     char text[ADDRESS_TEXT_LEN];
     address_format(&address, text);

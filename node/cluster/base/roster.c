@@ -53,7 +53,7 @@ static void membership_text(const struct roster *roster, struct buf *out);
 static void save_membership(struct roster *roster);
 static void on_member_written(void *ctx, int error);
 static void on_removed(void *ctx, enum status status);
-static void learn_roles(struct roster *roster, const struct frame_peer *told, uint32_t count);
+static void learn_roles(struct roster *roster, const struct frame_peer *reported, uint32_t count);
 static void on_reconfig_done(struct reconfig_call *call, enum status status, const char *text);
 
 struct roster *roster_create(struct context *context, struct address_book *book)
@@ -296,33 +296,33 @@ void roster_announce_to(struct roster *roster, uint64_t peer_id)
 
 void roster_receive(struct roster *roster, struct slice payload)
 {
-    struct frame_peer *told = xcalloc(PEER_TABLE_MAX, sizeof *told);
+    struct frame_peer *reported = xcalloc(PEER_TABLE_MAX, sizeof *reported);
     uint32_t count = 0;
-    if (frame_peers_decode(payload, PEER_TABLE_MAX, told, &count) != STATUS_OK) {
+    if (frame_peers_decode(payload, PEER_TABLE_MAX, reported, &count) != STATUS_OK) {
         count = 0;
     }
-    learn_roles(roster, told, count);
+    learn_roles(roster, reported, count);
     for (uint32_t i = 0; i < count; i++) {
         char address[PEER_ADDRESS_LEN_MAX];
-        if (told[i].address.len < sizeof address) {
-            memcpy(address, told[i].address.base, told[i].address.len);
-            address[told[i].address.len] = '\0';
-            address_book_learn(roster->book, told[i].id, address, false);
+        if (reported[i].address.len < sizeof address) {
+            memcpy(address, reported[i].address.base, reported[i].address.len);
+            address[reported[i].address.len] = '\0';
+            address_book_learn(roster->book, reported[i].id, address, false);
         }
     }
-    free(told);
+    free(reported);
 }
 
 /* As the leader told last; a frame without any role is not the leader's. */
-static void learn_roles(struct roster *roster, const struct frame_peer *told, uint32_t count)
+static void learn_roles(struct roster *roster, const struct frame_peer *reported, uint32_t count)
 {
     unsigned members = 0;
     struct replica_member known[REPLICA_MEMBERS_MAX];
     for (uint32_t i = 0; i < count && members < REPLICA_MEMBERS_MAX; i++) {
-        if (told[i].role >= ROLE_SPARE && told[i].role <= ROLE_VOTER) {
+        if (reported[i].role >= ROLE_SPARE && reported[i].role <= ROLE_VOTER) {
             known[members++] = (struct replica_member){
-                .id = told[i].id,
-                .role = (enum role)told[i].role,
+                .id = reported[i].id,
+                .role = (enum role)reported[i].role,
             };
         }
     }

@@ -109,7 +109,7 @@ void credentials_found(struct credentials *credentials, const struct certificate
     buf_deinit(&authority);
 }
 
-static uint64_t told_s(void *ctx)
+static uint64_t reported_s(void *ctx)
 {
     return *(const uint64_t *)ctx;
 }
@@ -123,7 +123,7 @@ static enum status try_greeting(const struct credentials *credentials,
     struct tls_options options = {.key = buf_slice(&credentials->key),
                                   .certificate = buf_slice(&credentials->certificate),
                                   .authorities = buf_slice(&credentials->authorities),
-                                  .now_s = told_s,
+                                  .now_s = reported_s,
                                   .now_ctx = &now_s};
     memcpy(options.cluster_id, cluster_id, CLUSTER_ID_LEN);
     return tls_try_handshake(&options, out_why) ? STATUS_OK : STATUS_INVALID;

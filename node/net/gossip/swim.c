@@ -61,7 +61,7 @@ struct swim *swim_create(const struct swim_config *config, uint64_t now_ns)
     list_init(&swim->self.news);
     list_init(&swim->self.changed);
     list_init(&swim->self.suspect);
-    swim_tell(swim, &swim->self);
+    swim_disseminate(swim, &swim->self);
     /* Nodes that start together don't ask together. */
     swim->tick_ns = now_ns;
     swim->judged_ns = now_ns;
@@ -592,8 +592,8 @@ static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *
 /* As much as fits; what was told goes behind what was not. */
 static void write_news(struct swim *swim, uint64_t now_ns)
 {
-    struct list told;
-    list_init(&told);
+    struct list sent;
+    list_init(&sent);
     struct list *link;
     while ((link = list_first(&swim->news)) != NULL) {
         struct entry *entry = CONTAINER_OF(link, struct entry, news);
@@ -603,11 +603,11 @@ static void write_news(struct swim *swim, uint64_t now_ns)
             break;
         }
         list_remove(link);
-        if (--entry->tells_left > 0) {
-            list_append(&told, link);
+        if (--entry->transmits_left > 0) {
+            list_append(&sent, link);
         }
     }
-    while ((link = list_pop(&told)) != NULL) {
+    while ((link = list_pop(&sent)) != NULL) {
         list_append(&swim->news, link);
     }
 }

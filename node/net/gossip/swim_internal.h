@@ -19,7 +19,7 @@
 struct entry {
     struct swim_member member;
     struct list news; /* linked while there is something to tell of it */
-    uint8_t tells_left;
+    uint8_t transmits_left;
     struct list changed; /* linked until its CHANGED effect was taken */
     struct list suspect; /* linked while suspected */
     uint64_t accusers[ACCUSERS_MAX];
@@ -121,7 +121,7 @@ bool swim_hears(const struct entry *entry, uint64_t now_ns);
 struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_t now_ns);
 
 /* Tell everybody, beginning with whoever is written to next. */
-void swim_tell(struct swim *swim, struct entry *entry);
+void swim_disseminate(struct swim *swim, struct entry *entry);
 
 /* Queues a packet; drops it if the queue is full. */
 void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,

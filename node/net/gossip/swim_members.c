@@ -90,7 +90,7 @@ void swim_announce(struct swim *swim, uint64_t incarnation)
     for (uint32_t i = 0; i < swim->count; i++) {
         swim->entries[i]->knows_us = false;
     }
-    swim_tell(swim, &swim->self);
+    swim_disseminate(swim, &swim->self);
 }
 
 void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_ns)
@@ -108,9 +108,9 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
     if (met) {
         /* Without its address nobody could ask whether it is true; and who has forgotten an old
          * death first is not to hear of it from the others again. */
-        bool told = rumour->has_about && rumour->age_s < SWIM_LEARN_S_MAX &&
-                    (alive || !node_id_is_ephemeral(rumour->member_id));
-        entry = told ? meet(swim, rumour->member_id, now_ns) : NULL;
+        bool reported = rumour->has_about && rumour->age_s < SWIM_LEARN_S_MAX &&
+                        (alive || !node_id_is_ephemeral(rumour->member_id));
+        entry = reported ? meet(swim, rumour->member_id, now_ns) : NULL;
         if (entry == NULL) {
             return;
         }
@@ -242,13 +242,13 @@ struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_
     return rumour;
 }
 
-void swim_tell(struct swim *swim, struct entry *entry)
+void swim_disseminate(struct swim *swim, struct entry *entry)
 {
     unsigned digits = 1;
     for (uint32_t count = swim->count + 1; count >= 10; count /= 10) {
         digits++;
     }
-    entry->tells_left = (uint8_t)(4 * digits);
+    entry->transmits_left = (uint8_t)(4 * digits);
     list_remove(&entry->news);
     list_prepend(&swim->news, &entry->news);
 }
@@ -412,7 +412,7 @@ static void suspect(struct swim *swim, struct entry *entry, uint64_t by_id, uint
     entry->accusers[entry->accuser_count++] = by_id;
     entry->by_id = by_id;
     if (!first) {
-        swim_tell(swim, entry);
+        swim_disseminate(swim, entry);
         return;
     }
     enter_state(swim, entry, MEMBER_STATE_SUSPECT, now_ns);
@@ -467,7 +467,7 @@ static void enter_state(struct swim *swim, struct entry *entry, enum member_stat
     if (!list_linked(&entry->changed)) {
         list_append(&swim->changed, &entry->changed);
     }
-    swim_tell(swim, entry);
+    swim_disseminate(swim, entry);
 }
 
 /* Lifeguard, section IV.B: between the longest and the shortest time by the logarithm of how many

@@ -42,7 +42,7 @@ static bool stays(const struct link *link, const struct link *other, uint64_t pe
                   uint64_t peer_instance);
 static void go_up(struct link *link, const struct link_greeting *greeting);
 static void send_greeting(struct link *link, enum frame_type type);
-static void tell_refused(struct link *link, const char *address, const char *why);
+static void report_refusal(struct link *link, const char *address, const char *why);
 static void report_claim(const struct link *link, const uint8_t cluster_id[CLUSTER_ID_LEN]);
 static void report_other_cluster(const struct link *link);
 
@@ -164,7 +164,7 @@ void link_end(struct link *link, enum status status)
     }
     if (link->dialled || status == STATUS_DENIED) {
         link_close(link, true);
-        tell_refused(link, text, why);
+        report_refusal(link, text, why);
     } else if (status == STATUS_INCOMPATIBLE) {
         /* Most likely no node at all; a node tells its people what it hears. */
         channel_unseal(link->channel);
@@ -179,7 +179,7 @@ void link_refuse_sealed(struct link *link)
     char text[ADDRESS_TEXT_LEN];
     link_text_remote(link, text);
     link_refuse(link, LINK_REFUSAL_TLS, NOT_SEALED);
-    tell_refused(link, text, ONLY_SEALED);
+    report_refusal(link, text, ONLY_SEALED);
 }
 
 static void take_hello(struct link *link, const struct link_greeting *greeting)
@@ -199,7 +199,7 @@ static void take_hello(struct link *link, const struct link_greeting *greeting)
                        greeting->node_id, greeting->address, ADDRESS_RULE,
                        "and loopback unless TLS or --insecure-network is on");
         link_refuse(link, LINK_REFUSAL_MALFORMED, why);
-        tell_refused(link, greeting->address, why);
+        report_refusal(link, greeting->address, why);
         return;
     }
     if (!link_admits(link, greeting)) {
@@ -249,7 +249,7 @@ static void take_welcome(struct link *link, const struct link_greeting *greeting
         char text[ADDRESS_TEXT_LEN];
         memcpy(text, dialled->text, sizeof text);
         link_close(link, true);
-        tell_refused(link, text, why);
+        report_refusal(link, text, why);
         return;
     }
     if (!link_admits(link, greeting)) {
@@ -257,12 +257,12 @@ static void take_welcome(struct link *link, const struct link_greeting *greeting
     }
     struct link_target *target = link_targets_find(&links->targets, greeting->node_id);
     struct address address;
-    bool told = links_address_fine(links, slice_text(greeting->address), &address);
-    if (!told && dialled != NULL) {
+    bool advertised = links_address_fine(links, slice_text(greeting->address), &address);
+    if (!advertised && dialled != NULL) {
         address = dialled->address;
     }
     /* One that we know may have moved, and was found by a seed. */
-    if (target != NULL ? told : dialled != NULL) {
+    if (target != NULL ? advertised : dialled != NULL) {
         target = link_targets_put(&links->targets, greeting->node_id, &address,
                                   loop_now_ns(links->loop));
     }
@@ -330,7 +330,7 @@ static void take_refused(struct link *link, struct slice payload)
     }
     link_close(link, !duplicate);
     if (!duplicate) {
-        tell_refused(link, text, refused.why);
+        report_refusal(link, text, refused.why);
     }
 }
 
@@ -370,7 +370,7 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
                        "node %016" PRIx64 " presented the certificate of node %016" PRIx64,
                        greeting->node_id, channel_peer_id(link->channel));
         link_refuse(link, LINK_REFUSAL_MALFORMED, why);
-        tell_refused(link, greeting->address, why);
+        report_refusal(link, greeting->address, why);
         return false;
     }
     if (greeting->version_min > LINK_FRAME_VERSION_MAX ||
@@ -381,7 +381,7 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
             greeting->node_id, (unsigned)greeting->version_min, (unsigned)greeting->version_max,
             links->self.node_id, LINK_FRAME_VERSION_MIN, LINK_FRAME_VERSION_MAX);
         link_refuse(link, LINK_REFUSAL_VERSION, why);
-        tell_refused(link, greeting->address, why);
+        report_refusal(link, greeting->address, why);
         return false;
     }
     if (greeting->instance != links->instance && !link_identity_none(&links->self.identity) &&
@@ -403,7 +403,7 @@ static bool judge(struct link *link, const struct link_greeting *greeting)
                            : "node id %016" PRIx64 " is taken by another node",
                        greeting->node_id);
         link_refuse(link, LINK_REFUSAL_SELF, why);
-        tell_refused(link, greeting->address, why);
+        report_refusal(link, greeting->address, why);
         if (link_identity_equal(&greeting->identity, &links->self.identity)) {
             link_take_twin_hello(link, greeting);
         }
@@ -424,7 +424,7 @@ static bool judge_cluster(struct link *link, const struct link_greeting *greetin
         char why[WHY_LEN];
         say_clusters(link, greeting, why);
         link_refuse(link, LINK_REFUSAL_CLUSTER, why);
-        tell_refused(link, greeting->address, why);
+        report_refusal(link, greeting->address, why);
         return false;
     }
     if (greeting->node_id == 0 && !(joiner && link->state == LINK_STATE_EXPECTING)) {
@@ -448,7 +448,7 @@ static void meet_generation(struct link *link, const struct link_greeting *greet
     } else {
         link_close(link, true);
     }
-    tell_refused(link, greeting->address, why);
+    report_refusal(link, greeting->address, why);
     if (!node_id_is_ephemeral(greeting->node_id)) { /* it has no table, and could stop this node */
         links->callbacks.on_generation(links->callbacks.ctx, &greeting->identity);
     }
@@ -569,7 +569,7 @@ static void send_greeting(struct link *link, enum frame_type type)
 }
 
 /* Whom a probe found in the place of a peer is no news: the peer shows as one-way. */
-static void tell_refused(struct link *link, const char *address, const char *why)
+static void report_refusal(struct link *link, const char *address, const char *why)
 {
     struct links *links = link->links;
     if (link->probes) {

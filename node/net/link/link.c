@@ -24,7 +24,7 @@ void link_move(struct link *link, enum link_state state)
     CHECK(allowed[link->state][state]);
     link->state = state;
     links->connection_count -= state == LINK_STATE_CLOSED ? 1 : 0;
-    link_tell_rest(link);
+    link_send_rest(link);
     if (list_linked(&link->stranger) && (state == LINK_STATE_UP || state == LINK_STATE_CLOSED)) {
         list_remove(&link->stranger);
         links->stranger_count--;
@@ -68,7 +68,7 @@ void link_detach(struct link *link, bool refused)
     } else if (target->up == link) {
         target->up = NULL;
         target->reached = false;
-        target->fell_silent = link->silence_told;
+        target->fell_silent = link->silence_reported;
         target->port_closed_ns = 0;
         link_target_failed(target, refused, &links->rng, now_ns);
         target->dial_at_ns += links->self.node_id > target->id ? LINK_YIELD_NS : 0;
@@ -90,7 +90,7 @@ void link_free(struct link *link)
 }
 
 /* At once, or its peer would take the first long pause for silence. */
-void link_tell_rest(struct link *link)
+void link_send_rest(struct link *link)
 {
     if (link->links->rests && link->state == LINK_STATE_UP) {
         link_mark_dirty(link);

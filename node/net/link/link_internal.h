@@ -65,7 +65,7 @@ struct link {
     uint64_t written;                /* position in the stream, to count bytes */
     struct twin_incumbent incumbent; /* while UP, as the next */
     bool takes_twin_frames;
-    bool silence_told;
+    bool silence_reported;
     bool rests; /* the peer: it said so with the last that it sent */
 };
 
@@ -154,7 +154,7 @@ void link_text_remote(const struct link *link, char out_text[ADDRESS_TEXT_LEN]);
 void link_mark_dirty(struct link *link);
 void link_drop_bulk(struct link *link);
 void link_leave(struct link *link);
-void link_tell_rest(struct link *link);
+void link_send_rest(struct link *link);
 
 /* Frees the links once the server and every link are closed. */
 void links_finish_close(struct links *links);

@@ -165,8 +165,8 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     bool rested = link->rests;
     link->rests = false;
     link->received_ns = loop_now_ns(links->loop);
-    if (link->silence_told) {
-        link->silence_told = false;
+    if (link->silence_reported) {
+        link->silence_reported = false;
         links_wake(links, link->received_ns); /* the next silence counts from now */
         links->callbacks.on_heard(links->callbacks.ctx, link->peer_id);
     }

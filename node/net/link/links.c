@@ -313,7 +313,7 @@ void links_rest(struct links *links, bool rests)
     struct list *after;
     LIST_FOR_EACH(link, after, &links->all)
     {
-        link_tell_rest(CONTAINER_OF(link, struct link, link));
+        link_send_rest(CONTAINER_OF(link, struct link, link));
     }
 }
 
@@ -387,8 +387,8 @@ static void step_link(struct link *link, uint64_t now_ns)
     uint64_t silent_ns = link->rests ? REST_SILENT_NS : SILENT_NS;
     bool silent = silence_ns >= silent_ns;
     links_wake(links, link->received_ns + (silent ? LINK_DEAD_NS : silent_ns));
-    if (silent && !link->silence_told) {
-        link->silence_told = true;
+    if (silent && !link->silence_reported) {
+        link->silence_reported = true;
         links->callbacks.on_silent(links->callbacks.ctx, link->peer_id);
     }
 }

@@ -732,10 +732,10 @@ static void conclude(struct tls_session *session, int code)
         return;
     }
     const char *reason = ERR_reason_error_string(error);
-    bool told = ERR_GET_LIB(error) == ERR_LIB_SSL && ERR_GET_REASON(error) >= ALERT_FROM;
-    session->status = told ? STATUS_DENIED : STATUS_MALFORMED;
+    bool from_peer = ERR_GET_LIB(error) == ERR_LIB_SSL && ERR_GET_REASON(error) >= ALERT_FROM;
+    session->status = from_peer ? STATUS_DENIED : STATUS_MALFORMED;
     (void)snprintf(session->why.text, sizeof session->why.text, "%s%s",
-                   told ? "refused by the other end: " : "",
+                   from_peer ? "refused by the other end: " : "",
                    reason != NULL ? reason : "malformed bytes");
 }
 

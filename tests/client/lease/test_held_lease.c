@@ -238,7 +238,7 @@ static void test_held_lease__a_loss_is_told_though_it_is_over(void **state)
     answer(&holding, held_lease_ask(&holding, S(20), TTL_MS), S(20), &renewed_5);
     assert_true(held_lease_news(&holding, S(20), &now));
     assert_int_equal(now, HELD_LEASE_STATE_LOST);
-    assert_int_equal(holding.told_token, 5);
+    assert_int_equal(holding.reported_token, 5);
     assert_true(held_lease_news(&holding, S(20), &now));
     assert_int_equal(now, HELD_LEASE_STATE_SAFE);
     assert_false(held_lease_news(&holding, S(20), &now));
@@ -259,7 +259,7 @@ static void test_held_lease__a_grant_that_is_over_when_it_is_heard_of_is_lost(vo
     enum held_lease_state now;
     assert_true(held_lease_news(&holding, S(1), &now));
     assert_int_equal(now, HELD_LEASE_STATE_LOST);
-    assert_int_equal(holding.told_token, 5);
+    assert_int_equal(holding.reported_token, 5);
     assert_true(holding.is_final);
 }
 

@@ -174,7 +174,7 @@ static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
         run_differing(sim, 1);
     }
     sim->network.ways[third->idx][leader->idx].refuses = 1000;
-    while (dispatch_digest_vote(third->dispatch)->told_index == 0) {
+    while (dispatch_digest_vote(third->dispatch)->sent_index == 0) {
         run_differing(sim, 1);
     }
     sim->network.ways[third->idx][leader->idx].refuses = 0;

@@ -40,7 +40,7 @@ static unsigned say(struct bed *bed, uint64_t index, uint64_t digest)
     digest_vote_say(&bed->agreement, digest);
     struct digest_vote_word word;
     unsigned told = 0;
-    while (digest_vote_next_to_tell(&bed->agreement, &word)) {
+    while (digest_vote_next_to_send(&bed->agreement, &word)) {
         assert_true(word.index == index && word.digest == digest);
         told++;
     }
@@ -265,7 +265,7 @@ static void test_digest_vote__a_wrong_node_says_nothing_until_it_is_right(void *
     assert_int_equal(judge(&bed), EQUAL);
     assert_int_equal(digest_vote_words(&bed.agreement, words), 1);
     assert_int_equal(words[0].index, 4 * STEP);
-    assert_true(digest_vote_next_to_tell(&bed.agreement, words));
+    assert_true(digest_vote_next_to_send(&bed.agreement, words));
     assert_int_equal(words[0].index, 4 * STEP);
 
     /* Or was replaced. */

@@ -143,7 +143,7 @@ static void test_dispatch__who_was_told_that_he_has_left_has_left(void **state)
     sim_turn_soon(spare);
     bed_run(sim, 10);
 
-    struct frame_role_told role = {.term = 1000000, .member = false};
+    struct frame_role_notice role = {.term = 1000000, .member = false};
     struct frame_reconfig_reply reply = {
         .ticket = order.ticket,
         .state = RECONFIG_STATE_UNDER_WAY,
@@ -358,7 +358,7 @@ static void test_dispatch__a_spare_goes_on_in_another_generation(void **state)
 
     dispatch_begin_anew(spare->dispatch);
     buf_clear(&payload);
-    frame_role_encode(&(struct frame_role_told){.term = term, .member = false}, &payload);
+    frame_role_encode(&(struct frame_role_notice){.term = term, .member = false}, &payload);
     dispatch_receive(spare->dispatch, leader->node_id, FRAME_TYPE_ROLE, buf_slice(&payload),
                      sim->clock.now_ns);
     bed_run(sim, 1000);
@@ -403,7 +403,7 @@ static void test_dispatch__a_standby_is_no_spare_before_a_majority_knows(void **
 static bool takes_itself_for_a_spare(struct sim_node *node, uint64_t term)
 {
     struct buf payload = {.len_max = 64};
-    frame_role_encode(&(struct frame_role_told){.term = term, .member = true}, &payload);
+    frame_role_encode(&(struct frame_role_notice){.term = term, .member = true}, &payload);
     dispatch_receive(node->dispatch, node->sim->nodes[BED_SPARE].node_id, FRAME_TYPE_ROLE,
                      buf_slice(&payload), node->sim->clock.now_ns);
     buf_deinit(&payload);

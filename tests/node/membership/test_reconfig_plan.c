@@ -203,7 +203,7 @@ static void encode(enum frame_type type, struct buf *out)
     } else if (type == FRAME_TYPE_RECONFIG_REPLY) {
         frame_reconfig_reply_encode(&reply, out);
     } else {
-        frame_role_encode(&(struct frame_role_told){.term = 8, .member = true}, out);
+        frame_role_encode(&(struct frame_role_notice){.term = 8, .member = true}, out);
     }
 }
 
@@ -213,7 +213,7 @@ static enum status decode(enum frame_type type, struct slice payload)
     struct buf again = {.len_max = 4096};
     struct frame_reconfig order;
     struct frame_reconfig_reply reply = {.status = STATUS_OK};
-    struct frame_role_told role;
+    struct frame_role_notice role;
     enum status st = type == FRAME_TYPE_RECONFIG ? frame_reconfig_decode(payload, &order)
                      : type == FRAME_TYPE_RECONFIG_REPLY
                          ? frame_reconfig_reply_decode(payload, &reply)

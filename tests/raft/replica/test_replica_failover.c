@@ -242,7 +242,7 @@ static void test_replica_failover__a_link_that_broke_for_a_turn_is_not_told(void
     replica_link_down(replica, leader_id, world.clock.now_ns);
     replica_view(replica, &view);
     assert_int_equal(view.leader_id, 0);
-    replica_view_told(replica, &view);
+    replica_view_reported(replica, &view);
     assert_int_equal(view.leader_id, leader_id);
     replica_link_up(replica, leader_id);
     world_deinit(&world);
