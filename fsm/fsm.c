@@ -239,7 +239,7 @@ static struct slice answer_numbered(struct fsm *fsm, const struct command *comma
     if (origin == NULL) {
         return answer_status(fsm, kind, STATUS_ORIGIN_UNKNOWN);
     }
-    origin_hear(&fsm->origins, origin, fsm->clock_ms, fsm_position(fsm), command->confirmed);
+    origin_touch(&fsm->origins, origin, fsm->clock_ms, fsm_position(fsm), command->confirmed);
     if (command->sequence <= origin->confirmed) {
         return answer_status(fsm, kind, STATUS_FORGOTTEN);
     }

@@ -61,7 +61,7 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm)
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->table.floors), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->owners.idle), retention_ms));
     if (origin != NULL) {
-        next_ms = min_u64(next_ms, past(origin->heard_ms, settings->origin_retention_ms));
+        next_ms = min_u64(next_ms, past(origin->seen_ms, settings->origin_retention_ms));
     }
     return next_ms;
 }
@@ -200,7 +200,7 @@ static void sweep_floors(struct fsm *fsm)
 
 static bool silent_for_too_long(const struct fsm *fsm, const struct origin *origin)
 {
-    return origin->heard_ms < fsm->silent_before_ms;
+    return origin->seen_ms < fsm->silent_before_ms;
 }
 
 /* Tombstones and purges that are forgotten by age and not removed, or leases that ended so long ago

@@ -430,8 +430,8 @@ static const char *check_origins(const struct fsm *fsm)
     for (struct tree_node *node = tree_first(&table->origins); node != NULL;
          node = tree_next(node)) {
         const struct origin *origin = CONTAINER_OF(node, struct origin, node);
-        if (origin->number == 0 || origin->number > fsm->token ||
-            origin->heard_ms > fsm->clock_ms || origin->heard_index > fsm->index) {
+        if (origin->number == 0 || origin->number > fsm->token || origin->seen_ms > fsm->clock_ms ||
+            origin->seen_index > fsm->index) {
             return "an origin's time is in the future";
         }
         const char *broken = check_outcomes(fsm, origin, &outcome_digest);
@@ -488,10 +488,10 @@ static const char *check_silence(const struct fsm *fsm)
     for (const struct list *link = fsm->origins.silence.next; link != &fsm->origins.silence;
          link = link->next) {
         const struct origin *origin = CONTAINER_OF_CONST(link, struct origin, silence);
-        if (before != NULL && (before->heard_index > origin->heard_index ||
-                               (before->heard_index == origin->heard_index &&
-                                before->heard_place >= origin->heard_place) ||
-                               before->heard_ms > origin->heard_ms)) {
+        if (before != NULL && (before->seen_index > origin->seen_index ||
+                               (before->seen_index == origin->seen_index &&
+                                before->seen_place >= origin->seen_place) ||
+                               before->seen_ms > origin->seen_ms)) {
             return "the origins are not in the order of their silence";
         }
         if (++count > fsm->origins.origins.count) {

@@ -52,12 +52,12 @@ struct origin *origin_open(struct origin_table *table, uint64_t number, uint64_t
     table->memory_len += sizeof *origin;
     origin->digest = origin_digest(origin);
     table->origin_digest += origin->digest;
-    origin_hear(table, origin, now_ms, position, 0);
+    origin_touch(table, origin, now_ms, position, 0);
     return origin;
 }
 
-void origin_hear(struct origin_table *table, struct origin *origin, uint64_t now_ms,
-                 struct position position, uint64_t confirmed)
+void origin_touch(struct origin_table *table, struct origin *origin, uint64_t now_ms,
+                  struct position position, uint64_t confirmed)
 {
     if (confirmed > origin->confirmed) {
         while (origin->count > 0 && origin_outcome_at(origin, 0)->sequence <= confirmed) {
@@ -65,9 +65,9 @@ void origin_hear(struct origin_table *table, struct origin *origin, uint64_t now
         }
         origin->confirmed = confirmed;
     }
-    origin->heard_ms = now_ms;
-    origin->heard_index = position.index;
-    origin->heard_place = position.place;
+    origin->seen_ms = now_ms;
+    origin->seen_index = position.index;
+    origin->seen_place = position.place;
     list_remove(&origin->silence);
     list_append(&table->silence, &origin->silence);
     refresh_digest(table, origin);
@@ -204,8 +204,8 @@ bool origin_grant_next(struct slice *rest, struct origin_grant *out_grant)
 
 uint64_t origin_digest(const struct origin *origin)
 {
-    uint64_t numbers[] = {origin->number, origin->confirmed, origin->heard_ms, origin->heard_index,
-                          origin->heard_place};
+    uint64_t numbers[] = {origin->number, origin->confirmed, origin->seen_ms, origin->seen_index,
+                          origin->seen_place};
     return digest_numbers(DIGEST_SEED_ORIGIN, numbers, sizeof numbers / sizeof numbers[0]);
 }
 

@@ -32,10 +32,10 @@ struct origin {
     struct tree_node node; /* in origin_table.origins, by number */
     struct list silence;   /* in origin_table.silence, longest silent first */
     uint64_t number;
-    uint64_t confirmed;   /* every sequence up to this one is confirmed */
-    uint64_t heard_ms;    /* cluster time of its last command */
-    uint64_t heard_index; /* position of its last command: the order of silence */
-    uint32_t heard_place;
+    uint64_t confirmed;  /* every sequence up to this one is confirmed */
+    uint64_t seen_ms;    /* cluster time of its last command */
+    uint64_t seen_index; /* position of its last command: the order of silence */
+    uint32_t seen_place;
     uint64_t digest;
     struct origin_outcome **outcomes; /* owned ring, ascending sequences */
     size_t first;
@@ -63,8 +63,8 @@ struct origin *origin_open(struct origin_table *table, uint64_t number, uint64_t
                            struct position position);
 /* It has spoken; positions grow. Raises its mark and drops what is confirmed; a lower mark changes
  * nothing. */
-void origin_hear(struct origin_table *table, struct origin *origin, uint64_t now_ms,
-                 struct position position, uint64_t confirmed);
+void origin_touch(struct origin_table *table, struct origin *origin, uint64_t now_ms,
+                  struct position position, uint64_t confirmed);
 void origin_forget(struct origin_table *table, struct origin *origin);
 void origin_table_forget_all(struct origin_table *table);
 /* The longest silent one, or NULL. */

@@ -291,9 +291,9 @@ static void write_origins(const struct fsm *fsm, struct buf *out)
         mp_write_array(out, 5);
         mp_write_u64(out, origin->number);
         mp_write_u64(out, origin->confirmed);
-        mp_write_u64(out, origin->heard_ms);
-        mp_write_u64(out, origin->heard_index);
-        mp_write_u64(out, origin->heard_place);
+        mp_write_u64(out, origin->seen_ms);
+        mp_write_u64(out, origin->seen_index);
+        mp_write_u64(out, origin->seen_place);
     }
 }
 

@@ -15,7 +15,7 @@
  *                                                                       (namespace, key)
  *   tombstones   namespace# key owner state token reason ended_ms       (namespace, key)
  *   marks        namespace# owner#? upto set_ms                         by token
- *   origins      number confirmed heard_ms heard_index heard_place      by number
+ *   origins      number confirmed seen_ms seen_index seen_place      by number
  *   outcomes     origin# sequence index place void ended result namespace grant_count grants
  *                                                                       (origin, sequence)
  *   invitations  hash until_s uses [node ...]                           by hash; from format 2 on

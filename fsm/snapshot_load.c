@@ -477,7 +477,7 @@ static void load_origin(struct loader *loader, uint64_t number)
     struct mp_reader *reader = &loader->reader;
     uint64_t origin_number = mp_read_u64(reader);
     uint64_t confirmed = mp_read_u64(reader);
-    uint64_t heard_ms = mp_read_u64(reader);
+    uint64_t seen_ms = mp_read_u64(reader);
     struct position position = {.index = mp_read_u64(reader)};
     position.place = (uint32_t)mp_read_u64_within(reader, 0, UINT32_MAX);
     if (reader->failed) {
@@ -488,8 +488,8 @@ static void load_origin(struct loader *loader, uint64_t number)
         fail(loader, "the origins are not in order");
         return;
     }
-    struct origin *origin = origin_open(&loader->fsm->origins, origin_number, heard_ms, position);
-    origin_hear(&loader->fsm->origins, origin, heard_ms, position, confirmed);
+    struct origin *origin = origin_open(&loader->fsm->origins, origin_number, seen_ms, position);
+    origin_touch(&loader->fsm->origins, origin, seen_ms, position, confirmed);
     loader->origins[number] = origin;
 }
 
@@ -615,12 +615,10 @@ static int compare_silence(const void *a, const void *b)
 {
     const struct origin *const *x = a;
     const struct origin *const *y = b;
-    if ((*x)->heard_index != (*y)->heard_index) {
-        return (*x)->heard_index < (*y)->heard_index ? -1 : 1;
+    if ((*x)->seen_index != (*y)->seen_index) {
+        return (*x)->seen_index < (*y)->seen_index ? -1 : 1;
     }
-    return (*x)->heard_place < (*y)->heard_place   ? -1
-           : (*x)->heard_place > (*y)->heard_place ? 1
-                                                   : 0;
+    return (*x)->seen_place < (*y)->seen_place ? -1 : (*x)->seen_place > (*y)->seen_place ? 1 : 0;
 }
 
 /* The namespace that the next field numbers. When there is none reading fails, and the result only

@@ -63,13 +63,13 @@ void held_lease_answered(struct held_lease *lease, const struct held_lease_answe
     /* In one log what is asked later is done later, so there this only settles the order of writes
      * that were under way together. A lower position of a later one is in a log that began anew. */
     bool newest =
-        answer->number > lease->heard || held_lease_is_later(answer->position, lease->position);
+        answer->number > lease->received || held_lease_is_later(answer->position, lease->position);
     if (answer->number <= lease->let_go || !newest) {
         overtake(lease, answer);
         return;
     }
     lease->position = answer->position;
-    lease->heard = lease->asked;
+    lease->received = lease->asked;
     if (extends) {
         extend(lease, answer);
     } else {

@@ -53,9 +53,9 @@ struct held_lease {
     uint64_t until_ns;        /* by that answer */
     uint64_t ttl_ms;
     uint64_t renew_ns;
-    uint64_t asked;  /* writes so far */
-    uint64_t heard;  /* of these, when the newest answer came */
-    uint64_t let_go; /* answers to writes up to this one bring nothing back */
+    uint64_t asked;    /* writes so far */
+    uint64_t received; /* of these, when the newest answer came */
+    uint64_t let_go;   /* answers to writes up to this one bring nothing back */
     struct held_lease_open open[HELD_LEASE_OPEN_MAX];
     unsigned open_count;
 };

@@ -32,11 +32,11 @@ struct tenure_watch {
     int cancel_fd;
     struct watch_stream stream;
     struct buf request;
-    int conn;          /* -1: none */
-    uint64_t process;  /* that opened it */
-    uint64_t shown_ns; /* until when changes were shown, as far as is known; 0: never */
-    uint64_t heard_ns; /* when the node said something, in an open stream */
-    uint64_t asked_ns; /* since when it has not said whether it is there; 0: it was not asked */
+    int conn;             /* -1: none */
+    uint64_t process;     /* that opened it */
+    uint64_t shown_ns;    /* until when changes were shown, as far as is known; 0: never */
+    uint64_t received_ns; /* when the node said something, in an open stream */
+    uint64_t asked_ns;    /* since when it has not said whether it is there; 0: it was not asked */
     struct retry retry;
     enum retry_action action;      /* the next one of the session */
     struct tenure_failure failure; /* why nothing can be seen, while that is so */
@@ -330,7 +330,7 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
                           NULL);
         fail(watch, RETRY_EVENT_LOST, STATUS_NOT_CONNECTED);
     } else {
-        watch->heard_ns = io->now(io->ctx);
+        watch->received_ns = io->now(io->ctx);
         watch->asked_ns = 0;
     }
     return true;
@@ -342,7 +342,7 @@ static uint64_t silent_ns(const struct tenure_watch *watch)
     if (!watch->stream.open) {
         return UINT64_MAX; /* nobody takes that for a stream */
     }
-    return watch->asked_ns != 0 ? watch->asked_ns + PATIENCE_NS : watch->heard_ns + QUIET_NS;
+    return watch->asked_ns != 0 ? watch->asked_ns + PATIENCE_NS : watch->received_ns + QUIET_NS;
 }
 
 /* Where nothing happens and where the node is stopped or hangs, the stream looks the same. So it is
@@ -358,7 +358,7 @@ static void look_after(struct tenure_watch *watch)
             return;
         }
     }
-    watch->shown_ns = watch->heard_ns;
+    watch->shown_ns = watch->received_ns;
     fail(watch, RETRY_EVENT_LOST, STATUS_DEADLINE);
 }
 

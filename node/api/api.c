@@ -160,10 +160,10 @@ void api_call_reply(struct api *api, struct api_call *call, struct slice reply)
     list_remove(&call->link);
     list_append(&conn->replied, &call->link);
     if (conn->client.conn == NULL) {
-        bool heard = conn->direct.on_reply(conn->direct.ctx, reply);
-        call->end = heard ? 1 : UINT64_MAX;
-        conn->api->stats.unread += heard || conn->refused ? 0 : 1;
-        conn->refused = conn->refused || !heard;
+        bool delivered = conn->direct.on_reply(conn->direct.ctx, reply);
+        call->end = delivered ? 1 : UINT64_MAX;
+        conn->api->stats.unread += delivered || conn->refused ? 0 : 1;
+        conn->refused = conn->refused || !delivered;
         mark_dirty(conn);
         return;
     }

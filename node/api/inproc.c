@@ -64,8 +64,8 @@ struct direct_conn {
     struct inproc *direct;
     struct api_conn *api; /* the loop's; NULL: none yet, or none any more */
     struct list link;     /* in rung or waiting */
-    sem_t heard;          /* costs the kernel less than a condition variable */
-    int heard_fd;         /* the same for who waits for a file, too; -1: he never did */
+    sem_t delivered;      /* costs the kernel less than a condition variable */
+    int reply_fd;         /* the same for who waits for a file, too; -1: he never did */
     struct buf out;       /* of the caller, not taken yet */
     struct buf in;        /* for him, not fetched yet */
     uint64_t asked_ns;    /* when he sent last */
@@ -91,7 +91,7 @@ static bool spin(struct direct_conn *conn, uint64_t until_ns);
 static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns);
 static bool has_news(const struct direct_conn *conn);
 static void ring(struct direct_conn *conn);
-static void wake(struct direct_conn *conn, int heard_fd);
+static void wake(struct direct_conn *conn, int reply_fd);
 static void on_bell(uv_async_t *bell);
 static void on_turn_end(void *ctx, uint64_t now_ns);
 static bool look_at(struct inproc *direct, struct list *conns);
@@ -136,7 +136,7 @@ void inproc_end(struct inproc *direct, enum status why)
     for (unsigned i = 0; i < INPROC_CONNS_MAX && !again; i++) {
         if (direct->conns[i] != NULL) {
             direct->conns[i]->ended = true;
-            wake(direct->conns[i], direct->conns[i]->heard_fd);
+            wake(direct->conns[i], direct->conns[i]->reply_fd);
         }
     }
     struct list *link;
@@ -296,19 +296,19 @@ static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t unti
 {
     struct inproc *direct = conn->direct;
     enum io_event event = IO_EVENT_READABLE;
-    if (conn->heard_fd < 0) {
-        conn->heard_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (conn->reply_fd < 0) {
+        conn->reply_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     }
-    if (conn->heard_fd < 0) {
+    if (conn->reply_fd < 0) {
         wait_for_answer(conn, until_ns);
         return false;
     }
     while (!has_news(conn) && event == IO_EVENT_READABLE) {
         uint64_t count = 0;
-        int heard_fd = conn->heard_fd;
-        (void)!read(heard_fd, &count, sizeof count); /* of news that are fetched */
+        int reply_fd = conn->reply_fd;
+        (void)!read(reply_fd, &count, sizeof count); /* of news that are fetched */
         (void)pthread_mutex_unlock(&direct->mutex);
-        event = io_system()->await(NULL, heard_fd, cancel_fd, until_ns);
+        event = io_system()->await(NULL, reply_fd, cancel_fd, until_ns);
         (void)pthread_mutex_lock(&direct->mutex);
     }
     return event == IO_EVENT_CANCELLED;
@@ -338,7 +338,7 @@ static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns)
         bool spins = conn->prompt && conn->loop_core != sched_getcpu();
         (void)pthread_mutex_unlock(&direct->mutex);
         if (!spins || !spin(conn, conn->asked_ns + PROMPT_NS)) {
-            (void)sem_clockwait(&conn->heard, CLOCK_MONOTONIC, &until);
+            (void)sem_clockwait(&conn->delivered, CLOCK_MONOTONIC, &until);
         }
         (void)pthread_mutex_lock(&direct->mutex);
     }
@@ -348,7 +348,7 @@ static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns)
 static bool spin(struct direct_conn *conn, uint64_t until_ns)
 {
     while (loop_clock_ns() < until_ns) {
-        if (sem_trywait(&conn->heard) == 0) {
+        if (sem_trywait(&conn->delivered) == 0) {
             return true;
         }
     }
@@ -371,12 +371,12 @@ static void ring(struct direct_conn *conn)
 /* --- the loop's side */
 
 /* Better without the mutex, which he needs next; the descriptor is what it was with it. */
-static void wake(struct direct_conn *conn, int heard_fd)
+static void wake(struct direct_conn *conn, int reply_fd)
 {
-    (void)sem_post(&conn->heard);
-    if (heard_fd >= 0) {
+    (void)sem_post(&conn->delivered);
+    if (reply_fd >= 0) {
         uint64_t one = 1;
-        (void)!write(heard_fd, &one, sizeof one);
+        (void)!write(reply_fd, &one, sizeof one);
     }
 }
 
@@ -483,8 +483,8 @@ static bool on_reply(void *ctx, struct slice reply)
     struct inproc *direct = conn->direct;
     (void)pthread_mutex_lock(&direct->mutex);
     conn->ended = conn->ended || conn->in.len > UNREAD_LEN_MAX;
-    bool heard = !conn->deaf && !conn->left && !conn->ended;
-    if (heard) {
+    bool delivered = !conn->deaf && !conn->left && !conn->ended;
+    if (delivered) {
         buf_append(&conn->in, reply.base, reply.len);
     }
     conn->answered_ns = loop_clock_ns();
@@ -493,10 +493,10 @@ static bool on_reply(void *ctx, struct slice reply)
     if (conn->prompt && conn->eager) {
         direct->awake_until_ns = conn->answered_ns + EAGER_NS;
     }
-    int heard_fd = conn->heard_fd;
+    int reply_fd = conn->reply_fd;
     (void)pthread_mutex_unlock(&direct->mutex);
-    wake(conn, heard_fd);
-    return heard;
+    wake(conn, reply_fd);
+    return delivered;
 }
 
 static void on_end(void *ctx)
@@ -507,7 +507,7 @@ static void on_end(void *ctx)
     (void)pthread_mutex_lock(&direct->mutex);
     conn->ended = true;
     conn->bound = false;
-    wake(conn, conn->heard_fd);
+    wake(conn, conn->reply_fd);
     if (conn->left && !list_linked(&conn->link)) {
         conn_destroy(conn);
     }
@@ -520,19 +520,19 @@ static struct direct_conn *conn_create(struct inproc *direct)
 {
     struct direct_conn *conn = xcalloc(1, sizeof *conn);
     conn->direct = direct;
-    conn->heard_fd = -1;
+    conn->reply_fd = -1;
     list_init(&conn->link);
     buf_init(&conn->out, MESSAGE_LEN_MAX);
     buf_init(&conn->in, SIZE_MAX / 2);
-    CHECK(sem_init(&conn->heard, 0, 0) == 0);
+    CHECK(sem_init(&conn->delivered, 0, 0) == 0);
     return conn;
 }
 
 static void conn_destroy(struct direct_conn *conn)
 {
-    (void)sem_destroy(&conn->heard);
-    if (conn->heard_fd >= 0) {
-        (void)close(conn->heard_fd);
+    (void)sem_destroy(&conn->delivered);
+    if (conn->reply_fd >= 0) {
+        (void)close(conn->reply_fd);
     }
     buf_deinit(&conn->out);
     buf_deinit(&conn->in);

@@ -340,12 +340,12 @@ static void on_link_silent(void *ctx, uint64_t peer_id)
     }
 }
 
-static void on_link_heard(void *ctx, uint64_t peer_id)
+static void on_link_resumed(void *ctx, uint64_t peer_id)
 {
     struct cluster *cluster = ctx;
     if (cluster->context->phase != NODE_PHASE_CLOSING) {
-        dispatch_peer_heard(cluster->context->dispatch, peer_id,
-                            loop_now_ns(cluster->context->loop));
+        dispatch_peer_resumed(cluster->context->dispatch, peer_id,
+                              loop_now_ns(cluster->context->loop));
         discovery_set_link(cluster->discovery, peer_id, SWIM_LINK_UP);
     }
 }
@@ -466,7 +466,7 @@ struct link_callbacks cluster_link_callbacks(struct cluster *cluster)
         .on_up = on_link_up,
         .on_down = on_link_down,
         .on_silent = on_link_silent,
-        .on_heard = on_link_heard,
+        .on_resumed = on_link_resumed,
         .on_frame = on_frame,
         .on_cluster_met = on_cluster_met,
         .on_generation = on_generation,

@@ -103,15 +103,16 @@ static bool is_cluster_gone(struct rejoin *rejoin)
     if (rejoin->alone_since_ns == 0) {
         return false;
     }
-    bool heard = rejoin->context->view.state != REPLICA_STATE_RUNNING ||
-                 join_answered_ns(rejoin->join) >= rejoin->alone_since_ns;
+    bool received = rejoin->context->view.state != REPLICA_STATE_RUNNING ||
+                    join_answered_ns(rejoin->join) >= rejoin->alone_since_ns;
     const struct gossip *gossip = discovery_gossip(rejoin->discovery);
     for (uint32_t i = 0; gossip != NULL && i < swim_count(gossip_swim(gossip)); i++) {
         uint64_t id = swim_at(gossip_swim(gossip), i)->id;
-        heard = heard || (!node_id_is_ephemeral(id) && links_peer_up(rejoin->context->links, id));
+        received =
+            received || (!node_id_is_ephemeral(id) && links_peer_up(rejoin->context->links, id));
     }
-    rejoin->alone_since_ns = heard ? 0 : rejoin->alone_since_ns;
-    return !heard && rejoin->alone_until_ns - rejoin->alone_since_ns >= GONE_NS;
+    rejoin->alone_since_ns = received ? 0 : rejoin->alone_since_ns;
+    return !received && rejoin->alone_until_ns - rejoin->alone_since_ns >= GONE_NS;
 }
 
 /* NULL: this node can go on as it is. */

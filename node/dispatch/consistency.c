@@ -129,7 +129,7 @@ void consistency_receive(struct consistency *consistency, uint64_t peer_id, stru
     struct frame_digest frame;
     if (frame_digest_decode(payload, &frame) == STATUS_OK) {
         struct digest_vote_word word = {.index = frame.index, .digest = frame.digest};
-        digest_vote_heard(&consistency->digest_vote, peer_id, &word);
+        digest_vote_receive(&consistency->digest_vote, peer_id, &word);
     }
 }
 

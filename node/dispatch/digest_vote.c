@@ -20,7 +20,7 @@ struct tally {
     uint64_t own;    /* this node's digest */
     uint64_t digest; /* the most frequent one among voters */
     uint32_t digest_count;
-    uint32_t heard;        /* voters that spoke */
+    uint32_t reporters;    /* voters that spoke */
     bool self_counts;      /* this node is among them */
     uint64_t differing_id; /* a voter that differs from this node; 0: none */
 };
@@ -72,8 +72,8 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
     digest_vote->self_votes = self_votes;
     memcpy(digest_vote->voters, voters, voter_count * sizeof voters[0]);
     digest_vote->voter_count = voter_count;
-    digest_vote->heard_news = true;
-    digest_vote->finding.heard = 0;
+    digest_vote->received_news = true;
+    digest_vote->finding.reporters = 0;
     if (digest_vote->finding.verdict == DIGEST_VOTE_VERDICT_SPLIT) {
         /* It may have been one who votes no more; if not, it is found again. */
         digest_vote->finding = (struct digest_vote_finding){0};
@@ -114,7 +114,7 @@ void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest)
 {
     CHECK(digest_vote->applied_index > digest_vote->said_index);
     digest_vote->said_index = digest_vote->applied_index;
-    digest_vote->heard_news = true;
+    digest_vote->received_news = true;
     keep(&digest_vote->self,
          &(struct digest_vote_word){.index = digest_vote->said_index, .digest = digest});
 }
@@ -155,14 +155,14 @@ uint32_t digest_vote_words(const struct digest_vote *digest_vote,
     return word_count;
 }
 
-void digest_vote_heard(struct digest_vote *digest_vote, uint64_t peer_id,
-                       const struct digest_vote_word *word)
+void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
+                         const struct digest_vote_word *word)
 {
     for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
         if (digest_vote->voters[i].id == peer_id && word->index != 0) {
             keep(&digest_vote->voters[i], word);
             digest_vote->asked_index = max_u64(digest_vote->asked_index, word->index);
-            digest_vote->heard_news = true;
+            digest_vote->received_news = true;
         }
     }
 }
@@ -171,10 +171,10 @@ bool digest_vote_judge(struct digest_vote *digest_vote, uint64_t now_ns)
 {
     bool patience_ended = digest_vote->doubt_since_ns != 0 &&
                           now_ns >= digest_vote->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS;
-    if (!digest_vote->heard_news && !patience_ended) {
+    if (!digest_vote->received_news && !patience_ended) {
         return false;
     }
-    digest_vote->heard_news = false;
+    digest_vote->received_news = false;
     struct tally latest[WEIGHT_NONE + 1] = {0};
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
         const struct digest_vote_word *own = &digest_vote->self.words[i];
@@ -207,8 +207,8 @@ bool digest_vote_judge(struct digest_vote *digest_vote, uint64_t now_ns)
         digest_vote->doubt_since_ns = 0;
         const struct tally *weak = &latest[WEIGHT_WEAK];
         /* Few that agree don't outweigh more that did not. */
-        if (weak->index != 0 &&
-            (before == DIGEST_VOTE_VERDICT_EQUAL || weak->heard >= digest_vote->finding.heard)) {
+        if (weak->index != 0 && (before == DIGEST_VOTE_VERDICT_EQUAL ||
+                                 weak->reporters >= digest_vote->finding.reporters)) {
             conclude(digest_vote, weak, now_ns);
         }
     }
@@ -278,20 +278,20 @@ static struct tally count(const struct digest_vote *digest_vote, const struct di
     tally.self_counts =
         digest_vote->self_votes && (speaks(digest_vote) || own->index <= digest_vote->sent_index);
     if (tally.self_counts) {
-        digests[tally.heard++] = own->digest;
+        digests[tally.reporters++] = own->digest;
     }
     for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
         const struct digest_vote_word *word = word_at(&digest_vote->voters[i], own->index);
         if (word != NULL) {
-            digests[tally.heard++] = word->digest;
+            digests[tally.reporters++] = word->digest;
             if (word->digest != own->digest) {
                 tally.differing_id = digest_vote->voters[i].id;
             }
         }
     }
-    for (uint32_t i = 0; i < tally.heard; i++) {
+    for (uint32_t i = 0; i < tally.reporters; i++) {
         uint32_t same = 0;
-        for (uint32_t j = 0; j < tally.heard; j++) {
+        for (uint32_t j = 0; j < tally.reporters; j++) {
             same += digests[j] == digests[i] ? 1 : 0;
         }
         if (same > tally.digest_count) {
@@ -305,10 +305,10 @@ static struct tally count(const struct digest_vote *digest_vote, const struct di
 static enum weight weigh(const struct digest_vote *digest_vote, const struct tally *tally)
 {
     uint32_t voters = digest_vote->voter_count + (digest_vote->self_votes ? 1 : 0);
-    if (tally->heard == (tally->self_counts ? 1 : 0)) {
+    if (tally->reporters == (tally->self_counts ? 1 : 0)) {
         return WEIGHT_NONE;
     }
-    if (tally->digest_count > voters / 2 || tally->heard == voters) {
+    if (tally->digest_count > voters / 2 || tally->reporters == voters) {
         return WEIGHT_STRONG;
     }
     return tally->differing_id != 0 ? WEIGHT_DOUBTFUL : WEIGHT_WEAK;
@@ -317,12 +317,12 @@ static enum weight weigh(const struct digest_vote *digest_vote, const struct tal
 static bool replaces(const struct digest_vote_finding *finding, const struct tally *tally)
 {
     return tally->index > finding->index ||
-           (tally->index == finding->index && tally->heard > finding->heard);
+           (tally->index == finding->index && tally->reporters > finding->reporters);
 }
 
 static void conclude(struct digest_vote *digest_vote, const struct tally *tally, uint64_t now_ns)
 {
-    bool majority = 2 * tally->digest_count > tally->heard;
+    bool majority = 2 * tally->digest_count > tally->reporters;
     enum digest_vote_verdict verdict = !majority                     ? DIGEST_VOTE_VERDICT_SPLIT
                                        : tally->digest == tally->own ? DIGEST_VOTE_VERDICT_EQUAL
                                                                      : DIGEST_VOTE_VERDICT_DIFFERS;
@@ -331,7 +331,7 @@ static void conclude(struct digest_vote *digest_vote, const struct tally *tally,
         .verdict = verdict,
         .index = tally->index,
         .digest = tally->digest,
-        .heard = tally->heard,
+        .reporters = tally->reporters,
         .at_ns = now_ns,
     };
     digest_vote->comparisons++;

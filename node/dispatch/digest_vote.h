@@ -51,9 +51,9 @@ enum digest_vote_verdict {
 
 struct digest_vote_finding {
     enum digest_vote_verdict verdict;
-    uint64_t index;  /* where it was found; 0: nothing was compared yet */
-    uint64_t digest; /* of the most voters there */
-    uint32_t heard;  /* voters that had a digest there */
+    uint64_t index;     /* where it was found; 0: nothing was compared yet */
+    uint64_t digest;    /* of the most voters there */
+    uint32_t reporters; /* voters that had a digest there */
     uint64_t at_ns;
 };
 
@@ -70,7 +70,7 @@ struct digest_vote {
     bool moved;             /* something was applied since the clock was seen last */
     uint64_t quiet_since_ns;
 
-    bool heard_news;
+    bool received_news;
     uint64_t doubt_since_ns; /* somebody differs, and more voters may speak; 0: not so */
     struct digest_vote_finding finding;
     uint64_t comparisons;  /* comparisons so far */
@@ -109,8 +109,8 @@ bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vot
 uint32_t digest_vote_words(const struct digest_vote *digest_vote,
                            struct digest_vote_word *out_words);
 
-void digest_vote_heard(struct digest_vote *digest_vote, uint64_t peer_id,
-                       const struct digest_vote_word *word);
+void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
+                         const struct digest_vote_word *word);
 
 /* Compare what was said since the last time. True when the verdict is another than before. */
 bool digest_vote_judge(struct digest_vote *digest_vote, uint64_t now_ns);

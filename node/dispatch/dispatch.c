@@ -270,7 +270,7 @@ void dispatch_peer_silent(struct dispatch *dispatch, uint64_t peer_id, uint64_t 
 }
 
 /* A spare sends no message of a replica that would say so. */
-void dispatch_peer_heard(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
+void dispatch_peer_resumed(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
     replica_link_up(dispatch->replica, peer_id);
@@ -568,7 +568,7 @@ static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct s
             .leader_id = frame.leader_id,
             .serving = frame.serving,
         };
-        leadership_heard(view_leadership(dispatch->view), &news, view_now_ns(dispatch->view));
+        leadership_receive(view_leadership(dispatch->view), &news, view_now_ns(dispatch->view));
         refresh_view(dispatch);
     }
 }

@@ -76,7 +76,7 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
 void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
 void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
 void dispatch_peer_silent(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
-void dispatch_peer_heard(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
+void dispatch_peer_resumed(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
 
 /* Give it gossip, borrowed until another one or NULL is given: what members say of themselves
  * counts when this node leads and chooses voters. Without gossip the links alone say who is there,

@@ -203,7 +203,7 @@ static enum members_reach reach_of(const struct members_view *view, const struct
     if (known == NULL || known->state == MEMBER_STATE_DEAD) {
         return MEMBERS_REACH_DOWN;
     }
-    bool half = known->state == MEMBER_STATE_ALIVE && known->heard && known->answers;
+    bool half = known->state == MEMBER_STATE_ALIVE && known->contacted && known->answers;
     return half       ? MEMBERS_REACH_UDP_ONLY
            : isolated ? MEMBERS_REACH_ISOLATED
                       : MEMBERS_REACH_SUSPECT;

@@ -18,7 +18,7 @@
 #define ANSWER_NS (2000u * NS_PER_MS)
 
 #define TEXT_JOINS "this node was still joining: repeat the command when it is a member"
-#define TEXT_UNHEARD                                                                               \
+#define TEXT_UNANSWERED                                                                            \
     "a leader did not answer and may have started the change, and the retry was refused; check "   \
     "`tenure members`"
 
@@ -76,7 +76,7 @@ enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *cal
     }
     call->ticket = ++reconfig->last_ticket;
     call->ask_at_ns = view_now_ns(reconfig->deps.view);
-    call->unheard = 0;
+    call->unanswered = 0;
     call->answered = false;
     call->verdict = (struct reconfig_verdict){.status = STATUS_NO_LEADER};
     list_init(&call->link);
@@ -132,7 +132,7 @@ void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload)
         bool ended = call->answered && is_final(call); /* by ROLE, in this same turn */
         if (call->ticket == frame.ticket && !ended) {
             call->answered = true;
-            call->unheard -= call->unheard > 0 ? 1 : 0;
+            call->unanswered -= call->unanswered > 0 ? 1 : 0;
             call->verdict = (struct reconfig_verdict){.status = frame.status, .state = frame.state};
             memcpy(call->verdict.text, frame.text.base, frame.text.len);
             if (frame.status == STATUS_OK && !call->request.begun) {
@@ -198,7 +198,8 @@ static void end_judged(struct reconfig *reconfig, struct reconfig_call *call)
     bool refused = call->verdict.status != STATUS_OK;
     if (refused && !call->request.begun && may_have_begun(call) &&
         call->request.kind != RECONFIG_KIND_TRANSFER) {
-        call->verdict = (struct reconfig_verdict){.status = STATUS_UNKNOWN, .text = TEXT_UNHEARD};
+        call->verdict =
+            (struct reconfig_verdict){.status = STATUS_UNKNOWN, .text = TEXT_UNANSWERED};
     }
     finish(reconfig, call, call->verdict.status);
 }
@@ -224,7 +225,7 @@ static void ask(struct reconfig *reconfig, struct reconfig_call *call)
         struct frame_reconfig frame = {.ticket = call->ticket, .request = call->request};
         frame_reconfig_encode(&frame, outbox_frame(reconfig->deps.outbox));
         bool sent = outbox_send(reconfig->deps.outbox, route->peer_id, FRAME_TYPE_RECONFIG, false);
-        call->unheard += sent ? 1 : 0;
+        call->unanswered += sent ? 1 : 0;
         /* Of two askings one may be refused and the other accepted. What has begun is not refused
          * any more, and has to be asked for often: autopilot_demote(). */
         call->ask_at_ns += sent && !call->request.begun ? ANSWER_NS - ASK_NS : 0;
@@ -249,7 +250,7 @@ static bool is_final(const struct reconfig_call *call)
 /* A leader acts on what it is asked before it answers, and its answer may be lost. */
 static bool may_have_begun(const struct reconfig_call *call)
 {
-    return !call->request.dry_run && (call->request.begun || call->unheard > 0);
+    return !call->request.dry_run && (call->request.begun || call->unanswered > 0);
 }
 
 static void finish(struct reconfig *reconfig, struct reconfig_call *call, enum status status)

@@ -28,7 +28,7 @@ struct reconfig_call {
     struct list link;
     uint64_t ticket;
     uint64_t ask_at_ns;
-    uint64_t unheard; /* so many askings were sent to others and never answered */
+    uint64_t unanswered; /* so many askings were sent to others and never answered */
     bool answered;
     struct reconfig_verdict verdict; /* the last one */
 };

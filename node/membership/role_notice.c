@@ -6,7 +6,7 @@
 #include "fsm/base/alloc.h"
 #include "node/net/peer_frame.h"
 
-/* A spare hears of its leader this often; below LEADERSHIP_HEARD_NS / 2. */
+/* A spare hears of its leader this often; below LEADERSHIP_RECEIVED_NS / 2. */
 #define SEND_NS (400u * NS_PER_MS)
 
 #define STRANGERS_MAX 16u
@@ -116,7 +116,7 @@ bool role_notice_receive(struct role_notice *notice, struct slice payload)
     struct replica_view view;
     replica_view(notice->replica, &view);
     if (frame_role_decode(payload, &frame) != STATUS_OK ||
-        frame.term < view_leadership(notice->view)->heard_term || frame.term < view.last_term ||
+        frame.term < view_leadership(notice->view)->received_term || frame.term < view.last_term ||
         (view.leader_id != 0 && view.term > frame.term)) {
         return false;
     }

@@ -42,29 +42,29 @@ void leadership_paused(struct leadership *leadership, uint64_t pause_ns)
     }
 }
 
-void leadership_heard(struct leadership *leadership, const struct leadership_news *news,
-                      uint64_t now_ns)
+void leadership_receive(struct leadership *leadership, const struct leadership_news *news,
+                        uint64_t now_ns)
 {
     bool of_itself = news->leader_id == news->peer_id;
-    if (news->leader_id == 0 || news->term < leadership->heard_term) {
+    if (news->leader_id == 0 || news->term < leadership->received_term) {
         return;
     }
-    if (!of_itself && news->term == leadership->heard_term && leadership->heard_id != 0) {
+    if (!of_itself && news->term == leadership->received_term && leadership->received_id != 0) {
         return;
     }
-    leadership->heard_term = news->term;
-    leadership->heard_id = news->leader_id;
-    leadership->heard_serving = news->serving;
+    leadership->received_term = news->term;
+    leadership->received_id = news->leader_id;
+    leadership->received_serving = news->serving;
     if (of_itself) {
-        leadership->heard_ns = now_ns;
+        leadership->received_ns = now_ns;
     }
 }
 
 void leadership_peer_down(struct leadership *leadership, uint64_t peer_id)
 {
-    if (leadership->heard_id == peer_id) {
-        leadership->heard_id = 0;
-        leadership->heard_serving = false;
+    if (leadership->received_id == peer_id) {
+        leadership->received_id = 0;
+        leadership->received_serving = false;
     }
 }
 
@@ -75,8 +75,8 @@ void leadership_reached(struct leadership *leadership, uint64_t term, uint64_t n
         leadership->reached_term = term;
         leadership->reached_ns = now_ns;
     }
-    if (term == leadership->heard_term) {
-        leadership->heard_ns = now_ns;
+    if (term == leadership->received_term) {
+        leadership->received_ns = now_ns;
     }
 }
 
@@ -114,8 +114,9 @@ uint64_t leadership_leader(const struct leadership *leadership, uint64_t *out_te
 uint64_t leadership_live_leader(const struct leadership *leadership, uint64_t now_ns)
 {
     uint64_t leader_id = believe(leadership).leader_id;
-    bool heard = leadership->heard_ns != 0 && now_ns - leadership->heard_ns <= LEADERSHIP_HEARD_NS;
-    bool live = leadership->replica.has_table ? !leadership->progress.leader_silent : heard;
+    bool received =
+        leadership->received_ns != 0 && now_ns - leadership->received_ns <= LEADERSHIP_RECEIVED_NS;
+    bool live = leadership->replica.has_table ? !leadership->progress.leader_silent : received;
     return live || leader_id == leadership->replica.node_id ? leader_id : 0;
 }
 
@@ -141,14 +142,15 @@ bool leadership_ready(const struct leadership *leadership, uint64_t now_ns,
         return leadership->reached_term == belief.term && !leadership->paused &&
                !leadership->lag.behind;
     }
-    *out_checked_ns = leadership->heard_ns;
+    *out_checked_ns = leadership->received_ns;
     return true;
 }
 
 uint64_t leadership_ready_until_ns(const struct leadership *leadership, uint64_t now_ns)
 {
-    uint64_t until_ns = leadership->heard_ns + LEADERSHIP_HEARD_NS + 1;
-    bool counts = !leadership->replica.has_table && leadership->heard_ns != 0 && until_ns > now_ns;
+    uint64_t until_ns = leadership->received_ns + LEADERSHIP_RECEIVED_NS + 1;
+    bool counts =
+        !leadership->replica.has_table && leadership->received_ns != 0 && until_ns > now_ns;
     return counts ? until_ns : UINT64_MAX;
 }
 
@@ -164,12 +166,12 @@ static struct belief believe(const struct leadership *leadership)
     const struct leadership_replica *replica = &leadership->replica;
     /* In one term the replica of a member knows better: when it has lost its leader, an earlier
      * frame of that leader says nothing. */
-    bool heard_more = leadership->heard_term > replica->term || !replica->has_table;
-    if (heard_more && leadership->heard_id != replica->node_id) {
+    bool received_more = leadership->received_term > replica->term || !replica->has_table;
+    if (received_more && leadership->received_id != replica->node_id) {
         return (struct belief){
-            .leader_id = leadership->heard_id,
-            .term = leadership->heard_term,
-            .serving = leadership->heard_serving,
+            .leader_id = leadership->received_id,
+            .term = leadership->received_term,
+            .serving = leadership->received_serving,
         };
     }
     if (replica->leader) {
@@ -182,7 +184,7 @@ static struct belief believe(const struct leadership *leadership)
     return (struct belief){
         .leader_id = replica->leader_id == replica->node_id ? 0 : replica->leader_id,
         .term = replica->term,
-        .serving = leadership->heard_serving && leadership->heard_term == replica->term &&
-                   leadership->heard_id == replica->leader_id,
+        .serving = leadership->received_serving && leadership->received_term == replica->term &&
+                   leadership->received_id == replica->leader_id,
     };
 }

@@ -8,7 +8,7 @@
  * Ready means caught up now. A follower with a log has reached a read point of the present leader
  * since it last lost that leader, still gets its heartbeats, and does not lag (lag.h) behind the
  * commit index in them. A leader commits what it appends. A node without a log has heard of a
- * leader within LEADERSHIP_HEARD_NS. Pure. */
+ * leader within LEADERSHIP_RECEIVED_NS. Pure. */
 #ifndef NODE_ROUTER_LEADERSHIP_H_
 #define NODE_ROUTER_LEADERSHIP_H_
 
@@ -18,7 +18,7 @@
 #include "fsm/base/units.h"
 #include "node/router/lag.h"
 
-#define LEADERSHIP_HEARD_NS (1000u * NS_PER_MS)
+#define LEADERSHIP_RECEIVED_NS (1000u * NS_PER_MS)
 
 /* What the replica says of itself. */
 struct leadership_replica {
@@ -64,10 +64,10 @@ struct leadership_news {
 
 struct leadership {
     struct leadership_replica replica;
-    uint64_t heard_term; /* of the last LEADER frame that was worth it */
-    uint64_t heard_id;   /* 0: none, or its link broke */
-    bool heard_serving;
-    uint64_t heard_ns;
+    uint64_t received_term; /* of the last LEADER frame that was worth it */
+    uint64_t received_id;   /* 0: none, or its link broke */
+    bool received_serving;
+    uint64_t received_ns;
     uint64_t reached_term; /* a read point of this term's leader was reached here */
     uint64_t reached_ns;
     struct leadership_progress progress;
@@ -88,8 +88,8 @@ void leadership_paused(struct leadership *leadership, uint64_t pause_ns);
 
 /* A LEADER frame of that peer. What it says of a third node is believed only where nothing better
  * is known. */
-void leadership_heard(struct leadership *leadership, const struct leadership_news *news,
-                      uint64_t now_ns);
+void leadership_receive(struct leadership *leadership, const struct leadership_news *news,
+                        uint64_t now_ns);
 void leadership_peer_down(struct leadership *leadership, uint64_t peer_id);
 
 /* The leader answered: a read point was reached here (a member), or a reply came (others). */

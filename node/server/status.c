@@ -202,7 +202,7 @@ void status_log_consistency(struct status_log *status_log)
         bool sound = finding->verdict == DIGEST_VOTE_VERDICT_EQUAL;
         LOG_EVENT(status_log->context->log, sound ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
                   sound ? "state_agrees" : "quarantined", log_u64("index", finding->index),
-                  log_id("digest_of_most", finding->digest), log_u64("heard", finding->heard),
+                  log_id("digest_of_most", finding->digest), log_u64("heard", finding->reporters),
                   log_text("why", sound ? "" : why_not_sound(finding->verdict)));
     }
     if (digest_vote->differing_index != status_log->differing_index) {
@@ -678,7 +678,7 @@ static struct diagnosis diagnose_no_leader(const struct status_sources *sources,
             continue;
         }
         const struct swim_member *known = swim_find(view.swim, id);
-        bool gossips = known != NULL && known->heard && known->answers;
+        bool gossips = known != NULL && known->contacted && known->answers;
         voters++;
         if (id == view.self_id || dispatch_peer_is_leaderless(sources->context->dispatch, id)) {
             leaderless++;

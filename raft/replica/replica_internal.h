@@ -153,7 +153,7 @@ struct replica {
     unsigned campaign_asked;  /* how often, in this one */
     struct buf scratch_message;
     raft_index leader_commit_index; /* of the last AppendEntries that was not of an old term */
-    uint64_t leader_heard_ns;
+    uint64_t leader_received_ns;
 
     struct replica_snapshots *snapshots; /* owned */
 

@@ -264,7 +264,7 @@ static void receive_raft(struct replica *replica, uint64_t peer_id, struct messa
     if (message->kind == MESSAGE_KIND_APPEND_ENTRIES &&
         message->raft.append_entries.term >= replica->raft.current_term) {
         replica->leader_commit_index = message->raft.append_entries.leader_commit;
-        replica->leader_heard_ns = replica->now_ns;
+        replica->leader_received_ns = replica->now_ns;
     }
     char address[24];
     (void)snprintf(address, sizeof address, "%" PRIu64, peer_id);

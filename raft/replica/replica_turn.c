@@ -292,8 +292,8 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
         uint64_t leader_id = raft->follower_state.current_leader.id;
         out_view->leader_id = replica_links_up(replica, leader_id) ? leader_id : 0;
         out_view->leader_commit_index = replica->leader_commit_index;
-        out_view->leader_silent =
-            replica->now_ns - replica->leader_heard_ns > 2 * ms_to_ns(replica->config.election_ms);
+        out_view->leader_silent = replica->now_ns - replica->leader_received_ns >
+                                  2 * ms_to_ns(replica->config.election_ms);
     }
 }
 

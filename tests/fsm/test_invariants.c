@@ -115,8 +115,8 @@ static void test_invariants__notice_broken_records(void **state)
     check_noticed(fsm, &mark->remaining, 1);
     check_noticed(fsm, &mark->set_ms, 11);
     struct origin *origin = origin_find(&fsm->origins, driver->origin);
-    check_noticed(fsm, &origin->heard_ms, 11);
-    check_noticed(fsm, &origin->heard_index, 1);
+    check_noticed(fsm, &origin->seen_ms, 11);
+    check_noticed(fsm, &origin->seen_index, 1);
     check_noticed(fsm, &origin->confirmed, 3);
     check_noticed(fsm, &origin_outcome_at(origin, 1)->sequence, 1);
     driver_destroy(driver);

@@ -176,7 +176,7 @@ void sim_glue_arrive(struct sim_node *sim_node, const struct sim_arrival *arriva
         on.on_silent(node, peer_id);
         break;
     case SIM_ARRIVAL_HEARD:
-        on.on_heard(node, peer_id);
+        on.on_resumed(node, peer_id);
         break;
     case SIM_ARRIVAL_MET:
         if (peer->node_id != 0) {

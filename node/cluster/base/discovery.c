@@ -68,7 +68,7 @@ static void write_mark(uint32_t mark, char out_text[DISCOVERY_KEY_MARK_LEN]);
 static void describe_self(const struct discovery *discovery, struct member_about *out_about);
 static void on_exchange(void *ctx, uint64_t member_id);
 static void send_table(struct discovery *discovery, uint64_t peer_id, bool answer);
-static void hear_trust(struct discovery *discovery, struct peer *peer, uint64_t version);
+static void receive_trust(struct discovery *discovery, struct peer *peer, uint64_t version);
 static uint64_t wall_ms(void);
 static void on_changed(void *ctx, const struct swim_member *member);
 static void log_change(struct discovery *discovery, const struct swim_member *member);
@@ -340,7 +340,7 @@ void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct sli
             discovery->peers->items[i].wall_ahead_ms = (int64_t)(frame.wall_ms - wall_ms());
             discovery->peers->items[i].wall_at_0_s =
                 sub_or_zero_u64(frame.wall_ms, now_ms) / MS_PER_S;
-            hear_trust(discovery, &discovery->peers->items[i], frame.trust_version);
+            receive_trust(discovery, &discovery->peers->items[i], frame.trust_version);
         }
     }
     if (frame.answer) {
@@ -350,7 +350,7 @@ void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct sli
 }
 
 /* Which of the cluster's keys it has: a leader may have waited for that. */
-static void hear_trust(struct discovery *discovery, struct peer *peer, uint64_t version)
+static void receive_trust(struct discovery *discovery, struct peer *peer, uint64_t version)
 {
     if (peer->trust_version != version && discovery->context->view.leader &&
         discovery->context->phase == NODE_PHASE_RUNNING) {

@@ -26,8 +26,8 @@ struct sender {
     uint64_t id; /* 0: free */
     uint64_t life;
     uint64_t newest;
-    uint64_t seen;  /* bit n: the packet n before the newest has come */
-    uint64_t heard; /* order of the last packet of all */
+    uint64_t seen;     /* bit n: the packet n before the newest has come */
+    uint64_t received; /* order of the last packet of all */
 };
 
 struct seal {
@@ -39,7 +39,7 @@ struct seal {
     uint32_t marks[SEAL_KEYS_MAX];
     unsigned key_count;
     struct sender senders[SEAL_SENDERS_MAX];
-    uint64_t heard;
+    uint64_t received;
     struct buf plain;
 };
 
@@ -200,7 +200,7 @@ static bool is_new(struct seal *seal, uint64_t id, uint64_t life, uint64_t count
         }
         sender->seen |= 1ull << age;
     }
-    sender->heard = ++seal->heard;
+    sender->received = ++seal->received;
     return true;
 }
 
@@ -213,7 +213,7 @@ static struct sender *sender_of(struct seal *seal, uint64_t id)
         if (sender->id == id) {
             return sender;
         }
-        if (sender->heard < oldest->heard) {
+        if (sender->received < oldest->received) {
             oldest = sender;
         }
     }

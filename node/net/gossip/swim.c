@@ -116,8 +116,8 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
         swim->stats.refused++;
         return;
     }
-    from->member.heard = true;
-    from->heard_ns = now_ns;
+    from->member.contacted = true;
+    from->received_ns = now_ns;
     from->unanswered = false;
     if (packet.type == PACKET_TYPE_ACK) {
         take_ack(swim, from_id, &packet);
@@ -400,13 +400,13 @@ static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns)
 static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
 {
     struct entry *subject = swim_entry(swim, probe->subject_id);
-    bool heard_anybody = false;
-    for (uint32_t i = 0; i < swim->count && !heard_anybody; i++) {
-        heard_anybody =
-            swim->entries[i]->member.heard && swim->entries[i]->heard_ns >= probe->start_ns;
+    bool received_any = false;
+    for (uint32_t i = 0; i < swim->count && !received_any; i++) {
+        received_any =
+            swim->entries[i]->member.contacted && swim->entries[i]->received_ns >= probe->start_ns;
     }
     probe->number = 0;
-    swim->health += !heard_anybody && swim->health < HEALTH_MAX ? 1 : 0;
+    swim->health += !received_any && swim->health < HEALTH_MAX ? 1 : 0;
     if (subject == NULL) {
         return;
     }

@@ -63,7 +63,7 @@ struct swim_member {
     enum member_state state;
     uint64_t since_ns; /* in that state; may lie before the clock's beginning, modulo 2^64 */
     enum swim_link link;
-    bool heard;   /* a packet of it has come since this node began */
+    bool contacted; /* a packet of it has come since this node began */
     bool answers; /* packets; false after several in vain, and since its link broke until it does */
     bool confirmed; /* it has answered a probe of this process, which no old packet can do */
     struct member_about about;

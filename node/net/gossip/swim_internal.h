@@ -24,15 +24,15 @@ struct entry {
     struct list suspect; /* linked while suspected */
     uint64_t accusers[ACCUSERS_MAX];
     unsigned accuser_count;
-    uint64_t by_id;      /* who is named in the rumour about it */
-    uint64_t gone_ns;    /* since when others say that it is dead; 0: they don't */
-    bool unanswered;     /* this node has asked in vain */
-    unsigned misses;     /* packets that asked it in vain, one after the other */
-    bool accused;        /* others suspect this incarnation, we know better and tell it so */
-    bool knows_us;       /* it has answered a packet that said who we are */
-    bool introduced;     /* by itself, over its link */
-    uint64_t heard_ns;   /* its last packet */
-    uint64_t voucher_id; /* who said last that it reaches it, and is asked again; 0: nobody */
+    uint64_t by_id;       /* who is named in the rumour about it */
+    uint64_t gone_ns;     /* since when others say that it is dead; 0: they don't */
+    bool unanswered;      /* this node has asked in vain */
+    unsigned misses;      /* packets that asked it in vain, one after the other */
+    bool accused;         /* others suspect this incarnation, we know better and tell it so */
+    bool knows_us;        /* it has answered a packet that said who we are */
+    bool introduced;      /* by itself, over its link */
+    uint64_t received_ns; /* its last packet */
+    uint64_t voucher_id;  /* who said last that it reaches it, and is asked again; 0: nobody */
 };
 
 struct probe {
@@ -116,7 +116,7 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns);
 uint64_t swim_patience(const struct swim *swim, const struct entry *entry);
 
 /* It is heard by this node itself, so that others' doubts are theirs. */
-bool swim_hears(const struct entry *entry, uint64_t now_ns);
+bool swim_has_recent_contact(const struct entry *entry, uint64_t now_ns);
 
 struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_t now_ns);
 

@@ -11,7 +11,7 @@
 #include "fsm/types.h"
 #include "node/net/gossip/swim_internal.h"
 
-#define HEARD_NS         (500 * NS_PER_MS) /* so long a packet proves that its sender lives */
+#define RECEIVED_NS      (500 * NS_PER_MS) /* so long a packet proves that its sender lives */
 #define SWIM_LEARN_S_MAX (SWIM_FORGET_S - 3600u)
 
 /* No member comes so far by starts and refutations. A wrong number beyond is ignored, else nothing
@@ -20,7 +20,7 @@
 #define LIVED_MAX   (UINT64_MAX / 2)
 
 static uint32_t place_of(const struct swim *swim, uint64_t id);
-static void hear_of_self(struct swim *swim, const struct rumour *rumour);
+static void receive_own_rumour(struct swim *swim, const struct rumour *rumour);
 static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns);
 static struct entry *oldest_dead(const struct swim *swim, uint64_t now_ns);
 static void forget(struct swim *swim, struct entry *entry);
@@ -100,7 +100,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
         return;
     }
     if (rumour->member_id == swim->self.member.id) {
-        hear_of_self(swim, rumour);
+        receive_own_rumour(swim, rumour);
         return;
     }
     struct entry *entry = swim_entry(swim, rumour->member_id);
@@ -123,7 +123,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
         live(swim, entry, rumour, now_ns);
     } else if (entry->member.state == MEMBER_STATE_DEAD) {
         date_death(entry, rumour, now_ns);
-    } else if (swim_hears(entry, now_ns)) {
+    } else if (swim_has_recent_contact(entry, now_ns)) {
         warn(swim, entry, rumour);
     } else {
         entry->member.incarnation = rumour->incarnation;
@@ -217,10 +217,10 @@ uint64_t swim_patience(const struct swim *swim, const struct entry *entry)
     return entry != NULL && entry->member.link == SWIM_LINK_DOWN ? 1 : 1 + swim->health;
 }
 
-bool swim_hears(const struct entry *entry, uint64_t now_ns)
+bool swim_has_recent_contact(const struct entry *entry, uint64_t now_ns)
 {
     return entry->member.link == SWIM_LINK_UP ||
-           (entry->member.heard && now_ns - entry->heard_ns < HEARD_NS);
+           (entry->member.contacted && now_ns - entry->received_ns < RECEIVED_NS);
 }
 
 struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_t now_ns)
@@ -283,7 +283,7 @@ static uint32_t place_of(const struct swim *swim, uint64_t id)
 }
 
 /* A doubt is refuted; an earlier life of this node is outdone. */
-static void hear_of_self(struct swim *swim, const struct rumour *rumour)
+static void receive_own_rumour(struct swim *swim, const struct rumour *rumour)
 {
     const struct swim_member *self = &swim->self.member;
     bool doubted = rumour->state != MEMBER_STATE_ALIVE;

@@ -168,7 +168,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     if (link->silence_reported) {
         link->silence_reported = false;
         links_wake(links, link->received_ns); /* the next silence counts from now */
-        links->callbacks.on_heard(links->callbacks.ctx, link->peer_id);
+        links->callbacks.on_resumed(links->callbacks.ctx, link->peer_id);
     }
     while (used < bytes.len) {
         struct slice rest = slice_from(bytes.base + used, bytes.len - used);

@@ -194,7 +194,7 @@ static void test_dispatch__an_idle_cluster_compares_once(void **state)
     for (unsigned i = 0; i < 3; i++) {
         const struct digest_vote *agreement = dispatch_digest_vote(sim->nodes[i].dispatch);
         assert_int_equal(agreement->finding.index, index);
-        assert_int_equal(agreement->finding.heard, 3);
+        assert_int_equal(agreement->finding.reporters, 3);
     }
     (void)bed_ask(bed_leader(sim), PROTO_METHOD_RELEASE, "k", "me");
     bed_run(sim, 1000);

@@ -50,7 +50,7 @@ static unsigned say(struct bed *bed, uint64_t index, uint64_t digest)
 static void hear(struct bed *bed, uint64_t peer_id, uint64_t index, uint64_t digest)
 {
     struct digest_vote_word word = {.index = index, .digest = digest};
-    digest_vote_heard(&bed->agreement, peer_id, &word);
+    digest_vote_receive(&bed->agreement, peer_id, &word);
 }
 
 static enum digest_vote_verdict judge(struct bed *bed)
@@ -227,7 +227,7 @@ static void test_digest_vote__a_voter_that_was_removed_has_no_say(void **state)
     hear(&bed, 4, STEP, 'b');
     hear(&bed, 5, STEP, 'b');
     assert_int_equal(judge(&bed), EQUAL);
-    assert_int_equal(bed.agreement.finding.heard, 3);
+    assert_int_equal(bed.agreement.finding.reporters, 3);
 
     /* What the others said stays when one is added, who starts afresh. */
     bed_init(&bed, 2, true);
@@ -235,7 +235,7 @@ static void test_digest_vote__a_voter_that_was_removed_has_no_say(void **state)
     hear(&bed, 3, STEP, 'b');
     digest_vote_set_voters(&bed.agreement, SELF, (const uint64_t[]){3, 2, SELF}, 3);
     assert_int_equal(judge(&bed), EQUAL);
-    assert_int_equal(bed.agreement.finding.heard, 2);
+    assert_int_equal(bed.agreement.finding.reporters, 2);
 }
 
 static void test_digest_vote__a_wrong_node_says_nothing_until_it_is_right(void **state)

@@ -27,7 +27,7 @@ static void hear(struct leadership *leadership, uint64_t peer, uint64_t term, ui
 {
     struct leadership_news news = {
         .peer_id = peer, .term = term, .leader_id = leader, .serving = true};
-    leadership_heard(leadership, &news, now_ns);
+    leadership_receive(leadership, &news, now_ns);
 }
 
 static void test_leadership__a_member_believes_its_replica(void **state)
