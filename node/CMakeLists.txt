@@ -122,13 +122,13 @@ tenure_library(node-trust SOURCES
     LIBS node-cluster-base
 )
 tenure_library(node-formation SOURCES
-    cluster/formation/charter.c
+    cluster/formation/bootstrap_record.c
     cluster/formation/formation.c
-    cluster/formation/founding.c
+    cluster/formation/bootstrap_store.c
     cluster/formation/member_claims.c
-    cluster/formation/muster.c
+    cluster/formation/bootstrap_state.c
     cluster/formation/rival_check.c
-    cluster/formation/roll_call.c
+    cluster/formation/bootstrap_round.c
     cluster/formation/succession.c
     LIBS node-trust
 )

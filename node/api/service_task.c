@@ -11,14 +11,14 @@
 #define RULE_AUTHORITY "must be a CA certificate whose key is ca_key"
 
 /* Nobody takes it back: whatever ends the node, its next start goes on with what was asked for. */
-#define DETAIL_FOUNDING                                                                            \
+#define DETAIL_BOOTSTRAP                                                                           \
     "the bootstrap has started but its outcome is unknown; run `tenure cluster init` again"
 
 static enum status task_begin(struct task *task, struct service_call *call, uint64_t deadline_ns);
 static void on_task_done(void *ctx, enum status status, const char *text);
 static void on_task_deadline(void *ctx, uint64_t now_ns);
 static void task_answer(struct task *task, enum status status, const char *text);
-static void answer_founded(struct service_call *call, const char *text);
+static void answer_bootstrapped(struct service_call *call, const char *text);
 static void answer_done(struct service_call *call, const char *text);
 static struct reconfig_request reconfig_request_of(const struct proto_request *request);
 
@@ -99,7 +99,7 @@ static void task_answer(struct task *task, enum status status, const char *text)
     bool init = call->request.method == PROTO_METHOD_CLUSTER_INIT;
     if (status == STATUS_OK) {
         if (init) {
-            answer_founded(call, text);
+            answer_bootstrapped(call, text);
         } else {
             answer_done(call, text);
         }
@@ -111,12 +111,12 @@ static void task_answer(struct task *task, enum status status, const char *text)
         call_answer_error(call, status, NULL, &violation);
     } else {
         bool begun = init && status_class(status) == STATUS_CLASS_MAYBE;
-        call_answer_error(call, status, begun ? DETAIL_FOUNDING : text, NULL);
+        call_answer_error(call, status, begun ? DETAIL_BOOTSTRAP : text, NULL);
     }
 }
 
 /* Which cluster that is, and whether it was there before. */
-static void answer_founded(struct service_call *call, const char *text)
+static void answer_bootstrapped(struct service_call *call, const char *text)
 {
     const struct service_node *node = &call->service->config.node;
     struct fields fields;

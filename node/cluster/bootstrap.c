@@ -10,11 +10,11 @@
 
 /* Who asked for a cluster, and waits: also when nobody hears the answer any more, so that a birth
  * which hangs must not gather them without end. */
-#define FOUNDERS_MAX 64u
+#define INIT_CALLS_MAX 64u
 
 #define TEXT_LATE "this node belonged to the cluster already: nothing was changed"
 
-struct founder {
+struct init_call {
     struct list link;
     context_done_cb cb;
     void *call;
@@ -58,7 +58,7 @@ enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct pro
     if (bootstrap->context->phase == NODE_PHASE_CLOSING) {
         return STATUS_CLOSING; /* the founders have been told already */
     }
-    if (bootstrap->caller_count >= FOUNDERS_MAX) {
+    if (bootstrap->caller_count >= INIT_CALLS_MAX) {
         *out_detail = "the bootstrap is in progress, and 64 requests already wait for it";
         return STATUS_OVERLOADED;
     }
@@ -74,10 +74,10 @@ enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct pro
             return st;
         }
     }
-    struct founder *founder = xcalloc(1, sizeof *founder);
-    *founder = (struct founder){.cb = cb, .call = call, .late = late};
-    list_init(&founder->link);
-    list_append(&bootstrap->callers, &founder->link);
+    struct init_call *waiter = xcalloc(1, sizeof *waiter);
+    *waiter = (struct init_call){.cb = cb, .call = call, .late = late};
+    list_init(&waiter->link);
+    list_append(&bootstrap->callers, &waiter->link);
     bootstrap->caller_count++;
     return STATUS_OK;
 }
@@ -126,8 +126,8 @@ void bootstrap_resume(struct bootstrap *bootstrap)
 {
     struct replica_view view;
     replica_view(bootstrap->context->replica, &view);
-    bootstrap->under_way = view.founding;
-    if (view.founding) {
+    bootstrap->under_way = view.bootstrapping;
+    if (view.bootstrapping) {
         LOG_EVENT(bootstrap->context->log, LOG_LEVEL_INFO, "cluster_founding",
                   log_id("node_id", view.node_id));
     }
@@ -138,7 +138,7 @@ void bootstrap_turn(struct bootstrap *bootstrap)
     if (bootstrap->under_way) {
         struct replica_view view;
         replica_view(bootstrap->context->replica, &view);
-        if (view.state != REPLICA_STATE_RUNNING || view.founding) {
+        if (view.state != REPLICA_STATE_RUNNING || view.bootstrapping) {
             return;
         }
         bootstrap->under_way = false;
@@ -158,8 +158,8 @@ static void answer_all(struct bootstrap *bootstrap, enum status status)
     bootstrap->caller_count = 0;
     struct list *link;
     while ((link = list_pop(&bootstrap->callers)) != NULL) {
-        struct founder *founder = CONTAINER_OF(link, struct founder, link);
-        founder->cb(founder->call, status, founder->late ? TEXT_LATE : NULL);
-        free(founder);
+        struct init_call *waiter = CONTAINER_OF(link, struct init_call, link);
+        waiter->cb(waiter->call, status, waiter->late ? TEXT_LATE : NULL);
+        free(waiter);
     }
 }

@@ -22,7 +22,7 @@
 _Static_assert(ROWS_MAX *MEMBERS_ROW_LEN <= FIELDS_MAX, "the list fits a reply");
 
 /* Everybody, at one moment. */
-struct roll {
+struct member_list {
     struct replica_view view;
     uint64_t leader_id;
     uint64_t now_ns;
@@ -53,83 +53,83 @@ static const char *const cause_fields[CAUSE_NONE] = {
     [CAUSE_BEHIND] = "names_behind",          [CAUSE_TCP_ONLY] = "names_tcp_only",
 };
 
-static void roll_call(const struct status_sources *sources, struct roll *out_roll);
+static void collect_members(const struct status_sources *sources, struct member_list *out_list);
 static bool is_only_rumoured(const struct swim_member *known);
-static void add_causes(const struct status_sources *sources, const struct roll *roll,
+static void add_causes(const struct status_sources *sources, const struct member_list *list,
                        struct fields *out);
 static void add_names(const char *field, const char *names, struct fields *out);
-static void add_refusal(const struct status_sources *sources, const struct roll *roll,
+static void add_refusal(const struct status_sources *sources, const struct member_list *list,
                         struct fields *out);
-static enum cause cause_of(const struct roll *roll, const struct members_row *row,
+static enum cause cause_of(const struct member_list *list, const struct members_row *row,
                            const struct dispatch_health *health);
 static bool is_self_one_way(const struct members_row *row, const struct dispatch_health *health);
 static void append_name(char names[NAMES_LEN], const struct members_row *row);
-static void add_member(const struct status_sources *sources, const struct roll *roll,
+static void add_member(const struct status_sources *sources, const struct member_list *list,
                        const struct members_row *row, struct fields *out);
 static const char *reach_name(enum members_reach reach);
-static unsigned count_of(const struct roll *roll, enum members_reach reach);
+static unsigned count_of(const struct member_list *list, enum members_reach reach);
 static uint64_t wall_differs_ms(const struct status_sources *sources);
 static uint64_t wall_offset_ms(const struct status_sources *sources, uint64_t id);
-static bool has_old_keys(const struct status_sources *sources, const struct roll *roll,
+static bool has_old_keys(const struct status_sources *sources, const struct member_list *list,
                          const struct members_row *row);
-static void name_old_keys(const struct status_sources *sources, const struct roll *roll,
+static void name_old_keys(const struct status_sources *sources, const struct member_list *list,
                           char out_names[NAMES_LEN]);
 
 void status_report_members(const struct status_sources *sources, struct fields *out_fields,
                            uint32_t *out_row_len)
 {
-    struct roll roll;
-    roll_call(sources, &roll);
-    for (unsigned i = 0; i < roll.count; i++) {
-        add_member(sources, &roll, &roll.rows[i], out_fields);
+    struct member_list list;
+    collect_members(sources, &list);
+    for (unsigned i = 0; i < list.count; i++) {
+        add_member(sources, &list, &list.rows[i], out_fields);
     }
     *out_row_len = MEMBERS_ROW_LEN;
-    free(roll.rows);
+    free(list.rows);
 }
 
 void status_add_members(const struct status_sources *sources, struct fields *out)
 {
-    struct roll roll;
-    roll_call(sources, &roll);
+    struct member_list list;
+    collect_members(sources, &list);
     uint64_t differs_ms = wall_differs_ms(sources);
-    fields_add_u64(out, "members", roll.count);
-    fields_add_u64(out, "members_down", count_of(&roll, MEMBERS_REACH_DOWN));
-    fields_add_u64(out, "members_isolated", count_of(&roll, MEMBERS_REACH_ISOLATED));
-    fields_add_u64(out, "members_one_way", count_of(&roll, MEMBERS_REACH_ONE_WAY));
-    fields_add_u64(out, "members_tcp_only", count_of(&roll, MEMBERS_REACH_TCP_ONLY));
-    fields_add_u64(out, "members_udp_only", count_of(&roll, MEMBERS_REACH_UDP_ONLY));
-    add_causes(sources, &roll, out);
-    add_refusal(sources, &roll, out);
-    fields_add_text(out, "name_shared", name_conflict_find(roll.rows, roll.count));
+    fields_add_u64(out, "members", list.count);
+    fields_add_u64(out, "members_down", count_of(&list, MEMBERS_REACH_DOWN));
+    fields_add_u64(out, "members_isolated", count_of(&list, MEMBERS_REACH_ISOLATED));
+    fields_add_u64(out, "members_one_way", count_of(&list, MEMBERS_REACH_ONE_WAY));
+    fields_add_u64(out, "members_tcp_only", count_of(&list, MEMBERS_REACH_TCP_ONLY));
+    fields_add_u64(out, "members_udp_only", count_of(&list, MEMBERS_REACH_UDP_ONLY));
+    add_causes(sources, &list, out);
+    add_refusal(sources, &list, out);
+    fields_add_text(out, "name_shared", name_conflict_find(list.rows, list.count));
     fields_add_u64(out, "wall_clocks_differ_ms", differs_ms);
     fields_add_bool(out, "wall_clocks_agree", differs_ms <= WALL_DIFFERS_MS);
     if (node_config_sealed(&sources->context->config)) {
         char names[NAMES_LEN];
-        name_old_keys(sources, &roll, names);
+        name_old_keys(sources, &list, names);
         fields_add_bool(out, "authority_rotating",
                         keyring_credentials(sources->cluster->keyring)->authority_rotation !=
                             CREDENTIALS_ROTATION_NONE);
         fields_add_text(out, "old_keys", names);
     }
-    free(roll.rows);
+    free(list.rows);
 }
 
 void status_add_member_metrics(const struct status_sources *sources, struct fields *out)
 {
-    struct roll roll;
-    roll_call(sources, &roll);
+    struct member_list list;
+    collect_members(sources, &list);
     struct gossip_stats gossip = {0};
     struct swim_stats swim = {0};
     if (discovery_gossip(sources->cluster->discovery) != NULL) {
         gossip_stats(discovery_gossip(sources->cluster->discovery), &gossip);
         swim_stats(gossip_swim(discovery_gossip(sources->cluster->discovery)), &swim);
     }
-    fields_add_u64(out, "tenure_members", roll.count);
-    fields_add_u64(out, "tenure_members_down", count_of(&roll, MEMBERS_REACH_DOWN));
-    fields_add_u64(out, "tenure_members_isolated", count_of(&roll, MEMBERS_REACH_ISOLATED));
-    fields_add_u64(out, "tenure_members_one_way", count_of(&roll, MEMBERS_REACH_ONE_WAY));
-    fields_add_u64(out, "tenure_members_tcp_only", count_of(&roll, MEMBERS_REACH_TCP_ONLY));
-    fields_add_u64(out, "tenure_members_udp_only", count_of(&roll, MEMBERS_REACH_UDP_ONLY));
+    fields_add_u64(out, "tenure_members", list.count);
+    fields_add_u64(out, "tenure_members_down", count_of(&list, MEMBERS_REACH_DOWN));
+    fields_add_u64(out, "tenure_members_isolated", count_of(&list, MEMBERS_REACH_ISOLATED));
+    fields_add_u64(out, "tenure_members_one_way", count_of(&list, MEMBERS_REACH_ONE_WAY));
+    fields_add_u64(out, "tenure_members_tcp_only", count_of(&list, MEMBERS_REACH_TCP_ONLY));
+    fields_add_u64(out, "tenure_members_udp_only", count_of(&list, MEMBERS_REACH_UDP_ONLY));
     fields_add_u64(out, "tenure_wall_clocks_differ_ms", wall_differs_ms(sources));
     fields_add_u64(out, "tenure_gossip_sent_total", gossip.sent);
     fields_add_u64(out, "tenure_gossip_unsent_total", gossip.unsent);
@@ -142,34 +142,34 @@ void status_add_member_metrics(const struct status_sources *sources, struct fiel
     fields_add_u64(out, "tenure_gossip_suspected_total", swim.suspected);
     fields_add_u64(out, "tenure_gossip_deaths_total", swim.died);
     fields_add_u64(out, "tenure_gossip_health", swim.health);
-    free(roll.rows);
+    free(list.rows);
 }
 
 /* Empty while this node belongs to no cluster. */
-static void roll_call(const struct status_sources *sources, struct roll *out_roll)
+static void collect_members(const struct status_sources *sources, struct member_list *out_list)
 {
-    *out_roll = (struct roll){.now_ns = loop_now_ns(sources->context->loop)};
-    replica_view(sources->context->replica, &out_roll->view);
+    *out_list = (struct member_list){.now_ns = loop_now_ns(sources->context->loop)};
+    replica_view(sources->context->replica, &out_list->view);
     if (discovery_gossip(sources->cluster->discovery) == NULL) {
         return;
     }
     struct dispatch_view known;
     dispatch_view(sources->context->dispatch, &known);
-    out_roll->leader_id =
-        out_roll->view.leader_id != 0 ? out_roll->view.leader_id : known.leader_id;
+    out_list->leader_id =
+        out_list->view.leader_id != 0 ? out_list->view.leader_id : known.leader_id;
     struct members_seat seats[MEMBERS_SEATS_MAX];
     struct members_view view;
     discovery_members(sources->cluster->discovery, seats, &view);
-    out_roll->rows = xcalloc(ROWS_MAX, sizeof *out_roll->rows);
-    unsigned count = members_list(&view, out_roll->rows, ROWS_MAX);
+    out_list->rows = xcalloc(ROWS_MAX, sizeof *out_list->rows);
+    unsigned count = members_list(&view, out_list->rows, ROWS_MAX);
     for (unsigned i = 0; i < count; i++) {
-        struct members_row row = out_roll->rows[i];
+        struct members_row row = out_list->rows[i];
         bool rumoured = is_only_rumoured(swim_find(view.swim, row.id));
         if (rumoured && row.reach == MEMBERS_REACH_UDP_ONLY) {
             row.reach = MEMBERS_REACH_SUSPECT;
         }
         if (row.seated || !rumoured) {
-            out_roll->rows[out_roll->count++] = row;
+            out_list->rows[out_list->count++] = row;
         }
     }
 }
@@ -181,7 +181,7 @@ static bool is_only_rumoured(const struct swim_member *known)
 }
 
 /* Adds the names of the members under each cause that has any; client/findings words them. */
-static void add_causes(const struct status_sources *sources, const struct roll *roll,
+static void add_causes(const struct status_sources *sources, const struct member_list *list,
                        struct fields *out)
 {
     struct dispatch_health health;
@@ -190,9 +190,9 @@ static void add_causes(const struct status_sources *sources, const struct roll *
     char unanswered[NAMES_LEN] = "";
     char wall_clocks[NAMES_LEN] = "";
     unsigned incomplete = 0;
-    for (unsigned i = 0; i < roll->count; i++) {
-        const struct members_row *row = &roll->rows[i];
-        enum cause cause = row->seated ? cause_of(roll, row, &health) : CAUSE_NONE;
+    for (unsigned i = 0; i < list->count; i++) {
+        const struct members_row *row = &list->rows[i];
+        enum cause cause = row->seated ? cause_of(list, row, &health) : CAUSE_NONE;
         append_name(names[cause], row);
         incomplete += cause == CAUSE_LOG_INCOMPLETE ? 1 : 0;
         if (is_self_one_way(row, &health)) {
@@ -218,13 +218,13 @@ static void add_names(const char *field, const char *names, struct fields *out)
 }
 
 /* Quotes one refused connection, if possible to a member that gossip shows to be alive. */
-static void add_refusal(const struct status_sources *sources, const struct roll *roll,
+static void add_refusal(const struct status_sources *sources, const struct member_list *list,
                         struct fields *out)
 {
     const struct links *links = sources->context->links;
     const struct members_row *refused = NULL;
-    for (unsigned i = 0; i < roll->count; i++) {
-        const struct members_row *row = &roll->rows[i];
+    for (unsigned i = 0; i < list->count; i++) {
+        const struct members_row *row = &list->rows[i];
         if (row->seated && links_peer_refusal(links, row->id) != NULL &&
             (refused == NULL || row->reach == MEMBERS_REACH_UDP_ONLY)) {
             refused = row;
@@ -240,7 +240,7 @@ static void add_refusal(const struct status_sources *sources, const struct roll 
     }
 }
 
-static enum cause cause_of(const struct roll *roll, const struct members_row *row,
+static enum cause cause_of(const struct member_list *list, const struct members_row *row,
                            const struct dispatch_health *health)
 {
     bool votes = row->role == ROLE_VOTER;
@@ -262,7 +262,7 @@ static enum cause cause_of(const struct roll *roll, const struct members_row *ro
         break;
     }
     const struct frame_health *report = health_report_of(health->peers, row->id);
-    unsigned conditions = row->id == roll->view.node_id ? health->conditions
+    unsigned conditions = row->id == list->view.node_id ? health->conditions
                           : report != NULL              ? report->conditions
                                                         : 0;
     bool no_packets = row->reach == MEMBERS_REACH_TCP_ONLY && !is_self_one_way(row, health);
@@ -297,10 +297,10 @@ static void append_name(char names[NAMES_LEN], const struct members_row *row)
     }
 }
 
-static void add_member(const struct status_sources *sources, const struct roll *roll,
+static void add_member(const struct status_sources *sources, const struct member_list *list,
                        const struct members_row *row, struct fields *out)
 {
-    bool self = row->id == roll->view.node_id;
+    bool self = row->id == list->view.node_id;
     const char *address = self ? links_address(sources->context->links)
                                : links_peer_address(sources->context->links, row->id);
     const char *reported = row->about == NULL ? "" : row->about->address;
@@ -310,10 +310,10 @@ static void add_member(const struct status_sources *sources, const struct roll *
     fields_add_text(out, "address", address == NULL ? reported : address);
     fields_add_text(out, "role", status_role_name(role));
     fields_add_text(out, "state", reach_name(row->reach));
-    fields_add_u64(out, "since_s", row->known ? (roll->now_ns - row->since_ns) / NS_PER_S : 0);
-    fields_add_bool(out, "leader", row->id == roll->leader_id);
+    fields_add_u64(out, "since_s", row->known ? (list->now_ns - row->since_ns) / NS_PER_S : 0);
+    fields_add_bool(out, "leader", row->id == list->leader_id);
     fields_add_bool(out, "self", self);
-    if (roll->view.leader && row->has_lag) {
+    if (list->view.leader && row->has_lag) {
         fields_add_u64(out, "lag_entries", row->lag);
     } else {
         fields_add_text(out, "lag_entries", ""); /* not known is not none */
@@ -322,7 +322,7 @@ static void add_member(const struct status_sources *sources, const struct roll *
     fields_add_bool(out, "tls",
                     self ? node_config_sealed(&sources->context->config)
                          : links_peer_sealed(sources->context->links, row->id));
-    fields_add_bool(out, "old_keys", has_old_keys(sources, roll, row));
+    fields_add_bool(out, "old_keys", has_old_keys(sources, list, row));
     fields_add_bool(out, "ephemeral", node_id_is_ephemeral(row->id));
 }
 
@@ -349,11 +349,11 @@ static const char *reach_name(enum members_reach reach)
 
 /* Of those who have a role: who was removed, or only passed by, is nobody's worry. Nor is an
  * ephemeral node that has died. */
-static unsigned count_of(const struct roll *roll, enum members_reach reach)
+static unsigned count_of(const struct member_list *list, enum members_reach reach)
 {
     unsigned count = 0;
-    for (unsigned i = 0; i < roll->count; i++) {
-        const struct members_row *row = &roll->rows[i];
+    for (unsigned i = 0; i < list->count; i++) {
+        const struct members_row *row = &list->rows[i];
         bool expected = reach == MEMBERS_REACH_DOWN && node_id_is_ephemeral(row->id);
         count += row->seated && row->reach == reach && !expected ? 1 : 0;
     }
@@ -395,11 +395,11 @@ static uint64_t newest_trust(const struct status_sources *sources)
 }
 
 /* Who has not been heard since this node's start may have any; an authority waits for it. */
-static bool has_old_keys(const struct status_sources *sources, const struct roll *roll,
+static bool has_old_keys(const struct status_sources *sources, const struct member_list *list,
                          const struct members_row *row)
 {
     const struct peer *peer = peer_table_find(address_book_peers(sources->cluster->book), row->id);
-    uint64_t version = row->id == roll->view.node_id
+    uint64_t version = row->id == list->view.node_id
                            ? discovery_trust_version(sources->cluster->discovery)
                        : peer != NULL ? peer->trust_version
                                       : 0;
@@ -410,13 +410,13 @@ static bool has_old_keys(const struct status_sources *sources, const struct roll
 }
 
 /* As many as fit, by their names; by their ids where they have none. */
-static void name_old_keys(const struct status_sources *sources, const struct roll *roll,
+static void name_old_keys(const struct status_sources *sources, const struct member_list *list,
                           char out_names[NAMES_LEN])
 {
     out_names[0] = '\0';
-    for (unsigned i = 0; i < roll->count; i++) {
-        if (has_old_keys(sources, roll, &roll->rows[i])) {
-            append_name(out_names, &roll->rows[i]);
+    for (unsigned i = 0; i < list->count; i++) {
+        if (has_old_keys(sources, list, &list->rows[i])) {
+            append_name(out_names, &list->rows[i]);
         }
     }
 }

@@ -36,24 +36,25 @@ _Static_assert(RAFT_VERSION_NUMBER == 2201, "files and failure texts are those o
 struct uv_loop_s;
 
 /* Which one a file has: whether it says what a cluster was founded for, and by whom. */
-#define DISK_IDENTITY_VERSION          1u
-#define DISK_IDENTITY_VERSION_FOUNDER  2u
-#define DISK_IDENTITY_VERSION_FOUNDERS 3u
+#define DISK_IDENTITY_VERSION                1u
+#define DISK_IDENTITY_VERSION_INITIAL_VOTER  2u
+#define DISK_IDENTITY_VERSION_INITIAL_VOTERS 3u
 
-#define DISK_FOUNDERS_MAX 5u
+#define DISK_INITIAL_VOTERS_MAX 5u
 
 /* What a cluster was asked to be when it was founded here: kept with the identity until, and after,
  * the birth entry says it, so that whoever finishes an interrupted founding knows. */
-struct disk_founding {
+struct disk_bootstrap {
     uint64_t voters; /* 0: nothing is kept, as on a node that joined */
     uint64_t token_floor;
-    uint64_t ids[DISK_FOUNDERS_MAX]; /* of the first voters, then zeros; none: this node alone */
+    uint64_t
+        ids[DISK_INITIAL_VOTERS_MAX]; /* of the first voters, then zeros; none: this node alone */
 };
 
 struct disk_identity {
     struct cluster_identity cluster;
     uint64_t node_id; /* never 0 */
-    struct disk_founding founding;
+    struct disk_bootstrap bootstrap;
 };
 
 struct disk_options {

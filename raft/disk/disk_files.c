@@ -116,9 +116,9 @@ static size_t identity_encode(const struct disk_identity *identity,
 {
     char id[2 * CLUSTER_ID_LEN + 1];
     hex_encode(identity->cluster.id, CLUSTER_ID_LEN, id);
-    unsigned version = identity->founding.ids[0] != 0   ? DISK_IDENTITY_VERSION_FOUNDERS
-                       : identity->founding.voters != 0 ? DISK_IDENTITY_VERSION_FOUNDER
-                                                        : DISK_IDENTITY_VERSION;
+    unsigned version = identity->bootstrap.ids[0] != 0   ? DISK_IDENTITY_VERSION_INITIAL_VOTERS
+                       : identity->bootstrap.voters != 0 ? DISK_IDENTITY_VERSION_INITIAL_VOTER
+                                                         : DISK_IDENTITY_VERSION;
     int len = snprintf(out_text, IDENTITY_TEXT_LEN_MAX,
                        "tenure_identity=%u\ncluster_id=%s\ngeneration=%llu\n"
                        "generation_random=%016llx\nnode_id=%llu\n",
@@ -126,16 +126,17 @@ static size_t identity_encode(const struct disk_identity *identity,
                        (unsigned long long)identity->cluster.generation_random,
                        (unsigned long long)identity->node_id);
     CHECK(len > 0 && len < (int)IDENTITY_TEXT_LEN_MAX - 32);
-    if (identity->founding.voters != 0) {
+    if (identity->bootstrap.voters != 0) {
         len += snprintf(out_text + len, IDENTITY_TEXT_LEN_MAX - (size_t)len,
                         "founding_voters=%llu\nfounding_token_floor=%llu\n",
-                        (unsigned long long)identity->founding.voters,
-                        (unsigned long long)identity->founding.token_floor);
+                        (unsigned long long)identity->bootstrap.voters,
+                        (unsigned long long)identity->bootstrap.token_floor);
         CHECK(len < (int)IDENTITY_TEXT_LEN_MAX - 32);
     }
-    for (size_t idx = 0; idx < DISK_FOUNDERS_MAX && identity->founding.ids[idx] != 0; idx++) {
+    for (size_t idx = 0; idx < DISK_INITIAL_VOTERS_MAX && identity->bootstrap.ids[idx] != 0;
+         idx++) {
         len += snprintf(out_text + len, IDENTITY_TEXT_LEN_MAX - (size_t)len, "founder=%llu\n",
-                        (unsigned long long)identity->founding.ids[idx]);
+                        (unsigned long long)identity->bootstrap.ids[idx]);
         CHECK(len < (int)IDENTITY_TEXT_LEN_MAX - 32);
     }
     uint32_t crc = crc32c(0, out_text, (size_t)len);
@@ -155,10 +156,11 @@ static bool hex_decode(const char *text, uint8_t *out_bytes, size_t len)
     return true;
 }
 
-static void founders_decode(const char *text, uint64_t out_ids[DISK_FOUNDERS_MAX])
+static void initial_voters_decode(const char *text, uint64_t out_ids[DISK_INITIAL_VOTERS_MAX])
 {
     static const char field[] = "\nfounder=";
-    for (size_t idx = 0; idx < DISK_FOUNDERS_MAX && (text = strstr(text, field)) != NULL; idx++) {
+    for (size_t idx = 0; idx < DISK_INITIAL_VOTERS_MAX && (text = strstr(text, field)) != NULL;
+         idx++) {
         text += sizeof field - 1;
         out_ids[idx] = strtoull(text, NULL, 10);
     }
@@ -174,9 +176,9 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
         disk_say(detail, "identity: offset 0: not an identity file");
         return STATUS_CORRUPT;
     }
-    if (version < DISK_IDENTITY_VERSION || version > DISK_IDENTITY_VERSION_FOUNDERS) {
+    if (version < DISK_IDENTITY_VERSION || version > DISK_IDENTITY_VERSION_INITIAL_VOTERS) {
         disk_say(detail, "identity: format version %u, this program knows versions %u to %u",
-                 version, DISK_IDENTITY_VERSION, DISK_IDENTITY_VERSION_FOUNDERS);
+                 version, DISK_IDENTITY_VERSION, DISK_IDENTITY_VERSION_INITIAL_VOTERS);
         return STATUS_INCOMPATIBLE;
     }
     char id[2 * CLUSTER_ID_LEN + 1];
@@ -196,8 +198,8 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
         identity.cluster.generation = generation;
         identity.cluster.generation_random = random;
         identity.node_id = node_id;
-        identity.founding = (struct disk_founding){.voters = voters, .token_floor = token_floor};
-        founders_decode(text, identity.founding.ids);
+        identity.bootstrap = (struct disk_bootstrap){.voters = voters, .token_floor = token_floor};
+        initial_voters_decode(text, identity.bootstrap.ids);
         char again[IDENTITY_TEXT_LEN_MAX];
         if (node_id != 0 && identity_encode(&identity, again) == len &&
             memcmp(again, text, len) == 0) {

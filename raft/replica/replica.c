@@ -44,7 +44,8 @@
 
 #define WHY_LEN 256u /* of replica_open's text */
 
-_Static_assert(REPLICA_FOUNDERS_MAX == DISK_FOUNDERS_MAX, "the identity names every founder");
+_Static_assert(REPLICA_INITIAL_VOTERS_MAX == DISK_INITIAL_VOTERS_MAX,
+               "the identity names every founder");
 
 static enum status become(struct replica *replica, const struct disk_identity *identity,
                           const char *what);
@@ -62,7 +63,7 @@ static void raft_settings(struct replica *replica);
 static enum status verify_entry(void *ctx, struct slice bytes, struct disk_detail *out_why);
 static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why);
 static enum status verify_old_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why);
-static bool founder(const struct disk_identity *identity);
+static bool is_initial_voter(const struct disk_identity *identity);
 static enum status birth_prepare(struct replica *replica, const struct disk_state *state,
                                  struct disk_detail *out_detail);
 static void on_guard_fatal(void *ctx, enum status status, const char *detail);
@@ -101,8 +102,8 @@ enum status replica_open(const struct replica_config *config,
     if (config->backend != NULL) {
         replica->identity.node_id = config->backend_node_id;
         replica->identity.cluster = config->backend_identity;
-        replica->identity.founding.voters = replica->config.voters_wanted;
-        replica->birth_due = founder(&replica->identity);
+        replica->identity.bootstrap.voters = replica->config.voters_wanted;
+        replica->birth_due = is_initial_voter(&replica->identity);
     } else if (config->dir == NULL) {
         no_disk_init(&replica->no_disk, replica);
         replica->config.backend = &replica->no_disk;
@@ -167,7 +168,7 @@ enum status replica_init_cluster(struct replica *replica, uint64_t token_floor,
         identity.cluster.id[0] = 1;
         memcpy(&identity.node_id, identity.cluster.id, sizeof identity.node_id);
     }
-    identity.founding = (struct disk_founding){
+    identity.bootstrap = (struct disk_bootstrap){
         .voters = voters_wanted != 0 ? voters_wanted : replica->config.voters_wanted,
         .token_floor = token_floor,
     };
@@ -175,36 +176,37 @@ enum status replica_init_cluster(struct replica *replica, uint64_t token_floor,
 }
 
 enum status replica_found_together(struct replica *replica, const struct cluster_identity *cluster,
-                                   uint64_t node_id, const struct replica_founders *founders,
+                                   uint64_t node_id,
+                                   const struct replica_initial_voters *initial_voters,
                                    uint64_t token_floor)
 {
-    CHECK(founders->count <= REPLICA_FOUNDERS_MAX);
+    CHECK(initial_voters->count <= REPLICA_INITIAL_VOTERS_MAX);
     if (replica->state != REPLICA_STATE_EMPTY) {
         return STATUS_BUSY;
     }
     struct disk_identity identity = {
         .cluster = *cluster,
         .node_id = node_id,
-        .founding = {.voters = founders->count, .token_floor = token_floor},
+        .bootstrap = {.voters = initial_voters->count, .token_floor = token_floor},
     };
     bool named = false;
-    for (unsigned i = 0; i < founders->count; i++) {
-        CHECK(founders->ids[i] > (i > 0 ? founders->ids[i - 1] : 0));
-        identity.founding.ids[i] = founders->ids[i];
-        named = named || founders->ids[i] == node_id;
+    for (unsigned i = 0; i < initial_voters->count; i++) {
+        CHECK(initial_voters->ids[i] > (i > 0 ? initial_voters->ids[i - 1] : 0));
+        identity.bootstrap.ids[i] = initial_voters->ids[i];
+        named = named || initial_voters->ids[i] == node_id;
     }
     return named ? found(replica, &identity) : STATUS_INVALID;
 }
 
-struct replica_founders replica_founders(const struct replica *replica)
+struct replica_initial_voters replica_initial_voters(const struct replica *replica)
 {
-    const uint64_t *ids = replica->identity.founding.ids;
-    struct replica_founders founders = {0};
-    while (founders.count < REPLICA_FOUNDERS_MAX && ids[founders.count] != 0) {
-        founders.ids[founders.count] = ids[founders.count];
-        founders.count++;
+    const uint64_t *ids = replica->identity.bootstrap.ids;
+    struct replica_initial_voters initial_voters = {0};
+    while (initial_voters.count < REPLICA_INITIAL_VOTERS_MAX && ids[initial_voters.count] != 0) {
+        initial_voters.ids[initial_voters.count] = ids[initial_voters.count];
+        initial_voters.count++;
     }
-    return founders;
+    return initial_voters;
 }
 
 static enum status found(struct replica *replica, const struct disk_identity *identity)
@@ -218,7 +220,7 @@ static enum status found(struct replica *replica, const struct disk_identity *id
     if (status != STATUS_OK) {
         return status;
     }
-    replica->config.voters_wanted = (unsigned)identity->founding.voters;
+    replica->config.voters_wanted = (unsigned)identity->bootstrap.voters;
     replica->birth_due = true;
     return start_or_stop(replica, true);
 }
@@ -230,7 +232,7 @@ enum status replica_join_cluster(struct replica *replica, const struct cluster_i
         return STATUS_BUSY;
     }
     struct disk_identity identity = {.cluster = *cluster, .node_id = node_id};
-    if (node_id == 0 || founder(&identity)) {
+    if (node_id == 0 || is_initial_voter(&identity)) {
         return STATUS_INVALID;
     }
     enum status status = become(replica, &identity, "join");
@@ -323,9 +325,9 @@ static void config_default(struct replica_config *config)
     }
 }
 
-static bool founder(const struct disk_identity *identity)
+static bool is_initial_voter(const struct disk_identity *identity)
 {
-    return identity->founding.ids[0] != 0 ||
+    return identity->bootstrap.ids[0] != 0 ||
            memcmp(&identity->node_id, identity->cluster.id, sizeof identity->node_id) == 0;
 }
 
@@ -333,7 +335,8 @@ static bool founder(const struct disk_identity *identity)
 static enum status birth_prepare(struct replica *replica, const struct disk_state *state,
                                  struct disk_detail *out_detail)
 {
-    replica->birth_due = founder(&replica->identity) && state->last_index <= UNBORN_INDEX_MAX;
+    replica->birth_due =
+        is_initial_voter(&replica->identity) && state->last_index <= UNBORN_INDEX_MAX;
     if (!replica->birth_due) {
         return STATUS_OK;
     }
@@ -378,8 +381,8 @@ static enum status open_disk(struct replica *replica, char *out_why)
         }
         /* What is to be finished may have been finished before, and its log lost: the tokens of
          * then lie below the floor of now, and not below the one that was kept. */
-        struct disk_founding *founding = &replica->identity.founding;
-        founding->token_floor = max_u64(founding->token_floor, replica->config.token_floor);
+        struct disk_bootstrap *bootstrap = &replica->identity.bootstrap;
+        bootstrap->token_floor = max_u64(bootstrap->token_floor, replica->config.token_floor);
     }
     if (status != STATUS_OK) {
         (void)snprintf(out_why, WHY_LEN, "%.*s", (int)(WHY_LEN - 1), detail.text);
@@ -479,7 +482,7 @@ static enum status start_disk(struct replica *replica, bool *bootstrap, struct r
         status = disk_owner_record(replica->disk, &detail);
     }
     if (status == STATUS_OK) {
-        if (founder(&replica->identity) && state.term == 0 && state.last_index == 0) {
+        if (is_initial_voter(&replica->identity) && state.term == 0 && state.last_index == 0) {
             *bootstrap = true;
         }
         struct disk_options options;
@@ -531,17 +534,17 @@ static enum status start_raft(struct replica *replica, bool bootstrap, char *out
 /* The founders, or this node alone, as voters. Returns libraft's code. */
 static int write_first_entry(struct replica *replica)
 {
-    struct replica_founders founders = replica_founders(replica);
-    if (founders.count == 0) {
-        founders.ids[founders.count++] = replica->identity.node_id;
+    struct replica_initial_voters initial_voters = replica_initial_voters(replica);
+    if (initial_voters.count == 0) {
+        initial_voters.ids[initial_voters.count++] = replica->identity.node_id;
     }
     struct raft_configuration configuration;
     raft_configuration_init(&configuration);
     int rv = 0;
-    for (unsigned i = 0; i < founders.count && rv == 0; i++) {
+    for (unsigned i = 0; i < initial_voters.count && rv == 0; i++) {
         char address[sizeof replica->address];
-        (void)snprintf(address, sizeof address, "%" PRIu64, founders.ids[i]);
-        rv = raft_configuration_add(&configuration, founders.ids[i], address, RAFT_VOTER);
+        (void)snprintf(address, sizeof address, "%" PRIu64, initial_voters.ids[i]);
+        rv = raft_configuration_add(&configuration, initial_voters.ids[i], address, RAFT_VOTER);
     }
     if (rv == 0) {
         rv = raft_bootstrap(&replica->raft, &configuration);

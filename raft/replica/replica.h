@@ -26,8 +26,8 @@ struct batch_entry;
 struct raft_io;
 struct replica;
 
-#define REPLICA_MEMBERS_MAX  64u
-#define REPLICA_FOUNDERS_MAX 5u
+#define REPLICA_MEMBERS_MAX        64u
+#define REPLICA_INITIAL_VOTERS_MAX 5u
 
 /* No message that `send` is given is longer. */
 #define REPLICA_MESSAGE_LEN_MAX (5u * 1024u * 1024u)
@@ -63,8 +63,8 @@ struct replica_view {
     bool serving;   /* leads, an entry of its own term is applied, and its state is sound: may
                      * propose and read */
     bool transferring;
-    bool changing; /* the members that are shown are not committed yet */
-    bool founding; /* a cluster was founded here, and its birth is not applied yet */
+    bool changing;      /* the members that are shown are not committed yet */
+    bool bootstrapping; /* a cluster was founded here, and its birth is not applied yet */
     uint64_t term;
     uint64_t leader_id; /* a hint; 0: unknown */
     uint64_t commit_index;
@@ -224,8 +224,8 @@ void replica_destroy(struct replica *replica);
 NODISCARD enum status replica_init_cluster(struct replica *replica, uint64_t token_floor,
                                            uint64_t voters_wanted, const uint8_t random[40]);
 
-struct replica_founders {
-    uint64_t ids[REPLICA_FOUNDERS_MAX]; /* rising */
+struct replica_initial_voters {
+    uint64_t ids[REPLICA_INITIAL_VOTERS_MAX]; /* rising */
     unsigned count;
 };
 
@@ -235,11 +235,11 @@ struct replica_founders {
 NODISCARD enum status replica_found_together(struct replica *replica,
                                              const struct cluster_identity *identity,
                                              uint64_t node_id,
-                                             const struct replica_founders *founders,
+                                             const struct replica_initial_voters *initial_voters,
                                              uint64_t token_floor);
 
 /* What that was called with, also before a restart. None on other nodes, and after a recovery. */
-struct replica_founders replica_founders(const struct replica *replica);
+struct replica_initial_voters replica_initial_voters(const struct replica *replica);
 
 /* Become a node of that cluster: write the identity with this new node id, start without a log.
  * Only while EMPTY. The leader then adds the node (replica_admit). UNKNOWN and a failing start

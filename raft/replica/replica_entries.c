@@ -156,7 +156,7 @@ static void append_barrier(struct replica *replica, uint64_t now_ns)
         return;
     }
     /* One of several founders may have a longer log without a birth. A second one does nothing. */
-    bool due = replica->birth_due || replica->identity.founding.ids[0] != 0;
+    bool due = replica->birth_due || replica->identity.bootstrap.ids[0] != 0;
     if (due && !fsm_born(replica->adapter.fsm)) {
         struct buf bytes;
         buf_init(&bytes, ENTRY_LEN_TARGET);
@@ -177,10 +177,10 @@ struct op replica_birth_op(const struct disk_identity *identity)
     struct op birth = {
         .kind = OP_KIND_BIRTH,
         .identity = identity->cluster,
-        .token_floor = identity->founding.token_floor,
+        .token_floor = identity->bootstrap.token_floor,
         .settings = settings_default(),
     };
-    birth.settings.voters_wanted = identity->founding.voters;
+    birth.settings.voters_wanted = identity->bootstrap.voters;
     return birth;
 }
 

@@ -15,9 +15,9 @@ add_library(sim-glue OBJECT sim_glue.c sim_inquiry.c sim_machine.c sim_seams.c s
     ${node}/cluster/base/discovery.c ${node}/cluster/base/roster.c ${node}/cluster/trust/keyring.c
     ${node}/cluster/trust/rotation.c ${node}/cluster/trust/trust_sync.c ${node}/cluster/admission.c
     ${node}/cluster/bootstrap.c ${node}/cluster/cluster.c ${node}/cluster/generation.c
-    ${node}/cluster/formation/formation.c ${node}/cluster/formation/founding.c
+    ${node}/cluster/formation/formation.c ${node}/cluster/formation/bootstrap_store.c
     ${node}/cluster/formation/member_claims.c ${node}/cluster/formation/rival_check.c
-    ${node}/cluster/formation/roll_call.c ${node}/cluster/formation/succession.c
+    ${node}/cluster/formation/bootstrap_round.c ${node}/cluster/formation/succession.c
     ${node}/cluster/join.c ${node}/cluster/rejoin.c
     ${node}/cluster/seeds.c ${node}/cluster/twin_guard.c)
 target_compile_options(sim-glue PRIVATE

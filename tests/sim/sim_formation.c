@@ -189,7 +189,7 @@ static void restore(struct sim_node *node)
     sim_start(node);
     sim_glue_found(node);
     sim_turn_soon(node);
-    while ((!node->view.serving || node->view.founding) && sim->failure[0] == '\0') {
+    while ((!node->view.serving || node->view.bootstrapping) && sim->failure[0] == '\0') {
         pass(sim, 0);
     }
     sim_kill(node);
@@ -232,7 +232,7 @@ static void disturb(struct sim *sim)
         struct sim_node *node = &sim->nodes[rng_below(&sim->rng, sim->config.nodes)];
         uint64_t ms = rng_below(&sim->rng, FAULT_MS_MAX);
         uint64_t kind = rng_below(&sim->rng, 3);
-        if (kind == 0 && !node->view.founding) {
+        if (kind == 0 && !node->view.bootstrapping) {
             sim_kill(node);
             pass(sim, ms);
             start(sim, 1u << node->idx);

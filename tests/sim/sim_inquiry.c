@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "node/cluster/cluster.h"
-#include "node/cluster/formation/charter.h"
+#include "node/cluster/formation/bootstrap_record.h"
 #include "node/net/link/inquiry.h"
 
 #define LATENCY_NS_MAX (2 * SIM_MS)
@@ -47,7 +47,7 @@ struct inquiry *inquiry_open(struct loop *loop, const struct inquiry_options *op
         .status = STATUS_IO,
     };
     sim->inquiries = inquiry;
-    buf_init(&inquiry->bytes, CHARTER_LEN_MAX);
+    buf_init(&inquiry->bytes, BOOTSTRAP_RECORD_LEN_MAX);
     CHECK(inquiry->asked != NULL);
     if (is_cut(asker, inquiry->asked)) {
         return inquiry;
@@ -149,7 +149,7 @@ static void on_asked(void *arg)
     struct inquiry *inquiry = arg;
     struct cluster *cluster = inquiry->asked->self;
     struct buf question = inquiry->bytes;
-    buf_init(&inquiry->bytes, CHARTER_LEN_MAX);
+    buf_init(&inquiry->bytes, BOOTSTRAP_RECORD_LEN_MAX);
     cluster_link_callbacks(cluster).on_join(cluster, inquiry->guest, buf_slice(&question));
     buf_deinit(&question);
 }

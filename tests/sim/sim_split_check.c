@@ -113,7 +113,7 @@ static void watch_machine(struct machine *machine)
     struct sim_node *node = machine->node;
     struct sim *sim = node->sim;
     bool started = machine->incarnation != node->incarnation;
-    bool founded = machine->was_empty && replica_founders(node->replica).count > 0;
+    bool founded = machine->was_empty && replica_initial_voters(node->replica).count > 0;
     bool called = false;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         const struct sim_node *other = &sim->nodes[i];

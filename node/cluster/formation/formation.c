@@ -8,8 +8,8 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
-#include "node/cluster/formation/founding.h"
-#include "node/cluster/formation/roll_call.h"
+#include "node/cluster/formation/bootstrap_round.h"
+#include "node/cluster/formation/bootstrap_store.h"
 #include "node/config/config_text.h"
 #include "node/net/link/link_frame.h"
 
@@ -28,8 +28,8 @@
 struct formation {
     struct context *context;
     struct keyring *keyring;
-    struct founding *founding;
-    struct roll_call *roll_call; /* NULL unless this node is empty and running */
+    struct bootstrap_store *store;
+    struct bootstrap_round *round; /* NULL unless this node is empty and running */
     struct member_claims *claims;
     struct formation_callback callback;
     struct tls_secret secret;
@@ -43,25 +43,25 @@ struct formation {
 
 /* What one round has found, in the order of the list. */
 struct round {
-    struct muster muster;
-    struct charter_report reports[MUSTER_SEATS_MAX];
+    struct bootstrap_state state;
+    struct bootstrap_record_report reports[BOOTSTRAP_MEMBERS_MAX];
 };
 
 static void describe_self(const struct formation *formation, uint64_t node_id,
-                          struct charter_seat *out_seat);
+                          struct bootstrap_member *out_seat);
 static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
-                             struct charter_report *report, struct buf out_texts[2]);
+                             struct bootstrap_record_report *report, struct buf out_texts[2]);
 static void on_round(void *ctx);
 static void gather(const struct formation *formation, struct round *out_round);
-static const char *why_not_found(struct formation *formation, struct muster_step step);
+static const char *why_not_found(struct formation *formation, struct bootstrap_step step);
 static bool has_namesakes(const struct round *round);
 static const char *take_step(struct formation *formation, const struct round *round,
-                             struct muster_step step);
-static void explain(const struct config *config, const struct muster *muster,
-                    struct muster_step step, char out_why[WHY_LEN]);
-static void list_absent(const struct config *config, const struct muster *muster,
+                             struct bootstrap_step step);
+static void explain(const struct config *config, const struct bootstrap_state *state,
+                    struct bootstrap_step step, char out_why[WHY_LEN]);
+static void list_absent(const struct config *config, const struct bootstrap_state *state,
                         char out_why[WHY_LEN]);
-static const char *answer_text(enum muster_answer answer);
+static const char *answer_text(enum bootstrap_answer answer);
 static bool set_why(struct formation *formation, const char *why);
 
 struct formation *formation_create(struct context *context, struct address_book *book,
@@ -72,7 +72,7 @@ struct formation *formation_create(struct context *context, struct address_book 
     CHECK(context->config.bootstrap_expect == context->config.join_count);
     *formation = (struct formation){.context = context,
                                     .keyring = keyring,
-                                    .founding = founding_create(context, book, keyring),
+                                    .store = bootstrap_store_create(context, book, keyring),
                                     .claims = claims,
                                     .callback = callback,
                                     .why = "waiting for the nodes of --join to answer"};
@@ -85,8 +85,8 @@ struct formation *formation_create(struct context *context, struct address_book 
 
 void formation_destroy(struct formation *formation)
 {
-    CHECK(formation->roll_call == NULL);
-    founding_destroy(formation->founding);
+    CHECK(formation->round == NULL);
+    bootstrap_store_destroy(formation->store);
     buf_deinit(&formation->question);
     explicit_bzero(&formation->secret, sizeof formation->secret);
     free(formation);
@@ -133,7 +133,7 @@ enum status formation_check(struct formation *formation, char *out_why, size_t w
 enum status formation_open(struct formation *formation, char *out_why, size_t why_len)
 {
     struct context *context = formation->context;
-    enum status st = founding_open(formation->founding, out_why, why_len);
+    enum status st = bootstrap_store_open(formation->store, out_why, why_len);
     if (st != STATUS_OK) {
         return st;
     }
@@ -147,26 +147,27 @@ enum status formation_open(struct formation *formation, char *out_why, size_t wh
     struct buf request;
     buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
     credentials_request(credentials, &request);
-    charter_question_encode(&(struct charter_question){formation->list, buf_slice(&request)},
-                            &formation->question);
+    bootstrap_record_question_encode(
+        &(struct bootstrap_record_question){formation->list, buf_slice(&request)},
+        &formation->question);
     buf_deinit(&request);
     formation->node_id = credentials_node_id(credentials);
-    formation->roll_call = roll_call_create(context, &formation->secret, on_round, formation);
-    roll_call_begin(formation->roll_call, buf_slice(&formation->question),
-                    loop_now_ns(context->loop));
+    formation->round = bootstrap_round_create(context, &formation->secret, on_round, formation);
+    bootstrap_round_begin(formation->round, buf_slice(&formation->question),
+                          loop_now_ns(context->loop));
     return STATUS_OK;
 }
 
 const char *formation_why_waiting(const struct formation *formation)
 {
-    return formation != NULL && formation->roll_call != NULL ? formation->why : NULL;
+    return formation != NULL && formation->round != NULL ? formation->why : NULL;
 }
 
 void formation_abort(struct formation *formation)
 {
-    if (formation->roll_call != NULL) {
-        roll_call_close(formation->roll_call);
-        formation->roll_call = NULL;
+    if (formation->round != NULL) {
+        bootstrap_round_close(formation->round);
+        formation->round = NULL;
     }
 }
 
@@ -179,36 +180,37 @@ void formation_on_inquiry(struct formation *formation, uint64_t guest, struct sl
     struct replica_view view;
     replica_view(context->replica, &view);
     bool empty = view.state == REPLICA_STATE_EMPTY;
-    struct charter_question question;
+    struct bootstrap_record_question question;
     uint64_t asker_id = 0;
     if (context->phase != NODE_PHASE_RUNNING || context->failed ||
         (!empty && view.state != REPLICA_STATE_RUNNING) ||
-        charter_question_decode(payload, &question) != STATUS_OK ||
-        (question.list != CHARTER_LIST_NONE &&
+        bootstrap_record_question_decode(payload, &question) != STATUS_OK ||
+        (question.list != BOOTSTRAP_RECORD_LIST_NONE &&
          certificate_node_id(question.request, &asker_id) != STATUS_OK)) {
         links_answer(context->links, guest, (struct slice){0});
         return;
     }
-    struct charter_report report = {.answer = MUSTER_ANSWER_WAITING};
+    struct bootstrap_record_report report = {.answer = BOOTSTRAP_ANSWER_WAITING};
     describe_self(formation, empty ? formation->node_id : view.node_id, &report.self);
-    struct muster_pledge pledge = charter_pledge(founding_charter(formation->founding));
+    struct bootstrap_acceptance acceptance =
+        bootstrap_record_acceptance(bootstrap_store_record(formation->store));
     struct buf texts[2];
     buf_init(&texts[0], CREDENTIALS_TEXT_LEN_MAX);
     buf_init(&texts[1], CERTIFICATE_TEXT_LEN_MAX);
     if (!empty) {
-        report.charter.identity = view.identity;
+        report.record.identity = view.identity;
     }
-    if (question.list != formation->list || question.list == CHARTER_LIST_NONE) {
-        report.answer = MUSTER_ANSWER_OTHER_LIST;
+    if (question.list != formation->list || question.list == BOOTSTRAP_RECORD_LIST_NONE) {
+        report.answer = BOOTSTRAP_ANSWER_OTHER_LIST;
     } else if (!empty) {
         report_as_member(formation, question.request, asker_id, &report, texts);
-    } else if (muster_pledge_names(&pledge, asker_id)) {
-        report.charter = *founding_charter(formation->founding);
+    } else if (bootstrap_acceptance_names(&acceptance, asker_id)) {
+        report.record = *bootstrap_store_record(formation->store);
     }
     struct buf reply;
-    buf_init(&reply, CHARTER_LEN_MAX);
-    CHECK(buf_reserve(&reply, CHARTER_LEN_MAX) != NULL); /* one copy, to be wiped */
-    charter_report_encode(&report, &reply);
+    buf_init(&reply, BOOTSTRAP_RECORD_LEN_MAX);
+    CHECK(buf_reserve(&reply, BOOTSTRAP_RECORD_LEN_MAX) != NULL); /* one copy, to be wiped */
+    bootstrap_record_report_encode(&report, &reply);
     CHECK(!buf_overflown(&reply));
     links_answer(context->links, guest, buf_slice(&reply));
     credentials_wipe(&reply);
@@ -217,9 +219,9 @@ void formation_on_inquiry(struct formation *formation, uint64_t guest, struct sl
 }
 
 static void describe_self(const struct formation *formation, uint64_t node_id,
-                          struct charter_seat *out_seat)
+                          struct bootstrap_member *out_seat)
 {
-    *out_seat = (struct charter_seat){.id = node_id};
+    *out_seat = (struct bootstrap_member){.id = node_id};
     memcpy(out_seat->name, formation->context->config.name, sizeof out_seat->name);
     (void)snprintf(out_seat->address, sizeof out_seat->address, "%s",
                    links_address(formation->context->links));
@@ -229,38 +231,39 @@ static void describe_self(const struct formation *formation, uint64_t node_id,
  * if there is a leader to admit it; no entry is needed, as the secret is never used up. The report
  * borrows `out_texts`. */
 static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
-                             struct charter_report *report, struct buf out_texts[2])
+                             struct bootstrap_record_report *report, struct buf out_texts[2])
 {
     const struct credentials *credentials = keyring_credentials(formation->keyring);
-    report->answer = MUSTER_ANSWER_MEMBER;
+    report->answer = BOOTSTRAP_ANSWER_MEMBER;
     if (credentials->authority_key.len == 0) {
         return;
     }
-    struct replica_founders founders = replica_founders(formation->context->replica);
-    bool is_founder = false;
-    for (unsigned i = 0; i < founders.count; i++) {
-        bool self = founders.ids[i] == report->self.id;
-        report->charter.seats[i] =
-            self ? report->self : (struct charter_seat){.id = founders.ids[i]};
-        is_founder = is_founder || founders.ids[i] == asker_id;
+    struct replica_initial_voters initial_voters =
+        replica_initial_voters(formation->context->replica);
+    bool is_initial_voter = false;
+    for (unsigned i = 0; i < initial_voters.count; i++) {
+        bool self = initial_voters.ids[i] == report->self.id;
+        report->record.seats[i] =
+            self ? report->self : (struct bootstrap_member){.id = initial_voters.ids[i]};
+        is_initial_voter = is_initial_voter || initial_voters.ids[i] == asker_id;
     }
     struct dispatch_view known;
     dispatch_view(formation->context->dispatch, &known);
-    if (is_founder) {
-        report->charter.count = founders.count;
+    if (is_initial_voter) {
+        report->record.count = initial_voters.count;
         credentials_write(credentials, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING,
                           &out_texts[0]);
     } else if (known.leader_id != 0) {
         keyring_sign_renewal(formation->keyring, asker_id, request, &out_texts[1]);
     }
     if (out_texts[1].len > 0) {
-        report->answer = MUSTER_ANSWER_ADMITS;
+        report->answer = BOOTSTRAP_ANSWER_ADMITS;
         report->certificate = buf_slice(&out_texts[1]);
         credentials_write(credentials, CREDENTIALS_PART_TRUST, &out_texts[0]);
         LOG_EVENT(formation->context->log, LOG_LEVEL_INFO, "bootstrap_certified",
                   log_id("peer", asker_id));
     }
-    report->charter.credentials = buf_slice(&out_texts[0]);
+    report->record.credentials = buf_slice(&out_texts[0]);
 }
 
 /* --- asking */
@@ -274,13 +277,13 @@ static void on_round(void *ctx)
     }
     struct round round;
     gather(formation, &round);
-    struct muster_step step = muster_next(&round.muster);
+    struct bootstrap_step step = bootstrap_next(&round.state);
     char why[WHY_LEN] = "waiting for the other nodes to store the cluster's id";
     const char *failure = why_not_found(formation, step);
     if (has_namesakes(&round)) {
         failure = "waiting for different names: two nodes of --join have the same --name";
-    } else if (step.action == MUSTER_ACTION_WAIT) {
-        explain(&context->config, &round.muster, step, why);
+    } else if (step.action == BOOTSTRAP_ACTION_WAIT) {
+        explain(&context->config, &round.state, step, why);
     } else if (failure == NULL) {
         failure = take_step(formation, &round, step);
     }
@@ -295,42 +298,43 @@ static void on_round(void *ctx)
         return;
     }
     bool stuck = set_why(formation, failure != NULL ? failure : why);
-    roll_call_begin(formation->roll_call, buf_slice(&formation->question),
-                    loop_now_ns(context->loop) + (stuck ? PAUSE_NS : SOON_NS));
+    bootstrap_round_begin(formation->round, buf_slice(&formation->question),
+                          loop_now_ns(context->loop) + (stuck ? PAUSE_NS : SOON_NS));
 }
 
 static void gather(const struct formation *formation, struct round *out_round)
 {
-    const struct charter *own = founding_charter(formation->founding);
-    *out_round = (struct round){.muster = {.self_id = formation->node_id,
-                                           .pledge = charter_pledge(own),
-                                           .count = formation->context->config.join_count}};
-    for (unsigned i = 0; i < out_round->muster.count; i++) {
-        struct charter_report *report = &out_round->reports[i];
-        struct muster_report *seen = &out_round->muster.reports[i];
-        if (roll_call_is_self(formation->roll_call, i)) {
+    const struct bootstrap_record *own = bootstrap_store_record(formation->store);
+    *out_round = (struct round){.state = {.self_id = formation->node_id,
+                                          .acceptance = bootstrap_record_acceptance(own),
+                                          .count = formation->context->config.join_count}};
+    for (unsigned i = 0; i < out_round->state.count; i++) {
+        struct bootstrap_record_report *report = &out_round->reports[i];
+        struct bootstrap_report *seen = &out_round->state.reports[i];
+        if (bootstrap_round_is_self(formation->round, i)) {
             describe_self(formation, formation->node_id, &report->self);
-            report->charter = *own;
-            seen->answer =
-                report->self.address[0] != '\0' ? MUSTER_ANSWER_WAITING : MUSTER_ANSWER_UNRESOLVED;
+            report->record = *own;
+            seen->answer = report->self.address[0] != '\0' ? BOOTSTRAP_ANSWER_WAITING
+                                                           : BOOTSTRAP_ANSWER_UNRESOLVED;
         } else {
-            seen->answer = roll_call_answer(formation->roll_call, i, report);
+            seen->answer = bootstrap_round_answer(formation->round, i, report);
         }
         seen->node_id = report->self.id;
-        seen->pledge = charter_pledge(&report->charter);
-        memcpy(seen->cluster_id, report->charter.identity.id, CLUSTER_ID_LEN);
+        seen->acceptance = bootstrap_record_acceptance(&report->record);
+        memcpy(seen->cluster_id, report->record.identity.id, CLUSTER_ID_LEN);
     }
 }
 
 /* Why a step towards a new cluster has to wait, or NULL. Members that are not on the list answer no
  * question, so they make themselves known by claims. A node that has pledged has listened for these
  * before. Joining a cluster that exists never waits. */
-static const char *why_not_found(struct formation *formation, struct muster_step step)
+static const char *why_not_found(struct formation *formation, struct bootstrap_step step)
 {
-    bool listened =
-        member_claims_listen(formation->claims) || founding_charter(formation->founding)->count > 0;
-    if (step.action == MUSTER_ACTION_RESUME || step.action == MUSTER_ACTION_JOIN ||
-        (step.action == MUSTER_ACTION_WAIT && step.hindrance != MUSTER_HINDRANCE_UNPLEDGED)) {
+    bool listened = member_claims_listen(formation->claims) ||
+                    bootstrap_store_record(formation->store)->count > 0;
+    if (step.action == BOOTSTRAP_ACTION_RESUME || step.action == BOOTSTRAP_ACTION_JOIN ||
+        (step.action == BOOTSTRAP_ACTION_WAIT &&
+         step.hindrance != BOOTSTRAP_HINDRANCE_NOT_ACCEPTED)) {
         return NULL;
     }
     const char *claimed = member_claims_why_claimed(formation->claims);
@@ -342,13 +346,13 @@ static const char *why_not_found(struct formation *formation, struct muster_step
 static bool has_namesakes(const struct round *round)
 {
     bool found = false;
-    for (unsigned i = 0; i < round->muster.count; i++) {
-        const struct charter_seat *one = &round->reports[i].self;
-        if (round->muster.reports[i].answer != MUSTER_ANSWER_WAITING) {
+    for (unsigned i = 0; i < round->state.count; i++) {
+        const struct bootstrap_member *one = &round->reports[i].self;
+        if (round->state.reports[i].answer != BOOTSTRAP_ANSWER_WAITING) {
             return false;
         }
         for (unsigned k = 0; k < i && one->name[0] != '\0'; k++) {
-            const struct charter_seat *other = &round->reports[k].self;
+            const struct bootstrap_member *other = &round->reports[k].self;
             found = found || (one->id != other->id && strcmp(one->name, other->name) == 0);
         }
     }
@@ -357,36 +361,36 @@ static bool has_namesakes(const struct round *round)
 
 /* NULL, or why it was not taken. */
 static const char *take_step(struct formation *formation, const struct round *round,
-                             struct muster_step step)
+                             struct bootstrap_step step)
 {
-    struct founding *founding = formation->founding;
-    const struct charter_report *report = &round->reports[step.idx];
-    struct charter_seat seats[MUSTER_SEATS_MAX];
-    for (unsigned i = 0; i < round->muster.count; i++) {
+    struct bootstrap_store *store = formation->store;
+    const struct bootstrap_record_report *report = &round->reports[step.idx];
+    struct bootstrap_member seats[BOOTSTRAP_MEMBERS_MAX];
+    for (unsigned i = 0; i < round->state.count; i++) {
         seats[i] = round->reports[i].self;
     }
     const char *event = "bootstrap_pledged";
     const char *failure = NULL;
     switch (step.action) {
-    case MUSTER_ACTION_WAIT:
+    case BOOTSTRAP_ACTION_WAIT:
         break;
-    case MUSTER_ACTION_DRAFT:
-        failure = founding_draft(founding, seats, round->muster.count);
+    case BOOTSTRAP_ACTION_DRAFT:
+        failure = bootstrap_store_draft(store, seats, round->state.count);
         break;
-    case MUSTER_ACTION_PLEDGE:
-        failure = founding_pledge(founding, &report->charter);
+    case BOOTSTRAP_ACTION_ACCEPT:
+        failure = bootstrap_store_accept(store, &report->record);
         break;
-    case MUSTER_ACTION_START:
+    case BOOTSTRAP_ACTION_START:
         event = "bootstrap_started";
-        failure = founding_start(founding, founding_charter(founding));
+        failure = bootstrap_store_start(store, bootstrap_store_record(store));
         break;
-    case MUSTER_ACTION_RESUME:
+    case BOOTSTRAP_ACTION_RESUME:
         event = "bootstrap_started";
-        failure = founding_start(founding, &report->charter);
+        failure = bootstrap_store_start(store, &report->record);
         break;
-    case MUSTER_ACTION_JOIN:
+    case BOOTSTRAP_ACTION_JOIN:
         event = "joining";
-        failure = founding_join(founding, report);
+        failure = bootstrap_store_join(store, report);
         break;
     }
     if (failure == NULL) {
@@ -394,7 +398,8 @@ static const char *take_step(struct formation *formation, const struct round *ro
         replica_view(formation->context->replica, &view);
         bool empty = view.state == REPLICA_STATE_EMPTY;
         char cluster[LINK_IDENTITY_TEXT_LEN];
-        link_identity_text(empty ? &founding_charter(founding)->identity : &view.identity, cluster);
+        link_identity_text(empty ? &bootstrap_store_record(store)->identity : &view.identity,
+                           cluster);
         LOG_EVENT(formation->context->log, LOG_LEVEL_INFO, event,
                   log_id("node_id", formation->node_id), log_text("cluster", cluster));
     }
@@ -403,53 +408,53 @@ static const char *take_step(struct formation *formation, const struct round *ro
 
 /* --- saying for whom it waits */
 
-static void explain(const struct config *config, const struct muster *muster,
-                    struct muster_step step, char out_why[WHY_LEN])
+static void explain(const struct config *config, const struct bootstrap_state *state,
+                    struct bootstrap_step step, char out_why[WHY_LEN])
 {
     const char *address = config->join[step.idx];
     switch (step.hindrance) {
-    case MUSTER_HINDRANCE_ABSENT:
-        list_absent(config, muster, out_why);
+    case BOOTSTRAP_HINDRANCE_ABSENT:
+        list_absent(config, state, out_why);
         break;
-    case MUSTER_HINDRANCE_NO_ADMISSION:
+    case BOOTSTRAP_HINDRANCE_NO_ADMISSION:
         (void)snprintf(out_why, WHY_LEN,
                        "waiting for the cluster of %s to admit this node: that member knows no "
                        "leader, or lacks the CA's key",
                        address);
         break;
-    case MUSTER_HINDRANCE_TWO_CLUSTERS:
+    case BOOTSTRAP_HINDRANCE_TWO_CLUSTERS:
         (void)snprintf(out_why, WHY_LEN,
                        "waiting for one cluster: %s belongs to another than the nodes before it "
                        "in --join",
                        address);
         break;
-    case MUSTER_HINDRANCE_SAME_NODE:
+    case BOOTSTRAP_HINDRANCE_SAME_NODE:
         (void)snprintf(out_why, WHY_LEN,
                        "waiting for %u different nodes: %s leads to the same one as an earlier "
                        "address of --join",
-                       muster->count, address);
+                       state->count, address);
         break;
-    case MUSTER_HINDRANCE_NOT_LISTED:
+    case BOOTSTRAP_HINDRANCE_NOT_LISTED:
         (void)snprintf(out_why, WHY_LEN,
                        "waiting for the nodes of --join to form a cluster: this is none of them");
         break;
-    case MUSTER_HINDRANCE_UNPLEDGED:
+    case BOOTSTRAP_HINDRANCE_NOT_ACCEPTED:
         (void)snprintf(out_why, WHY_LEN, "waiting for %s to store the cluster's id", address);
         break;
     }
 }
 
 /* As many as fit. */
-static void list_absent(const struct config *config, const struct muster *muster,
+static void list_absent(const struct config *config, const struct bootstrap_state *state,
                         char out_why[WHY_LEN])
 {
     const char *before = "waiting for ";
     size_t len = 0;
-    for (unsigned i = 0; i < muster->count && len < WHY_LEN; i++) {
-        if (muster->reports[i].answer != MUSTER_ANSWER_WAITING) {
-            const char *text = muster->reports[i].node_id == muster->self_id
+    for (unsigned i = 0; i < state->count && len < WHY_LEN; i++) {
+        if (state->reports[i].answer != BOOTSTRAP_ANSWER_WAITING) {
+            const char *text = state->reports[i].node_id == state->self_id
                                    ? "this node: the name leads to no address of its own"
-                                   : answer_text(muster->reports[i].answer);
+                                   : answer_text(state->reports[i].answer);
             len += (size_t)snprintf(out_why + len, WHY_LEN - len, "%s%s (%s)", before,
                                     config->join[i], text);
             before = ", ";
@@ -457,21 +462,21 @@ static void list_absent(const struct config *config, const struct muster *muster
     }
 }
 
-static const char *answer_text(enum muster_answer answer)
+static const char *answer_text(enum bootstrap_answer answer)
 {
     switch (answer) {
-    case MUSTER_ANSWER_UNRESOLVED:
+    case BOOTSTRAP_ANSWER_UNRESOLVED:
         return "the name does not resolve";
-    case MUSTER_ANSWER_OTHER_SECRET:
+    case BOOTSTRAP_ANSWER_OTHER_SECRET:
         return "it has another bootstrap secret, or none";
-    case MUSTER_ANSWER_OTHER_LIST:
+    case BOOTSTRAP_ANSWER_OTHER_LIST:
         return "it has another --join list";
-    case MUSTER_ANSWER_UNREADABLE:
+    case BOOTSTRAP_ANSWER_UNREADABLE:
         return "it uses plaintext or another protocol";
-    case MUSTER_ANSWER_SILENT:
-    case MUSTER_ANSWER_WAITING:
-    case MUSTER_ANSWER_MEMBER:
-    case MUSTER_ANSWER_ADMITS:
+    case BOOTSTRAP_ANSWER_SILENT:
+    case BOOTSTRAP_ANSWER_WAITING:
+    case BOOTSTRAP_ANSWER_MEMBER:
+    case BOOTSTRAP_ANSWER_ADMITS:
         break;
     }
     return "no answer";

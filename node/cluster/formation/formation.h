@@ -1,6 +1,6 @@
 /* --bootstrap-expect: the same command line on every voter. An empty node asks the listed nodes
- * what they are (roll_call.h), decides (muster.h) and acts (founding.h), until it is a member.
- * Every node answers such questions for as long as it runs, from whoever has the secret. */
+ * what they are (round.h), decides (bootstrap_state.h) and acts (bootstrap_store.h), until it is a
+ * member. Every node answers such questions for as long as it runs, from whoever has the secret. */
 #ifndef NODE_CLUSTER_FORMATION_FORMATION_H_
 #define NODE_CLUSTER_FORMATION_FORMATION_H_
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "fsm/base/alloc.h"
-#include "node/cluster/formation/roll_call.h"
+#include "node/cluster/formation/bootstrap_round.h"
 
 #define TEXT_LEN 480u
 #define PAUSE_NS (500 * NS_PER_MS) /* between two rounds */
@@ -22,12 +22,12 @@ struct rival_check {
     struct context *context;
     struct roster *roster;
     const struct tls_secret *secret;
-    struct roll_call *roll_call; /* NULL unless the cluster has a single voter */
+    struct bootstrap_round *round; /* NULL unless the cluster has a single voter */
     struct buf question;
     bool has_asked;    /* a round with every name looked up has ended, or none was needed */
     uint64_t round_ns; /* when the last round ended, or the first began */
     uint64_t begun_ns;
-    uint64_t rival_left_ns[MUSTER_SEATS_MAX]; /* for each address of the list; 0: no rival */
+    uint64_t rival_left_ns[BOOTSTRAP_MEMBERS_MAX]; /* for each address of the list; 0: no rival */
     enum status fence;
     char conflict[TEXT_LEN]; /* empty: no rival */
 };
@@ -43,14 +43,14 @@ struct rival_check *rival_check_create(struct context *context, struct roster *r
     struct rival_check *check = xmalloc(sizeof *check);
     *check = (struct rival_check){.context = context, .roster = roster, .secret = secret};
     buf_init(&check->question, TEXT_LEN);
-    charter_question_encode(&(struct charter_question){.list = CHARTER_LIST_NONE},
-                            &check->question);
+    bootstrap_record_question_encode(
+        &(struct bootstrap_record_question){.list = BOOTSTRAP_RECORD_LIST_NONE}, &check->question);
     return check;
 }
 
 void rival_check_destroy(struct rival_check *check)
 {
-    CHECK(check->roll_call == NULL);
+    CHECK(check->round == NULL);
     buf_deinit(&check->question);
     free(check);
 }
@@ -67,7 +67,7 @@ void rival_check_update(struct rival_check *check)
         rival_check_abort(check);
         memset(check->rival_left_ns, 0, sizeof check->rival_left_ns);
         check->has_asked = true;
-    } else if (check->roll_call == NULL) {
+    } else if (check->round == NULL) {
         begin_rounds(check);
     }
     unsigned rivals = 0;
@@ -115,8 +115,8 @@ static void begin_rounds(struct rival_check *check)
 {
     check->begun_ns = loop_now_ns(check->context->loop);
     check->round_ns = check->begun_ns;
-    check->roll_call = roll_call_create(check->context, check->secret, on_round, check);
-    roll_call_begin(check->roll_call, buf_slice(&check->question), check->begun_ns);
+    check->round = bootstrap_round_create(check->context, check->secret, on_round, check);
+    bootstrap_round_begin(check->round, buf_slice(&check->question), check->begun_ns);
 }
 
 static void on_round(void *ctx)
@@ -129,21 +129,21 @@ static void on_round(void *ctx)
     uint64_t step_ns = min_u64(now_ns - check->round_ns, SILENCE_STEP_NS_MAX);
     check->round_ns = now_ns;
     for (unsigned i = 0; i < context->config.join_count; i++) {
-        struct charter_report report = {0};
+        struct bootstrap_record_report report = {0};
         uint64_t *left_ns = &check->rival_left_ns[i];
-        if (roll_call_answer(check->roll_call, i, &report) != MUSTER_ANSWER_OTHER_LIST) {
+        if (bootstrap_round_answer(check->round, i, &report) != BOOTSTRAP_ANSWER_OTHER_LIST) {
             *left_ns = sub_or_zero_u64(*left_ns, step_ns);
             continue;
         }
-        const struct cluster_identity *theirs = &report.charter.identity;
+        const struct cluster_identity *theirs = &report.record.identity;
         bool rival =
             theirs->generation != 0 && memcmp(theirs->id, view.identity.id, CLUSTER_ID_LEN) != 0;
         *left_ns = rival ? RIVAL_CHECK_MEMORY_NS : 0;
     }
-    check->has_asked = check->has_asked || !roll_call_lacked_lookup(check->roll_call) ||
+    check->has_asked = check->has_asked || !bootstrap_round_lacked_lookup(check->round) ||
                        now_ns - check->begun_ns >= LOOKUP_NS_MAX;
-    roll_call_begin(check->roll_call, buf_slice(&check->question),
-                    now_ns + (check->has_asked ? PAUSE_NS : SOON_NS));
+    bootstrap_round_begin(check->round, buf_slice(&check->question),
+                          now_ns + (check->has_asked ? PAUSE_NS : SOON_NS));
     rival_check_update(check);
 }
 
@@ -172,8 +172,8 @@ const char *rival_check_why_fenced(const struct rival_check *check)
 
 void rival_check_abort(struct rival_check *check)
 {
-    if (check->roll_call != NULL) {
-        roll_call_close(check->roll_call);
-        check->roll_call = NULL;
+    if (check->round != NULL) {
+        bootstrap_round_close(check->round);
+        check->round = NULL;
     }
 }

@@ -66,7 +66,7 @@ static void test_disk__what_a_founder_was_asked_for_survives(void **state)
     struct disk *disk = bed_open_disk(dir);
     struct disk_detail detail;
     struct disk_identity identity = some_identity;
-    identity.founding = (struct disk_founding){.voters = 5, .token_floor = UINT64_MAX};
+    identity.bootstrap = (struct disk_bootstrap){.voters = 5, .token_floor = UINT64_MAX};
     assert_int_equal(disk_identity_store(disk, &identity, &detail), STATUS_OK);
     uint8_t text[512] = {0};
     (void)bed_file_read(dir, "identity", text, sizeof(text) - 1);
@@ -80,8 +80,8 @@ static void test_disk__what_a_founder_was_asked_for_survives(void **state)
     assert_int_equal(disk_identity_load(disk, &again, &detail), STATUS_OK);
     assert_memory_equal(&again, &identity, sizeof(again));
 
-    for (size_t idx = 0; idx < DISK_FOUNDERS_MAX; idx++) {
-        identity.founding.ids[idx] = UINT64_MAX - idx;
+    for (size_t idx = 0; idx < DISK_INITIAL_VOTERS_MAX; idx++) {
+        identity.bootstrap.ids[idx] = UINT64_MAX - idx;
     }
     assert_int_equal(disk_identity_store(disk, &identity, &detail), STATUS_OK);
     (void)bed_file_read(dir, "identity", text, sizeof(text) - 1);
@@ -97,7 +97,7 @@ static void test_disk__damaged_identity_is_refused(void **state)
     struct disk *disk = bed_open_disk(dir);
     struct disk_detail detail;
     struct disk_identity identity = some_identity;
-    identity.founding = (struct disk_founding){.voters = 3, .token_floor = 1000};
+    identity.bootstrap = (struct disk_bootstrap){.voters = 3, .token_floor = 1000};
     assert_int_equal(disk_identity_store(disk, &identity, &detail), STATUS_OK);
     uint8_t good[512];
     size_t len = bed_file_read(dir, "identity", good, sizeof(good));

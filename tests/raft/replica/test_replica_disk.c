@@ -117,7 +117,7 @@ static bool founding(const struct disk_node *node)
 {
     struct replica_view view;
     replica_view(node->replica, &view);
-    return view.founding;
+    return view.bootstrapping;
 }
 
 /* Found a cluster of five voters and end before its birth is in the log, which is then as libraft
@@ -219,7 +219,7 @@ static void forget_founding(const char *dir)
     struct disk_identity identity;
     assert_int_equal(disk_open(dir, &disk, &detail), STATUS_OK);
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_OK);
-    identity.founding.voters = 0;
+    identity.bootstrap.voters = 0;
     assert_int_equal(disk_identity_store(disk, &identity, &detail), STATUS_OK);
     disk_close(disk, NULL, NULL);
 }

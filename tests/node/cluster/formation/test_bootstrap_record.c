@@ -5,11 +5,11 @@
 
 #include <cmocka.h>
 
-#include "node/cluster/formation/charter.h"
+#include "node/cluster/formation/bootstrap_record.h"
 
-static struct charter some_charter(void)
+static struct bootstrap_record some_charter(void)
 {
-    return (struct charter){
+    return (struct bootstrap_record){
         .identity = {.id = {1, 2, 3}, .generation = 1, .generation_random = UINT64_MAX},
         .seats = {{10, "a", "10.0.0.1:7420"}, {20, "", "[::1]:7420"}, {UINT64_MAX, "c", ""}},
         .count = 3,
@@ -20,19 +20,19 @@ static struct charter some_charter(void)
 static void test_charter__a_file_with_any_bit_flipped_or_cut_is_refused(void **state)
 {
     (void)state;
-    struct charter charter = some_charter();
-    struct charter again;
+    struct bootstrap_record charter = some_charter();
+    struct bootstrap_record again;
     struct buf file;
-    buf_init(&file, CHARTER_LEN_MAX);
-    charter_file_encode(&charter, &file);
+    buf_init(&file, BOOTSTRAP_RECORD_LEN_MAX);
+    bootstrap_record_file_encode(&charter, &file);
     for (size_t bit = 0; bit < 8 * file.len; bit++) {
         file.base[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        assert_int_equal(charter_file_decode(buf_slice(&file), &again), STATUS_MALFORMED);
+        assert_int_equal(bootstrap_record_file_decode(buf_slice(&file), &again), STATUS_MALFORMED);
         file.base[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        assert_int_equal(charter_file_decode(slice_from(file.base, bit / 8), &again),
+        assert_int_equal(bootstrap_record_file_decode(slice_from(file.base, bit / 8), &again),
                          STATUS_MALFORMED);
     }
-    assert_int_equal(charter_file_decode(buf_slice(&file), &again), STATUS_OK);
+    assert_int_equal(bootstrap_record_file_decode(buf_slice(&file), &again), STATUS_OK);
     assert_memory_equal(&again.identity, &charter.identity, sizeof again.identity);
     assert_int_equal(again.count, 3);
     for (unsigned i = 0; i < again.count; i++) {
@@ -44,14 +44,14 @@ static void test_charter__a_file_with_any_bit_flipped_or_cut_is_refused(void **s
     buf_deinit(&file);
 }
 
-static enum status send_report(const struct charter *charter)
+static enum status send_report(const struct bootstrap_record *charter)
 {
-    struct charter_report report = {
-        .answer = MUSTER_ANSWER_WAITING, .self = {.id = 20}, .charter = *charter};
+    struct bootstrap_record_report report = {
+        .answer = BOOTSTRAP_ANSWER_WAITING, .self = {.id = 20}, .record = *charter};
     struct buf bytes;
-    buf_init(&bytes, CHARTER_LEN_MAX);
-    charter_report_encode(&report, &bytes);
-    enum status st = charter_report_decode(buf_slice(&bytes), &report);
+    buf_init(&bytes, BOOTSTRAP_RECORD_LEN_MAX);
+    bootstrap_record_report_encode(&report, &bytes);
+    enum status st = bootstrap_record_report_decode(buf_slice(&bytes), &report);
     buf_deinit(&bytes);
     return st;
 }
@@ -59,7 +59,7 @@ static enum status send_report(const struct charter *charter)
 static void test_charter__founders_must_rise_and_have_plain_names(void **state)
 {
     (void)state;
-    struct charter charter = some_charter();
+    struct bootstrap_record charter = some_charter();
     assert_int_equal(send_report(&charter), STATUS_OK);
     charter.seats[1].id = 10;
     assert_int_equal(send_report(&charter), STATUS_MALFORMED);
