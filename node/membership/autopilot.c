@@ -28,7 +28,7 @@
 /* A member keeps its vote unless the leader is asked again within this. */
 #define RELIEF_NS (1000u * NS_PER_MS)
 
-_Static_assert(REPLICA_MEMBERS_MAX <= MEMBERS_SEATS_MAX, "every member has a seat");
+_Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "every member has a seat");
 
 /* A member that is asked to give up its vote, for a moment. */
 struct relief {
@@ -108,15 +108,15 @@ uint64_t autopilot_next_timer_ns(const struct autopilot *autopilot)
 }
 
 void autopilot_members(struct autopilot *autopilot,
-                       struct roles_member out_members[MEMBERS_SEATS_MAX],
+                       struct roles_member out_members[CONFIGURED_MEMBERS_MAX],
                        struct roles_view *out_view)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(autopilot->replica, members);
-    struct members_seat seats[REPLICA_MEMBERS_MAX];
-    CHECK(count <= MEMBERS_SEATS_MAX && replica_fsm(autopilot->replica) != NULL);
+    struct configured_member configuration[REPLICA_MEMBERS_MAX];
+    CHECK(count <= CONFIGURED_MEMBERS_MAX && replica_fsm(autopilot->replica) != NULL);
     for (unsigned i = 0; i < count; i++) {
-        seats[i] = (struct members_seat){
+        configuration[i] = (struct configured_member){
             .id = members[i].id,
             .role = members[i].role,
             .match_index = members[i].match_index,
@@ -129,8 +129,8 @@ void autopilot_members(struct autopilot *autopilot,
     struct members_view seen = {
         .swim = autopilot->swim,
         .self_id = replica.node_id,
-        .seats = seats,
-        .seat_count = count,
+        .configuration = configuration,
+        .configuration_count = count,
         .last_index = replica.last_index,
         .commit_index = replica.commit_index,
         .format = fsm_format(replica_fsm(autopilot->replica)),
@@ -156,7 +156,7 @@ unsigned autopilot_voters_up(struct autopilot *autopilot)
     if (!view_replica(autopilot->view)->serving) {
         return 0;
     }
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(autopilot, members, &view);
     unsigned voters_up = 0;
@@ -183,7 +183,7 @@ void autopilot_demote(struct autopilot *autopilot, uint64_t id)
 /* Take a step if there is one, and say when to look again. */
 static void look(struct autopilot *autopilot)
 {
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(autopilot, members, &view);
     uint64_t heir_id = roles_heir(&view, autopilot->heirs);

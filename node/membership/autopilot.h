@@ -26,7 +26,7 @@ uint64_t autopilot_next_timer_ns(const struct autopilot *autopilot);
 /* On the leader: the members now, in the order of replica_members(). `out_view` borrows the array.
  */
 void autopilot_members(struct autopilot *autopilot,
-                       struct roles_member out_members[MEMBERS_SEATS_MAX],
+                       struct roles_member out_members[CONFIGURED_MEMBERS_MAX],
                        struct roles_view *out_view);
 
 /* The number of voters that keep up; 0 unless this node leads and serves. */

@@ -76,7 +76,7 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
     }
     bool transferring = false;
     if (replica.serving && !replica.transferring) {
-        struct roles_member members[MEMBERS_SEATS_MAX];
+        struct roles_member members[CONFIGURED_MEMBERS_MAX];
         struct roles_view view;
         autopilot_members(monitor->autopilot, members, &view);
         own.stalled = leadership_commit_stalled(view_leadership(monitor->view));
@@ -136,7 +136,7 @@ uint64_t health_monitor_transfer_target(struct health_monitor *monitor)
     if (!replica.serving) {
         return 0;
     }
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(monitor->autopilot, members, &view);
     struct replica_member logs[REPLICA_MEMBERS_MAX];

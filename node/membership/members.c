@@ -28,59 +28,67 @@ static uint32_t zone_of(const struct members_view *view, const char *name)
 }
 
 /* Also of one that is ahead: it is the leader's log that counts. */
-static uint64_t lag_of(const struct members_view *view, const struct members_seat *seat)
+static uint64_t lag_of(const struct members_view *view,
+                       const struct configured_member *configured_member)
 {
-    bool behind = seat->id != view->self_id && seat->match_index < view->last_index;
-    return behind ? view->last_index - seat->match_index : 0;
+    bool behind =
+        configured_member->id != view->self_id && configured_member->match_index < view->last_index;
+    return behind ? view->last_index - configured_member->match_index : 0;
 }
 
 /* Nobody gets a log before it was heard what it wants, nor one that it can't read: that would end
  * it. Whoever has one keeps it. */
-static bool may_vote(const struct members_view *view, const struct members_seat *seat,
+static bool may_vote(const struct members_view *view,
+                     const struct configured_member *configured_member,
                      const struct swim_member *known)
 {
-    if (node_id_is_ephemeral(seat->id) || (known != NULL && known->about.wish != MEMBER_WISH_ANY)) {
+    if (node_id_is_ephemeral(configured_member->id) ||
+        (known != NULL && known->about.wish != MEMBER_WISH_ANY)) {
         return false;
     }
     bool reads = known != NULL && known->incarnation > 0 && known->about.format_max >= view->format;
-    return reads || seat->role != ROLE_SPARE || view->swim == NULL;
+    return reads || configured_member->role != ROLE_SPARE || view->swim == NULL;
 }
 
 /* Its note, made anew where the seat was nobody's, or another role's. */
-static struct members_note *note_of(struct members *members, const struct members_seat *seat,
-                                    uint64_t now_ns)
+static struct members_note *
+note_of(struct members *members, const struct configured_member *configured_member, uint64_t now_ns)
 {
     struct members_note *found = NULL;
     for (unsigned i = 0; i < members->count && found == NULL; i++) {
-        found = members->notes[i].id == seat->id ? &members->notes[i] : NULL;
+        found = members->notes[i].id == configured_member->id ? &members->notes[i] : NULL;
     }
     if (found == NULL) {
-        CHECK(members->count < MEMBERS_SEATS_MAX);
+        CHECK(members->count < CONFIGURED_MEMBERS_MAX);
         found = &members->notes[members->count++];
         found->id = 0;
     }
-    if (found->id != seat->id || found->role != seat->role) {
-        *found = (struct members_note){
-            .id = seat->id, .role = seat->role, .well = true, .since_ns = now_ns};
+    if (found->id != configured_member->id || found->role != configured_member->role) {
+        *found = (struct members_note){.id = configured_member->id,
+                                       .role = configured_member->role,
+                                       .well = true,
+                                       .since_ns = now_ns};
     }
     return found;
 }
 
 /* Whether its log is close to the leader's, in entries and in time, and was written to since it
  * last lacked something. */
-static bool has_caught_up(const struct members_view *view, const struct members_seat *seat,
+static bool has_caught_up(const struct members_view *view,
+                          const struct configured_member *configured_member,
                           struct members_note *note)
 {
-    uint64_t lag = lag_of(view, seat);
+    uint64_t lag = lag_of(view, configured_member);
     if (lag == 0) {
         note->behind_since_ns = 0;
-    } else if (note->behind_since_ns == 0 || note->match_index != seat->match_index) {
+    } else if (note->behind_since_ns == 0 || note->match_index != configured_member->match_index) {
         note->behind_since_ns = view->now_ns;
     }
-    note->match_index = seat->match_index;
+    note->match_index = configured_member->match_index;
     bool stuck = lag > 0 && view->now_ns - note->behind_since_ns >= MEMBERS_STUCK_NS;
-    bool measured = seat->link_up && seat->id != view->self_id;
-    lag_update(&note->lag, measured ? view->commit_index : 0, seat->match_index, view->now_ns);
+    bool measured = configured_member->link_up && configured_member->id != view->self_id;
+    lag_update(&note->lag, measured ? view->commit_index : 0, configured_member->match_index,
+               view->now_ns);
     return lag <= MEMBERS_LAG_MAX && !stuck && !note->lag.behind;
 }
 
@@ -112,10 +120,11 @@ static uint64_t passed_ns(uint64_t since_ns, uint64_t now_ns)
 }
 
 /* Gossip knows it from before this leader's term, and forgets it after three days. */
-static uint64_t dead_ns(const struct members_view *view, const struct members_seat *seat,
+static uint64_t dead_ns(const struct members_view *view,
+                        const struct configured_member *configured_member,
                         const struct swim_member *known, struct members_note *note)
 {
-    if (seat->link_up || (known != NULL && known->state != MEMBER_STATE_DEAD)) {
+    if (configured_member->link_up || (known != NULL && known->state != MEMBER_STATE_DEAD)) {
         note->dead_since_ns = 0;
         return 0;
     }
@@ -128,11 +137,11 @@ static void forget_others(struct members *members, const struct members_view *vi
 {
     unsigned retained = 0;
     for (unsigned i = 0; i < members->count; i++) {
-        bool seated = false;
-        for (unsigned k = 0; k < view->seat_count && !seated; k++) {
-            seated = view->seats[k].id == members->notes[i].id;
+        bool configured = false;
+        for (unsigned k = 0; k < view->configuration_count && !configured; k++) {
+            configured = view->configuration[k].id == members->notes[i].id;
         }
-        if (seated) {
+        if (configured) {
             members->notes[retained++] = members->notes[i];
         }
     }
@@ -140,26 +149,27 @@ static void forget_others(struct members *members, const struct members_view *vi
 }
 
 void members_for_roles(struct members *members, const struct members_view *view,
-                       struct roles_member out_members[MEMBERS_SEATS_MAX])
+                       struct roles_member out_members[CONFIGURED_MEMBERS_MAX])
 {
-    CHECK(view->seat_count <= MEMBERS_SEATS_MAX);
+    CHECK(view->configuration_count <= CONFIGURED_MEMBERS_MAX);
     forget_others(members, view);
-    for (unsigned i = 0; i < view->seat_count; i++) {
-        const struct members_seat *seat = &view->seats[i];
-        const struct swim_member *known = find_known(view, seat->id);
-        struct members_note *note = note_of(members, seat, view->now_ns);
-        bool isolated = seat->id != view->self_id && known != NULL && known->about.isolated;
+    for (unsigned i = 0; i < view->configuration_count; i++) {
+        const struct configured_member *configured_member = &view->configuration[i];
+        const struct swim_member *known = find_known(view, configured_member->id);
+        struct members_note *note = note_of(members, configured_member, view->now_ns);
+        bool isolated =
+            configured_member->id != view->self_id && known != NULL && known->about.isolated;
         out_members[i] = (struct roles_member){
-            .id = seat->id,
-            .role = seat->role,
+            .id = configured_member->id,
+            .role = configured_member->role,
             .zone = known != NULL ? zone_of(view, known->about.zone) : 0,
-            .may_vote = may_vote(view, seat, known),
+            .may_vote = may_vote(view, configured_member, known),
             .listed = known != NULL && known->about.listed,
-            .there = seat->link_up,
+            .there = configured_member->link_up,
             .isolated = isolated,
-            .one_way = seat->one_way,
-            .caught_up = has_caught_up(view, seat, note),
-            .dead_ns = dead_ns(view, seat, known, note),
+            .one_way = configured_member->one_way,
+            .caught_up = has_caught_up(view, configured_member, note),
+            .dead_ns = dead_ns(view, configured_member, known, note),
         };
         bool well = roles_well(&out_members[i]);
         out_members[i].ill_since_ns = ill_since_ns(note, well, view->now_ns);
@@ -177,23 +187,24 @@ bool members_self_isolated(const struct members_view *view)
 uint16_t members_format(const struct members_view *view)
 {
     uint16_t format = UINT16_MAX;
-    for (unsigned i = 0; i < view->seat_count; i++) {
-        if (view->seats[i].role != ROLE_SPARE) {
-            const struct swim_member *known = find_known(view, view->seats[i].id);
+    for (unsigned i = 0; i < view->configuration_count; i++) {
+        if (view->configuration[i].role != ROLE_SPARE) {
+            const struct swim_member *known = find_known(view, view->configuration[i].id);
             uint16_t max = known != NULL ? known->about.format_max : 0;
             format = max < format ? max : format;
         }
     }
-    return view->seat_count > 0 ? format : 0;
+    return view->configuration_count > 0 ? format : 0;
 }
 
-static enum members_reach reach_of(const struct members_view *view, const struct members_seat *seat,
+static enum members_reach reach_of(const struct members_view *view,
+                                   const struct configured_member *configured_member,
                                    const struct swim_member *known)
 {
-    bool link_up = known != NULL ? known->link == SWIM_LINK_UP : seat->link_up;
+    bool link_up = known != NULL ? known->link == SWIM_LINK_UP : configured_member->link_up;
     bool isolated = known != NULL && known->about.isolated;
     if (link_up) {
-        bool one_way = seat != NULL && seat->one_way;
+        bool one_way = configured_member != NULL && configured_member->one_way;
         bool half = known != NULL && !known->answers && known->id != view->self_id;
         return isolated  ? MEMBERS_REACH_ISOLATED
                : one_way ? MEMBERS_REACH_ONE_WAY
@@ -209,23 +220,25 @@ static enum members_reach reach_of(const struct members_view *view, const struct
                       : MEMBERS_REACH_SUSPECT;
 }
 
-static const struct members_seat *seat_after(const struct members_view *view, uint64_t id)
+static const struct configured_member *member_after(const struct members_view *view, uint64_t id)
 {
-    const struct members_seat *next = NULL;
-    for (unsigned i = 0; i < view->seat_count; i++) {
-        const struct members_seat *seat = &view->seats[i];
-        next = seat->id > id && (next == NULL || seat->id < next->id) ? seat : next;
+    const struct configured_member *next = NULL;
+    for (unsigned i = 0; i < view->configuration_count; i++) {
+        const struct configured_member *configured_member = &view->configuration[i];
+        next = configured_member->id > id && (next == NULL || configured_member->id < next->id)
+                   ? configured_member
+                   : next;
     }
     return next;
 }
 
-static bool is_seated(const struct members_view *view, uint64_t id)
+static bool is_configured(const struct members_view *view, uint64_t id)
 {
-    bool seated = false;
-    for (unsigned i = 0; i < view->seat_count && !seated; i++) {
-        seated = view->seats[i].id == id;
+    bool configured = false;
+    for (unsigned i = 0; i < view->configuration_count && !configured; i++) {
+        configured = view->configuration[i].id == id;
     }
-    return seated;
+    return configured;
 }
 
 /* The next one of gossip's that is listed, from `idx` on; NULL at the end. */
@@ -233,7 +246,7 @@ static const struct swim_member *listed_from(const struct members_view *view, ui
 {
     for (; *idx < known_count(view); ++*idx) {
         const struct swim_member *known = swim_at(view->swim, *idx);
-        if (known->state != MEMBER_STATE_DEAD || is_seated(view, known->id)) {
+        if (known->state != MEMBER_STATE_DEAD || is_configured(view, known->id)) {
             return known;
         }
     }
@@ -245,16 +258,18 @@ unsigned members_list(const struct members_view *view, struct members_row *out_r
 {
     unsigned count = 0;
     uint32_t idx = 0;
-    const struct members_seat *seat = seat_after(view, 0);
+    const struct configured_member *configured_member = member_after(view, 0);
     const struct swim_member *known = listed_from(view, &idx);
-    while (count < row_max && (seat != NULL || known != NULL)) {
-        bool seated = seat != NULL && (known == NULL || seat->id <= known->id);
-        bool listed = known != NULL && (seat == NULL || known->id <= seat->id);
+    while (count < row_max && (configured_member != NULL || known != NULL)) {
+        bool configured =
+            configured_member != NULL && (known == NULL || configured_member->id <= known->id);
+        bool listed =
+            known != NULL && (configured_member == NULL || known->id <= configured_member->id);
         struct members_row *row = &out_rows[count++];
         *row = (struct members_row){
-            .id = listed ? known->id : seat->id,
-            .seated = seated,
-            .reach = reach_of(view, seated ? seat : NULL, listed ? known : NULL),
+            .id = listed ? known->id : configured_member->id,
+            .configured = configured,
+            .reach = reach_of(view, configured ? configured_member : NULL, listed ? known : NULL),
         };
         if (listed) {
             row->known = true;
@@ -264,11 +279,12 @@ unsigned members_list(const struct members_view *view, struct members_row *out_r
             idx++;
             known = listed_from(view, &idx);
         }
-        if (seated) {
-            row->role = seat->role;
-            row->has_lag = seat->match_index > 0 || seat->id == view->self_id;
-            row->lag = lag_of(view, seat);
-            seat = seat_after(view, seat->id);
+        if (configured) {
+            row->role = configured_member->role;
+            row->has_lag =
+                configured_member->match_index > 0 || configured_member->id == view->self_id;
+            row->lag = lag_of(view, configured_member);
+            configured_member = member_after(view, configured_member->id);
         }
     }
     return count;

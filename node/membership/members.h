@@ -15,7 +15,7 @@
 #include "node/net/gossip/swim.h"
 #include "node/router/lag.h"
 
-#define MEMBERS_SEATS_MAX 64u
+#define CONFIGURED_MEMBERS_MAX 64u
 
 /* How far the log of a member may lie behind for it to count as caught up: what flows in a moment.
  */
@@ -37,7 +37,7 @@
 #define MEMBERS_LISTED_WELL_NS 3000000000ull
 
 /* A place in the configuration. */
-struct members_seat {
+struct configured_member {
     uint64_t id;
     enum role role;
     uint64_t match_index; /* what it has on disk; on the leader, else 0 */
@@ -48,11 +48,11 @@ struct members_seat {
 struct members_view {
     const struct swim *swim; /* NULL: no gossip, so that nothing but seats and links is known */
     uint64_t self_id;
-    const struct members_seat *seats;
-    unsigned seat_count;   /* at most MEMBERS_SEATS_MAX */
-    uint64_t last_index;   /* of this node's log */
-    uint64_t commit_index; /* for members_for_roles */
-    uint32_t format;       /* for members_for_roles: that the log and the state here have */
+    const struct configured_member *configuration;
+    unsigned configuration_count; /* at most CONFIGURED_MEMBERS_MAX */
+    uint64_t last_index;          /* of this node's log */
+    uint64_t commit_index;        /* for members_for_roles */
+    uint32_t format;              /* for members_for_roles: that the log and the state here have */
     uint64_t now_ns;
 };
 
@@ -68,14 +68,14 @@ struct members {
         uint64_t behind_since_ns; /* with that index; 0: it has all */
         struct lag lag;           /* behind the commit index, while its link is up */
         uint64_t dead_since_ns;   /* 0: it is not */
-    } notes[MEMBERS_SEATS_MAX];
+    } notes[CONFIGURED_MEMBERS_MAX];
     unsigned count;
 };
 
 /* The members for roles_next(), in the order of the seats. Ask at each change and at least once a
  * second: what is not looked at did not happen. */
 void members_for_roles(struct members *members, const struct members_view *view,
-                       struct roles_member out_members[MEMBERS_SEATS_MAX]);
+                       struct roles_member out_members[CONFIGURED_MEMBERS_MAX]);
 
 /* Whether most others don't reach this node. For them there is no leader while it leads. */
 bool members_self_isolated(const struct members_view *view);
@@ -98,7 +98,7 @@ enum members_reach {
 /* One line of the list. Ids rise. */
 struct members_row {
     uint64_t id;
-    bool seated; /* has a role in the configuration */
+    bool configured; /* has a role in the configuration */
     enum role role;
     enum members_reach reach;
     bool known; /* to gossip; else the rest is empty */

@@ -293,7 +293,7 @@ uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcome
     if (!view_replica(reconfig->deps.view)->serving) {
         return 0;
     }
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(reconfig->deps.autopilot, members, &view);
     return reconfig_member_to_evict(&view, newcomer_id);
@@ -308,7 +308,7 @@ static void judge(struct reconfig *reconfig, const struct reconfig_request *requ
         *out_verdict = (struct reconfig_verdict){.status = STATUS_NOT_LEADER};
         return;
     }
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(reconfig->deps.autopilot, members, &view);
     reconfig_validate(request, &view, view_replica(reconfig->deps.view)->term, out_verdict);

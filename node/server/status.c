@@ -664,17 +664,17 @@ static struct diagnosis diagnose_no_leader(const struct status_sources *sources,
     if (health->leader_of_peers != 0) {
         return (struct diagnosis){"cut_off", "this node is cut off from the leader"};
     }
-    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
     struct members_view view = {0};
     if (discovery_gossip(sources->cluster->discovery) != NULL) {
-        discovery_members(sources->cluster->discovery, seats, &view);
+        discovery_members(sources->cluster->discovery, configuration, &view);
     }
     unsigned voters = 0;
     unsigned leaderless = 0;
     unsigned stopped = 0;
-    for (unsigned i = 0; i < view.seat_count; i++) {
-        uint64_t id = seats[i].id;
-        if (seats[i].role != ROLE_VOTER) {
+    for (unsigned i = 0; i < view.configuration_count; i++) {
+        uint64_t id = configuration[i].id;
+        if (configuration[i].role != ROLE_VOTER) {
             continue;
         }
         const struct swim_member *known = swim_find(view.swim, id);

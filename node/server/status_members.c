@@ -15,7 +15,7 @@
 #include "node/membership/name_conflict.h"
 
 #define MEMBERS_ROW_LEN 13u
-#define ROWS_MAX        (SWIM_MEMBERS_MAX + MEMBERS_SEATS_MAX)
+#define ROWS_MAX        (SWIM_MEMBERS_MAX + CONFIGURED_MEMBERS_MAX)
 #define WALL_DIFFERS_MS 60000u /* what people see as one time: a minute */
 #define NAMES_LEN       512u
 
@@ -157,9 +157,9 @@ static void collect_members(const struct status_sources *sources, struct member_
     dispatch_view(sources->context->dispatch, &known);
     out_list->leader_id =
         out_list->view.leader_id != 0 ? out_list->view.leader_id : known.leader_id;
-    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
     struct members_view view;
-    discovery_members(sources->cluster->discovery, seats, &view);
+    discovery_members(sources->cluster->discovery, configuration, &view);
     out_list->rows = xcalloc(ROWS_MAX, sizeof *out_list->rows);
     unsigned count = members_list(&view, out_list->rows, ROWS_MAX);
     for (unsigned i = 0; i < count; i++) {
@@ -168,7 +168,7 @@ static void collect_members(const struct status_sources *sources, struct member_
         if (rumoured && row.reach == MEMBERS_REACH_UDP_ONLY) {
             row.reach = MEMBERS_REACH_SUSPECT;
         }
-        if (row.seated || !rumoured) {
+        if (row.configured || !rumoured) {
             out_list->rows[out_list->count++] = row;
         }
     }
@@ -192,7 +192,7 @@ static void add_causes(const struct status_sources *sources, const struct member
     unsigned incomplete = 0;
     for (unsigned i = 0; i < list->count; i++) {
         const struct members_row *row = &list->rows[i];
-        enum cause cause = row->seated ? cause_of(list, row, &health) : CAUSE_NONE;
+        enum cause cause = row->configured ? cause_of(list, row, &health) : CAUSE_NONE;
         append_name(names[cause], row);
         incomplete += cause == CAUSE_LOG_INCOMPLETE ? 1 : 0;
         if (is_self_one_way(row, &health)) {
@@ -225,7 +225,7 @@ static void add_refusal(const struct status_sources *sources, const struct membe
     const struct members_row *refused = NULL;
     for (unsigned i = 0; i < list->count; i++) {
         const struct members_row *row = &list->rows[i];
-        if (row->seated && links_peer_refusal(links, row->id) != NULL &&
+        if (row->configured && links_peer_refusal(links, row->id) != NULL &&
             (refused == NULL || row->reach == MEMBERS_REACH_UDP_ONLY)) {
             refused = row;
         }
@@ -304,7 +304,7 @@ static void add_member(const struct status_sources *sources, const struct member
     const char *address = self ? links_address(sources->context->links)
                                : links_peer_address(sources->context->links, row->id);
     const char *reported = row->about == NULL ? "" : row->about->address;
-    enum role role = row->seated ? row->role : ROLE_NONE;
+    enum role role = row->configured ? row->role : ROLE_NONE;
     fields_add_id(out, "id", row->id);
     fields_add_text(out, "name", row->about == NULL ? "" : row->about->name);
     fields_add_text(out, "address", address == NULL ? reported : address);
@@ -355,7 +355,7 @@ static unsigned count_of(const struct member_list *list, enum members_reach reac
     for (unsigned i = 0; i < list->count; i++) {
         const struct members_row *row = &list->rows[i];
         bool expected = reach == MEMBERS_REACH_DOWN && node_id_is_ephemeral(row->id);
-        count += row->seated && row->reach == reach && !expected ? 1 : 0;
+        count += row->configured && row->reach == reach && !expected ? 1 : 0;
     }
     return count;
 }
@@ -405,7 +405,7 @@ static bool has_old_keys(const struct status_sources *sources, const struct memb
                                       : 0;
     bool awaited = keyring_credentials(sources->cluster->keyring)->authority_rotation !=
                    CREDENTIALS_ROTATION_NONE;
-    return row->seated && !node_id_is_ephemeral(row->id) && version < newest_trust(sources) &&
+    return row->configured && !node_id_is_ephemeral(row->id) && version < newest_trust(sources) &&
            (version != 0 || awaited);
 }
 

@@ -322,16 +322,16 @@ static void see_members(struct world_node *node, struct roles_member *out_member
                         struct roles_view *out_view)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    struct members_seat seats[REPLICA_MEMBERS_MAX];
+    struct configured_member seats[REPLICA_MEMBERS_MAX];
     struct members_view seen = {
         .self_id = node->node_id,
-        .seats = seats,
-        .seat_count = replica_members(node->replica, members),
+        .configuration = seats,
+        .configuration_count = replica_members(node->replica, members),
         .last_index = node->view.last_index,
         .now_ns = node->world->clock.now_ns,
     };
-    for (unsigned i = 0; i < seen.seat_count; i++) {
-        seats[i] = (struct members_seat){
+    for (unsigned i = 0; i < seen.configuration_count; i++) {
+        seats[i] = (struct configured_member){
             .id = members[i].id,
             .role = role_of(members[i].role),
             .match_index = members[i].match_index,
@@ -342,7 +342,7 @@ static void see_members(struct world_node *node, struct roles_member *out_member
     *out_view = (struct roles_view){
         .self_id = node->node_id,
         .members = out_members,
-        .count = seen.seat_count,
+        .count = seen.configuration_count,
         .voters_wanted = (unsigned)fsm_settings(replica_fsm(node->replica))->voters_wanted,
         .standbys_wanted = 2,
         .replace_after_ns = ROLES_REPLACE_AFTER_NS,
@@ -361,7 +361,7 @@ static uint64_t roles_turn(struct world_node *node)
         node->members = (struct members){0};
         node->roles = (struct roles){0};
     }
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     see_members(node, members, &view);
     struct roles_step step = roles_next(&node->roles, &view);

@@ -38,7 +38,7 @@
 /* Upkeeps follow each other closely while keys change, one for each member that says so. */
 #define AGAIN_NS_MIN NS_PER_S
 
-_Static_assert(REPLICA_MEMBERS_MAX <= MEMBERS_SEATS_MAX, "each has a seat");
+_Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "each has a seat");
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 _Static_assert(PEER_FRAME_TABLE_LEN_MAX == PACKET_TABLE_LEN_MAX, "a table fits its frame");
 _Static_assert(CONFIG_NAME_LEN_MAX == MEMBER_NAME_LEN_MAX, "a name can be told");
@@ -573,7 +573,7 @@ static void forget_peer(struct discovery *discovery, uint64_t id)
 /* --- everybody */
 
 void discovery_members(const struct discovery *discovery,
-                       struct members_seat out_seats[MEMBERS_SEATS_MAX],
+                       struct configured_member out_configuration[CONFIGURED_MEMBERS_MAX],
                        struct members_view *out_view)
 {
     CHECK(discovery->begun);
@@ -586,7 +586,7 @@ void discovery_members(const struct discovery *discovery,
     }
     for (unsigned i = 0; i < count; i++) {
         CHECK(members[i].role != ROLE_NONE);
-        out_seats[i] = (struct members_seat){
+        out_configuration[i] = (struct configured_member){
             .id = members[i].id,
             .role = members[i].role,
             .match_index = members[i].match_index,
@@ -598,8 +598,8 @@ void discovery_members(const struct discovery *discovery,
     *out_view = (struct members_view){
         .swim = gossip_swim(discovery->gossip),
         .self_id = view.node_id,
-        .seats = out_seats,
-        .seat_count = count,
+        .configuration = out_configuration,
+        .configuration_count = count,
         .last_index = view.last_index,
         .now_ns = loop_now_ns(discovery->context->loop),
     };
@@ -611,10 +611,10 @@ void discovery_update_format(struct discovery *discovery)
     if (!discovery->begun || discovery->context->dispatch == NULL) {
         return;
     }
-    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
     struct members_view view;
-    discovery_members(discovery, seats, &view);
-    if (view.seat_count > 0) {
+    discovery_members(discovery, configuration, &view);
+    if (view.configuration_count > 0) {
         dispatch_set_format(discovery->context->dispatch, members_format(&view));
     }
 }
@@ -669,12 +669,12 @@ static void judge_name(struct discovery *discovery, uint64_t peer_id, uint64_t u
 /* As far as this node knows. */
 static bool votes(const struct discovery *discovery, uint64_t id)
 {
-    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
     struct members_view view;
-    discovery_members(discovery, seats, &view);
+    discovery_members(discovery, configuration, &view);
     bool found = false;
-    for (unsigned i = 0; i < view.seat_count; i++) {
-        found = found || (seats[i].id == id && seats[i].role == ROLE_VOTER);
+    for (unsigned i = 0; i < view.configuration_count; i++) {
+        found = found || (configuration[i].id == id && configuration[i].role == ROLE_VOTER);
     }
     return found;
 }

@@ -59,7 +59,7 @@ bool discovery_may_join(struct discovery *discovery);
 
 /* All members as this node sees them, for members.h. Only after gossip has begun. */
 void discovery_members(const struct discovery *discovery,
-                       struct members_seat out_seats[MEMBERS_SEATS_MAX],
+                       struct configured_member out_configuration[CONFIGURED_MEMBERS_MAX],
                        struct members_view *out_view);
 
 /* After roles or members changed: tells the dispatcher the format that all replicas understand. */

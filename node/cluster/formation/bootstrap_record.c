@@ -15,10 +15,10 @@ static const enum bootstrap_answer answers[] = {BOOTSTRAP_ANSWER_OTHER_LIST,
 #define ANSWER_COUNT (sizeof answers / sizeof answers[0])
 
 static void write_record(const struct bootstrap_record *record, struct buf *out);
-static void write_seat(const struct bootstrap_member *seat, struct buf *out);
+static void write_member(const struct bootstrap_member *member, struct buf *out);
 static struct mp_reader read_head(struct slice bytes, uint32_t field_count);
 static void read_record(struct mp_reader *reader, struct bootstrap_record *out_record);
-static void read_seat(struct mp_reader *reader, struct bootstrap_member *out_seat);
+static void read_member(struct mp_reader *reader, struct bootstrap_member *out_member);
 static void read_word(struct mp_reader *reader, char *out_text, size_t len_max);
 
 void bootstrap_record_file_encode(const struct bootstrap_record *record, struct buf *out)
@@ -49,7 +49,7 @@ void bootstrap_record_report_encode(const struct bootstrap_record_report *report
     mp_write_array(out, 5);
     mp_write_u64(out, VERSION);
     mp_write_u64(out, number);
-    write_seat(&report->self, out);
+    write_member(&report->self, out);
     write_record(&report->record, out);
     mp_write_bin(out, report->certificate);
 }
@@ -90,7 +90,7 @@ enum status bootstrap_record_report_decode(struct slice bytes,
     struct mp_reader reader = read_head(bytes, 5);
     struct bootstrap_record_report report = {0};
     report.answer = answers[mp_read_u64_within(&reader, 0, ANSWER_COUNT - 1)];
-    read_seat(&reader, &report.self);
+    read_member(&reader, &report.self);
     read_record(&reader, &report.record);
     report.certificate = mp_read_bin(&reader);
     if (!mp_done(&reader)) {
@@ -105,7 +105,7 @@ struct bootstrap_acceptance bootstrap_record_acceptance(const struct bootstrap_r
     struct bootstrap_acceptance acceptance = {.count = record->count};
     memcpy(acceptance.cluster_id, record->identity.id, CLUSTER_ID_LEN);
     for (unsigned i = 0; i < record->count; i++) {
-        acceptance.ids[i] = record->seats[i].id;
+        acceptance.ids[i] = record->members[i].id;
     }
     return acceptance;
 }
@@ -120,17 +120,17 @@ static void write_record(const struct bootstrap_record *record, struct buf *out)
     mp_write_u64(out, record->identity.generation_random);
     mp_write_array(out, record->count);
     for (unsigned i = 0; i < record->count; i++) {
-        write_seat(&record->seats[i], out);
+        write_member(&record->members[i], out);
     }
     mp_write_bin(out, record->credentials);
 }
 
-static void write_seat(const struct bootstrap_member *seat, struct buf *out)
+static void write_member(const struct bootstrap_member *member, struct buf *out)
 {
     mp_write_array(out, 3);
-    mp_write_u64(out, seat->id);
-    mp_write_bin(out, slice_text(seat->name));
-    mp_write_bin(out, slice_text(seat->address));
+    mp_write_u64(out, member->id);
+    mp_write_bin(out, slice_text(member->name));
+    mp_write_bin(out, slice_text(member->address));
 }
 
 static struct mp_reader read_head(struct slice bytes, uint32_t field_count)
@@ -156,20 +156,20 @@ static void read_record(struct mp_reader *reader, struct bootstrap_record *out_r
     memcpy(out_record->identity.id, id.base, CLUSTER_ID_LEN);
     out_record->count = count;
     for (uint32_t i = 0; i < count; i++) {
-        read_seat(reader, &out_record->seats[i]);
-        if (i > 0 && out_record->seats[i].id <= out_record->seats[i - 1].id) {
+        read_member(reader, &out_record->members[i]);
+        if (i > 0 && out_record->members[i].id <= out_record->members[i - 1].id) {
             mp_fail(reader);
         }
     }
     out_record->credentials = mp_read_bin(reader);
 }
 
-static void read_seat(struct mp_reader *reader, struct bootstrap_member *out_seat)
+static void read_member(struct mp_reader *reader, struct bootstrap_member *out_member)
 {
     mp_read_array_of(reader, 3);
-    out_seat->id = mp_read_u64_within(reader, 1, UINT64_MAX);
-    read_word(reader, out_seat->name, MEMBER_NAME_LEN_MAX);
-    read_word(reader, out_seat->address, MEMBER_ADDRESS_LEN_MAX);
+    out_member->id = mp_read_u64_within(reader, 1, UINT64_MAX);
+    read_word(reader, out_member->name, MEMBER_NAME_LEN_MAX);
+    read_word(reader, out_member->address, MEMBER_ADDRESS_LEN_MAX);
 }
 
 /* Printable ASCII without blanks: it gets into the file `peers`, and into gossip. */

@@ -29,7 +29,7 @@ struct bootstrap_member {
 
 struct bootstrap_record {
     struct cluster_identity identity;
-    struct bootstrap_member seats[BOOTSTRAP_MEMBERS_MAX]; /* the founders, by rising id */
+    struct bootstrap_member members[BOOTSTRAP_MEMBERS_MAX]; /* the founders, by rising id */
     unsigned count;
     struct slice credentials; /* a text of credentials.h; with founders, it has the CA's key */
 };

@@ -27,9 +27,9 @@ struct bootstrap_store {
     struct bootstrap_record record; /* borrows from `file` */
 };
 
-static int compare_seats(const void *one, const void *other);
+static int compare_members(const void *one, const void *other);
 static bool take_trust(struct bootstrap_store *store, struct slice text);
-static void learn_seat(struct bootstrap_store *store, const struct bootstrap_member *seat);
+static void learn_member(struct bootstrap_store *store, const struct bootstrap_member *member);
 static const char *conclude_entry(struct bootstrap_store *store, enum status status);
 static void forget_record(struct bootstrap_store *store);
 
@@ -88,7 +88,7 @@ const struct bootstrap_record *bootstrap_store_record(const struct bootstrap_sto
 }
 
 const char *bootstrap_store_draft(struct bootstrap_store *store,
-                                  const struct bootstrap_member *seats, unsigned count)
+                                  const struct bootstrap_member *members, unsigned count)
 {
     CHECK(count >= 1 && count <= BOOTSTRAP_MEMBERS_MAX);
     struct bootstrap_record record = {.count = count};
@@ -96,10 +96,10 @@ const char *bootstrap_store_draft(struct bootstrap_store *store,
         return "the kernel gave no random bytes";
     }
     record.identity.generation = 1;
-    memcpy(record.seats, seats, count * sizeof seats[0]);
-    qsort(record.seats, count, sizeof seats[0], compare_seats);
+    memcpy(record.members, members, count * sizeof members[0]);
+    qsort(record.members, count, sizeof members[0], compare_members);
 
-    struct certificate_subject subject = {.node_id = seats[0].id};
+    struct certificate_subject subject = {.node_id = members[0].id};
     memcpy(subject.cluster_id, record.identity.id, CLUSTER_ID_LEN);
     struct credentials drawn;
     struct buf text;
@@ -114,7 +114,7 @@ const char *bootstrap_store_draft(struct bootstrap_store *store,
     return why;
 }
 
-static int compare_seats(const void *one, const void *other)
+static int compare_members(const void *one, const void *other)
 {
     uint64_t one_id = ((const struct bootstrap_member *)one)->id;
     uint64_t other_id = ((const struct bootstrap_member *)other)->id;
@@ -172,9 +172,9 @@ const char *bootstrap_store_start(struct bootstrap_store *store,
     }
     struct replica_initial_voters initial_voters = {.count = record->count};
     for (unsigned i = 0; i < record->count; i++) {
-        initial_voters.ids[i] = record->seats[i].id;
-        if (record->seats[i].id != self.node_id) {
-            learn_seat(store, &record->seats[i]);
+        initial_voters.ids[i] = record->members[i].id;
+        if (record->members[i].id != self.node_id) {
+            learn_member(store, &record->members[i]);
         }
     }
     address_book_save_now(store->book);
@@ -200,7 +200,7 @@ const char *bootstrap_store_join(struct bootstrap_store *store,
     if (!keyring_save_now(store->keyring)) {
         return WHY_UNWRITTEN;
     }
-    learn_seat(store, &report->self);
+    learn_member(store, &report->self);
     address_book_save_now(store->book);
     return conclude_entry(store, replica_join_cluster(store->context->replica, identity, node_id));
 }
@@ -219,15 +219,15 @@ static bool take_trust(struct bootstrap_store *store, struct slice text)
 
 /* With its name: a founder may be emptied before it ever gossips, and its successor has to find the
  * seat. */
-static void learn_seat(struct bootstrap_store *store, const struct bootstrap_member *seat)
+static void learn_member(struct bootstrap_store *store, const struct bootstrap_member *member)
 {
-    if (seat->address[0] == '\0') {
+    if (member->address[0] == '\0') {
         return;
     }
     struct member_about about = {0};
-    memcpy(about.name, seat->name, sizeof about.name);
-    address_book_learn(store->book, seat->id, seat->address, true);
-    peer_table_describe(address_book_peers(store->book), seat->id, &about, 0);
+    memcpy(about.name, member->name, sizeof about.name);
+    address_book_learn(store->book, member->id, member->address, true);
+    peer_table_describe(address_book_peers(store->book), member->id, &about, 0);
 }
 
 static const char *conclude_entry(struct bootstrap_store *store, enum status status)

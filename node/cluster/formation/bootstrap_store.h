@@ -25,7 +25,7 @@ const struct bootstrap_record *bootstrap_store_record(const struct bootstrap_sto
 
 /* Makes a cluster's id and CA for these nodes, and stores them. */
 const char *bootstrap_store_draft(struct bootstrap_store *store,
-                                  const struct bootstrap_member *seats, unsigned count);
+                                  const struct bootstrap_member *members, unsigned count);
 const char *bootstrap_store_accept(struct bootstrap_store *store,
                                    const struct bootstrap_record *record);
 

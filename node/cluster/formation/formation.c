@@ -48,7 +48,7 @@ struct round {
 };
 
 static void describe_self(const struct formation *formation, uint64_t node_id,
-                          struct bootstrap_member *out_seat);
+                          struct bootstrap_member *out_member);
 static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
                              struct bootstrap_record_report *report, struct buf out_texts[2]);
 static void on_round(void *ctx);
@@ -219,11 +219,11 @@ void formation_on_inquiry(struct formation *formation, uint64_t guest, struct sl
 }
 
 static void describe_self(const struct formation *formation, uint64_t node_id,
-                          struct bootstrap_member *out_seat)
+                          struct bootstrap_member *out_member)
 {
-    *out_seat = (struct bootstrap_member){.id = node_id};
-    memcpy(out_seat->name, formation->context->config.name, sizeof out_seat->name);
-    (void)snprintf(out_seat->address, sizeof out_seat->address, "%s",
+    *out_member = (struct bootstrap_member){.id = node_id};
+    memcpy(out_member->name, formation->context->config.name, sizeof out_member->name);
+    (void)snprintf(out_member->address, sizeof out_member->address, "%s",
                    links_address(formation->context->links));
 }
 
@@ -243,7 +243,7 @@ static void report_as_member(struct formation *formation, struct slice request, 
     bool is_initial_voter = false;
     for (unsigned i = 0; i < initial_voters.count; i++) {
         bool self = initial_voters.ids[i] == report->self.id;
-        report->record.seats[i] =
+        report->record.members[i] =
             self ? report->self : (struct bootstrap_member){.id = initial_voters.ids[i]};
         is_initial_voter = is_initial_voter || initial_voters.ids[i] == asker_id;
     }
@@ -365,9 +365,9 @@ static const char *take_step(struct formation *formation, const struct round *ro
 {
     struct bootstrap_store *store = formation->store;
     const struct bootstrap_record_report *report = &round->reports[step.idx];
-    struct bootstrap_member seats[BOOTSTRAP_MEMBERS_MAX];
+    struct bootstrap_member members[BOOTSTRAP_MEMBERS_MAX];
     for (unsigned i = 0; i < round->state.count; i++) {
-        seats[i] = round->reports[i].self;
+        members[i] = round->reports[i].self;
     }
     const char *event = "bootstrap_pledged";
     const char *failure = NULL;
@@ -375,7 +375,7 @@ static const char *take_step(struct formation *formation, const struct round *ro
     case BOOTSTRAP_ACTION_WAIT:
         break;
     case BOOTSTRAP_ACTION_DRAFT:
-        failure = bootstrap_store_draft(store, seats, round->state.count);
+        failure = bootstrap_store_draft(store, members, round->state.count);
         break;
     case BOOTSTRAP_ACTION_ACCEPT:
         failure = bootstrap_store_accept(store, &report->record);

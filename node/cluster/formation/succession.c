@@ -86,21 +86,21 @@ static uint64_t find_predecessor(const struct succession *succession, enum role 
     if (discovery_gossip(succession->discovery) == NULL) {
         return 0;
     }
-    struct members_seat seats[MEMBERS_SEATS_MAX];
+    struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
     struct members_view view;
-    discovery_members(succession->discovery, seats, &view);
-    bool seated = false;
+    discovery_members(succession->discovery, configuration, &view);
+    bool configured = false;
     uint64_t found_id = 0;
-    for (unsigned i = 0; i < view.seat_count; i++) {
-        const struct swim_member *member = swim_find(view.swim, seats[i].id);
-        if (seats[i].id == view.self_id) {
-            seated = true;
-        } else if (!seats[i].link_up && seats[i].role >= role_min && member != NULL &&
-                   is_predecessor(succession->context, &member->about)) {
-            found_id = seats[i].id;
+    for (unsigned i = 0; i < view.configuration_count; i++) {
+        const struct swim_member *member = swim_find(view.swim, configuration[i].id);
+        if (configuration[i].id == view.self_id) {
+            configured = true;
+        } else if (!configuration[i].link_up && configuration[i].role >= role_min &&
+                   member != NULL && is_predecessor(succession->context, &member->about)) {
+            found_id = configuration[i].id;
         }
     }
-    return seated ? found_id : 0;
+    return configured ? found_id : 0;
 }
 
 /* Addresses pass from one container to another, so they count only where no names were given; a

@@ -400,17 +400,17 @@ static uint64_t on_time(void *ctx)
 static bool is_known_member(void *ctx, uint64_t node_id)
 {
     const struct keyring *keyring = ctx;
-    struct members_seat members[MEMBERS_SEATS_MAX];
+    struct configured_member members[CONFIGURED_MEMBERS_MAX];
     struct members_view view = {0};
     if (discovery_gossip(keyring->discovery) != NULL) {
         discovery_members(keyring->discovery, members, &view);
     }
-    for (unsigned i = 0; i < view.seat_count; i++) {
+    for (unsigned i = 0; i < view.configuration_count; i++) {
         if (members[i].id == node_id) {
             return true;
         }
     }
-    return view.seat_count == 0 && peer_table_find(keyring->peers, node_id) != NULL;
+    return view.configuration_count == 0 && peer_table_find(keyring->peers, node_id) != NULL;
 }
 
 /* Seconds since 1970; 0: not known. Only linked peers count, because a peer that is gone cannot

@@ -49,19 +49,19 @@ static struct sim_node *former_voter(struct sim *sim)
 
 static void assert_same_seats(const struct sim_node *node, const struct sim_node *leader)
 {
-    struct members_seat seats[2][MEMBERS_SEATS_MAX];
+    struct configured_member seats[2][CONFIGURED_MEMBERS_MAX];
     struct members_view here;
     struct members_view there;
     discovery_members(node->self->discovery, seats[0], &here);
     discovery_members(leader->self->discovery, seats[1], &there);
-    assert_int_equal(here.seat_count, there.seat_count);
+    assert_int_equal(here.configuration_count, there.configuration_count);
     unsigned same = 0;
-    for (unsigned i = 0; i < here.seat_count; i++) {
-        for (unsigned k = 0; k < there.seat_count; k++) {
+    for (unsigned i = 0; i < here.configuration_count; i++) {
+        for (unsigned k = 0; k < there.configuration_count; k++) {
             same += seats[0][i].id == seats[1][k].id && seats[0][i].role == seats[1][k].role;
         }
     }
-    assert_int_equal(same, there.seat_count);
+    assert_int_equal(same, there.configuration_count);
 }
 
 static void test_node_absent__a_former_voter_lists_the_members_of_today(void **state)

@@ -15,7 +15,7 @@
 struct bench {
     struct swim *swim;
     struct members members;
-    struct members_seat seats[4];
+    struct configured_member seats[4];
     struct members_view view;
 };
 
@@ -29,7 +29,7 @@ static void set_up(struct bench *bench)
                                  .seed = 1};
     bench->swim = swim_create(&config, SECOND_NS);
     for (unsigned i = 0; i < 4; i++) {
-        bench->seats[i] = (struct members_seat){
+        bench->seats[i] = (struct configured_member){
             .id = i + 1,
             .role = i < 3 ? ROLE_VOTER : ROLE_STANDBY,
             .match_index = 5000,
@@ -38,8 +38,8 @@ static void set_up(struct bench *bench)
     }
     bench->view = (struct members_view){.swim = bench->swim,
                                         .self_id = 1,
-                                        .seats = bench->seats,
-                                        .seat_count = 4,
+                                        .configuration = bench->seats,
+                                        .configuration_count = 4,
                                         .last_index = 5000,
                                         .now_ns = SECOND_NS};
 }
@@ -55,7 +55,7 @@ static void hear(struct bench *bench, uint64_t id, const char *zone, enum member
 
 static struct roles_member ask(struct bench *bench, uint64_t now_s, unsigned idx)
 {
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     bench->view.now_ns = now_s * SECOND_NS;
     members_for_roles(&bench->members, &bench->view, members);
     return members[idx];
@@ -93,7 +93,7 @@ static void test_members__who_is_behind_and_gets_nothing_is_ill(void **state)
     (void)state;
     struct bench bench;
     set_up(&bench);
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     (void)ask(&bench, 10, 1);
     bench.view.last_index = 5001; /* long idle, then an entry that is on its way */
     assert_true(ask(&bench, 20, 1).caught_up);
@@ -150,7 +150,7 @@ static void test_members__a_voter_that_stumbles_now_and_then_is_hardly_ill(void 
 {
     (void)state;
     struct bench bench;
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     set_up(&bench);
     (void)ask(&bench, 50, 1);
     for (unsigned i = 0; i < 1200; i++) {
@@ -187,9 +187,9 @@ static void test_members__a_seat_that_was_taken_away_is_forgotten(void **state)
     set_up(&bench);
     bench.seats[3].link_up = false;
     (void)ask(&bench, 10, 3);
-    bench.view.seat_count = 3;
+    bench.view.configuration_count = 3;
     (void)ask(&bench, 20, 0);
-    bench.view.seat_count = 4;
+    bench.view.configuration_count = 4;
     assert_int_equal(ask(&bench, 30, 3).ill_since_ns, 30 * SECOND_NS);
     assert_int_equal(bench.members.count, 4);
     swim_destroy(bench.swim);
@@ -260,7 +260,7 @@ static void test_members__the_format_is_one_that_all_with_a_log_understand(void 
     assert_int_equal(members_format(&bench.view), 1);
     bench.seats[3].role = ROLE_SPARE;
     assert_int_equal(members_format(&bench.view), 2);
-    bench.view.seat_count = 0;
+    bench.view.configuration_count = 0;
     assert_int_equal(members_format(&bench.view), 0);
     swim_destroy(bench.swim);
 }
@@ -281,7 +281,7 @@ static void test_members__lists_everybody_once(void **state)
     static const uint64_t ids[] = {1, 2, 3, 4, 9};
     for (unsigned i = 0; i < 5; i++) {
         assert_int_equal(rows[i].id, ids[i]);
-        assert_int_equal(rows[i].seated, ids[i] != 9);
+        assert_int_equal(rows[i].configured, ids[i] != 9);
         assert_int_equal(rows[i].known, ids[i] == 1 || ids[i] == 3 || ids[i] == 9);
         assert_int_equal(rows[i].about != NULL, rows[i].known);
     }
@@ -350,7 +350,7 @@ static void test_members__who_dies_this_instant_has_not_been_dead_for_long(void 
     while (swim_find(bench.swim, 2)->state != MEMBER_STATE_DEAD) {
         wait_in_vain(&bench, &now_ns, 1);
     }
-    struct roles_member members[MEMBERS_SEATS_MAX];
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
     uint64_t died_ns = swim_find(bench.swim, 2)->since_ns;
     for (uint64_t ns = 0; ns < 3; ns++) { /* just before, then, and just after */
         bench.members = (struct members){0};

@@ -43,7 +43,7 @@ static void test_name_conflict__a_shared_name_is_found(void **state)
         &a, &b, &ungiven, &ungiven_too, &nameless, &nameless_too, NULL, &a};
     struct members_row rows[8];
     for (unsigned i = 0; i < 8; i++) {
-        rows[i] = (struct members_row){.id = i + 1, .seated = true, .about = abouts[i]};
+        rows[i] = (struct members_row){.id = i + 1, .configured = true, .about = abouts[i]};
     }
     assert_string_equal(name_conflict_find(rows, 0), "");
     assert_string_equal(name_conflict_find(rows, 8), "");
@@ -55,7 +55,7 @@ static void test_name_conflict__a_shared_name_is_found(void **state)
     rows[0].reach = MEMBERS_REACH_DOWN;
     assert_string_equal(name_conflict_find(rows, 8), "");
     rows[0].reach = MEMBERS_REACH_UP;
-    rows[7].seated = false; /* it was taken out, or has not been let in */
+    rows[7].configured = false; /* it was taken out, or has not been let in */
     assert_string_equal(name_conflict_find(rows, 8), "");
 }
 

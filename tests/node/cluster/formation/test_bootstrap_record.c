@@ -11,7 +11,7 @@ static struct bootstrap_record some_charter(void)
 {
     return (struct bootstrap_record){
         .identity = {.id = {1, 2, 3}, .generation = 1, .generation_random = UINT64_MAX},
-        .seats = {{10, "a", "10.0.0.1:7420"}, {20, "", "[::1]:7420"}, {UINT64_MAX, "c", ""}},
+        .members = {{10, "a", "10.0.0.1:7420"}, {20, "", "[::1]:7420"}, {UINT64_MAX, "c", ""}},
         .count = 3,
         .credentials = slice_text("credentials"),
     };
@@ -36,9 +36,9 @@ static void test_charter__a_file_with_any_bit_flipped_or_cut_is_refused(void **s
     assert_memory_equal(&again.identity, &charter.identity, sizeof again.identity);
     assert_int_equal(again.count, 3);
     for (unsigned i = 0; i < again.count; i++) {
-        assert_int_equal(again.seats[i].id, charter.seats[i].id);
-        assert_string_equal(again.seats[i].name, charter.seats[i].name);
-        assert_string_equal(again.seats[i].address, charter.seats[i].address);
+        assert_int_equal(again.members[i].id, charter.members[i].id);
+        assert_string_equal(again.members[i].name, charter.members[i].name);
+        assert_string_equal(again.members[i].address, charter.members[i].address);
     }
     assert_true(slice_equal(again.credentials, charter.credentials));
     buf_deinit(&file);
@@ -61,13 +61,13 @@ static void test_charter__founders_must_rise_and_have_plain_names(void **state)
     (void)state;
     struct bootstrap_record charter = some_charter();
     assert_int_equal(send_report(&charter), STATUS_OK);
-    charter.seats[1].id = 10;
+    charter.members[1].id = 10;
     assert_int_equal(send_report(&charter), STATUS_MALFORMED);
     charter = some_charter();
-    charter.seats[0].id = 0;
+    charter.members[0].id = 0;
     assert_int_equal(send_report(&charter), STATUS_MALFORMED);
     charter = some_charter();
-    charter.seats[0].name[0] = '\n';
+    charter.members[0].name[0] = '\n';
     assert_int_equal(send_report(&charter), STATUS_MALFORMED);
 }
 
