@@ -36,14 +36,14 @@ static void try_address(struct slice text)
 static void try_frame(const struct link_frame *frame)
 {
     struct buf again;
-    struct link_greeting greeting;
+    struct link_hello greeting;
     struct link_refused refused;
     struct link_twin_frame twin;
     buf_init(&again, 4096);
     CHECK(frame->payload.len <= link_frame_len_max(frame->type));
     if (frame->type == FRAME_TYPE_HELLO || frame->type == FRAME_TYPE_WELCOME) {
-        if (link_frame_read_greeting(frame->payload, &greeting) == STATUS_OK) {
-            link_frame_greet(frame->type, &greeting, &again);
+        if (link_frame_read_hello(frame->payload, &greeting) == STATUS_OK) {
+            link_frame_write_hello(frame->type, &greeting, &again);
             compare(&again, frame->payload);
         }
     } else if (frame->type == FRAME_TYPE_REFUSED &&

@@ -116,9 +116,9 @@ static uint64_t reported_s(void *ctx)
 
 /* Have two nodes that show this certificate greet each other. An authority that may sign can still
  * be one that TLS does not take: by what it is for, whom it may name, or the length of its key. */
-static enum status try_greeting(const struct credentials *credentials,
-                                const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
-                                struct certificate_why *out_why)
+static enum status try_handshake(const struct credentials *credentials,
+                                 const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
+                                 struct certificate_why *out_why)
 {
     struct tls_options options = {.key = buf_slice(&credentials->key),
                                   .certificate = buf_slice(&credentials->certificate),
@@ -145,7 +145,7 @@ enum status credentials_found_by(struct credentials *credentials,
     if (sign_own(credentials, self, authority, out_why) != STATUS_OK) {
         return STATUS_INVALID;
     }
-    if (try_greeting(credentials, self->cluster_id, authority->now_s, out_why) != STATUS_OK) {
+    if (try_handshake(credentials, self->cluster_id, authority->now_s, out_why) != STATUS_OK) {
         credentials_forget_cluster(credentials);
         return STATUS_INVALID;
     }

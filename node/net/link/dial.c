@@ -161,7 +161,8 @@ static void on_connection(uv_stream_t *server, int st)
     struct tls *tls = anonymous ? links->anonymous_tls : links->tls;
     struct link *link = create_link(links, LINK_STATE_EXPECTING, tls);
     if (anonymous) {
-        channel_allow_clear(link->channel); /* link_greet() reads the claim, and refuses */
+        channel_allow_clear(
+            link->channel); /* link_on_handshake_frame() reads the claim, and refuses */
     }
     if (links->has_secret) {
         channel_use_secret(link->channel, &links->secret);
@@ -292,7 +293,7 @@ static void on_connect(uv_connect_t *connect, int st)
     }
     set_socket_options(link);
     link->deadline_ns = loop_now_ns(links->loop) + (links_joining(links) ? HELLO_NS : WELCOME_NS);
-    link_move(link, LINK_STATE_GREETING);
+    link_move(link, LINK_STATE_HANDSHAKE);
     link_send_hello(link);
     channel_start(link->channel);
 }

@@ -23,25 +23,25 @@
 /* A node with TLS looks at the first byte: it must see that this refusal is none. */
 _Static_assert((4 + 1 + 2 + sizeof NOT_SEALED - 1) % 256 != LINK_TLS_FIRST, "a frame begins so");
 
-static void take_hello(struct link *link, const struct link_greeting *greeting);
-static void take_welcome(struct link *link, const struct link_greeting *greeting);
-static void take_proof(struct link *link, const struct link_greeting *greeting);
-static void take_name(struct link *link, const struct link_greeting *greeting);
+static void take_hello(struct link *link, const struct link_hello *hello);
+static void take_welcome(struct link *link, const struct link_hello *hello);
+static void take_proof(struct link *link, const struct link_hello *hello);
+static void take_name(struct link *link, const struct link_hello *hello);
 static void take_refused(struct link *link, struct slice payload);
 static void take_join(struct link *link, const struct link_frame *frame);
-static void meet_cluster(struct link *link, const struct link_greeting *greeting);
-static bool judge(struct link *link, const struct link_greeting *greeting);
-static bool judge_cluster(struct link *link, const struct link_greeting *greeting);
-static void meet_generation(struct link *link, const struct link_greeting *greeting);
+static void meet_cluster(struct link *link, const struct link_hello *hello);
+static bool judge(struct link *link, const struct link_hello *hello);
+static bool judge_cluster(struct link *link, const struct link_hello *hello);
+static void meet_generation(struct link *link, const struct link_hello *hello);
 static void show_ourselves(struct link *link);
-static void say_clusters(const struct link *link, const struct link_greeting *greeting,
+static void say_clusters(const struct link *link, const struct link_hello *hello,
                          char out_why[WHY_LEN]);
-static bool make_room(struct link *link, const struct link_greeting *greeting,
+static bool make_room(struct link *link, const struct link_hello *hello,
                       struct link_target *target);
 static bool stays(const struct link *link, const struct link *other, uint64_t peer_id,
                   uint64_t peer_instance);
-static void go_up(struct link *link, const struct link_greeting *greeting);
-static void send_greeting(struct link *link, enum frame_type type);
+static void go_up(struct link *link, const struct link_hello *hello);
+static void send_hello(struct link *link, enum frame_type type);
 static void report_refusal(struct link *link, const char *address, const char *why);
 static void report_claim(const struct link *link, const uint8_t cluster_id[CLUSTER_ID_LEN]);
 static void report_other_cluster(const struct link *link);
@@ -50,7 +50,7 @@ void link_send_hello(struct link *link)
 {
     struct links *links = link->links;
     if (!links_joining(links)) {
-        send_greeting(link, FRAME_TYPE_HELLO);
+        send_hello(link, FRAME_TYPE_HELLO);
         return;
     }
     buf_clear(&links->scratch);
@@ -85,15 +85,15 @@ void links_answer(struct links *links, uint64_t guest, struct slice payload)
     }
 }
 
-void link_greet(struct link *link, const struct link_frame *frame)
+void link_on_handshake_frame(struct link *link, const struct link_frame *frame)
 {
-    bool hello = link->state == LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_HELLO;
-    bool welcome = link->state == LINK_STATE_GREETING && frame->type == FRAME_TYPE_WELCOME;
-    struct link_greeting greeting;
-    bool fits = (hello || welcome) && link->guest == 0 &&
-                link_frame_read_greeting(frame->payload, &greeting) == STATUS_OK;
-    if (fits && hello && greeting.claims) {
-        report_claim(link, greeting.identity.id);
+    bool is_hello = link->state == LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_HELLO;
+    bool welcome = link->state == LINK_STATE_HANDSHAKE && frame->type == FRAME_TYPE_WELCOME;
+    struct link_hello hello;
+    bool fits = (is_hello || welcome) && link->guest == 0 &&
+                link_frame_read_hello(frame->payload, &hello) == STATUS_OK;
+    if (fits && is_hello && hello.claims) {
+        report_claim(link, hello.identity.id);
     }
     if (link->links->sealed && !channel_is_sealed(link->channel)) {
         link_refuse(link, LINK_REFUSAL_TLS, ONLY_SEALED);
@@ -104,10 +104,10 @@ void link_greet(struct link *link, const struct link_frame *frame)
     } else if (!fits) {
         link->links->stats.malformed++;
         link_close(link, true);
-    } else if (hello) {
-        take_hello(link, &greeting);
+    } else if (is_hello) {
+        take_hello(link, &hello);
     } else {
-        take_welcome(link, &greeting);
+        take_welcome(link, &hello);
     }
 }
 
@@ -119,7 +119,7 @@ static void take_join(struct link *link, const struct link_frame *frame)
     if (link->state == LINK_STATE_EXPECTING && stranger && link->guest == 0) {
         link->guest = ++links->last_guest;
         links->callbacks.on_join(links->callbacks.ctx, link->guest, frame->payload);
-    } else if (link->state == LINK_STATE_GREETING && links_joining(links) &&
+    } else if (link->state == LINK_STATE_HANDSHAKE && links_joining(links) &&
                frame->type == FRAME_TYPE_JOIN_REPLY) {
         char text[ADDRESS_TEXT_LEN] = "";
         if (link->target != NULL) {
@@ -136,14 +136,15 @@ static void take_join(struct link *link, const struct link_frame *frame)
 void link_end(struct link *link, enum status status)
 {
     struct links *links = link->links;
-    bool greeted = link->state != LINK_STATE_GREETING && link->state != LINK_STATE_EXPECTING;
+    bool handshake_done =
+        link->state != LINK_STATE_HANDSHAKE && link->state != LINK_STATE_EXPECTING;
     uint8_t cluster_id[CLUSTER_ID_LEN];
     if (link->state == LINK_STATE_EXPECTING && channel_claimed(link->channel, cluster_id)) {
         report_claim(link, cluster_id);
-    } else if (link->state == LINK_STATE_GREETING && channel_met_other_cluster(link->channel)) {
+    } else if (link->state == LINK_STATE_HANDSHAKE && channel_met_other_cluster(link->channel)) {
         report_other_cluster(link);
     }
-    if (greeted || status == STATUS_OK || status == STATUS_IO) {
+    if (handshake_done || status == STATUS_OK || status == STATUS_IO) {
         link_close(link, false);
         return;
     }
@@ -182,89 +183,89 @@ void link_refuse_sealed(struct link *link)
     report_refusal(link, text, ONLY_SEALED);
 }
 
-static void take_hello(struct link *link, const struct link_greeting *greeting)
+static void take_hello(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
-    if (!judge(link, greeting)) {
+    if (!judge(link, hello)) {
         return;
     }
-    if (link_identity_none(&greeting->identity)) {
+    if (link_identity_none(&hello->identity)) {
         show_ourselves(link); /* to a node that looks for a cluster */
         return;
     }
     struct address address;
-    if (!links_address_fine(links, slice_text(greeting->address), &address)) {
+    if (!links_address_fine(links, slice_text(hello->address), &address)) {
         char why[WHY_LEN];
         (void)snprintf(why, sizeof why, "node %016" PRIx64 " advertises \"%s\": %s, %s",
-                       greeting->node_id, greeting->address, ADDRESS_RULE,
+                       hello->node_id, hello->address, ADDRESS_RULE,
                        "and loopback unless TLS or --insecure-network is on");
         link_refuse(link, LINK_REFUSAL_MALFORMED, why);
-        report_refusal(link, greeting->address, why);
+        report_refusal(link, hello->address, why);
         return;
     }
-    if (!link_admits(link, greeting)) {
+    if (!link_admits(link, hello)) {
         return;
     }
     struct link_target *target =
-        link_targets_put(&links->targets, greeting->node_id, &address, loop_now_ns(links->loop));
+        link_targets_put(&links->targets, hello->node_id, &address, loop_now_ns(links->loop));
     if (target == NULL) {
         link_refuse(link, LINK_REFUSAL_BUSY, "no room for another peer");
         return;
     }
-    if (!make_room(link, greeting, target)) {
+    if (!make_room(link, hello, target)) {
         return;
     }
-    send_greeting(link, FRAME_TYPE_WELCOME);
-    go_up(link, greeting);
+    send_hello(link, FRAME_TYPE_WELCOME);
+    go_up(link, hello);
 }
 
-static void take_welcome(struct link *link, const struct link_greeting *greeting)
+static void take_welcome(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     if (link_identity_none(&links->self.identity)) {
-        meet_cluster(link, greeting);
+        meet_cluster(link, hello);
         return;
     }
     if (link_is_twin_probe(link)) {
-        link_take_twin_welcome(link, greeting);
+        link_take_twin_welcome(link, hello);
         return;
     }
     if (link->probes) {
-        take_proof(link, greeting);
+        take_proof(link, hello);
         return;
     }
     if (link->asks) {
-        take_name(link, greeting);
+        take_name(link, hello);
         return;
     }
-    if (!judge(link, greeting)) {
+    if (!judge(link, hello)) {
         return;
     }
     struct link_target *dialled = link->target;
-    if (dialled != NULL && dialled->id != 0 && dialled->id != greeting->node_id) {
+    if (dialled != NULL && dialled->id != 0 && dialled->id != hello->node_id) {
         char why[WHY_LEN];
         (void)snprintf(why, sizeof why,
                        "node %016" PRIx64 " was expected there, found node %016" PRIx64,
-                       dialled->id, greeting->node_id);
+                       dialled->id, hello->node_id);
         char text[ADDRESS_TEXT_LEN];
         memcpy(text, dialled->text, sizeof text);
         link_close(link, true);
         report_refusal(link, text, why);
         return;
     }
-    if (!link_admits(link, greeting)) {
+    if (!link_admits(link, hello)) {
         return;
     }
-    struct link_target *target = link_targets_find(&links->targets, greeting->node_id);
+    struct link_target *target = link_targets_find(&links->targets, hello->node_id);
     struct address address;
-    bool advertised = links_address_fine(links, slice_text(greeting->address), &address);
+    bool advertised = links_address_fine(links, slice_text(hello->address), &address);
     if (!advertised && dialled != NULL) {
         address = dialled->address;
     }
     /* One that we know may have moved, and was found by a seed. */
     if (target != NULL ? advertised : dialled != NULL) {
-        target = link_targets_put(&links->targets, greeting->node_id, &address,
-                                  loop_now_ns(links->loop));
+        target =
+            link_targets_put(&links->targets, hello->node_id, &address, loop_now_ns(links->loop));
     }
     if (dialled != NULL && dialled->id == 0) {
         /* Its id is known now: it is a peer like any other. */
@@ -273,19 +274,19 @@ static void take_welcome(struct link *link, const struct link_greeting *greeting
     }
     if (target == NULL) {
         link_close(link, true);
-    } else if (make_room(link, greeting, target)) {
+    } else if (make_room(link, hello, target)) {
         link_target_found(target, &link->address);
-        go_up(link, greeting);
+        go_up(link, hello);
     }
 }
 
 /* The link that there is stays as it is. */
-static void take_proof(struct link *link, const struct link_greeting *greeting)
+static void take_proof(struct link *link, const struct link_hello *hello)
 {
     struct link_target *target = link->target;
-    bool found = target != NULL && greeting->node_id == target->id &&
-                 link_proves_id(link, greeting->node_id) &&
-                 link_identity_equal(&greeting->identity, &link->links->self.identity);
+    bool found = target != NULL && hello->node_id == target->id &&
+                 link_proves_id(link, hello->node_id) &&
+                 link_identity_equal(&hello->identity, &link->links->self.identity);
     link_close(link, !found);
     if (found) {
         link_target_found(target, &link->address);
@@ -294,12 +295,12 @@ static void take_proof(struct link *link, const struct link_greeting *greeting)
 
 /* Greet it as a member, unless there is a link to it. Also an old copy of a peer is greeted, which
  * has to hear of another generation. */
-static void take_name(struct link *link, const struct link_greeting *greeting)
+static void take_name(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     struct link_target *seed = link->target;
-    bool linked = links_peer_up(links, greeting->node_id) &&
-                  link_identity_equal(&greeting->identity, &links->self.identity);
+    bool linked = links_peer_up(links, hello->node_id) &&
+                  link_identity_equal(&hello->identity, &links->self.identity);
     link_close(link, linked);
     if (!linked && seed != NULL) {
         seed->wanted = true;
@@ -336,12 +337,12 @@ static void take_refused(struct link *link, struct slice payload)
 
 /* This node is in no cluster and has found one. Its owner takes the identity over; the link is
  * dialled anew as a member. */
-static void meet_cluster(struct link *link, const struct link_greeting *greeting)
+static void meet_cluster(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
-    bool none = link_identity_none(&greeting->identity) || greeting->node_id == 0;
-    bool versions = greeting->version_min <= LINK_FRAME_VERSION_MAX &&
-                    greeting->version_max >= LINK_FRAME_VERSION_MIN;
+    bool none = link_identity_none(&hello->identity) || hello->node_id == 0;
+    bool versions = hello->version_min <= LINK_FRAME_VERSION_MAX &&
+                    hello->version_max >= LINK_FRAME_VERSION_MIN;
     if (none || !versions) {
         links->stats.malformed++;
         link_close(link, true);
@@ -349,85 +350,84 @@ static void meet_cluster(struct link *link, const struct link_greeting *greeting
     }
     struct address address;
     char text[ADDRESS_TEXT_LEN] = "";
-    if (links_address_fine(links, slice_text(greeting->address), &address)) {
+    if (links_address_fine(links, slice_text(hello->address), &address)) {
         address_format(&address, text);
     } else if (link->target != NULL) {
         memcpy(text, link->target->text, sizeof text);
     }
     link_close(link, false);
-    links->callbacks.on_cluster_met(links->callbacks.ctx, &greeting->identity, greeting->node_id,
-                                    text);
+    links->callbacks.on_cluster_met(links->callbacks.ctx, &hello->identity, hello->node_id, text);
 }
 
 /* May we talk to each other at all? If not, the other end has been told, or will be. */
-static bool judge(struct link *link, const struct link_greeting *greeting)
+static bool judge(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     char why[WHY_LEN];
     /* First: a stranger hears nothing of us. */
-    if (!link_proves_id(link, greeting->node_id)) {
+    if (!link_proves_id(link, hello->node_id)) {
         (void)snprintf(why, sizeof why,
                        "node %016" PRIx64 " presented the certificate of node %016" PRIx64,
-                       greeting->node_id, channel_peer_id(link->channel));
+                       hello->node_id, channel_peer_id(link->channel));
         link_refuse(link, LINK_REFUSAL_MALFORMED, why);
-        report_refusal(link, greeting->address, why);
+        report_refusal(link, hello->address, why);
         return false;
     }
-    if (greeting->version_min > LINK_FRAME_VERSION_MAX ||
-        greeting->version_max < LINK_FRAME_VERSION_MIN) {
-        (void)snprintf(
-            why, sizeof why,
-            "node %016" PRIx64 " speaks link protocol %u..%u, node %016" PRIx64 " %u..%u",
-            greeting->node_id, (unsigned)greeting->version_min, (unsigned)greeting->version_max,
-            links->self.node_id, LINK_FRAME_VERSION_MIN, LINK_FRAME_VERSION_MAX);
-        link_refuse(link, LINK_REFUSAL_VERSION, why);
-        report_refusal(link, greeting->address, why);
-        return false;
-    }
-    if (greeting->instance != links->instance && !link_identity_none(&links->self.identity) &&
-        memcmp(greeting->identity.id, links->self.identity.id, CLUSTER_ID_LEN) == 0 &&
-        !link_identity_equal(&greeting->identity, &links->self.identity)) {
-        meet_generation(link, greeting); /* also by an old copy of this very node */
-        return false;
-    }
-    bool same_id = greeting->node_id != 0 && greeting->node_id == links->self.node_id;
-    if (same_id && link_identity_none(&greeting->identity) && link->state == LINK_STATE_EXPECTING) {
-        show_ourselves(link); /* to a probe, which concludes for itself */
-        link_take_twin_hello(link, greeting);
-        return false;
-    }
-    if (greeting->instance == links->instance || same_id) {
+    if (hello->version_min > LINK_FRAME_VERSION_MAX ||
+        hello->version_max < LINK_FRAME_VERSION_MIN) {
         (void)snprintf(why, sizeof why,
-                       greeting->instance == links->instance
+                       "node %016" PRIx64 " speaks link protocol %u..%u, node %016" PRIx64
+                       " %u..%u",
+                       hello->node_id, (unsigned)hello->version_min, (unsigned)hello->version_max,
+                       links->self.node_id, LINK_FRAME_VERSION_MIN, LINK_FRAME_VERSION_MAX);
+        link_refuse(link, LINK_REFUSAL_VERSION, why);
+        report_refusal(link, hello->address, why);
+        return false;
+    }
+    if (hello->instance != links->instance && !link_identity_none(&links->self.identity) &&
+        memcmp(hello->identity.id, links->self.identity.id, CLUSTER_ID_LEN) == 0 &&
+        !link_identity_equal(&hello->identity, &links->self.identity)) {
+        meet_generation(link, hello); /* also by an old copy of this very node */
+        return false;
+    }
+    bool same_id = hello->node_id != 0 && hello->node_id == links->self.node_id;
+    if (same_id && link_identity_none(&hello->identity) && link->state == LINK_STATE_EXPECTING) {
+        show_ourselves(link); /* to a probe, which concludes for itself */
+        link_take_twin_hello(link, hello);
+        return false;
+    }
+    if (hello->instance == links->instance || same_id) {
+        (void)snprintf(why, sizeof why,
+                       hello->instance == links->instance
                            ? "node %016" PRIx64 " connected to itself"
                            : "node id %016" PRIx64 " is taken by another node",
-                       greeting->node_id);
+                       hello->node_id);
         link_refuse(link, LINK_REFUSAL_SELF, why);
-        report_refusal(link, greeting->address, why);
-        if (link_identity_equal(&greeting->identity, &links->self.identity)) {
-            link_take_twin_hello(link, greeting);
+        report_refusal(link, hello->address, why);
+        if (link_identity_equal(&hello->identity, &links->self.identity)) {
+            link_take_twin_hello(link, hello);
         }
         return false;
     }
-    return judge_cluster(link, greeting);
+    return judge_cluster(link, hello);
 }
 
-static bool judge_cluster(struct link *link, const struct link_greeting *greeting)
+static bool judge_cluster(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     if (link_identity_none(&links->self.identity)) {
         link_refuse(link, LINK_REFUSAL_UNINITIALISED, "the peer belongs to no cluster yet");
         return false;
     }
-    bool joiner = link_identity_none(&greeting->identity);
-    if (!joiner && !link_identity_equal(&greeting->identity, &links->self.identity)) {
+    bool joiner = link_identity_none(&hello->identity);
+    if (!joiner && !link_identity_equal(&hello->identity, &links->self.identity)) {
         char why[WHY_LEN];
-        say_clusters(link, greeting, why);
+        say_clusters(link, hello, why);
         link_refuse(link, LINK_REFUSAL_CLUSTER, why);
-        report_refusal(link, greeting->address, why);
+        report_refusal(link, hello->address, why);
         return false;
     }
-    if (greeting->node_id == 0 && !(joiner && link->state == LINK_STATE_EXPECTING)) {
+    if (hello->node_id == 0 && !(joiner && link->state == LINK_STATE_EXPECTING)) {
         links->stats.malformed++;
         link_close(link, true);
         return false;
@@ -438,52 +438,51 @@ static bool judge_cluster(struct link *link, const struct link_greeting *greetin
 /* One cluster, two generations. No link comes of it, but each end has to learn of the other's: that
  * of the older one, or both if they are equally old, must not go on. So the end that was dialled
  * does not refuse, which would name nothing; it answers. */
-static void meet_generation(struct link *link, const struct link_greeting *greeting)
+static void meet_generation(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     char why[WHY_LEN];
-    say_clusters(link, greeting, why);
+    say_clusters(link, hello, why);
     if (link->state == LINK_STATE_EXPECTING) {
         show_ourselves(link);
     } else {
         link_close(link, true);
     }
-    report_refusal(link, greeting->address, why);
-    if (!node_id_is_ephemeral(greeting->node_id)) { /* it has no table, and could stop this node */
-        links->callbacks.on_generation(links->callbacks.ctx, &greeting->identity);
+    report_refusal(link, hello->address, why);
+    if (!node_id_is_ephemeral(hello->node_id)) { /* it has no table, and could stop this node */
+        links->callbacks.on_generation(links->callbacks.ctx, &hello->identity);
     }
 }
 
 /* Our WELCOME names the cluster and its generation, and that is all there will be. */
 static void show_ourselves(struct link *link)
 {
-    send_greeting(link, FRAME_TYPE_WELCOME);
+    send_hello(link, FRAME_TYPE_WELCOME);
     link_leave(link);
 }
 
-static void say_clusters(const struct link *link, const struct link_greeting *greeting,
+static void say_clusters(const struct link *link, const struct link_hello *hello,
                          char out_why[WHY_LEN])
 {
     const struct link_self *self = &link->links->self;
     char theirs[LINK_IDENTITY_TEXT_LEN];
     char ours[LINK_IDENTITY_TEXT_LEN];
-    link_identity_text(&greeting->identity, theirs);
+    link_identity_text(&hello->identity, theirs);
     link_identity_text(&self->identity, ours);
     (void)snprintf(out_why, WHY_LEN,
                    "node %016" PRIx64 " belongs to cluster %s, node %016" PRIx64 " to cluster %s",
-                   greeting->node_id, theirs, self->node_id, ours);
+                   hello->node_id, theirs, self->node_id, ours);
 }
 
 /* See to every other connection of the pair; false when this one has to go, and is going. */
-static bool make_room(struct link *link, const struct link_greeting *greeting,
-                      struct link_target *target)
+static bool make_room(struct link *link, const struct link_hello *hello, struct link_target *target)
 {
     struct links *links = link->links;
     struct link *others[2] = {target->up, target->dial != link ? target->dial : NULL};
     for (unsigned i = 0; i < 2; i++) {
         struct link *other = others[i];
         if (other != NULL && other->state != LINK_STATE_CLOSED &&
-            stays(link, other, greeting->node_id, greeting->instance)) {
+            stays(link, other, hello->node_id, hello->instance)) {
             link_refuse(link, LINK_REFUSAL_DUPLICATE,
                         "duplicate connection; the other one is kept");
             return false;
@@ -496,7 +495,7 @@ static bool make_room(struct link *link, const struct link_greeting *greeting,
     }
     /* on_down may have had any consequence. */
     if (link->state == LINK_STATE_CLOSED || links->closing ||
-        link_targets_find(&links->targets, greeting->node_id) != target) {
+        link_targets_find(&links->targets, hello->node_id) != target) {
         link_close(link, false);
         return false;
     }
@@ -522,10 +521,10 @@ static bool stays(const struct link *link, const struct link *other, uint64_t pe
     return link->dialled || ours_stays;
 }
 
-static void go_up(struct link *link, const struct link_greeting *greeting)
+static void go_up(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
-    struct link_target *target = link_targets_find(&links->targets, greeting->node_id);
+    struct link_target *target = link_targets_find(&links->targets, hello->node_id);
     CHECK(target != NULL && target->up == NULL);
     if (target->dial == link) {
         target->dial = NULL;
@@ -533,9 +532,9 @@ static void go_up(struct link *link, const struct link_greeting *greeting)
     link->target = target;
     target->up = link;
     target->failures = 0;
-    link->peer_id = greeting->node_id;
-    link->peer_instance = greeting->instance;
-    link_set_incumbent(link, greeting);
+    link->peer_id = hello->node_id;
+    link->peer_instance = hello->instance;
+    link_set_incumbent(link, hello);
     link->received_ns = loop_now_ns(links->loop);
     link->sent_ns = link->received_ns;
     link_move(link, LINK_STATE_UP);
@@ -544,10 +543,10 @@ static void go_up(struct link *link, const struct link_greeting *greeting)
     links->callbacks.on_up(links->callbacks.ctx, link->peer_id);
 }
 
-static void send_greeting(struct link *link, enum frame_type type)
+static void send_hello(struct link *link, enum frame_type type)
 {
     struct links *links = link->links;
-    struct link_greeting greeting = {
+    struct link_hello hello = {
         .version_min = LINK_FRAME_VERSION_MIN,
         .version_max = LINK_FRAME_VERSION_MAX,
         .node_id = links->self.node_id,
@@ -556,14 +555,14 @@ static void send_greeting(struct link *link, enum frame_type type)
         .uptime_ns = links_uptime_ns(links),
     };
     if (!link->asks) {
-        greeting.identity = links->self.identity;
-        greeting.claims = link->claims && !channel_is_sealed(link->channel);
+        hello.identity = links->self.identity;
+        hello.claims = link->claims && !channel_is_sealed(link->channel);
     }
     const char *address = links->self.address[0] != '\0' ? links->self.address : links->address;
     size_t len = strnlen(address, LINK_FRAME_ADDRESS_LEN_MAX);
-    memcpy(greeting.address, address, len);
+    memcpy(hello.address, address, len);
     buf_clear(&links->scratch);
-    link_frame_greet(type, &greeting, &links->scratch);
+    link_frame_write_hello(type, &hello, &links->scratch);
     channel_send(link->channel, buf_slice(&links->scratch));
     link_mark_dirty(link);
 }

@@ -12,8 +12,8 @@
 void link_move(struct link *link, enum link_state state)
 {
     static const bool allowed[LINK_STATE_CLOSED + 1][LINK_STATE_CLOSED + 1] = {
-        [LINK_STATE_DIALLING] = {[LINK_STATE_GREETING] = true, [LINK_STATE_CLOSED] = true},
-        [LINK_STATE_GREETING] =
+        [LINK_STATE_DIALLING] = {[LINK_STATE_HANDSHAKE] = true, [LINK_STATE_CLOSED] = true},
+        [LINK_STATE_HANDSHAKE] =
             {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true, [LINK_STATE_CLOSED] = true},
         [LINK_STATE_EXPECTING] =
             {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true, [LINK_STATE_CLOSED] = true},

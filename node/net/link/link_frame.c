@@ -107,58 +107,58 @@ void link_frame_head(enum frame_type type, size_t payload_len, struct buf *out)
     buf_append_u16(out, 0);
 }
 
-void link_frame_greet(enum frame_type type, const struct link_greeting *greeting, struct buf *out)
+void link_frame_write_hello(enum frame_type type, const struct link_hello *hello, struct buf *out)
 {
     CHECK(type == FRAME_TYPE_HELLO || type == FRAME_TYPE_WELCOME);
-    size_t address_len = strlen(greeting->address);
+    size_t address_len = strlen(hello->address);
     CHECK(address_len <= LINK_FRAME_ADDRESS_LEN_MAX);
     size_t len = MAGIC_LEN + 2 + 2 + CLUSTER_ID_LEN + 8 + 8 + 8 + 8 + 1 + address_len;
-    CHECK(greeting->has_uptime || !greeting->claims);
-    link_frame_head(type, len + (greeting->has_uptime ? 8 : 0) + (greeting->claims ? 1 : 0), out);
+    CHECK(hello->has_uptime || !hello->claims);
+    link_frame_head(type, len + (hello->has_uptime ? 8 : 0) + (hello->claims ? 1 : 0), out);
     buf_append(out, MAGIC, MAGIC_LEN);
-    buf_append_u16(out, greeting->version_min);
-    buf_append_u16(out, greeting->version_max);
-    buf_append(out, greeting->identity.id, CLUSTER_ID_LEN);
-    buf_append_u64(out, greeting->identity.generation);
-    buf_append_u64(out, greeting->identity.generation_random);
-    buf_append_u64(out, greeting->node_id);
-    buf_append_u64(out, greeting->instance);
+    buf_append_u16(out, hello->version_min);
+    buf_append_u16(out, hello->version_max);
+    buf_append(out, hello->identity.id, CLUSTER_ID_LEN);
+    buf_append_u64(out, hello->identity.generation);
+    buf_append_u64(out, hello->identity.generation_random);
+    buf_append_u64(out, hello->node_id);
+    buf_append_u64(out, hello->instance);
     buf_append_u8(out, (uint8_t)address_len);
-    buf_append(out, greeting->address, address_len);
-    if (greeting->has_uptime) {
-        buf_append_u64(out, greeting->uptime_ns);
+    buf_append(out, hello->address, address_len);
+    if (hello->has_uptime) {
+        buf_append_u64(out, hello->uptime_ns);
     }
-    if (greeting->claims) {
+    if (hello->claims) {
         buf_append_u8(out, 1);
     }
 }
 
-enum status link_frame_read_greeting(struct slice payload, struct link_greeting *out_greeting)
+enum status link_frame_read_hello(struct slice payload, struct link_hello *out_hello)
 {
     struct byte_cursor cursor = {.rest = payload};
-    struct link_greeting greeting = {0};
+    struct link_hello hello = {0};
     if (!take_magic(&cursor)) {
         return STATUS_MALFORMED;
     }
-    greeting.version_min = (uint16_t)cursor_number(&cursor, 2);
-    greeting.version_max = (uint16_t)cursor_number(&cursor, 2);
+    hello.version_min = (uint16_t)cursor_number(&cursor, 2);
+    hello.version_max = (uint16_t)cursor_number(&cursor, 2);
     const uint8_t *id = cursor_bytes(&cursor, CLUSTER_ID_LEN).base;
     if (!cursor.failed) {
-        memcpy(greeting.identity.id, id, CLUSTER_ID_LEN);
+        memcpy(hello.identity.id, id, CLUSTER_ID_LEN);
     }
-    greeting.identity.generation = cursor_number(&cursor, 8);
-    greeting.identity.generation_random = cursor_number(&cursor, 8);
-    greeting.node_id = cursor_number(&cursor, 8);
-    greeting.instance = cursor_number(&cursor, 8);
+    hello.identity.generation = cursor_number(&cursor, 8);
+    hello.identity.generation_random = cursor_number(&cursor, 8);
+    hello.node_id = cursor_number(&cursor, 8);
+    hello.instance = cursor_number(&cursor, 8);
     size_t address_len = (size_t)cursor_number(&cursor, 1);
-    take_printable(&cursor, address_len, greeting.address, LINK_FRAME_ADDRESS_LEN_MAX);
-    if (cursor.failed || greeting.version_min > greeting.version_max) {
+    take_printable(&cursor, address_len, hello.address, LINK_FRAME_ADDRESS_LEN_MAX);
+    if (cursor.failed || hello.version_min > hello.version_max) {
         return STATUS_MALFORMED;
     }
-    greeting.has_uptime = cursor.rest.len >= 8;
-    greeting.uptime_ns = cursor_number(&cursor, 8);
-    greeting.claims = greeting.has_uptime && cursor_number(&cursor, 1) == 1;
-    *out_greeting = greeting;
+    hello.has_uptime = cursor.rest.len >= 8;
+    hello.uptime_ns = cursor_number(&cursor, 8);
+    hello.claims = hello.has_uptime && cursor_number(&cursor, 1) == 1;
+    *out_hello = hello;
     return STATUS_OK;
 }
 

@@ -57,7 +57,7 @@ enum link_frame_verdict link_frame_scan(struct slice bytes, struct link_frame *o
 /* Append a header; the payload follows. */
 void link_frame_head(enum frame_type type, size_t payload_len, struct buf *out);
 
-struct link_greeting {
+struct link_hello {
     uint16_t version_min;
     uint16_t version_max;
     struct cluster_identity identity; /* all zero: in no cluster yet */
@@ -70,11 +70,10 @@ struct link_greeting {
 };
 
 /* Append a whole frame; `type` is HELLO or WELCOME. */
-void link_frame_greet(enum frame_type type, const struct link_greeting *greeting, struct buf *out);
+void link_frame_write_hello(enum frame_type type, const struct link_hello *hello, struct buf *out);
 
 /* STATUS_MALFORMED. The address is printable ASCII, nothing else is promised of it. */
-NODISCARD enum status link_frame_read_greeting(struct slice payload,
-                                               struct link_greeting *out_greeting);
+NODISCARD enum status link_frame_read_hello(struct slice payload, struct link_hello *out_hello);
 
 /* Why a greeting was refused. The values are part of the peer protocol. */
 enum link_refusal {

@@ -33,7 +33,7 @@
 
 enum link_state {
     LINK_STATE_DIALLING,  /* the connection is being made */
-    LINK_STATE_GREETING,  /* HELLO is sent, WELCOME is awaited */
+    LINK_STATE_HANDSHAKE, /* HELLO is sent, WELCOME is awaited */
     LINK_STATE_EXPECTING, /* accepted from a stranger, HELLO is awaited */
     LINK_STATE_UP,
     LINK_STATE_LEAVING, /* refused, or a joiner that has its answer: to be written, then closed */
@@ -179,7 +179,7 @@ void link_socket_address(const struct address *address, struct sockaddr_storage 
 void link_send_hello(struct link *link);
 
 /* A frame that came before the link was UP, or a REFUSED at any time. */
-void link_greet(struct link *link, const struct link_frame *frame);
+void link_on_handshake_frame(struct link *link, const struct link_frame *frame);
 
 /* The connection ended before the link was UP, or broke: close it, and say why if refused. */
 void link_end(struct link *link, enum status status);
@@ -192,17 +192,17 @@ uint64_t links_uptime_ns(const struct links *links);
 bool link_is_twin_probe(const struct link *link);
 
 /* The answer to our twin probe; and a HELLO that has our own node id. */
-void link_take_twin_welcome(struct link *link, const struct link_greeting *greeting);
-void link_take_twin_hello(struct link *link, const struct link_greeting *greeting);
+void link_take_twin_welcome(struct link *link, const struct link_hello *hello);
+void link_take_twin_hello(struct link *link, const struct link_hello *hello);
 
 /* False: that refusal is not about a twin, and the link is as it was. */
 bool link_take_twin_refusal(struct link *link, const struct link_refused *refused);
 
 /* False: another process of that node keeps its link, and this one is refused. */
-bool link_admits(struct link *link, const struct link_greeting *greeting);
+bool link_admits(struct link *link, const struct link_hello *hello);
 
 /* The link comes up with that greeting. */
-void link_set_incumbent(struct link *link, const struct link_greeting *greeting);
+void link_set_incumbent(struct link *link, const struct link_hello *hello);
 void link_take_twin_frame(struct link *link, struct slice payload);
 
 /* link_io.c: frames in and out. */

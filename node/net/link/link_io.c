@@ -223,7 +223,7 @@ static void take_frame(struct link *link, const struct link_frame *frame)
 {
     struct links *links = link->links;
     if (link->state != LINK_STATE_UP || frame->type == FRAME_TYPE_REFUSED) {
-        link_greet(link, frame);
+        link_on_handshake_frame(link, frame);
     } else if (link_frame_for_owner(frame->type)) {
         links->callbacks.on_frame(links->callbacks.ctx, link->peer_id, frame->type, frame->payload);
     } else if (frame->type == FRAME_TYPE_TWIN) {

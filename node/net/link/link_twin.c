@@ -16,7 +16,7 @@
 /* Links that a twin had taken are back within this time. */
 #define NOTICE_NS (5 * NS_PER_S)
 
-static struct twin_process process_of(const struct link_greeting *greeting);
+static struct twin_process process_of(const struct link_hello *hello);
 static void report_twin(struct links *links, uint64_t node_id, const char *address);
 static void yield_to_twin(struct links *links, const char *why);
 static void yield_to_probed(struct links *links);
@@ -56,29 +56,28 @@ bool link_is_twin_probe(const struct link *link)
     return link->target == &link->links->twin_probe;
 }
 
-void link_take_twin_welcome(struct link *link, const struct link_greeting *greeting)
+void link_take_twin_welcome(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
-    bool twin = greeting->node_id == links->self.node_id &&
-                link_proves_id(link, greeting->node_id) &&
-                link_identity_equal(&greeting->identity, &links->self.identity) &&
-                greeting->instance != links->instance;
+    bool twin = hello->node_id == links->self.node_id && link_proves_id(link, hello->node_id) &&
+                link_identity_equal(&hello->identity, &links->self.identity) &&
+                hello->instance != links->instance;
     links->twin_probe.wanted = twin; /* else the address is another node's now, or our own */
     link_close(link, false);
-    if (twin && greeting->uptime_ns >= links_uptime_ns(links)) {
+    if (twin && hello->uptime_ns >= links_uptime_ns(links)) {
         yield_to_probed(links);
     }
 }
 
-void link_take_twin_hello(struct link *link, const struct link_greeting *greeting)
+void link_take_twin_hello(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
-    if (greeting->instance == links->instance) {
+    if (hello->instance == links->instance) {
         return;
     }
-    report_twin(links, greeting->node_id, greeting->address);
-    if (greeting->uptime_ns > links_uptime_ns(links)) {
-        links_probe_twin(links, greeting->address);
+    report_twin(links, hello->node_id, hello->address);
+    if (hello->uptime_ns > links_uptime_ns(links)) {
+        links_probe_twin(links, hello->address);
     }
 }
 
@@ -101,15 +100,15 @@ bool link_take_twin_refusal(struct link *link, const struct link_refused *refuse
     return true;
 }
 
-bool link_admits(struct link *link, const struct link_greeting *greeting)
+bool link_admits(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
-    const struct link_target *target = link_targets_find(&links->targets, greeting->node_id);
+    const struct link_target *target = link_targets_find(&links->targets, hello->node_id);
     if (target == NULL || target->up == NULL) {
         return true;
     }
     uint64_t now_ns = loop_now_ns(links->loop);
-    struct twin_process newcomer = process_of(greeting);
+    struct twin_process newcomer = process_of(hello);
     enum twin_verdict verdict = twin_decide(&target->up->incumbent, &newcomer, now_ns);
     if (verdict == TWIN_VERDICT_ADMIT) {
         return true;
@@ -124,19 +123,19 @@ bool link_admits(struct link *link, const struct link_greeting *greeting)
     }
     char why[LINK_FRAME_WHY_LEN_MAX + 1];
     (void)snprintf(why, sizeof why, "node %016" PRIx64 " already runs at %s, says node %016" PRIx64,
-                   greeting->node_id, target->text, links->self.node_id);
+                   hello->node_id, target->text, links->self.node_id);
     link_refuse(link, verdict == TWIN_VERDICT_STOP ? LINK_REFUSAL_TWIN : LINK_REFUSAL_SELF, why);
-    report_twin(links, greeting->node_id, greeting->address);
+    report_twin(links, hello->node_id, hello->address);
     return false;
 }
 
-void link_set_incumbent(struct link *link, const struct link_greeting *greeting)
+void link_set_incumbent(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     uint64_t now_ns = loop_now_ns(links->loop);
-    struct twin_process process = process_of(greeting);
+    struct twin_process process = process_of(hello);
     twin_incumbent_init(&link->incumbent, &process, now_ns);
-    link->takes_twin_frames = greeting->has_uptime;
+    link->takes_twin_frames = hello->has_uptime;
     if (link->takes_twin_frames && now_ns < links->twin_notice_until_ns) {
         send_twin_frame(link, &links->twin_notice);
     }
@@ -158,11 +157,11 @@ void link_take_twin_frame(struct link *link, struct slice payload)
     }
 }
 
-static struct twin_process process_of(const struct link_greeting *greeting)
+static struct twin_process process_of(const struct link_hello *hello)
 {
-    return (struct twin_process){.instance = greeting->instance,
-                                 .has_uptime = greeting->has_uptime,
-                                 .uptime_ns = greeting->uptime_ns};
+    return (struct twin_process){.instance = hello->instance,
+                                 .has_uptime = hello->has_uptime,
+                                 .uptime_ns = hello->uptime_ns};
 }
 
 static void report_twin(struct links *links, uint64_t node_id, const char *address)

@@ -11,7 +11,7 @@ static bool started_first(const struct twin_incumbent *incumbent,
 void twin_incumbent_init(struct twin_incumbent *incumbent, const struct twin_process *process,
                          uint64_t now_ns)
 {
-    *incumbent = (struct twin_incumbent){.process = *process, .greeted_ns = now_ns};
+    *incumbent = (struct twin_incumbent){.process = *process, .hello_ns = now_ns};
 }
 
 enum twin_verdict twin_decide(struct twin_incumbent *incumbent, const struct twin_process *newcomer,
@@ -52,6 +52,6 @@ void twin_answered(struct twin_incumbent *incumbent)
 static bool started_first(const struct twin_incumbent *incumbent,
                           const struct twin_process *newcomer, uint64_t now_ns)
 {
-    uint64_t then_ns = sub_or_zero_u64(newcomer->uptime_ns, now_ns - incumbent->greeted_ns);
+    uint64_t then_ns = sub_or_zero_u64(newcomer->uptime_ns, now_ns - incumbent->hello_ns);
     return incumbent->process.has_uptime && then_ns > incumbent->process.uptime_ns;
 }

@@ -34,7 +34,7 @@ struct twin_process {
 /* The process at the other end of a link. The link embeds it; the fields are twin.c's. */
 struct twin_incumbent {
     struct twin_process process;
-    uint64_t greeted_ns;
+    uint64_t hello_ns;
     uint64_t challenged_ns;  /* when the open challenge was sent; 0: none is open */
     uint64_t alive_ns;       /* when the last challenge that it answered was sent; 0: never */
     uint64_t rival_instance; /* of the last newcomer that was kept out */

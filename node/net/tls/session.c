@@ -756,12 +756,12 @@ static const char *mistrust(struct tls_session *session, struct slice bytes)
     }
     session->received_len += bytes.len;
     const uint8_t *head = session->head;
-    size_t greeting_len = (size_t)head[6] << 16 | (size_t)head[7] << 8 | head[8];
+    size_t handshake_len = (size_t)head[6] << 16 | (size_t)head[7] << 8 | head[8];
     if (bytes.len == 0) {
         return "too many bytes before authentication";
     }
     return session->received_len >= HEAD_LEN && head[0] == SSL3_RT_HANDSHAKE &&
-                   greeting_len > TLS_GREETING_LEN_MAX
+                   handshake_len > TLS_HANDSHAKE_LEN_MAX
                ? "the first message is too long"
                : NULL;
 }

@@ -335,9 +335,9 @@ int bed_connect(const struct bed_node *node)
     return fd;
 }
 
-struct link_greeting bed_greeting(void)
+struct link_hello bed_greeting(void)
 {
-    return (struct link_greeting){.version_min = 1,
+    return (struct link_hello){.version_min = 1,
                                   .version_max = 1,
                                   .identity = bed_identity,
                                   .node_id = BED_STRANGER,
@@ -353,10 +353,10 @@ static bool stranger_is_up(void *ctx)
 int bed_greet(struct bed_node *node)
 {
     int fd = bed_connect(node);
-    struct link_greeting greeting = bed_greeting();
+    struct link_hello greeting = bed_greeting();
     struct buf out;
     buf_init(&out, 4096);
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &out);
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &out);
     CHECK(send(fd, out.base, out.len, MSG_NOSIGNAL) == (ssize_t)out.len);
     buf_deinit(&out);
     CHECK(drive(node->bed->loop, stranger_is_up, node));

@@ -104,7 +104,7 @@ int bed_connect(const struct bed_node *node);
 
 /* What node BED_STRANGER of the same cluster says first; and a socket that has said it, is up, and
  * does nothing more. */
-struct link_greeting bed_greeting(void);
+struct link_hello bed_greeting(void);
 int bed_greet(struct bed_node *node);
 
 /* Write all, run the loop until the other end has closed: everything that it sent is in `out`. */

@@ -8,9 +8,9 @@
 #include <string.h>
 #include <cmocka.h>
 
-static struct link_greeting example(void)
+static struct link_hello example(void)
 {
-    return (struct link_greeting){
+    return (struct link_hello){
         .version_min = 1,
         .version_max = 2,
         .identity = {.id = {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16},
@@ -38,12 +38,12 @@ static void test_link_frame__greetings_come_back_as_they_were(void **state)
     for (unsigned i = 0; i < 2; i++) {
         struct buf out;
         buf_init(&out, 4096);
-        struct link_greeting greeting = example();
-        link_frame_greet(types[i], &greeting, &out);
+        struct link_hello greeting = example();
+        link_frame_write_hello(types[i], &greeting, &out);
         struct link_frame frame = scanned(&out);
         assert_int_equal(frame.type, types[i]);
-        struct link_greeting again = {0};
-        assert_int_equal(link_frame_read_greeting(frame.payload, &again), STATUS_OK);
+        struct link_hello again = {0};
+        assert_int_equal(link_frame_read_hello(frame.payload, &again), STATUS_OK);
         assert_int_equal(again.version_min, greeting.version_min);
         assert_int_equal(again.version_max, greeting.version_max);
         assert_memory_equal(&again.identity, &greeting.identity, sizeof again.identity);
@@ -68,8 +68,8 @@ static void test_link_frame__the_bytes_of_a_hello(void **state)
         14,   '1',  '2',  '7',  '.',  '0',  '.',  '0', '.', '1', ':', '7', '4', '2', '0'};
     struct buf out;
     buf_init(&out, 4096);
-    struct link_greeting greeting = example();
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &out);
+    struct link_hello greeting = example();
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &out);
     assert_int_equal(out.len, sizeof expected);
     assert_memory_equal(out.base, expected, sizeof expected);
     buf_deinit(&out);
@@ -101,18 +101,18 @@ static void test_link_frame__shorter_payloads_are_malformed_and_longer_ones_not(
     (void)state;
     struct buf out;
     buf_init(&out, 4096);
-    struct link_greeting greeting = example();
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &out);
+    struct link_hello greeting = example();
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &out);
     struct slice payload = scanned(&out).payload;
-    struct link_greeting again;
+    struct link_hello again;
     for (size_t len = 0; len < payload.len; len++) {
-        assert_int_equal(link_frame_read_greeting(slice_from(payload.base, len), &again),
+        assert_int_equal(link_frame_read_hello(slice_from(payload.base, len), &again),
                          STATUS_MALFORMED);
     }
     /* A later version may add fields. */
     buf_append_u64(&out, 7);
     payload = slice_from(out.base + LINK_FRAME_HEADER_LEN, out.len - LINK_FRAME_HEADER_LEN);
-    assert_int_equal(link_frame_read_greeting(payload, &again), STATUS_OK);
+    assert_int_equal(link_frame_read_hello(payload, &again), STATUS_OK);
 
     buf_clear(&out);
     link_frame_refuse(LINK_REFUSAL_SELF, "abc", &out);
@@ -130,13 +130,13 @@ static enum status with_byte(size_t at, uint8_t byte)
 {
     struct buf out;
     buf_init(&out, 4096);
-    struct link_greeting greeting = example();
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &out);
+    struct link_hello greeting = example();
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &out);
     out.base[LINK_FRAME_HEADER_LEN + at] = byte;
     struct slice payload =
         slice_from(out.base + LINK_FRAME_HEADER_LEN, out.len - LINK_FRAME_HEADER_LEN);
-    struct link_greeting again;
-    enum status st = link_frame_read_greeting(payload, &again);
+    struct link_hello again;
+    enum status st = link_frame_read_hello(payload, &again);
     buf_deinit(&out);
     return st;
 }
@@ -154,18 +154,18 @@ static void test_link_frame__malformed_greetings(void **state)
     assert_int_equal(with_byte(57, 0), STATUS_MALFORMED);
     assert_int_equal(with_byte(57, 0x80), STATUS_MALFORMED);
 
-    struct link_greeting greeting = example();
+    struct link_hello greeting = example();
     memset(greeting.address, 'a', LINK_FRAME_ADDRESS_LEN_MAX);
     struct buf out;
     buf_init(&out, 4096);
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &out);
-    struct link_greeting again;
-    assert_int_equal(link_frame_read_greeting(scanned(&out).payload, &again), STATUS_OK);
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &out);
+    struct link_hello again;
+    assert_int_equal(link_frame_read_hello(scanned(&out).payload, &again), STATUS_OK);
     buf_append_u8(&out, 'a');
     out.base[LINK_FRAME_HEADER_LEN + 56]++; /* one byte of address more than may be */
     struct slice payload =
         slice_from(out.base + LINK_FRAME_HEADER_LEN, out.len - LINK_FRAME_HEADER_LEN);
-    assert_int_equal(link_frame_read_greeting(payload, &again), STATUS_MALFORMED);
+    assert_int_equal(link_frame_read_hello(payload, &again), STATUS_MALFORMED);
     buf_deinit(&out);
 }
 
@@ -229,7 +229,7 @@ static void test_link_frame__scanning_waits_for_the_last_byte(void **state)
 static void test_link_frame__identities_as_text(void **state)
 {
     (void)state;
-    struct link_greeting greeting = example();
+    struct link_hello greeting = example();
     char text[LINK_IDENTITY_TEXT_LEN];
     link_identity_text(&greeting.identity, text);
     assert_string_equal(text, "0102030405060708090a0b0c0d0e0f10.3.1122334455667788");

@@ -42,14 +42,14 @@ static void test_link__a_stranger_of_another_version_hears_why(void **state)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
-    struct link_greeting greeting = bed_greeting();
+    struct link_hello greeting = bed_greeting();
     greeting.version_min = 2;
     greeting.version_max = 9;
     struct buf hello;
     struct buf out;
     buf_init(&hello, 4096);
     buf_init(&out, 4096);
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &hello);
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &hello);
     assert_true(bed_say_until_closed(bed, bed_connect(a), buf_slice(&hello), &out));
     struct link_frame frame;
     struct link_refused refused;
@@ -68,14 +68,14 @@ static void test_link__who_one_is_may_not_change(void **state)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
-    struct link_greeting greeting = bed_greeting();
+    struct link_hello greeting = bed_greeting();
     struct buf hellos;
     struct buf out;
     buf_init(&hellos, 4096);
     buf_init(&out, 4096);
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &hellos);
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &hellos);
     greeting.node_id = BED_STRANGER + 1;
-    link_frame_greet(FRAME_TYPE_HELLO, &greeting, &hellos);
+    link_frame_write_hello(FRAME_TYPE_HELLO, &greeting, &hellos);
     assert_true(bed_say_until_closed(bed, bed_connect(a), buf_slice(&hellos), &out));
     assert_int_equal(a->up[BED_STRANGER], 1);
     assert_int_equal(a->down[BED_STRANGER], 1);
