@@ -59,8 +59,7 @@ struct service_node {
 
     /* The same with the authority that signs certificates; members that are away count, too.
      * HINDERED: the last change is not over. */
-    enum status (*rotate_authority)(void *ctx, const char **out_detail, service_later_cb cb,
-                                    void *call);
+    enum status (*rotate_ca)(void *ctx, const char **out_detail, service_later_cb cb, void *call);
 
     /* Unix time, by which invitations end. */
     uint64_t (*wall_s)(void *ctx);

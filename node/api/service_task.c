@@ -8,7 +8,7 @@
 #include "fsm/base/check.h"
 #include "node/api/service_internal.h"
 
-#define RULE_AUTHORITY "must be a CA certificate whose key is ca_key"
+#define RULE_CA "must be a CA certificate whose key is ca_key"
 
 /* Nobody takes it back: whatever ends the node, its next start goes on with what was asked for. */
 #define DETAIL_BOOTSTRAP                                                                           \
@@ -58,14 +58,14 @@ static enum status task_begin(struct task *task, struct service_call *call, uint
     } else if (call->request.method == PROTO_METHOD_CLUSTER_ROTATE_KEYS) {
         st = node->rotate_keys(node->ctx, &detail, on_task_done, task);
     } else if (call->request.method == PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY) {
-        st = node->rotate_authority(node->ctx, &detail, on_task_done, task);
+        st = node->rotate_ca(node->ctx, &detail, on_task_done, task);
     } else {
         struct reconfig_request reconfig = reconfig_request_of(&call->request);
         st = node->reconfigure(node->ctx, &reconfig, deadline_ns, on_task_done, task);
     }
     if (st == STATUS_INVALID && detail != NULL) {
         struct violation violation;
-        violation_set_text(&violation, "ca_cert", "another", RULE_AUTHORITY);
+        violation_set_text(&violation, "ca_cert", "another", RULE_CA);
         call_answer_error(call, st, detail, &violation);
     } else if (st != STATUS_OK) {
         call_answer_error(call, st, detail, NULL);

@@ -153,7 +153,7 @@ static enum status judge(struct admission *admission, const struct frame_join *j
     if (guest->invited && invite_is_ephemeral(invite)) {
         guest->node_id = node_id_ephemeral(guest->node_id);
     }
-    bool signs = admission->credentials->authority_key.len > 0;
+    bool signs = admission->credentials->ca_key.len > 0;
     if (guest->invited && signs && roster_is_member(admission->roster, guest->node_id)) {
         return STATUS_OK; /* the request is signed with its key */
     }

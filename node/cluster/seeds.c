@@ -210,7 +210,7 @@ static enum status pin_anchor(const struct credentials *credentials, struct join
     _Static_assert(sizeof token->fingerprint == ANCHOR_LEN, "one takes the other's place");
     uint8_t secret[ANCHOR_LEN];
     const char *why = NULL;
-    if (credentials->authority_rotation != CREDENTIALS_ROTATION_NONE) {
+    if (credentials->ca_rotation != CREDENTIALS_ROTATION_NONE) {
         why = "a CA rotation is in progress: invite ephemeral nodes when it has ended";
     } else if (!credentials_anchor(credentials, secret)) {
         why = "this node does not have the CA key: invite ephemeral nodes on a voter or a standby";
@@ -232,7 +232,7 @@ enum status seeds_issue_token(struct seeds *seeds, bool ephemeral,
         return view.state == REPLICA_STATE_EMPTY ? STATUS_UNINITIALISED : STATUS_CLOSING;
     }
     struct join_token token = {.ephemeral = ephemeral};
-    if (certificate_fingerprint(buf_slice(&keyring_credentials(seeds->keyring)->authorities),
+    if (certificate_fingerprint(buf_slice(&keyring_credentials(seeds->keyring)->ca_certs),
                                 token.fingerprint) != STATUS_OK) {
         *out_detail = "no join token is needed: start the new node with --join HOST:PORT; to turn "
                       "TLS on, invite from the node that bootstrapped the cluster";

@@ -168,7 +168,7 @@ struct frame_trust_ask {
     uint64_t version;     /* of its trust */
     bool signs;           /* it has the authority's key */
     bool other_key;       /* somebody there wants another gossip key than that version has */
-    bool other_authority; /* likewise */
+    bool other_ca;        /* likewise */
     struct slice request; /* for a new certificate; empty: the one that it has will do */
 };
 

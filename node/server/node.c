@@ -904,7 +904,7 @@ static struct service_node service_node_of(struct node *node)
         .cluster_init = on_cluster_init,
         .join_token = on_join_token,
         .rotate_keys = on_rotate_keys,
-        .rotate_authority = on_rotate_ca,
+        .rotate_ca = on_rotate_ca,
         .wall_s = on_wall_s,
         .snapshot = on_snapshot,
         .reconfigure = on_reconfigure,

@@ -453,7 +453,7 @@ static enum status have_trust(const char *dir, const struct cluster_identity *cl
     if (status == STATUS_OK) {
         status = credentials_read(buf_slice(&text), &credentials);
     }
-    if (status == STATUS_OK && credentials.authority_key.len == 0) {
+    if (status == STATUS_OK && credentials.ca_key.len == 0) {
         status = save_trust(dir, &credentials, cluster->id, detail);
     } else if (status != STATUS_OK && !absent) {
         (void)snprintf(detail->text, sizeof detail->text,

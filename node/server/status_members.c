@@ -107,7 +107,7 @@ void status_add_members(const struct status_sources *sources, struct fields *out
         char names[NAMES_LEN];
         name_old_keys(sources, &list, names);
         fields_add_bool(out, "authority_rotating",
-                        keyring_credentials(sources->cluster->keyring)->authority_rotation !=
+                        keyring_credentials(sources->cluster->keyring)->ca_rotation !=
                             CREDENTIALS_ROTATION_NONE);
         fields_add_text(out, "old_keys", names);
     }
@@ -403,8 +403,8 @@ static bool has_old_keys(const struct status_sources *sources, const struct memb
                            ? discovery_trust_version(sources->cluster->discovery)
                        : peer != NULL ? peer->trust_version
                                       : 0;
-    bool awaited = keyring_credentials(sources->cluster->keyring)->authority_rotation !=
-                   CREDENTIALS_ROTATION_NONE;
+    bool awaited =
+        keyring_credentials(sources->cluster->keyring)->ca_rotation != CREDENTIALS_ROTATION_NONE;
     return row->configured && !node_id_is_ephemeral(row->id) && version < newest_trust(sources) &&
            (version != 0 || awaited);
 }

@@ -27,7 +27,7 @@ static void try_request(struct slice text)
     buf_init(&made, 2 * CERTIFICATE_TEXT_LEN_MAX);
     CHECK(certificate_sign(&signer, text, &subject, &made, &why) == STATUS_OK);
     CHECK(certificate_read(buf_slice(&made), &about) == STATUS_OK);
-    CHECK(!about.authority && about.node_id == subject.node_id);
+    CHECK(!about.is_ca && about.node_id == subject.node_id);
     buf_deinit(&made);
 }
 
@@ -37,7 +37,7 @@ static void try_certificate(struct slice text)
     uint8_t hash[CERTIFICATE_FINGERPRINT_LEN];
     if (certificate_fingerprint(text, hash) == STATUS_OK &&
         certificate_read(text, &about) == STATUS_OK) {
-        CHECK(about.authority || about.node_id != 0);
+        CHECK(about.is_ca || about.node_id != 0);
         CHECK(!certificate_is_signed_by(text, buf_slice(&authority.certificate)));
     }
 }

@@ -16,7 +16,7 @@ static struct tls *listener(void)
         struct tls_options options = {
             .key = buf_slice(&node.key),
             .certificate = buf_slice(&node.certificate),
-            .authorities = buf_slice(&authority.certificate),
+            .ca_certs = buf_slice(&authority.certificate),
         };
         memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
         struct certificate_why why;

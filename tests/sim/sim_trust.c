@@ -188,7 +188,7 @@ void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
                    !roster_is_member(by->self->roster, node->node_id);
     bool missed_rotation =
         own->trust_version < theirs->trust_version &&
-        !slice_equal(buf_slice(&own->authorities), buf_slice(&theirs->authorities));
+        !slice_equal(buf_slice(&own->ca_certs), buf_slice(&theirs->ca_certs));
     bool outside = !roster_is_member(by->self->roster, node->node_id) &&
                    (removed || !sim_glue_is_member(node));
     if ((removed && missed_rotation) || (outside && !is_in_date(own, by))) {
@@ -309,9 +309,9 @@ static bool is_settled(const struct sim_node *node, const struct sim_node *leade
         }
     }
     return rotation_is_idle(node->self->rotation) && own->rotation == CREDENTIALS_ROTATION_NONE &&
-           own->authority_rotation == CREDENTIALS_ROTATION_NONE &&
+           own->ca_rotation == CREDENTIALS_ROTATION_NONE &&
            own->trust_version == theirs->trust_version &&
-           slice_equal(buf_slice(&own->authorities), buf_slice(&theirs->authorities)) &&
+           slice_equal(buf_slice(&own->ca_certs), buf_slice(&theirs->ca_certs)) &&
            memcmp(&own->gossip_keys[0], &theirs->gossip_keys[0], sizeof own->gossip_keys[0]) == 0;
 }
 
@@ -361,7 +361,7 @@ static bool counts(const struct credentials *papers, const struct sim_node *node
     struct slice text = buf_slice(&papers->certificate);
     struct certificate_about about;
     CHECK(certificate_read(text, &about) == STATUS_OK);
-    return certificate_is_signed_by(text, buf_slice(&own->authorities)) &&
+    return certificate_is_signed_by(text, buf_slice(&own->ca_certs)) &&
            (roster_has_role(node->self->roster, about.node_id) || is_in_date(papers, node));
 }
 
@@ -380,13 +380,13 @@ static void expect(struct sim_node *node, const struct credentials *papers, bool
 {
     struct buf authorities;
     buf_init(&authorities, 4 * CERTIFICATE_TEXT_LEN_MAX);
-    buf_append(&authorities, papers->authorities.base, papers->authorities.len);
+    buf_append(&authorities, papers->ca_certs.base, papers->ca_certs.len);
     const struct credentials *own = keyring_credentials(node->self->keyring);
-    buf_append(&authorities, own->authorities.base, own->authorities.len);
+    buf_append(&authorities, own->ca_certs.base, own->ca_certs.len);
     struct tls_options options = {
         .key = buf_slice(&papers->key),
         .certificate = buf_slice(&papers->certificate),
-        .authorities = buf_slice(&authorities),
+        .ca_certs = buf_slice(&authorities),
         .now_s = on_time,
     };
     memcpy(options.cluster_id, node->identity.id, CLUSTER_ID_LEN);

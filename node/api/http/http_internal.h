@@ -42,7 +42,7 @@ struct http_request {
     bool is_suspended;
     bool is_head;
     bool was_served;
-    struct slice authority;          /* of a target in absolute form; else empty */
+    struct slice ca;                 /* of a target in absolute form; else empty */
     const struct http_route *route;  /* NULL: its path has none */
     struct http_callbacks callbacks; /* zeroed unless a route keeps the request */
     struct MHD_Response *response;   /* owned; until libmicrohttpd asks for it */

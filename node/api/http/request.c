@@ -27,7 +27,7 @@ static void close_connection(struct http_request *request);
 static struct http_request *request_of(struct MHD_Connection *connection);
 static bool is_head_too_large(const struct http_request *request);
 static void refuse_large_head(struct http_request *request);
-static const char *path_of_target(const char *target, struct slice *out_authority);
+static const char *path_of_target(const char *target, struct slice *out_ca);
 static void check_head(struct http_request *request, const char *method, const char *version);
 static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char *name,
                                  const char *value);
@@ -118,7 +118,7 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
             refuse_large_head(request);
             return MHD_NO;
         }
-        request->route = find_route(http, path_of_target(path, &request->authority));
+        request->route = find_route(http, path_of_target(path, &request->ca));
         check_head(request, method, version);
     } else if (request->state == REQUEST_STATE_READING) {
         request_enter(request, REQUEST_STATE_QUEUED);
@@ -304,15 +304,15 @@ static void refuse_large_head(struct http_request *request)
 
 /* A server must accept a target in absolute form, whose authority then replaces the Host header
  * (RFC 9112, 3.2.2). */
-static const char *path_of_target(const char *target, struct slice *out_authority)
+static const char *path_of_target(const char *target, struct slice *out_ca)
 {
-    *out_authority = (struct slice){0};
+    *out_ca = (struct slice){0};
     if (strncasecmp(target, "http://", 7) != 0 && strncasecmp(target, "https://", 8) != 0) {
         return target;
     }
-    const char *authority = strchr(target, '/') + 2;
-    const char *path = strchrnul(authority, '/');
-    *out_authority = slice_from(authority, (size_t)(path - authority));
+    const char *ca = strchr(target, '/') + 2;
+    const char *path = strchrnul(ca, '/');
+    *out_ca = slice_from(ca, (size_t)(path - ca));
     return path[0] == '\0' ? "/" : path;
 }
 
@@ -327,8 +327,7 @@ static void check_head(struct http_request *request, const char *method, const c
                       (request->route == NULL || !request->route->is_public);
     if (scan.host_count > 1 || (scan.host_count == 0 && needs_host)) {
         scan.mistake = "A request must have one Host header.";
-    } else if (request->authority.base != NULL &&
-               (request->authority.len == 0 || !is_host(request->authority))) {
+    } else if (request->ca.base != NULL && (request->ca.len == 0 || !is_host(request->ca))) {
         scan.mistake = "The host in the request's target is malformed.";
     }
     request->is_head = strcmp(method, "HEAD") == 0;
@@ -402,8 +401,7 @@ static void end_request(struct http_request *request)
 /* Answers those that do not. */
 static bool passes_guard(struct http_request *request)
 {
-    struct slice host =
-        request->authority.len > 0 ? request->authority : header_or_empty(request, "Host");
+    struct slice host = request->ca.len > 0 ? request->ca : header_or_empty(request, "Host");
     switch (guard_judge(&request->http->guard, host, header_or_empty(request, "Authorization"))) {
     case GUARD_VERDICT_ALLOWED:
         return true;

@@ -235,7 +235,7 @@ static void report_as_member(struct formation *formation, struct slice request, 
 {
     const struct credentials *credentials = keyring_credentials(formation->keyring);
     report->answer = BOOTSTRAP_ANSWER_MEMBER;
-    if (credentials->authority_key.len == 0) {
+    if (credentials->ca_key.len == 0) {
         return;
     }
     struct replica_initial_voters initial_voters =

@@ -17,7 +17,7 @@
 #define TERM_BITS    20u /* changes in one term */
 
 /* The one that people gave, and another. */
-#define AUTHORITIES_LEN_MAX (2u * CERTIFICATE_TEXT_LEN_MAX)
+#define CA_CERTS_LEN_MAX (2u * CERTIFICATE_TEXT_LEN_MAX)
 
 /* --- life ------------------------------------------------------------------------------------- */
 
@@ -34,8 +34,8 @@ void credentials_init(struct credentials *credentials)
     *credentials = (struct credentials){0};
     buf_init(&credentials->key, CERTIFICATE_TEXT_LEN_MAX);
     buf_init(&credentials->certificate, CERTIFICATE_TEXT_LEN_MAX);
-    buf_init(&credentials->authorities, AUTHORITIES_LEN_MAX);
-    buf_init(&credentials->authority_key, AUTHORITIES_LEN_MAX);
+    buf_init(&credentials->ca_certs, CA_CERTS_LEN_MAX);
+    buf_init(&credentials->ca_key, CA_CERTS_LEN_MAX);
     buf_init(&credentials->anchor, ANCHOR_LEN);
 }
 
@@ -43,8 +43,8 @@ void credentials_deinit(struct credentials *credentials)
 {
     credentials_wipe(&credentials->key);
     credentials_wipe(&credentials->certificate);
-    credentials_wipe(&credentials->authorities);
-    credentials_wipe(&credentials->authority_key);
+    credentials_wipe(&credentials->ca_certs);
+    credentials_wipe(&credentials->ca_key);
     credentials_wipe(&credentials->anchor);
     explicit_bzero(credentials->gossip_keys, sizeof credentials->gossip_keys);
 }
@@ -67,24 +67,23 @@ void credentials_forget_cluster(struct credentials *credentials)
 }
 
 static enum status sign_own(struct credentials *credentials, const struct certificate_subject *self,
-                            const struct certificate_signer *authority,
-                            struct certificate_why *out_why)
+                            const struct certificate_signer *ca, struct certificate_why *out_why)
 {
     struct buf request;
     buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
     credentials_request(credentials, &request);
     enum status st =
-        certificate_sign(authority, buf_slice(&request), self, &credentials->certificate, out_why);
+        certificate_sign(ca, buf_slice(&request), self, &credentials->certificate, out_why);
     buf_deinit(&request);
     if (st == STATUS_OK) {
-        replace(&credentials->authorities, authority->certificate);
+        replace(&credentials->ca_certs, ca->certificate);
     }
     return st;
 }
 
-static void begin_trust(struct credentials *credentials, const struct certificate_signer *authority)
+static void begin_trust(struct credentials *credentials, const struct certificate_signer *ca)
 {
-    replace(&credentials->authority_key, authority->key);
+    replace(&credentials->ca_key, ca->key);
     seal_draw_key(&credentials->gossip_keys[0]);
     credentials->gossip_key_count = 1;
     credentials->trust_version = 1;
@@ -95,18 +94,18 @@ void credentials_found(struct credentials *credentials, const struct certificate
                        uint64_t now_s)
 {
     struct buf key;
-    struct buf authority;
+    struct buf ca;
     struct certificate_why why;
     buf_init(&key, CERTIFICATE_TEXT_LEN_MAX);
-    buf_init(&authority, CERTIFICATE_TEXT_LEN_MAX);
+    buf_init(&ca, CERTIFICATE_TEXT_LEN_MAX);
     certificate_draw_key(&key);
-    CHECK(certificate_found(buf_slice(&key), self->cluster_id, now_s, &authority) == STATUS_OK);
-    const struct certificate_signer signer = {buf_slice(&key), buf_slice(&authority), now_s};
+    CHECK(certificate_found(buf_slice(&key), self->cluster_id, now_s, &ca) == STATUS_OK);
+    const struct certificate_signer signer = {buf_slice(&key), buf_slice(&ca), now_s};
     credentials_forget_cluster(credentials);
     CHECK(sign_own(credentials, self, &signer, &why) == STATUS_OK);
     begin_trust(credentials, &signer);
     credentials_wipe(&key);
-    buf_deinit(&authority);
+    buf_deinit(&ca);
 }
 
 static uint64_t reported_s(void *ctx)
@@ -122,7 +121,7 @@ static enum status try_handshake(const struct credentials *credentials,
 {
     struct tls_options options = {.key = buf_slice(&credentials->key),
                                   .certificate = buf_slice(&credentials->certificate),
-                                  .authorities = buf_slice(&credentials->authorities),
+                                  .ca_certs = buf_slice(&credentials->ca_certs),
                                   .now_s = reported_s,
                                   .now_ctx = &now_s};
     memcpy(options.cluster_id, cluster_id, CLUSTER_ID_LEN);
@@ -131,25 +130,24 @@ static enum status try_handshake(const struct credentials *credentials,
 
 enum status credentials_found_by(struct credentials *credentials,
                                  const struct certificate_subject *self,
-                                 const struct certificate_signer *authority,
+                                 const struct certificate_signer *ca,
                                  struct certificate_why *out_why)
 {
     credentials_forget_cluster(credentials);
-    if (authority->certificate.len > CERTIFICATE_TEXT_LEN_MAX ||
-        authority->key.len > CERTIFICATE_TEXT_LEN_MAX) {
+    if (ca->certificate.len > CERTIFICATE_TEXT_LEN_MAX || ca->key.len > CERTIFICATE_TEXT_LEN_MAX) {
         (void)snprintf(out_why->text, sizeof out_why->text,
                        "the CA certificate or key is longer than %u bytes",
                        CERTIFICATE_TEXT_LEN_MAX);
         return STATUS_INVALID;
     }
-    if (sign_own(credentials, self, authority, out_why) != STATUS_OK) {
+    if (sign_own(credentials, self, ca, out_why) != STATUS_OK) {
         return STATUS_INVALID;
     }
-    if (try_handshake(credentials, self->cluster_id, authority->now_s, out_why) != STATUS_OK) {
+    if (try_handshake(credentials, self->cluster_id, ca->now_s, out_why) != STATUS_OK) {
         credentials_forget_cluster(credentials);
         return STATUS_INVALID;
     }
-    begin_trust(credentials, authority);
+    begin_trust(credentials, ca);
     return STATUS_OK;
 }
 
@@ -176,13 +174,13 @@ enum status credentials_sign(const struct credentials *credentials, struct slice
                              const struct certificate_subject *subject, uint64_t now_s,
                              struct buf *out_certificate)
 {
-    if (credentials->authority_key.len == 0) {
+    if (credentials->ca_key.len == 0) {
         return STATUS_DENIED;
     }
     struct certificate_why why;
     const struct certificate_signer signer = {
-        .key = buf_slice(&credentials->authority_key),
-        .certificate = buf_slice(&credentials->authorities), /* its own is the first */
+        .key = buf_slice(&credentials->ca_key),
+        .certificate = buf_slice(&credentials->ca_certs), /* its own is the first */
         .now_s = now_s,
     };
     return certificate_sign(&signer, request, subject, out_certificate, &why);
@@ -217,17 +215,17 @@ void credentials_write(const struct credentials *credentials, unsigned parts, st
     if ((parts & CREDENTIALS_PART_TRUST) != 0 && credentials->trust_version > 0) {
         write_line(out, "trust ", credentials->trust_version);
         write_line(out, "rotation ", credentials->rotation);
-        if (credentials->authority_rotation != CREDENTIALS_ROTATION_NONE) {
-            write_line(out, "authority-rotation ", credentials->authority_rotation);
+        if (credentials->ca_rotation != CREDENTIALS_ROTATION_NONE) {
+            write_line(out, "authority-rotation ", credentials->ca_rotation);
         }
-        write_bytes(out, "authorities ", buf_slice(&credentials->authorities));
+        write_bytes(out, "authorities ", buf_slice(&credentials->ca_certs));
         for (unsigned i = 0; i < credentials->gossip_key_count; i++) {
             write_bytes(out, "gossip-key ",
                         slice_from(credentials->gossip_keys[i].bytes, SEAL_KEY_LEN));
         }
     }
     if ((parts & CREDENTIALS_PART_SIGNING) != 0) {
-        write_bytes(out, "authority-key ", buf_slice(&credentials->authority_key));
+        write_bytes(out, "authority-key ", buf_slice(&credentials->ca_key));
         write_bytes(out, "anchor ", buf_slice(&credentials->anchor));
     }
     char line[LINE_LEN_MAX];
@@ -310,35 +308,35 @@ static struct slice last_of(struct slice texts)
 }
 
 /* Whether whoever has this can sign, now and after the next step. */
-static bool can_sign(const struct credentials *credentials, struct slice authority_key)
+static bool can_sign(const struct credentials *credentials, struct slice ca_key)
 {
-    struct slice authorities = buf_slice(&credentials->authorities);
-    return certificate_has_key(authorities, authority_key) &&
-           (credentials->authority_rotation != CREDENTIALS_ROTATION_KNOWN ||
-            certificate_has_key(last_of(authorities), last_of(authority_key)));
+    struct slice ca_certs = buf_slice(&credentials->ca_certs);
+    return certificate_has_key(ca_certs, ca_key) &&
+           (credentials->ca_rotation != CREDENTIALS_ROTATION_KNOWN ||
+            certificate_has_key(last_of(ca_certs), last_of(ca_key)));
 }
 
 static bool is_sound(const struct credentials *credentials)
 {
-    struct slice authorities = buf_slice(&credentials->authorities);
-    struct slice authority_key = buf_slice(&credentials->authority_key);
+    struct slice ca_certs = buf_slice(&credentials->ca_certs);
+    struct slice ca_key = buf_slice(&credentials->ca_key);
     struct slice key = buf_slice(&credentials->key);
     struct slice certificate = buf_slice(&credentials->certificate);
     unsigned keys = credentials->rotation == CREDENTIALS_ROTATION_NONE ? 1 : 2;
     struct certificate_about about;
     bool trust = credentials->trust_version > 0;
-    if (trust && (certificate_read(authorities, &about) != STATUS_OK || !about.authority ||
+    if (trust && (certificate_read(ca_certs, &about) != STATUS_OK || !about.is_ca ||
                   credentials->gossip_key_count != keys)) {
         return false;
     }
     struct buf request;
     buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
-    bool sound = (trust || (authorities.len == 0 && credentials->gossip_key_count == 0)) &&
-                 (credentials->authority_rotation == CREDENTIALS_ROTATION_NONE ||
-                  (trust && last_at(authorities) > 0)) &&
-                 (authority_key.len == 0 || can_sign(credentials, authority_key)) &&
+    bool sound = (trust || (ca_certs.len == 0 && credentials->gossip_key_count == 0)) &&
+                 (credentials->ca_rotation == CREDENTIALS_ROTATION_NONE ||
+                  (trust && last_at(ca_certs) > 0)) &&
+                 (ca_key.len == 0 || can_sign(credentials, ca_key)) &&
                  (credentials->anchor.len == 0 ||
-                  (credentials->anchor.len == ANCHOR_LEN && authority_key.len > 0)) &&
+                  (credentials->anchor.len == ANCHOR_LEN && ca_key.len > 0)) &&
                  (key.len == 0 || certificate_request(key, &request) == STATUS_OK) &&
                  (certificate.len == 0 || certificate_has_key(certificate, key));
     buf_deinit(&request);
@@ -375,18 +373,18 @@ enum status credentials_read(struct slice text, struct credentials *out_credenti
     take_text(&rest, "key ", &read->key);
     take_text(&rest, "certificate ", &read->certificate);
     uint64_t rotation = 0;
-    uint64_t authority_rotation = 0;
+    uint64_t ca_rotation = 0;
     if (take_line(&rest, "trust ", &read->trust_version) &&
         (!take_line(&rest, "rotation ", &rotation) || rotation > CREDENTIALS_ROTATION_USED)) {
         return STATUS_MALFORMED;
     }
-    if (take_line(&rest, "authority-rotation ", &authority_rotation) &&
-        authority_rotation > CREDENTIALS_ROTATION_USED) {
+    if (take_line(&rest, "authority-rotation ", &ca_rotation) &&
+        ca_rotation > CREDENTIALS_ROTATION_USED) {
         return STATUS_MALFORMED;
     }
     read->rotation = (enum credentials_rotation)rotation;
-    read->authority_rotation = (enum credentials_rotation)authority_rotation;
-    take_text(&rest, "authorities ", &read->authorities);
+    read->ca_rotation = (enum credentials_rotation)ca_rotation;
+    take_text(&rest, "authorities ", &read->ca_certs);
     struct slice key;
     while (read->gossip_key_count < SEAL_KEYS_MAX &&
            take_bytes(&rest, "gossip-key ", SEAL_KEY_LEN, &key)) {
@@ -395,7 +393,7 @@ enum status credentials_read(struct slice text, struct credentials *out_credenti
         }
         memcpy(read->gossip_keys[read->gossip_key_count++].bytes, key.base, SEAL_KEY_LEN);
     }
-    take_text(&rest, "authority-key ", &read->authority_key);
+    take_text(&rest, "authority-key ", &read->ca_key);
     take_text(&rest, "anchor ", &read->anchor);
     return rest.len == 0 && is_sound(read) && is_written_so(read, text) ? STATUS_OK
                                                                         : STATUS_MALFORMED;
@@ -413,7 +411,7 @@ static bool vouches_for_us(const struct credentials *theirs, const struct creden
     struct certificate_why why;
     struct tls_options options = {.key = buf_slice(&ours->key),
                                   .certificate = buf_slice(&ours->certificate),
-                                  .authorities = buf_slice(&theirs->authorities)};
+                                  .ca_certs = buf_slice(&theirs->ca_certs)};
     if (certificate_read(options.certificate, &about) != STATUS_OK) {
         return false;
     }
@@ -428,17 +426,16 @@ bool credentials_take(struct credentials *credentials, const struct credentials 
     bool newer = theirs->trust_version > credentials->trust_version;
     bool changed = newer && vouches_for_us(theirs, credentials);
     if (changed) {
-        replace(&credentials->authorities, buf_slice(&theirs->authorities));
+        replace(&credentials->ca_certs, buf_slice(&theirs->ca_certs));
         memcpy(credentials->gossip_keys, theirs->gossip_keys, sizeof theirs->gossip_keys);
         credentials->gossip_key_count = theirs->gossip_key_count;
         credentials->rotation = theirs->rotation;
-        credentials->authority_rotation = theirs->authority_rotation;
+        credentials->ca_rotation = theirs->ca_rotation;
         credentials->trust_version = theirs->trust_version;
     }
-    if (!can_sign(credentials, buf_slice(&credentials->authority_key))) {
-        bool signs = can_sign(credentials, buf_slice(&theirs->authority_key));
-        replace(&credentials->authority_key,
-                signs ? buf_slice(&theirs->authority_key) : (struct slice){0});
+    if (!can_sign(credentials, buf_slice(&credentials->ca_key))) {
+        bool signs = can_sign(credentials, buf_slice(&theirs->ca_key));
+        replace(&credentials->ca_key, signs ? buf_slice(&theirs->ca_key) : (struct slice){0});
         replace(&credentials->anchor, signs ? buf_slice(&theirs->anchor) : (struct slice){0});
         changed = changed || signs;
     }
@@ -448,9 +445,8 @@ bool credentials_take(struct credentials *credentials, const struct credentials 
 bool credentials_would_lose_key(const struct credentials *credentials,
                                 const struct credentials *theirs)
 {
-    return theirs->trust_version > credentials->trust_version &&
-           credentials->authority_key.len > 0 && theirs->authority_key.len == 0 &&
-           !can_sign(theirs, buf_slice(&credentials->authority_key));
+    return theirs->trust_version > credentials->trust_version && credentials->ca_key.len > 0 &&
+           theirs->ca_key.len == 0 && !can_sign(theirs, buf_slice(&credentials->ca_key));
 }
 
 /* One change more in this term. */
@@ -495,64 +491,63 @@ void credentials_rotate(struct credentials *credentials, uint64_t term)
 }
 
 /* Draw an authority, behind the one that there is. */
-static void add_authority(struct credentials *credentials, const uint8_t cluster_id[CLUSTER_ID_LEN],
-                          uint64_t now_s)
+static void add_ca(struct credentials *credentials, const uint8_t cluster_id[CLUSTER_ID_LEN],
+                   uint64_t now_s)
 {
     struct buf key;
     buf_init(&key, CERTIFICATE_TEXT_LEN_MAX);
     certificate_draw_key(&key);
-    buf_append_u8(&credentials->authorities, '\n'); /* what people gave may end without one */
-    buf_append_u8(&credentials->authority_key, '\n');
-    CHECK(certificate_found(buf_slice(&key), cluster_id, now_s, &credentials->authorities) ==
+    buf_append_u8(&credentials->ca_certs, '\n'); /* what people gave may end without one */
+    buf_append_u8(&credentials->ca_key, '\n');
+    CHECK(certificate_found(buf_slice(&key), cluster_id, now_s, &credentials->ca_certs) ==
           STATUS_OK);
-    buf_append(&credentials->authority_key, key.base, key.len);
-    CHECK(!buf_overflown(&credentials->authorities) && !buf_overflown(&credentials->authority_key));
+    buf_append(&credentials->ca_key, key.base, key.len);
+    CHECK(!buf_overflown(&credentials->ca_certs) && !buf_overflown(&credentials->ca_key));
     credentials_wipe(&key);
 }
 
 /* Let the last one sign, and forget the key of the one that did. */
-static void use_last_authority(struct credentials *credentials)
+static void use_last_ca(struct credentials *credentials)
 {
     struct buf texts;
-    buf_init(&texts, AUTHORITIES_LEN_MAX);
-    struct slice authorities = buf_slice(&credentials->authorities);
-    struct slice last = last_of(authorities);
+    buf_init(&texts, CA_CERTS_LEN_MAX);
+    struct slice ca_certs = buf_slice(&credentials->ca_certs);
+    struct slice last = last_of(ca_certs);
     buf_append(&texts, last.base, last.len);
-    buf_append(&texts, authorities.base, authorities.len - last.len);
-    replace(&credentials->authorities, buf_slice(&texts));
+    buf_append(&texts, ca_certs.base, ca_certs.len - last.len);
+    replace(&credentials->ca_certs, buf_slice(&texts));
     buf_clear(&texts);
-    last = last_of(buf_slice(&credentials->authority_key));
+    last = last_of(buf_slice(&credentials->ca_key));
     buf_append(&texts, last.base, last.len);
-    replace(&credentials->authority_key, buf_slice(&texts));
+    replace(&credentials->ca_key, buf_slice(&texts));
     credentials_wipe(&texts);
 }
 
 /* Of the one before there may be several, each signed by the next. */
-static void keep_first_authority(struct credentials *credentials)
+static void keep_first_ca(struct credentials *credentials)
 {
-    struct buf *authorities = &credentials->authorities;
-    while (last_at(buf_slice(authorities)) > 0) {
-        authorities->len = last_at(buf_slice(authorities));
+    struct buf *ca_certs = &credentials->ca_certs;
+    while (last_at(buf_slice(ca_certs)) > 0) {
+        ca_certs->len = last_at(buf_slice(ca_certs));
     }
 }
 
-void credentials_rotate_authority(struct credentials *credentials,
-                                  const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
-                                  uint64_t term)
+void credentials_rotate_ca(struct credentials *credentials,
+                           const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s, uint64_t term)
 {
-    CHECK(can_sign(credentials, buf_slice(&credentials->authority_key)));
-    switch (credentials->authority_rotation) {
+    CHECK(can_sign(credentials, buf_slice(&credentials->ca_key)));
+    switch (credentials->ca_rotation) {
     case CREDENTIALS_ROTATION_NONE:
-        add_authority(credentials, cluster_id, now_s);
-        credentials->authority_rotation = CREDENTIALS_ROTATION_KNOWN;
+        add_ca(credentials, cluster_id, now_s);
+        credentials->ca_rotation = CREDENTIALS_ROTATION_KNOWN;
         break;
     case CREDENTIALS_ROTATION_KNOWN:
-        use_last_authority(credentials);
-        credentials->authority_rotation = CREDENTIALS_ROTATION_USED;
+        use_last_ca(credentials);
+        credentials->ca_rotation = CREDENTIALS_ROTATION_USED;
         break;
     case CREDENTIALS_ROTATION_USED:
-        keep_first_authority(credentials);
-        credentials->authority_rotation = CREDENTIALS_ROTATION_NONE;
+        keep_first_ca(credentials);
+        credentials->ca_rotation = CREDENTIALS_ROTATION_NONE;
         break;
     }
     raise_version(credentials, term);
@@ -561,7 +556,7 @@ void credentials_rotate_authority(struct credentials *credentials,
 bool credentials_anchor(const struct credentials *credentials, uint8_t out_secret[ANCHOR_LEN])
 {
     if (credentials->anchor.len == 0) {
-        return anchor_derive(buf_slice(&credentials->authority_key), out_secret);
+        return anchor_derive(buf_slice(&credentials->ca_key), out_secret);
     }
     memcpy(out_secret, credentials->anchor.base, ANCHOR_LEN);
     return true;
@@ -569,7 +564,7 @@ bool credentials_anchor(const struct credentials *credentials, uint8_t out_secre
 
 void credentials_keep_anchor(struct credentials *credentials, bool keeps)
 {
-    CHECK(credentials->authority_rotation == CREDENTIALS_ROTATION_KNOWN);
+    CHECK(credentials->ca_rotation == CREDENTIALS_ROTATION_KNOWN);
     uint8_t secret[ANCHOR_LEN];
     bool retained = keeps && credentials_anchor(credentials, secret);
     replace(&credentials->anchor, retained ? slice_from(secret, sizeof secret) : (struct slice){0});
@@ -578,9 +573,9 @@ void credentials_keep_anchor(struct credentials *credentials, bool keeps)
 
 bool credentials_is_superseded(const struct credentials *credentials)
 {
-    return credentials->authority_rotation == CREDENTIALS_ROTATION_USED &&
+    return credentials->ca_rotation == CREDENTIALS_ROTATION_USED &&
            !certificate_is_signed_by(buf_slice(&credentials->certificate),
-                                     buf_slice(&credentials->authorities));
+                                     buf_slice(&credentials->ca_certs));
 }
 
 /* Reading the node's own one takes a millisecond, which is much for an idle node that looks every
@@ -607,14 +602,14 @@ static bool read_own(struct credentials *credentials, struct certificate_about *
 bool credentials_is_due(struct credentials *credentials, uint64_t now_s)
 {
     struct certificate_about own;
-    struct certificate_about authority;
+    struct certificate_about ca;
     if (!read_own(credentials, &own)) {
         return false;
     }
     bool early = now_s < own.from_s;
     if ((!early && now_s < certificate_renewal_s(&own)) ||
-        certificate_read(buf_slice(&credentials->authorities), &authority) != STATUS_OK) {
+        certificate_read(buf_slice(&credentials->ca_certs), &ca) != STATUS_OK) {
         return false;
     }
-    return early ? authority.from_s < own.from_s : own.until_s < authority.until_s;
+    return early ? ca.from_s < own.from_s : own.until_s < ca.until_s;
 }

@@ -47,10 +47,10 @@ enum credentials_rotation {
 struct credentials {
     struct buf key;
     struct buf certificate;
-    struct buf authorities;   /* the first one signs; while a next one is known it is the last */
-    struct buf authority_key; /* of the first; behind it, then, that of the last */
-    struct buf anchor;        /* ANCHOR_LEN bytes; empty: derived from the key that signs */
-    enum credentials_rotation authority_rotation;
+    struct buf ca_certs; /* the first one signs; while a next one is known it is the last */
+    struct buf ca_key;   /* of the first; behind it, then, that of the last */
+    struct buf anchor;   /* ANCHOR_LEN bytes; empty: derived from the key that signs */
+    enum credentials_rotation ca_rotation;
     uint64_t trust_version;                     /* 0: there is no trust yet */
     struct seal_key gossip_keys[SEAL_KEYS_MAX]; /* speak with the first, understand all */
     unsigned gossip_key_count;
@@ -82,7 +82,7 @@ void credentials_found(struct credentials *credentials, const struct certificate
  * STATUS_INVALID, with a reason: it can't sign nodes; then nothing is left but the node's key. */
 NODISCARD enum status credentials_found_by(struct credentials *credentials,
                                            const struct certificate_subject *self,
-                                           const struct certificate_signer *authority,
+                                           const struct certificate_signer *ca,
                                            struct certificate_why *out_why);
 
 /* Append a request for a certificate; draws the node's key where there is none. */
@@ -120,9 +120,8 @@ void credentials_rotate(struct credentials *credentials, uint64_t term);
 
 /* The same from one authority to another, which is made for that cluster; only where this node
  * can sign. A member that is away counts, too: it would be shut out. */
-void credentials_rotate_authority(struct credentials *credentials,
-                                  const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
-                                  uint64_t term);
+void credentials_rotate_ca(struct credentials *credentials,
+                           const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s, uint64_t term);
 
 /* The anchor's secret key. False: this node does not sign. */
 NODISCARD bool credentials_anchor(const struct credentials *credentials,

@@ -123,15 +123,15 @@ bool keyring_lacks_certificate(const struct keyring *keyring)
 enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert, struct slice ca_key,
                               uint8_t random[40], const char **out_detail)
 {
-    bool by_authority = ca_cert.len + ca_key.len > 0;
-    if (by_authority && !node_config_sealed(&keyring->context->config)) {
+    bool by_ca = ca_cert.len + ca_key.len > 0;
+    if (by_ca && !node_config_sealed(&keyring->context->config)) {
         *out_detail = "without TLS there is nothing to sign";
         return STATUS_NO_TLS;
     }
     struct certificate_subject self = {.node_id = credentials_node_id(&keyring->credentials)};
     memcpy(random, &self.node_id, sizeof self.node_id);
     memcpy(self.cluster_id, random, sizeof self.cluster_id);
-    if (!by_authority) {
+    if (!by_ca) {
         credentials_found(&keyring->credentials, &self, node_wall_s());
     } else if (credentials_found_by(&keyring->credentials, &self,
                                     &(struct certificate_signer){ca_key, ca_cert, node_wall_s()},
@@ -240,7 +240,7 @@ static struct tls *make_tls(struct keyring *keyring, struct certificate_why *out
     struct tls_options options = {
         .key = buf_slice(&keyring->credentials.key),
         .certificate = buf_slice(&keyring->credentials.certificate),
-        .authorities = buf_slice(&keyring->credentials.authorities),
+        .ca_certs = buf_slice(&keyring->credentials.ca_certs),
         .now_s = on_time,
         .is_member = is_known_member,
         .now_ctx = keyring, /* which the links don't outlive */
@@ -305,7 +305,7 @@ void keyring_tick(struct keyring *keyring, const struct replica_view *view)
 {
     CHECK(view->state == REPLICA_STATE_RUNNING);
     watch_clock(keyring);
-    if (keyring->credentials.authority_key.len > 0 && !keyring->wall_jumped) {
+    if (keyring->credentials.ca_key.len > 0 && !keyring->wall_jumped) {
         renew_own(keyring, view); /* in clear, too: the cluster may leave that any day */
     }
     if (node_config_sealed(&keyring->context->config)) {

@@ -205,8 +205,8 @@ static void answer_callers(struct rotation *rotation, enum rotation_kind kind, e
 void rotation_step(struct rotation *rotation, const struct replica_view *view)
 {
     bool key = is_wanted(rotation, ROTATION_KIND_GOSSIP_KEY);
-    bool authority = is_wanted(rotation, ROTATION_KIND_CA);
-    if (!view->serving || (!key && !authority)) {
+    bool is_ca = is_wanted(rotation, ROTATION_KIND_CA);
+    if (!view->serving || (!key && !is_ca)) {
         return;
     }
     uint64_t version = rotation->credentials->trust_version;
@@ -214,7 +214,7 @@ void rotation_step(struct rotation *rotation, const struct replica_view *view)
         spread(rotation, view, version);
     } else if (key && may_step(rotation, view, ROTATION_KIND_GOSSIP_KEY)) {
         step(rotation, view, ROTATION_KIND_GOSSIP_KEY);
-    } else if (authority && may_step(rotation, view, ROTATION_KIND_CA)) {
+    } else if (is_ca && may_step(rotation, view, ROTATION_KIND_CA)) {
         step(rotation, view, ROTATION_KIND_CA);
     }
 }
@@ -233,8 +233,8 @@ static bool may_step(const struct rotation *rotation, const struct replica_view 
     if (kind == ROTATION_KIND_GOSSIP_KEY) {
         return all_have(rotation, view, false);
     }
-    bool begun = rotation->credentials->authority_rotation != CREDENTIALS_ROTATION_NONE;
-    return rotation->credentials->authority_key.len > 0 && all_have(rotation, view, begun) &&
+    bool begun = rotation->credentials->ca_rotation != CREDENTIALS_ROTATION_NONE;
+    return rotation->credentials->ca_key.len > 0 && all_have(rotation, view, begun) &&
            !(begun && expects_newcomer(rotation));
 }
 
@@ -287,12 +287,12 @@ static void step(struct rotation *rotation, const struct replica_view *view,
     if (key) {
         credentials_rotate(credentials, view->term);
     } else {
-        if (credentials->authority_rotation == CREDENTIALS_ROTATION_KNOWN) {
+        if (credentials->ca_rotation == CREDENTIALS_ROTATION_KNOWN) {
             const struct fsm *fsm = replica_fsm(rotation->context->replica);
             credentials_keep_anchor(credentials, invites_have_ephemeral(fsm_invites(fsm)));
         }
-        credentials_rotate_authority(credentials, view->identity.id,
-                                     keyring_now_s(rotation->keyring), view->term);
+        credentials_rotate_ca(credentials, view->identity.id, keyring_now_s(rotation->keyring),
+                              view->term);
     }
     LOG_EVENT(rotation->context->log, LOG_LEVEL_INFO, key ? "keys_rotating" : "authority_rotating",
               log_u64("step", (uint64_t)state_of(rotation, kind)),
@@ -312,5 +312,5 @@ static void spread(struct rotation *rotation, const struct replica_view *view,
 static enum credentials_rotation state_of(const struct rotation *rotation, enum rotation_kind kind)
 {
     return kind == ROTATION_KIND_GOSSIP_KEY ? rotation->credentials->rotation
-                                            : rotation->credentials->authority_rotation;
+                                            : rotation->credentials->ca_rotation;
 }

@@ -75,13 +75,11 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
     bool keeps_key = role >= ROLE_STANDBY;
     bool newer =
         frame.version > trust_sync->credentials->trust_version; /* then our key may not fit */
-    bool lacks_key =
-        keeps_key && !frame.signs && !newer && trust_sync->credentials->authority_key.len > 0;
+    bool lacks_key = keeps_key && !frame.signs && !newer && trust_sync->credentials->ca_key.len > 0;
     if (certificate.len > 0 || lacks_key ||
         frame.version < trust_sync->credentials->trust_version) {
         keyring_send(trust_sync->keyring, peer_id, keeps_key, buf_slice(&certificate));
-    } else if (keeps_key &&
-               (newer || (frame.signs && trust_sync->credentials->authority_key.len == 0))) {
+    } else if (keeps_key && (newer || (frame.signs && trust_sync->credentials->ca_key.len == 0))) {
         ask(trust_sync, peer_id);
     }
     buf_deinit(&certificate);
@@ -92,7 +90,7 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
         if (frame.other_key && !node_id_is_ephemeral(peer_id)) {
             rotation_receive_request(trust_sync->rotation, ROTATION_KIND_GOSSIP_KEY);
         }
-        if (frame.other_authority && !node_id_is_ephemeral(peer_id)) {
+        if (frame.other_ca && !node_id_is_ephemeral(peer_id)) {
             rotation_receive_request(trust_sync->rotation, ROTATION_KIND_CA);
         }
         rotation_step(trust_sync->rotation, &view);
@@ -132,9 +130,9 @@ static void ask(struct trust_sync *trust_sync, uint64_t peer_id)
     }
     struct frame_trust_ask frame = {
         .version = trust_sync->credentials->trust_version,
-        .signs = trust_sync->credentials->authority_key.len > 0,
+        .signs = trust_sync->credentials->ca_key.len > 0,
         .other_key = rotation_is_requested(trust_sync->rotation, ROTATION_KIND_GOSSIP_KEY),
-        .other_authority = rotation_is_requested(trust_sync->rotation, ROTATION_KIND_CA),
+        .other_ca = rotation_is_requested(trust_sync->rotation, ROTATION_KIND_CA),
         .request = buf_slice(&request),
     };
     frame_trust_ask_encode(&frame, &payload);

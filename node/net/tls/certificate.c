@@ -187,11 +187,11 @@ static bool is_generated_ca(X509 *certificate)
 
 bool certificate_describe(X509 *certificate, struct certificate_about *out_about)
 {
-    *out_about = (struct certificate_about){.authority = X509_check_ca(certificate) == 1};
+    *out_about = (struct certificate_about){.is_ca = X509_check_ca(certificate) == 1};
     bool good = read_time(X509_get0_notBefore(certificate), &out_about->from_s) &&
                 read_time(X509_get0_notAfter(certificate), &out_about->until_s) &&
-                (out_about->authority || read_names(certificate, out_about));
-    if (out_about->authority && is_generated_ca(certificate)) {
+                (out_about->is_ca || read_names(certificate, out_about));
+    if (out_about->is_ca && is_generated_ca(certificate)) {
         out_about->generated = true;
         out_about->from_s = 0;
         out_about->until_s = UINT64_MAX;
@@ -304,7 +304,7 @@ enum status certificate_found(struct slice key, const uint8_t cluster_id[CLUSTER
     write_name(cluster_id, 0, name);
     (void)snprintf(title, sizeof title, CA_TITLE "%.32s", name + 9);
     X509 *certificate = new_certificate(pair, title, NULL, now_s - CERTIFICATE_SKEW_S,
-                                        now_s + CERTIFICATE_AUTHORITY_LIFE_S);
+                                        now_s + CERTIFICATE_CA_LIFE_S);
     add_extension(certificate, certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
     add_extension(certificate, certificate, NID_key_usage, "critical,keyCertSign,cRLSign");
     add_extension(certificate, certificate, NID_subject_key_identifier, "hash");
@@ -349,7 +349,7 @@ static enum status read_signer(const struct certificate_signer *signer, EVP_PKEY
         why = "the CA key or certificate can't be read";
     } else if (X509_check_private_key(*out_certificate, *out_key) != 1) {
         why = "the CA key does not match the CA certificate";
-    } else if (!certificate_describe(*out_certificate, out_about) || !out_about->authority) {
+    } else if (!certificate_describe(*out_certificate, out_about) || !out_about->is_ca) {
         why = "the CA certificate is not allowed to sign certificates";
     } else if (signer->now_s >= out_about->until_s) {
         why = "the CA certificate has expired";
@@ -405,10 +405,10 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
 {
     CHECK(subject->node_id != 0);
     EVP_PKEY *key = NULL;
-    X509 *authority = NULL;
+    X509 *ca = NULL;
     struct certificate_about about;
     X509_REQ *asked = take_request(request);
-    enum status status = read_signer(signer, &key, &authority, &about, out_why);
+    enum status status = read_signer(signer, &key, &ca, &about, out_why);
     EVP_PKEY *public_key = status == STATUS_OK ? key_of_request(asked, out_why) : NULL;
     if (public_key != NULL) {
         char name[NAME_LEN + 1];
@@ -417,14 +417,14 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
             node_id_is_ephemeral(subject->node_id) ? "Tenure ephemeral node" : "Tenure node";
         uint64_t from_s = sub_or_zero_u64(signer->now_s, CERTIFICATE_SKEW_S);
         X509 *certificate = new_certificate(
-            public_key, title, X509_get_subject_name(authority), max_u64(from_s, about.from_s),
+            public_key, title, X509_get_subject_name(ca), max_u64(from_s, about.from_s),
             min_u64(signer->now_s + CERTIFICATE_LIFE_S, about.until_s));
         add_name(certificate, name);
-        add_extension(certificate, authority, NID_basic_constraints, "critical,CA:FALSE");
-        add_extension(certificate, authority, NID_key_usage, "critical,digitalSignature");
-        add_extension(certificate, authority, NID_ext_key_usage, "serverAuth,clientAuth");
-        if (X509_get0_subject_key_id(authority) != NULL) { /* else there is nothing to name it by */
-            add_extension(certificate, authority, NID_authority_key_identifier, "keyid");
+        add_extension(certificate, ca, NID_basic_constraints, "critical,CA:FALSE");
+        add_extension(certificate, ca, NID_key_usage, "critical,digitalSignature");
+        add_extension(certificate, ca, NID_ext_key_usage, "serverAuth,clientAuth");
+        if (X509_get0_subject_key_id(ca) != NULL) { /* else there is nothing to name it by */
+            add_extension(certificate, ca, NID_authority_key_identifier, "keyid");
         }
         if (finish_certificate(certificate, key, out_certificate) != STATUS_OK) {
             status = STATUS_CORRUPT;
@@ -434,17 +434,17 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
         status = STATUS_MALFORMED;
     }
     X509_REQ_free(asked);
-    X509_free(authority);
+    X509_free(ca);
     EVP_PKEY_free(key);
     return status;
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-bool certificate_is_signed_by(struct slice text, struct slice authority)
+bool certificate_is_signed_by(struct slice text, struct slice ca)
 {
     X509 *certificate = certificate_take(&text);
-    X509 *signer = certificate_take(&authority);
+    X509 *signer = certificate_take(&ca);
     EVP_PKEY *key = signer != NULL ? X509_get0_pubkey(signer) : NULL;
     bool good = certificate != NULL && key != NULL && X509_verify(certificate, key) == 1;
     X509_free(certificate);

@@ -26,7 +26,7 @@
 
 /* What a CA that the cluster generates says of itself. Nodes ignore its dates: the clock may have
  * been wrong when it was made, and nothing renews a CA. The dates of an operator's CA count. */
-#define CERTIFICATE_AUTHORITY_LIFE_S (3650ull * 24 * 3600)
+#define CERTIFICATE_CA_LIFE_S (3650ull * 24 * 3600)
 
 /* A certificate begins this long before it is made: clocks of other machines may be behind the one
  * that signs, by hours where somebody took the local time for the world's. Nobody gains by it,
@@ -39,7 +39,7 @@ struct certificate_why {
 };
 
 struct certificate_about {
-    bool authority; /* it may sign others; the ids are zero where nobody named it */
+    bool is_ca;     /* it may sign others; the ids are zero where nobody named it */
     bool generated; /* a CA of certificate_found(): valid from 0 until UINT64_MAX */
     uint8_t cluster_id[CLUSTER_ID_LEN];
     uint64_t node_id;
@@ -96,7 +96,7 @@ NODISCARD enum status certificate_fingerprint(struct slice text,
 bool certificate_has_key(struct slice text, struct slice key);
 
 /* True when that authority has signed the first certificate of the text. */
-bool certificate_is_signed_by(struct slice text, struct slice authority);
+bool certificate_is_signed_by(struct slice text, struct slice ca);
 
 /* When a node should ask for the next one: at two thirds of its life. */
 uint64_t certificate_renewal_s(const struct certificate_about *about);

@@ -87,28 +87,27 @@ static bool can_store_key(EVP_PKEY *key)
 static bool try_certificates(bool sessions, struct certificate_why *out_why)
 {
     struct buf key;
-    struct buf authority;
+    struct buf ca;
     struct buf request;
     struct buf certificate;
     buf_init(&key, CERTIFICATE_TEXT_LEN_MAX);
-    buf_init(&authority, CERTIFICATE_TEXT_LEN_MAX);
+    buf_init(&ca, CERTIFICATE_TEXT_LEN_MAX);
     buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
     buf_init(&certificate, CERTIFICATE_TEXT_LEN_MAX);
     const struct certificate_subject subject = {.node_id = 1};
     certificate_draw_key(&key);
-    bool good =
-        certificate_found(buf_slice(&key), subject.cluster_id, NOW_S, &authority) == STATUS_OK &&
-        certificate_request(buf_slice(&key), &request) == STATUS_OK;
-    const struct certificate_signer signer = {buf_slice(&key), buf_slice(&authority), NOW_S};
+    bool good = certificate_found(buf_slice(&key), subject.cluster_id, NOW_S, &ca) == STATUS_OK &&
+                certificate_request(buf_slice(&key), &request) == STATUS_OK;
+    const struct certificate_signer signer = {buf_slice(&key), buf_slice(&ca), NOW_S};
     good = good && certificate_sign(&signer, buf_slice(&request), &subject, &certificate,
                                     out_why) == STATUS_OK;
     const struct tls_options options = {.key = buf_slice(&key),
                                         .certificate = buf_slice(&certificate),
-                                        .authorities = buf_slice(&authority),
+                                        .ca_certs = buf_slice(&ca),
                                         .now_s = on_time};
     good = good && (!sessions || tls_try_handshake(&options, out_why));
     buf_deinit(&key);
-    buf_deinit(&authority);
+    buf_deinit(&ca);
     buf_deinit(&request);
     buf_deinit(&certificate);
     return good;

@@ -263,7 +263,7 @@ static int verify(X509_STORE_CTX *store, void *ctx)
         return 0;
     }
     struct certificate_about about;
-    bool node = certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.authority;
+    bool node = certificate_describe(X509_STORE_CTX_get0_cert(store), &about) && !about.is_ca;
     set_time(tls, store, node ? about.node_id : 0);
     int good = tls->has_anchor        ? verify_by_anchor(tls, store)
                : tls->has_fingerprint ? verify_by_fingerprint(tls, store)
@@ -444,21 +444,20 @@ static bool show(SSL_CTX *context, STACK_OF(X509) * certificates, int from)
     return true;
 }
 
-static const char *add_authorities(SSL_CTX *context, STACK_OF(X509) * authorities,
-                                   STACK_OF(X509) * own)
+static const char *add_ca_certs(SSL_CTX *context, STACK_OF(X509) * ca_certs, STACK_OF(X509) * own)
 {
-    for (int idx = 0; idx < sk_X509_num(authorities); idx++) {
-        CHECK(X509_STORE_add_cert(SSL_CTX_get_cert_store(context),
-                                  sk_X509_value(authorities, idx)) == 1);
+    for (int idx = 0; idx < sk_X509_num(ca_certs); idx++) {
+        CHECK(X509_STORE_add_cert(SSL_CTX_get_cert_store(context), sk_X509_value(ca_certs, idx)) ==
+              1);
     }
-    if (authorities == NULL) {
+    if (ca_certs == NULL) {
         return "the CA certificates can't be read";
     }
     const char *why = own != NULL ? verify_own(context, own) : NULL;
     if (why != NULL) {
         return why;
     }
-    return own == NULL || show(context, authorities, 0) ? NULL : "a CA key is too short";
+    return own == NULL || show(context, ca_certs, 0) ? NULL : "a CA key is too short";
 }
 
 static const char *add_own(SSL_CTX *context, const struct tls_options *options,
@@ -473,7 +472,7 @@ static const char *add_own(SSL_CTX *context, const struct tls_options *options,
         why = "the node's key or certificate can't be read";
     } else if (X509_check_private_key(leaf, key) != 1) {
         why = "the node's key does not match its certificate";
-    } else if (!certificate_describe(leaf, &about) || about.authority ||
+    } else if (!certificate_describe(leaf, &about) || about.is_ca ||
                memcmp(about.cluster_id, options->cluster_id, CLUSTER_ID_LEN) != 0) {
         why = "the node's certificate is not one for a node of this cluster";
     } else if (SSL_CTX_use_certificate(context, leaf) != 1 ||
@@ -489,7 +488,7 @@ struct tls *tls_create(const struct tls_options *options, struct certificate_why
     struct tls *tls = new_tls(options);
     bool anonymous = options->key.len == 0 && options->certificate.len == 0;
     STACK_OF(X509) *own = anonymous ? NULL : take_all(options->certificate);
-    STACK_OF(X509) *authorities = take_all(options->authorities);
+    STACK_OF(X509) *ca_certs = take_all(options->ca_certs);
     const char *why = set_up_context(tls->context);
     if (why == NULL) {
         SSL_CTX_set_verify(tls->context, SSL_VERIFY_PEER, NULL);
@@ -506,10 +505,10 @@ struct tls *tls_create(const struct tls_options *options, struct certificate_why
         SSL_CTX_set_cert_cb(tls->context, on_choose_certificate, tls);
     }
     if (why == NULL && !tls->has_fingerprint && !tls->has_anchor) {
-        why = add_authorities(tls->context, authorities, own);
+        why = add_ca_certs(tls->context, ca_certs, own);
     }
     sk_X509_pop_free(own, X509_free);
-    sk_X509_pop_free(authorities, X509_free);
+    sk_X509_pop_free(ca_certs, X509_free);
     ERR_clear_error();
     if (why != NULL) {
         certificate_say(out_why, why);

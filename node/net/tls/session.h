@@ -32,7 +32,7 @@ struct tls_options {
     uint8_t cluster_id[CLUSTER_ID_LEN];
     struct slice key; /* with `certificate`: who we are; empty: nobody yet */
     struct slice certificate;
-    struct slice authorities;     /* one or more behind each other: whose word counts */
+    struct slice ca_certs;        /* one or more behind each other: whose word counts */
     const uint8_t *fingerprint;   /* where there is none of them: of the one that counts */
     const uint8_t *anchor;        /* or else the public key of anchor.h */
     const uint8_t *anchor_secret; /* to answer nodes that know only the anchor; NULL: not here */

@@ -262,7 +262,7 @@ static void test_offline__a_recovered_node_can_sign(void **state)
     (void)snprintf(path, sizeof path, "%s/credentials", place->data);
     struct credentials credentials;
     uint64_t node_id = read_credentials(path, &credentials);
-    assert_true(credentials.authority_key.len > 0);
+    assert_true(credentials.ca_key.len > 0);
     struct buf text;
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     credentials_write(&credentials, CREDENTIALS_PART_ALL & ~CREDENTIALS_PART_SIGNING, &text);
@@ -272,7 +272,7 @@ static void test_offline__a_recovered_node_can_sign(void **state)
 
     assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_STOPPED);
     assert_int_equal(read_credentials(path, &credentials), node_id);
-    assert_true(credentials.authority_key.len > 0);
+    assert_true(credentials.ca_key.len > 0);
     credentials_deinit(&credentials);
 }
 

@@ -141,7 +141,7 @@ static void test_credentials__the_text_keeps_all_of_it(void **state)
     hand_on(&all, CREDENTIALS_PART_ALL, &read);
     assert_int_equal(read.trust_version, 1);
     assert_int_equal(read.gossip_key_count, 1);
-    assert_true(read.key.len > 0 && read.certificate.len > 0 && read.authority_key.len > 0);
+    assert_true(read.key.len > 0 && read.certificate.len > 0 && read.ca_key.len > 0);
     expect_same_text(&all, &read);
     credentials_deinit(&all);
     credentials_deinit(&read);
@@ -154,12 +154,12 @@ static void test_credentials__others_get_nothing_of_our_own(void **state)
     struct credentials read;
     found(&all);
     hand_on(&all, CREDENTIALS_PART_TRUST, &read);
-    assert_int_equal(read.key.len + read.certificate.len + read.authority_key.len, 0);
-    assert_true(slice_equal(buf_slice(&read.authorities), buf_slice(&all.authorities)));
+    assert_int_equal(read.key.len + read.certificate.len + read.ca_key.len, 0);
+    assert_true(slice_equal(buf_slice(&read.ca_certs), buf_slice(&all.ca_certs)));
     credentials_deinit(&read);
     hand_on(&all, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &read);
     assert_int_equal(read.key.len + read.certificate.len, 0);
-    assert_true(slice_equal(buf_slice(&read.authority_key), buf_slice(&all.authority_key)));
+    assert_true(slice_equal(buf_slice(&read.ca_key), buf_slice(&all.ca_key)));
     credentials_deinit(&read);
     credentials_deinit(&all);
 }
@@ -189,7 +189,7 @@ static void test_credentials__a_newcomer_becomes_a_member(void **state)
     struct certificate_about about;
     assert_int_equal(certificate_read(buf_slice(&newcomer.certificate), &about), STATUS_OK);
     assert_int_equal(about.node_id, 6);
-    assert_int_equal(newcomer.authority_key.len, 0);
+    assert_int_equal(newcomer.ca_key.len, 0);
     credentials_deinit(&trust);
 
     hand_on(&member, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust); /* now a voter */
@@ -246,7 +246,7 @@ static bool believes(const struct credentials *judge, const struct credentials *
     struct certificate_why why;
     struct tls_options options = {.key = buf_slice(&shown->key),
                                   .certificate = buf_slice(&shown->certificate),
-                                  .authorities = buf_slice(&judge->authorities)};
+                                  .ca_certs = buf_slice(&judge->ca_certs)};
     memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
     struct tls *tls = tls_create(&options, &why);
     tls_destroy(tls);
@@ -306,7 +306,7 @@ static void test_credentials__the_last_certificate_of_an_authority_is_not_renewe
     assert_int_equal(credentials_found_by(&member, &self, &signer, &why), STATUS_OK);
     people_free(&above);
     people_free(&below);
-    assert_int_equal(certificate_read(buf_slice(&member.authorities), &authority), STATUS_OK);
+    assert_int_equal(certificate_read(buf_slice(&member.ca_certs), &authority), STATUS_OK);
     uint64_t now_s = authority.until_s - 3600;
     assert_true(credentials_is_due(&member, now_s));
     renew_at(&member, now_s);
@@ -329,12 +329,12 @@ static void test_credentials__the_authority_changes_without_a_gap_U5(void **stat
     struct credentials member;
     found(&leader);
     struct papers above = people_found(people_cluster);
-    buf_append(&leader.authorities, above.certificate.base, above.certificate.len);
+    buf_append(&leader.ca_certs, above.certificate.base, above.certificate.len);
     people_free(&above);
     hand_on(&leader, CREDENTIALS_PART_ALL, &member);
     for (unsigned step = 0; step < 6; step++) {
         struct credentials trust;
-        credentials_rotate_authority(&leader, people_cluster, people_now_s(), 7);
+        credentials_rotate_ca(&leader, people_cluster, people_now_s(), 7);
         assert_true(believes(&leader, &member) && believes(&member, &leader));
         hand_on(&leader, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
         assert_true(credentials_take(&member, &trust));
@@ -349,7 +349,7 @@ static void test_credentials__the_authority_changes_without_a_gap_U5(void **stat
             assert_false(credentials_is_superseded(&member));
         }
     }
-    assert_int_equal(leader.authority_rotation, CREDENTIALS_ROTATION_NONE);
+    assert_int_equal(leader.ca_rotation, CREDENTIALS_ROTATION_NONE);
     credentials_deinit(&leader);
     credentials_deinit(&member);
 }
@@ -364,7 +364,7 @@ static void test_credentials__an_authority_that_is_gone_counts_no_more_U5(void *
     found(&leader);
     hand_on(&leader, CREDENTIALS_PART_ALL, &absent);
     for (unsigned step = 0; step < 3; step++) {
-        credentials_rotate_authority(&leader, people_cluster, people_now_s(), 7);
+        credentials_rotate_ca(&leader, people_cluster, people_now_s(), 7);
         if (step == 1) {
             renew(&leader);
         }
@@ -387,10 +387,10 @@ static void test_credentials__both_keys_go_together_while_both_authorities_count
     struct credentials trust;
     found(&leader);
     hand_on(&leader, CREDENTIALS_PART_ALL, &member);
-    credentials_rotate_authority(&leader, people_cluster, people_now_s(), 7);
+    credentials_rotate_ca(&leader, people_cluster, people_now_s(), 7);
     hand_on(&leader, CREDENTIALS_PART_TRUST, &trust);
     assert_true(credentials_take(&member, &trust));
-    assert_int_equal(member.authority_key.len, 0); /* so that it asks for both */
+    assert_int_equal(member.ca_key.len, 0); /* so that it asks for both */
     credentials_deinit(&trust);
     hand_on(&leader, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
     assert_true(credentials_take(&member, &trust));
@@ -413,7 +413,7 @@ static void test_credentials__the_only_key_is_not_given_up_for_trust_without_one
     hand_on(&lost, CREDENTIALS_PART_TRUST, &trust);
     assert_false(credentials_would_lose_key(&voter, &trust)); /* the same authority */
     credentials_deinit(&trust);
-    credentials_rotate_authority(&lost, people_cluster, people_now_s(), 7);
+    credentials_rotate_ca(&lost, people_cluster, people_now_s(), 7);
     hand_on(&lost, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
     assert_false(credentials_would_lose_key(&voter, &trust));
     credentials_deinit(&trust);
@@ -429,7 +429,7 @@ static void test_credentials__the_only_key_is_not_given_up_for_trust_without_one
     assert_true(credentials_claim(&voter, 8));
     hand_on(&voter, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &again);
     assert_true(credentials_take(&trust, &again));
-    assert_true(slice_equal(buf_slice(&trust.authority_key), buf_slice(&voter.authority_key)));
+    assert_true(slice_equal(buf_slice(&trust.ca_key), buf_slice(&voter.ca_key)));
     assert_false(credentials_would_lose_key(&voter, &trust)); /* no newer one */
     credentials_deinit(&again);
     credentials_deinit(&trust);
@@ -537,14 +537,14 @@ static void test_credentials__what_could_not_be_used_is_refused(void **state)
             char head[96];
             struct buf rest;
             buf_init(&rest, CREDENTIALS_TEXT_LEN_MAX);
-            buf_append(&rest, all.authorities.base, all.authorities.len);
+            buf_append(&rest, all.ca_certs.base, all.ca_certs.len);
             buf_append_u8(&rest, '\n');
             for (unsigned i = 0; i < keys; i++) {
                 buf_append(&rest, "gossip-key 32\n0123456789abcdef0123456789abcdef\n", 47);
             }
             (void)snprintf(head, sizeof head,
                            "tenure-credentials 1\ntrust 9\nrotation %u\nauthorities %zu\n",
-                           rotation, all.authorities.len);
+                           rotation, all.ca_certs.len);
             bool good = rotation < 3 && keys == (rotation == 0 ? 1u : 2u);
             assert_int_equal(read_text(head, buf_slice(&rest)),
                              good ? STATUS_OK : STATUS_MALFORMED);

@@ -179,7 +179,7 @@ struct tls *bed_tls(const struct papers *authority, uint64_t id, uint64_t made_s
     struct tls_options options = {
         .key = buf_slice(&papers.key),
         .certificate = buf_slice(&papers.certificate),
-        .authorities = buf_slice(&authority->certificate),
+        .ca_certs = buf_slice(&authority->certificate),
     };
     memcpy(options.cluster_id, bed_identity.id, CLUSTER_ID_LEN);
     struct certificate_why why;

@@ -175,7 +175,7 @@ static void bench_close(struct bench *bench)
 static struct tls *tls_of(const struct papers *authority, const struct papers *node)
 {
     struct certificate_why why;
-    struct tls_options options = {.authorities = buf_slice(&authority->certificate)};
+    struct tls_options options = {.ca_certs = buf_slice(&authority->certificate)};
     if (node != NULL) {
         options.key = buf_slice(&node->key);
         options.certificate = buf_slice(&node->certificate);

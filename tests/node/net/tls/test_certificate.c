@@ -22,7 +22,7 @@ static void test_certificate__names_cluster_and_node(void **state)
     struct papers node = people_admit(&authority, people_cluster, 0x1234567890abcdef, now_s);
     struct certificate_about about;
     assert_int_equal(certificate_read(buf_slice(&node.certificate), &about), STATUS_OK);
-    assert_false(about.authority);
+    assert_false(about.is_ca);
     assert_memory_equal(about.cluster_id, people_cluster, CLUSTER_ID_LEN);
     assert_true(about.node_id == 0x1234567890abcdef);
     assert_int_equal(about.from_s, now_s - CERTIFICATE_SKEW_S);
@@ -30,7 +30,7 @@ static void test_certificate__names_cluster_and_node(void **state)
     assert_in_range(certificate_renewal_s(&about), now_s + 19 * DAY_S, now_s + 20 * DAY_S);
 
     assert_int_equal(certificate_read(buf_slice(&authority.certificate), &about), STATUS_OK);
-    assert_true(about.authority);
+    assert_true(about.is_ca);
     assert_int_equal(certificate_read(buf_slice(&authority.key), &about), STATUS_MALFORMED);
     assert_int_equal(certificate_read(slice_text(""), &about), STATUS_MALFORMED);
     people_free(&node);
@@ -52,7 +52,7 @@ static void test_certificate__a_generated_authority_signs_at_any_date(void **sta
     (void)state;
     struct papers authority = people_found(people_cluster);
     const uint64_t dates_s[] = {5, people_now_s() - 365 * DAY_S,
-                                people_now_s() + 2 * CERTIFICATE_AUTHORITY_LIFE_S};
+                                people_now_s() + 2 * CERTIFICATE_CA_LIFE_S};
     for (size_t i = 0; i < sizeof dates_s / sizeof dates_s[0]; i++) {
         struct papers node = people_admit(&authority, people_cluster, 5, dates_s[i]);
         struct certificate_about about;
@@ -76,7 +76,7 @@ static void test_certificate__ends_with_its_authority(void **state)
 {
     (void)state;
     struct papers authority = operators_ca();
-    uint64_t end_s = people_now_s() + CERTIFICATE_AUTHORITY_LIFE_S;
+    uint64_t end_s = people_now_s() + CERTIFICATE_CA_LIFE_S;
     struct papers node = people_admit(&authority, people_cluster, 5, end_s - 10 * DAY_S);
     struct certificate_about about;
     assert_int_equal(certificate_read(buf_slice(&node.certificate), &about), STATUS_OK);
@@ -114,7 +114,7 @@ static void test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key(v
     struct certificate_signer bad[] = {
         {buf_slice(&other.key), good.certificate, now_s},
         {buf_slice(&node.key), buf_slice(&node.certificate), now_s},
-        {good.key, good.certificate, now_s + CERTIFICATE_AUTHORITY_LIFE_S + 9},
+        {good.key, good.certificate, now_s + CERTIFICATE_CA_LIFE_S + 9},
         {good.key, slice_text("nothing"), now_s},
     };
     static const char *const words[] = {"does not match the", "is not allowed", "expired",

@@ -51,7 +51,7 @@ static struct tls_options options_of(const struct papers *node, const struct pap
     struct tls_options options = {
         .key = buf_slice(&node->key),
         .certificate = buf_slice(&node->certificate),
-        .authorities = buf_slice(&authority->certificate),
+        .ca_certs = buf_slice(&authority->certificate),
     };
     memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
     return options;
@@ -217,7 +217,7 @@ static void test_tls_session__bad_certificates_are_refused_both_ways_X6(void **s
         buf_init(&both, CERTIFICATE_TEXT_LEN_MAX);
         buf_append(&both, stranger.certificate.base, stranger.certificate.len);
         buf_append(&both, bench.authority.certificate.base, bench.authority.certificate.len);
-        options.authorities = buf_slice(&both);
+        options.ca_certs = buf_slice(&both);
         expect_refusal(&bench, &good, &options, words[i][0], words[i][1]);
         expect_refusal(&bench, &options, &good, words[i][1], words[i][0]);
         buf_deinit(&both);
@@ -291,14 +291,14 @@ static void test_tls_session__keys_that_do_not_fit_make_none(void **state)
     assert_null(tls_create(&options, &why));
     assert_non_null(strstr(why.text, "not signed by a trusted CA"));
     options = options_of(&bench.five, &bench.authority);
-    options.authorities = slice_text("nothing");
+    options.ca_certs = slice_text("nothing");
     assert_null(tls_create(&options, &why));
     /* One that can't be read is not passed over: its nodes would be refused without a word. */
     struct buf two;
     buf_init(&two, CERTIFICATE_TEXT_LEN_MAX);
     buf_append(&two, bench.authority.certificate.base, bench.authority.certificate.len);
     buf_append(&two, bench.authority.certificate.base, bench.authority.certificate.len / 2);
-    options.authorities = buf_slice(&two);
+    options.ca_certs = buf_slice(&two);
     assert_null(tls_create(&options, &why));
     assert_non_null(strstr(why.text, "can't be read"));
     buf_deinit(&two);
@@ -370,8 +370,8 @@ static void test_tls_session__two_authorities_count_at_one_time_U5(void **state)
     buf_append(&both, bench.authority.certificate.base, bench.authority.certificate.len);
     struct tls_options old = options_of(&bench.five, &bench.authority);
     struct tls_options new = options_of(&seven, &next);
-    old.authorities = buf_slice(&both);
-    new.authorities = buf_slice(&both);
+    old.ca_certs = buf_slice(&both);
+    new.ca_certs = buf_slice(&both);
     meet(&bench, &old, &new);
     assert_int_equal(tls_session_peer_id(bench.dialler.session), 7);
     assert_int_equal(tls_session_peer_id(bench.listener.session), 5);
