@@ -11,8 +11,8 @@
 #include "node/net/peer_frame.h"
 #include "node/net/tls/join_token.h"
 
-#define GUESTS_MAX 64u /* as many as links let in at one time */
-#define GUEST_NS   (4000 * NS_PER_MS)
+#define JOINERS_MAX 64u /* as many as links let in at one time */
+#define JOINER_NS   (4000 * NS_PER_MS)
 
 #define WHY_USED_UP "the invitation is used up"
 
@@ -28,7 +28,7 @@ struct admission {
 };
 
 /* A newcomer whose admission is under way. */
-struct guest {
+struct joiner {
     struct admission *admission;
     struct list link;
     uint64_t number; /* of its link */
@@ -47,12 +47,12 @@ struct admit_call {
 };
 
 static enum status judge(struct admission *admission, const struct frame_join *join,
-                         struct guest *guest, const char **out_why);
+                         struct joiner *joiner, const char **out_why);
 static void on_admitted(struct dispatch_call *call, const struct proto_reply *reply);
-static void welcome(struct guest *guest);
-static void send_away(const struct guest *guest, enum status status, const char *why);
-static void answer(const struct guest *guest, struct frame_join_reply *reply);
-static void forget(struct guest *guest);
+static void welcome(struct joiner *joiner);
+static void send_away(const struct joiner *joiner, enum status status, const char *why);
+static void answer(const struct joiner *joiner, struct frame_join_reply *reply);
+static void forget(struct joiner *joiner);
 static void on_added(void *ctx, enum status status);
 static void admit_reply(struct admission *admission, uint64_t peer_id, enum status status);
 
@@ -84,53 +84,53 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
     struct frame_join join;
     enum status st = frame_join_decode(payload, &join);
     if (st != STATUS_OK) {
-        send_away(&(struct guest){.admission = admission, .number = number}, st,
+        send_away(&(struct joiner){.admission = admission, .number = number}, st,
                   "malformed join request, or one of another version");
         return;
     }
-    if (admission->context->phase != NODE_PHASE_RUNNING || admission->joiner_count >= GUESTS_MAX) {
-        send_away(&(struct guest){.admission = admission, .number = number}, STATUS_OVERLOADED,
+    if (admission->context->phase != NODE_PHASE_RUNNING || admission->joiner_count >= JOINERS_MAX) {
+        send_away(&(struct joiner){.admission = admission, .number = number}, STATUS_OVERLOADED,
                   "later");
         return;
     }
-    struct guest *guest = xcalloc(1, sizeof *guest);
-    guest->admission = admission;
-    guest->number = number;
-    buf_init(&guest->wish, PEER_FRAME_REQUEST_LEN_MAX);
-    buf_append(&guest->wish, join.request.base, join.request.len);
-    list_init(&guest->link);
-    list_append(&admission->joiners, &guest->link);
+    struct joiner *joiner = xcalloc(1, sizeof *joiner);
+    joiner->admission = admission;
+    joiner->number = number;
+    buf_init(&joiner->wish, PEER_FRAME_REQUEST_LEN_MAX);
+    buf_append(&joiner->wish, join.request.base, join.request.len);
+    list_init(&joiner->link);
+    list_append(&admission->joiners, &joiner->link);
     admission->joiner_count++;
     const char *why = "";
     uint64_t now_ns = loop_now_ns(admission->context->loop);
-    st = judge(admission, &join, guest, &why);
-    if (st == STATUS_OK && roster_is_member(admission->roster, guest->node_id)) {
+    st = judge(admission, &join, joiner, &why);
+    if (st == STATUS_OK && roster_is_member(admission->roster, joiner->node_id)) {
         LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "member_certified",
-                  log_id("peer", guest->node_id));
-        welcome(guest);
-        forget(guest);
+                  log_id("peer", joiner->node_id));
+        welcome(joiner);
+        forget(joiner);
         return;
     }
     if (st == STATUS_OK) {
-        guest->request = (struct proto_request){
+        joiner->request = (struct proto_request){
             .method = PROTO_METHOD_CLUSTER_INVITE, /* what comes nearest */
             .op = {.kind = OP_KIND_ADMIT,
-                   .invite = slice_from(guest->hash, sizeof guest->hash),
-                   .node_id = guest->node_id,
+                   .invite = slice_from(joiner->hash, sizeof joiner->hash),
+                   .node_id = joiner->node_id,
                    .now_s = keyring_now_s(admission->keyring)},
         };
-        guest->call = (struct dispatch_call){
-            .request = &guest->request,
-            .deadline_ns = now_ns + GUEST_NS,
+        joiner->call = (struct dispatch_call){
+            .request = &joiner->request,
+            .deadline_ns = now_ns + JOINER_NS,
             .on_done = on_admitted,
-            .ctx = guest,
+            .ctx = joiner,
         };
-        st = dispatch_submit(admission->context->dispatch, &guest->call, now_ns);
+        st = dispatch_submit(admission->context->dispatch, &joiner->call, now_ns);
         why = "the leader can't admit a node right now";
     }
     if (st != STATUS_OK) {
-        send_away(guest, st, why);
-        forget(guest);
+        send_away(joiner, st, why);
+        forget(joiner);
     }
 }
 
@@ -138,23 +138,23 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
  * log nothing; nor is one lost to a cluster that has no room. Only who was invited hears who leads,
  * and has his request read. */
 static enum status judge(struct admission *admission, const struct frame_join *join,
-                         struct guest *guest, const char **out_why)
+                         struct joiner *joiner, const char **out_why)
 {
     struct replica_view view;
     replica_view(admission->context->replica, &view);
-    join_token_hash(join->secret, guest->hash);
+    join_token_hash(join->secret, joiner->hash);
     const struct fsm *fsm = replica_fsm(admission->context->replica);
-    const struct invite *invite = invites_find(fsm_invites(fsm), guest->hash);
-    guest->invited = invite != NULL;
-    if (guest->invited && certificate_node_id(join->request, &guest->node_id) != STATUS_OK) {
+    const struct invite *invite = invites_find(fsm_invites(fsm), joiner->hash);
+    joiner->invited = invite != NULL;
+    if (joiner->invited && certificate_node_id(join->request, &joiner->node_id) != STATUS_OK) {
         *out_why = "not a valid certificate signing request";
         return STATUS_INVALID;
     }
-    if (guest->invited && invite_is_ephemeral(invite)) {
-        guest->node_id = node_id_ephemeral(guest->node_id);
+    if (joiner->invited && invite_is_ephemeral(invite)) {
+        joiner->node_id = node_id_ephemeral(joiner->node_id);
     }
     bool signs = admission->credentials->ca_key.len > 0;
-    if (guest->invited && signs && roster_is_member(admission->roster, guest->node_id)) {
+    if (joiner->invited && signs && roster_is_member(admission->roster, joiner->node_id)) {
         return STATUS_OK; /* the request is signed with its key */
     }
     if (!view.leader) {
@@ -174,12 +174,12 @@ static enum status judge(struct admission *admission, const struct frame_join *j
         *out_why = "the invitation has expired";
         return STATUS_DENIED;
     }
-    if (!invite_admits(invite, guest->node_id)) {
+    if (!invite_admits(invite, joiner->node_id)) {
         *out_why = WHY_USED_UP;
         return STATUS_DENIED;
     }
     if (roster_is_full(admission->roster)) {
-        enum status st = roster_make_room(admission->roster, guest->node_id);
+        enum status st = roster_make_room(admission->roster, joiner->node_id);
         *out_why = st == STATUS_LIMIT ? ROSTER_WHY_FULL
                                       : "a member is being removed to make room; try again";
         return st;
@@ -189,33 +189,33 @@ static enum status judge(struct admission *admission, const struct frame_join *j
 
 static void on_admitted(struct dispatch_call *call, const struct proto_reply *reply)
 {
-    struct guest *guest = call->ctx;
-    struct admission *admission = guest->admission;
+    struct joiner *joiner = call->ctx;
+    struct admission *admission = joiner->admission;
     enum status st = reply->status;
-    LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "invited", log_id("peer", guest->node_id),
+    LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "invited", log_id("peer", joiner->node_id),
               log_text("status", status_name(st)));
     if (st == STATUS_OK) {
-        welcome(guest);
+        welcome(joiner);
     } else {
-        send_away(guest, st, st == STATUS_DENIED ? WHY_USED_UP : status_text(st));
+        send_away(joiner, st, st == STATUS_DENIED ? WHY_USED_UP : status_text(st));
     }
     dispatch_delivered(admission->context->dispatch, call, true,
                        loop_now_ns(admission->context->loop));
-    forget(guest);
+    forget(joiner);
 }
 
-static void welcome(struct guest *guest)
+static void welcome(struct joiner *joiner)
 {
-    struct admission *admission = guest->admission;
+    struct admission *admission = joiner->admission;
     struct replica_view view;
-    struct certificate_subject subject = {.node_id = guest->node_id};
+    struct certificate_subject subject = {.node_id = joiner->node_id};
     struct buf certificate;
     struct buf trust;
     replica_view(admission->context->replica, &view);
     memcpy(subject.cluster_id, view.identity.id, CLUSTER_ID_LEN);
     buf_init(&certificate, CERTIFICATE_TEXT_LEN_MAX);
     buf_init(&trust, CREDENTIALS_TEXT_LEN_MAX);
-    enum status st = credentials_sign(admission->credentials, buf_slice(&guest->wish), &subject,
+    enum status st = credentials_sign(admission->credentials, buf_slice(&joiner->wish), &subject,
                                       keyring_now_s(admission->keyring), &certificate);
     if (st == STATUS_OK) {
         rotation_expect_joiner(admission->rotation);
@@ -226,23 +226,23 @@ static void welcome(struct guest *guest)
             .certificate = buf_slice(&certificate),
             .trust = buf_slice(&trust),
         };
-        answer(guest, &reply);
+        answer(joiner, &reply);
     } else {
-        send_away(guest, STATUS_NOT_SERVING, "the CA can't sign the certificate");
+        send_away(joiner, STATUS_NOT_SERVING, "the CA can't sign the certificate");
     }
     buf_deinit(&certificate);
     credentials_wipe(&trust);
 }
 
-static void send_away(const struct guest *guest, enum status status, const char *why)
+static void send_away(const struct joiner *joiner, enum status status, const char *why)
 {
     struct frame_join_reply reply = {.status = status, .why = slice_text(why)};
-    answer(guest, &reply);
+    answer(joiner, &reply);
 }
 
-static void answer(const struct guest *guest, struct frame_join_reply *reply)
+static void answer(const struct joiner *joiner, struct frame_join_reply *reply)
 {
-    const struct admission *admission = guest->admission;
+    const struct admission *admission = joiner->admission;
     struct replica_view view;
     struct buf payload;
     replica_view(admission->context->replica, &view);
@@ -250,33 +250,33 @@ static void answer(const struct guest *guest, struct frame_join_reply *reply)
     const char *address = view.leader      ? links_address(admission->context->links)
                           : leader != NULL ? leader->address
                                            : "";
-    if (guest->invited) {
+    if (joiner->invited) {
         reply->leader_id = view.leader_id;
         reply->address = slice_text(address);
     }
     buf_init(&payload, FRAME_LEN_MAX);
     frame_join_reply_encode(reply, &payload);
-    links_answer(admission->context->links, guest->number, buf_slice(&payload));
+    links_answer(admission->context->links, joiner->number, buf_slice(&payload));
     credentials_wipe(&payload);
 }
 
-static void forget(struct guest *guest)
+static void forget(struct joiner *joiner)
 {
-    CHECK(guest->admission->joiner_count > 0);
-    guest->admission->joiner_count--;
-    list_remove(&guest->link);
-    buf_deinit(&guest->wish);
-    free(guest);
+    CHECK(joiner->admission->joiner_count > 0);
+    joiner->admission->joiner_count--;
+    list_remove(&joiner->link);
+    buf_deinit(&joiner->wish);
+    free(joiner);
 }
 
 void admission_abort(struct admission *admission)
 {
     struct list *link;
     while ((link = list_first(&admission->joiners)) != NULL) {
-        struct guest *guest = CONTAINER_OF(link, struct guest, link);
-        dispatch_abandon(admission->context->dispatch, &guest->call,
+        struct joiner *joiner = CONTAINER_OF(link, struct joiner, link);
+        dispatch_abandon(admission->context->dispatch, &joiner->call,
                          loop_now_ns(admission->context->loop));
-        forget(guest);
+        forget(joiner);
     }
 }
 

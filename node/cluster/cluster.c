@@ -405,7 +405,7 @@ static void on_generation(void *ctx, const struct cluster_identity *theirs)
 static void on_join(void *ctx, uint64_t number, struct slice payload)
 {
     struct cluster *cluster = ctx;
-    if (cluster->formation != NULL && links_guest_has_secret(cluster->context->links, number)) {
+    if (cluster->formation != NULL && links_joiner_has_secret(cluster->context->links, number)) {
         formation_on_inquiry(cluster->formation, number, payload);
     } else {
         admission_on_join(cluster->admission, number, payload);

@@ -300,9 +300,9 @@ enum status dispatch_reconfigure(struct dispatch *dispatch, struct reconfig_call
     return reconfig_submit(dispatch->reconfig, call);
 }
 
-uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t newcomer_id)
+uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t joiner_id)
 {
-    return reconfig_eviction_candidate(dispatch->reconfig, newcomer_id);
+    return reconfig_eviction_candidate(dispatch->reconfig, joiner_id);
 }
 
 void dispatch_end_reconfigs(struct dispatch *dispatch)

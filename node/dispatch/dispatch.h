@@ -98,7 +98,7 @@ NODISCARD enum status dispatch_reconfigure(struct dispatch *dispatch, struct rec
 
 /* The cluster is full, and somebody would join: whom to remove for it (reconfig_member_to_evict).
  * 0: nobody, or this node does not lead. */
-uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t newcomer_id);
+uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t joiner_id);
 
 /* The node closes: what is under way ends UNKNOWN. */
 void dispatch_end_reconfigs(struct dispatch *dispatch);

@@ -288,7 +288,7 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
     (void)outbox_send(reconfig->deps.outbox, peer_id, FRAME_TYPE_RECONFIG_REPLY, false);
 }
 
-uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcomer_id)
+uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t joiner_id)
 {
     if (!view_replica(reconfig->deps.view)->serving) {
         return 0;
@@ -296,7 +296,7 @@ uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcome
     struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(reconfig->deps.autopilot, members, &view);
-    return reconfig_member_to_evict(&view, newcomer_id);
+    return reconfig_member_to_evict(&view, joiner_id);
 }
 
 static void judge(struct reconfig *reconfig, const struct reconfig_request *request,

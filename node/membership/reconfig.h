@@ -73,6 +73,6 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
 
 /* The member to remove from a full cluster for a joining node (reconfig_member_to_evict). 0: none,
  * or this node does not serve. */
-uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t newcomer_id);
+uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t joiner_id);
 
 #endif

@@ -86,11 +86,11 @@ static uint64_t longest_dead(const struct roles_view *view, bool ephemeral, uint
     return found == NULL ? 0 : found->id;
 }
 
-uint64_t reconfig_member_to_evict(const struct roles_view *view, uint64_t newcomer_id)
+uint64_t reconfig_member_to_evict(const struct roles_view *view, uint64_t joiner_id)
 {
     uint64_t id = longest_dead(view, true, 1);
     id = id != 0 ? id : longest_dead(view, false, RECONFIG_DEAD_NS);
-    return id != 0 || node_id_is_ephemeral(newcomer_id) ? id : longest_dead(view, true, 0);
+    return id != 0 || node_id_is_ephemeral(joiner_id) ? id : longest_dead(view, true, 0);
 }
 
 uint64_t reconfig_dead_ephemeral(const struct roles_view *view)

@@ -50,7 +50,7 @@ void reconfig_validate(const struct reconfig_request *request, const struct role
  * spare that has been dead for RECONFIG_DEAD_NS; or, unless the newcomer is one itself, an
  * ephemeral member that lives. Of each kind the one that has been dead longest. 0: there is none.
  */
-uint64_t reconfig_member_to_evict(const struct roles_view *view, uint64_t newcomer_id);
+uint64_t reconfig_member_to_evict(const struct roles_view *view, uint64_t joiner_id);
 
 /* An ephemeral member that loses its seat now, however many are free; 0: none. */
 uint64_t reconfig_dead_ephemeral(const struct roles_view *view);

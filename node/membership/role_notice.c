@@ -9,13 +9,13 @@
 /* A spare hears of its leader this often; below LEADERSHIP_RECEIVED_NS / 2. */
 #define SEND_NS (400u * NS_PER_MS)
 
-#define STRANGERS_MAX 16u
+#define NON_MEMBERS_MAX 16u
 
 /* Peers that are no members, while it is made sure that this node leads. */
-struct strangers {
+struct non_members {
     struct replica_read read;
     bool reading;
-    uint64_t ids[STRANGERS_MAX];
+    uint64_t ids[NON_MEMBERS_MAX];
     uint32_t count;
 };
 
@@ -26,7 +26,7 @@ struct role_notice {
 
     uint64_t sent_term;  /* the last term of its own that this node told its peers of */
     uint64_t send_at_ns; /* spares are told again; UINT64_MAX: there are none */
-    struct strangers strangers;
+    struct non_members non_members;
 
     bool admitted;        /* a leader has added this node */
     bool removed;         /* and one has said since that it is no member */
@@ -35,7 +35,7 @@ struct role_notice {
 
 static void notify_peers(struct role_notice *notice);
 static void send_role(struct role_notice *notice, uint64_t peer_id, bool member);
-static void prove_strangers(struct role_notice *notice);
+static void prove_non_members(struct role_notice *notice);
 static void on_leads(struct replica_read *read, enum status status, struct read_point point);
 
 struct role_notice *role_notice_create(struct replica *replica, struct outbox *outbox,
@@ -80,10 +80,10 @@ void role_notice_peer_up(struct role_notice *notice, uint64_t peer_id)
 /* It may come back as somebody's new member. */
 void role_notice_peer_down(struct role_notice *notice, uint64_t peer_id)
 {
-    struct strangers *strangers = &notice->strangers;
-    for (uint32_t i = 0; i < strangers->count; i++) {
-        if (strangers->ids[i] == peer_id) {
-            strangers->ids[i] = strangers->ids[--strangers->count];
+    struct non_members *non_members = &notice->non_members;
+    for (uint32_t i = 0; i < non_members->count; i++) {
+        if (non_members->ids[i] == peer_id) {
+            non_members->ids[i] = non_members->ids[--non_members->count];
             return;
         }
     }
@@ -104,7 +104,7 @@ uint64_t role_notice_next_timer_ns(const struct role_notice *notice)
 void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id)
 {
     send_role(notice, peer_id, false);
-    prove_strangers(notice);
+    prove_non_members(notice);
 }
 
 /* Of two leaders the one of the later term is right. After a start this node has heard of none, but
@@ -179,7 +179,7 @@ static void notify_peers(struct role_notice *notice)
             notice->send_at_ns = view_now_ns(notice->view) + SEND_NS;
         }
     }
-    prove_strangers(notice);
+    prove_non_members(notice);
 }
 
 /* A spare may have been more before; then it has a log that says so, and ends there. While a change
@@ -187,7 +187,7 @@ static void notify_peers(struct role_notice *notice)
  * that takes itself for a spare. */
 static void send_role(struct role_notice *notice, uint64_t peer_id, bool member)
 {
-    struct strangers *strangers = &notice->strangers;
+    struct non_members *non_members = &notice->non_members;
     struct replica_view replica;
     replica_view(notice->replica, &replica);
     if (member && replica.changing) {
@@ -197,8 +197,8 @@ static void send_role(struct role_notice *notice, uint64_t peer_id, bool member)
         struct frame_role_notice frame = {.term = view_replica(notice->view)->term, .member = true};
         frame_role_encode(&frame, outbox_frame(notice->outbox));
         (void)outbox_send(notice->outbox, peer_id, FRAME_TYPE_ROLE, false);
-    } else if (!strangers->reading && strangers->count < STRANGERS_MAX) {
-        strangers->ids[strangers->count++] = peer_id;
+    } else if (!non_members->reading && non_members->count < NON_MEMBERS_MAX) {
+        non_members->ids[non_members->count++] = peer_id;
     }
 }
 
@@ -206,35 +206,35 @@ static void send_role(struct role_notice *notice, uint64_t peer_id, bool member)
  * replaced may not know of somebody whom the next one has added. A round that confirms this one,
  * begun when the peer's link was there, and without a change under way, shows that there was no
  * next one before. */
-static void prove_strangers(struct role_notice *notice)
+static void prove_non_members(struct role_notice *notice)
 {
-    struct strangers *strangers = &notice->strangers;
-    if (strangers->reading || strangers->count == 0) {
+    struct non_members *non_members = &notice->non_members;
+    if (non_members->reading || non_members->count == 0) {
         return;
     }
-    strangers->read = (struct replica_read){.cb = on_leads, .ctx = notice};
-    list_init(&strangers->read.link);
-    strangers->reading = replica_read_start(notice->replica, &strangers->read) == STATUS_OK;
-    strangers->count = strangers->reading ? strangers->count : 0;
+    non_members->read = (struct replica_read){.cb = on_leads, .ctx = notice};
+    list_init(&non_members->read.link);
+    non_members->reading = replica_read_start(notice->replica, &non_members->read) == STATUS_OK;
+    non_members->count = non_members->reading ? non_members->count : 0;
 }
 
 static void on_leads(struct replica_read *read, enum status status, struct read_point point)
 {
     (void)point;
     struct role_notice *notice = read->ctx;
-    struct strangers *strangers = &notice->strangers;
-    CHECK(strangers->reading && strangers->count <= STRANGERS_MAX);
+    struct non_members *non_members = &notice->non_members;
+    CHECK(non_members->reading && non_members->count <= NON_MEMBERS_MAX);
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned member_count = replica_members(notice->replica, members);
     struct replica_view view;
     replica_view(notice->replica, &view);
     struct frame_role_notice frame = {.term = view.term};
-    for (uint32_t i = 0; i < strangers->count && status == STATUS_OK && !view.changing; i++) {
-        if (view_role_of(members, member_count, strangers->ids[i]) == ROLE_NONE) {
+    for (uint32_t i = 0; i < non_members->count && status == STATUS_OK && !view.changing; i++) {
+        if (view_role_of(members, member_count, non_members->ids[i]) == ROLE_NONE) {
             frame_role_encode(&frame, outbox_frame(notice->outbox));
-            (void)outbox_send(notice->outbox, strangers->ids[i], FRAME_TYPE_ROLE, false);
+            (void)outbox_send(notice->outbox, non_members->ids[i], FRAME_TYPE_ROLE, false);
         }
     }
-    strangers->reading = false;
-    strangers->count = 0;
+    non_members->reading = false;
+    non_members->count = 0;
 }

@@ -45,7 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         CHECK(plain.len == 0 && tls_session_peer_id(session) == 0);
     }
     CHECK(status == STATUS_OK || tls_session_why(session)[0] != '\0');
-    CHECK(out.len <= TLS_STRANGER_LEN_MAX);
+    CHECK(out.len <= TLS_UNAUTHENTICATED_LEN_MAX);
     uint8_t claimed_id[CLUSTER_ID_LEN];
     (void)tls_session_claimed(session, claimed_id);
     tls_session_destroy(session);

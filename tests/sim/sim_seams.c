@@ -281,7 +281,7 @@ void links_set_secret(struct links *links, const struct tls_secret *secret)
     (void)secret;
 }
 
-bool links_guest_has_secret(const struct links *links, uint64_t guest)
+bool links_joiner_has_secret(const struct links *links, uint64_t guest)
 {
     (void)links;
     return guest >= SIM_INQUIRY_GUEST_MIN;

@@ -11,7 +11,7 @@
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_machine.h"
 
-#define SAID_LEN_MAX (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
+#define SAID_LEN_MAX (4u * TLS_UNAUTHENTICATED_LEN_MAX) /* more than one end says at once */
 
 struct connection {
     unsigned link;

@@ -70,9 +70,9 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
         .connections_max = clients->config->connections_max,
         .full_reply = slice_text("-ERR max number of clients reached\r\n"),
         .needs_password = clients->shared->password != NULL,
-        .unauthenticated_max = RESP_STRANGERS_MAX,
+        .unauthenticated_max = RESP_UNAUTHENTICATED_MAX,
         .input_len_max = RESP_RETAINED_LEN_MAX,
-        .wait_ns = {[PORT_WAIT_LOGIN] = RESP_STRANGER_NS,
+        .wait_ns = {[PORT_WAIT_LOGIN] = RESP_UNAUTHENTICATED_NS,
                     [PORT_WAIT_MESSAGE] = RESP_INCOMPLETE_NS,
                     [PORT_WAIT_READ] = RESP_UNREAD_NS},
     });
@@ -196,7 +196,7 @@ static void bound_input(struct client *client)
     clients->input_cap = clients->input_cap - client->input_cap + session->input.cap;
     client->input_cap = session->input.cap;
     if (list_linked(&client->base.wait_links[PORT_WAIT_LOGIN]) &&
-        client->base.received_len > RESP_STRANGER_LEN_MAX) {
+        client->base.received_len > RESP_UNAUTHENTICATED_LEN_MAX) {
         write_replies(client);
         port_client_drop(&client->base, "too many bytes without the password");
     } else if (grew && clients->input_cap > RESP_RETAINED_LEN_MAX) {

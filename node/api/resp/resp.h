@@ -4,8 +4,8 @@
  * in the socket from 64 KiB on, and no command begins while 64 KiB of replies wait. A connection
  * ends:
  *
- *   - without the password: after RESP_STRANGER_NS, RESP_STRANGER_LEN_MAX bytes or a few commands,
- *     and the oldest such one makes room when there are too many. So does one whose TLS
+ *   - without the password: after RESP_UNAUTHENTICATED_NS, RESP_UNAUTHENTICATED_LEN_MAX bytes or a
+ * few commands, and the oldest such one makes room when there are too many. So does one whose TLS
  *     handshake is not over;
  *   - when a command stays incomplete for RESP_INCOMPLETE_NS;
  *   - when it takes none of its replies for RESP_UNREAD_NS;
@@ -23,14 +23,14 @@
 #include "node/os/log.h"
 #include "node/os/loop.h"
 
-#define RESP_CONNECTIONS_MAX  10000u /* Redis's default */
-#define RESP_STRANGERS_MAX    1024u
-#define RESP_STRANGER_LEN_MAX 16384u
-#define RESP_STRANGER_NS      (10 * NS_PER_S)
-#define RESP_INCOMPLETE_NS    (10 * NS_PER_S)
-#define RESP_UNREAD_NS        (5 * NS_PER_S)
-#define RESP_RETAINED_LEN_MAX (32 * MIB)
-#define RESP_WHY_LEN          512u
+#define RESP_CONNECTIONS_MAX         10000u /* Redis's default */
+#define RESP_UNAUTHENTICATED_MAX     1024u
+#define RESP_UNAUTHENTICATED_LEN_MAX 16384u
+#define RESP_UNAUTHENTICATED_NS      (10 * NS_PER_S)
+#define RESP_INCOMPLETE_NS           (10 * NS_PER_S)
+#define RESP_UNREAD_NS               (5 * NS_PER_S)
+#define RESP_RETAINED_LEN_MAX        (32 * MIB)
+#define RESP_WHY_LEN                 512u
 
 struct resp;
 

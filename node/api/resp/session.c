@@ -110,7 +110,7 @@ static bool run_next_command(struct resp_session *session, uint64_t now_ns)
         resp_command_run(caller, &command, &reconfig) &&
         resp_task_begin(&session->task, &caller->shared->table, &reconfig, &caller->writer);
     count_error(session, reply_at);
-    if (!caller->authenticated && session->command_count >= RESP_STRANGER_COMMANDS_MAX) {
+    if (!caller->authenticated && session->command_count >= RESP_UNAUTHENTICATED_COMMANDS_MAX) {
         session->fault = "too many commands without the password";
     }
     return true;

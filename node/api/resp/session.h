@@ -13,7 +13,7 @@
 #define RESP_OUTPUT_LEN_FULL 65536u
 
 /* Commands before the password. Clients send a few; with more, guessing would be cheap. */
-#define RESP_STRANGER_COMMANDS_MAX 16u
+#define RESP_UNAUTHENTICATED_COMMANDS_MAX 16u
 
 enum resp_next {
     RESP_NEXT_READ,  /* feed it more bytes */

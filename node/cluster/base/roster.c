@@ -46,7 +46,7 @@ struct wish {
 struct removal {
     struct roster *roster;
     uint64_t removed_id;
-    uint64_t newcomer_id;
+    uint64_t joiner_id;
 };
 
 static void membership_text(const struct roster *roster, struct buf *out);
@@ -219,16 +219,15 @@ void roster_log_full(struct roster *roster, uint64_t refused_id)
     }
 }
 
-enum status roster_make_room(struct roster *roster, uint64_t newcomer_id)
+enum status roster_make_room(struct roster *roster, uint64_t joiner_id)
 {
-    uint64_t dead_id = dispatch_who_makes_room(roster->context->dispatch, newcomer_id);
+    uint64_t dead_id = dispatch_who_makes_room(roster->context->dispatch, joiner_id);
     if (dead_id == 0) {
-        roster_log_full(roster, newcomer_id);
+        roster_log_full(roster, joiner_id);
         return STATUS_LIMIT;
     }
     struct removal *removal = xcalloc(1, sizeof *removal);
-    *removal =
-        (struct removal){.roster = roster, .removed_id = dead_id, .newcomer_id = newcomer_id};
+    *removal = (struct removal){.roster = roster, .removed_id = dead_id, .joiner_id = joiner_id};
     if (replica_assign(roster->context->replica, dead_id, ROLE_NONE, on_removed, removal) !=
         STATUS_OK) {
         free(removal); /* most likely another change is under way: the next asking tries again */
@@ -244,7 +243,7 @@ static void on_removed(void *ctx, enum status status)
     if (status == STATUS_OK) {
         LOG_EVENT(removal->roster->context->log, routine ? LOG_LEVEL_INFO : LOG_LEVEL_WARN,
                   routine ? "ephemeral_member_removed" : "dead_member_removed",
-                  log_id("node_id", removal->removed_id), log_id("newcomer", removal->newcomer_id));
+                  log_id("node_id", removal->removed_id), log_id("newcomer", removal->joiner_id));
     }
     free(removal);
 }

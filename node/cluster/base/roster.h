@@ -56,7 +56,7 @@ void roster_log_full(struct roster *roster, uint64_t refused_id);
 /* The answer of a full cluster's leader to a joining node. BUSY: a member is being removed
  * (reconfig_member_to_evict), so the node should ask again. LIMIT: there is none, which is logged.
  */
-enum status roster_make_room(struct roster *roster, uint64_t newcomer_id);
+enum status roster_make_room(struct roster *roster, uint64_t joiner_id);
 
 /* Sends the PEERS frame to all linked peers, or to one. Does nothing unless this node leads. */
 void roster_announce(struct roster *roster);

@@ -174,7 +174,7 @@ void formation_abort(struct formation *formation)
 /* --- answering */
 
 /* A node whose replica has failed says nothing: it may or may not have an identity on its disk. */
-void formation_on_inquiry(struct formation *formation, uint64_t guest, struct slice payload)
+void formation_on_inquiry(struct formation *formation, uint64_t joiner, struct slice payload)
 {
     struct context *context = formation->context;
     struct replica_view view;
@@ -187,7 +187,7 @@ void formation_on_inquiry(struct formation *formation, uint64_t guest, struct sl
         bootstrap_record_question_decode(payload, &question) != STATUS_OK ||
         (question.list != BOOTSTRAP_RECORD_LIST_NONE &&
          certificate_node_id(question.request, &asker_id) != STATUS_OK)) {
-        links_answer(context->links, guest, (struct slice){0});
+        links_answer(context->links, joiner, (struct slice){0});
         return;
     }
     struct bootstrap_record_report report = {.answer = BOOTSTRAP_ANSWER_WAITING};
@@ -212,7 +212,7 @@ void formation_on_inquiry(struct formation *formation, uint64_t guest, struct sl
     CHECK(buf_reserve(&reply, BOOTSTRAP_RECORD_LEN_MAX) != NULL); /* one copy, to be wiped */
     bootstrap_record_report_encode(&report, &reply);
     CHECK(!buf_overflown(&reply));
-    links_answer(context->links, guest, buf_slice(&reply));
+    links_answer(context->links, joiner, buf_slice(&reply));
     credentials_wipe(&reply);
     credentials_wipe(&texts[0]);
     buf_deinit(&texts[1]);

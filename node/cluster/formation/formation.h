@@ -31,7 +31,7 @@ NODISCARD enum status formation_check(struct formation *formation, char *out_why
 NODISCARD enum status formation_open(struct formation *formation, char *out_why, size_t why_len);
 
 /* As on_join of struct link_callbacks, for a stranger that has the secret. */
-void formation_on_inquiry(struct formation *formation, uint64_t guest, struct slice payload);
+void formation_on_inquiry(struct formation *formation, uint64_t joiner, struct slice payload);
 
 /* For whom or what this node waits; NULL once it is in a cluster, and without a formation. */
 const char *formation_why_waiting(const struct formation *formation);

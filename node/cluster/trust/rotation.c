@@ -24,7 +24,7 @@
 #define CALLERS_MAX 64u
 
 /* Who was let in asks to be a member within a second or two. */
-#define NEWCOMER_NS (10 * NS_PER_S)
+#define JOINER_NS (10 * NS_PER_S)
 
 #define EPHEMERAL_NS (2 * NS_PER_S) /* as long as a link may be silent */
 
@@ -63,7 +63,7 @@ static void answer_callers(struct rotation *rotation, enum rotation_kind kind, e
 static bool is_wanted(const struct rotation *rotation, enum rotation_kind kind);
 static bool may_step(const struct rotation *rotation, const struct replica_view *view,
                      enum rotation_kind kind);
-static bool expects_newcomer(const struct rotation *rotation);
+static bool expects_joiner(const struct rotation *rotation);
 static bool all_have(const struct rotation *rotation, const struct replica_view *view,
                      bool absent_too);
 static void step(struct rotation *rotation, const struct replica_view *view,
@@ -235,15 +235,15 @@ static bool may_step(const struct rotation *rotation, const struct replica_view 
     }
     bool begun = rotation->credentials->ca_rotation != CREDENTIALS_ROTATION_NONE;
     return rotation->credentials->ca_key.len > 0 && all_have(rotation, view, begun) &&
-           !(begun && expects_newcomer(rotation));
+           !(begun && expects_joiner(rotation));
 }
 
 /* Somebody who was let in has a certificate and is no member yet: we would wait for it. Who was
  * removed since looks the same, which is why this ends. */
-static bool expects_newcomer(const struct rotation *rotation)
+static bool expects_joiner(const struct rotation *rotation)
 {
     const struct invites *invites = fsm_invites(replica_fsm(rotation->context->replica));
-    bool lately = loop_now_ns(rotation->context->loop) - rotation->joiner_ns < NEWCOMER_NS;
+    bool lately = loop_now_ns(rotation->context->loop) - rotation->joiner_ns < JOINER_NS;
     for (unsigned i = 0; i < invites->count && lately; i++) {
         const struct invite *invite = &invites->items[i];
         for (uint32_t j = 0; j < invite->node_count; j++) {

@@ -14,12 +14,12 @@
 #include "node/os/close_on_fork.h"
 #include "node/os/nonlocal_bind.h"
 
-#define WHY_LEN       256u
-#define DIAL_NS       (500 * NS_PER_MS)  /* to be connected */
-#define WELCOME_NS    (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
-#define HELLO_NS      (5000 * NS_PER_MS) /* from accepted to UP */
-#define STRANGERS_MAX 64u
-#define NOTSENT_LEN   (128u * 1024u)
+#define WHY_LEN             256u
+#define DIAL_NS             (500 * NS_PER_MS)  /* to be connected */
+#define WELCOME_NS          (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
+#define HELLO_NS            (5000 * NS_PER_MS) /* from accepted to UP */
+#define UNAUTHENTICATED_MAX 64u
+#define NOTSENT_LEN         (128u * 1024u)
 
 /* The pause between two twin probes is a quarter of the uptime, within these bounds. */
 #define PROBE_PART   4u
@@ -32,7 +32,7 @@ static void on_connection(uv_stream_t *server, int st);
 static void on_connect(uv_connect_t *connect, int st);
 static struct link *create_link(struct links *links, enum link_state state, struct tls *tls);
 static void set_socket_options(struct link *link);
-static void drop_oldest_stranger(struct links *links);
+static void drop_oldest_unauthenticated(struct links *links);
 static bool find_descriptor(struct links *links, const char *address, bool dialled);
 static bool mute(const struct links *links, const struct tls *tls);
 static bool lives_no_more(const struct links *links, const struct link_target *target);
@@ -150,8 +150,8 @@ static void on_connection(uv_stream_t *server, int st)
     if (st != 0 || links->closing) {
         return;
     }
-    if (links->stranger_count >= STRANGERS_MAX) {
-        drop_oldest_stranger(links);
+    if (links->unauthenticated_count >= UNAUTHENTICATED_MAX) {
+        drop_oldest_unauthenticated(links);
     }
     bool room = find_descriptor(links, "", false);
     bool anonymous = links->sealed && links->tls == NULL;
@@ -167,8 +167,8 @@ static void on_connection(uv_stream_t *server, int st)
     if (links->has_secret) {
         channel_use_secret(link->channel, &links->secret);
     }
-    list_append(&links->strangers, &link->stranger);
-    links->stranger_count++;
+    list_append(&links->unauthenticated, &link->unauthenticated_link);
+    links->unauthenticated_count++;
     if (uv_accept(server, channel_stream(link->channel)) != 0) {
         link_close(link, false);
         return;
@@ -185,18 +185,18 @@ static void on_connection(uv_stream_t *server, int st)
 }
 
 /* The oldest had the longest time to say who it is: a peer needs one round trip. */
-static void drop_oldest_stranger(struct links *links)
+static void drop_oldest_unauthenticated(struct links *links)
 {
-    struct list *oldest = list_first(&links->strangers);
+    struct list *oldest = list_first(&links->unauthenticated);
     links->stats.refused++;
-    link_close(CONTAINER_OF(oldest, struct link, stranger), false);
+    link_close(CONTAINER_OF(oldest, struct link, unauthenticated_link), false);
 }
 
 /* Make room for one more connection; where there is none the owner is told. */
 static bool find_descriptor(struct links *links, const char *address, bool dialled)
 {
-    if (links->connection_count >= links->connections_max && links->stranger_count > 0) {
-        drop_oldest_stranger(links);
+    if (links->connection_count >= links->connections_max && links->unauthenticated_count > 0) {
+        drop_oldest_unauthenticated(links);
     }
     if (links->connection_count < links->connections_max) {
         return true;
@@ -218,7 +218,7 @@ static struct link *create_link(struct links *links, enum link_state state, stru
     link->state = state;
     list_init(&link->link);
     list_init(&link->dirty);
-    list_init(&link->stranger);
+    list_init(&link->unauthenticated_link);
     list_init(&link->bulk);
     list_append(&links->all, &link->link);
     links->connection_count++;

@@ -67,14 +67,14 @@ void links_ask_to_join(struct links *links, struct slice payload)
     CHECK(!buf_overflown(&links->join));
 }
 
-void links_answer(struct links *links, uint64_t guest, struct slice payload)
+void links_answer(struct links *links, uint64_t joiner, struct slice payload)
 {
     struct list *at;
     struct list *after;
-    LIST_FOR_EACH(at, after, &links->strangers)
+    LIST_FOR_EACH(at, after, &links->unauthenticated)
     {
-        struct link *link = CONTAINER_OF(at, struct link, stranger);
-        if (link->guest == guest && link->state == LINK_STATE_EXPECTING) {
+        struct link *link = CONTAINER_OF(at, struct link, unauthenticated_link);
+        if (link->joiner == joiner && link->state == LINK_STATE_EXPECTING) {
             buf_clear(&links->scratch);
             link_frame_head(FRAME_TYPE_JOIN_REPLY, payload.len, &links->scratch);
             channel_send(link->channel, buf_slice(&links->scratch));
@@ -90,7 +90,7 @@ void link_on_handshake_frame(struct link *link, const struct link_frame *frame)
     bool is_hello = link->state == LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_HELLO;
     bool welcome = link->state == LINK_STATE_HANDSHAKE && frame->type == FRAME_TYPE_WELCOME;
     struct link_hello hello;
-    bool fits = (is_hello || welcome) && link->guest == 0 &&
+    bool fits = (is_hello || welcome) && link->joiner == 0 &&
                 link_frame_read_hello(frame->payload, &hello) == STATUS_OK;
     if (fits && is_hello && hello.claims) {
         report_claim(link, hello.identity.id);
@@ -115,10 +115,10 @@ void link_on_handshake_frame(struct link *link, const struct link_frame *frame)
 static void take_join(struct link *link, const struct link_frame *frame)
 {
     struct links *links = link->links;
-    bool stranger = channel_is_sealed(link->channel) && channel_peer_id(link->channel) == 0;
-    if (link->state == LINK_STATE_EXPECTING && stranger && link->guest == 0) {
-        link->guest = ++links->last_guest;
-        links->callbacks.on_join(links->callbacks.ctx, link->guest, frame->payload);
+    bool unauthenticated = channel_is_sealed(link->channel) && channel_peer_id(link->channel) == 0;
+    if (link->state == LINK_STATE_EXPECTING && unauthenticated && link->joiner == 0) {
+        link->joiner = ++links->last_joiner;
+        links->callbacks.on_join(links->callbacks.ctx, link->joiner, frame->payload);
     } else if (link->state == LINK_STATE_HANDSHAKE && links_joining(links) &&
                frame->type == FRAME_TYPE_JOIN_REPLY) {
         char text[ADDRESS_TEXT_LEN] = "";

@@ -25,9 +25,10 @@ void link_move(struct link *link, enum link_state state)
     link->state = state;
     links->connection_count -= state == LINK_STATE_CLOSED ? 1 : 0;
     link_send_rest(link);
-    if (list_linked(&link->stranger) && (state == LINK_STATE_UP || state == LINK_STATE_CLOSED)) {
-        list_remove(&link->stranger);
-        links->stranger_count--;
+    if (list_linked(&link->unauthenticated_link) &&
+        (state == LINK_STATE_UP || state == LINK_STATE_CLOSED)) {
+        list_remove(&link->unauthenticated_link);
+        links->unauthenticated_count--;
     }
 }
 

@@ -45,18 +45,18 @@ struct link {
     struct channel *channel;
     uv_connect_t connect;
     enum link_state state;
-    bool dialled;               /* by us */
-    bool probes;                /* only whether the peer lives there */
-    bool asks;                  /* who is there, as a probe does */
-    bool claims;                /* see claims_peer in links.h */
-    struct address address;     /* that we dialled */
-    struct link_target *target; /* borrowed; whom we dialled, or, while UP, the peer */
-    struct list link;           /* in links->all */
-    struct list dirty;          /* in links->dirty */
-    struct list stranger;       /* in links->strangers */
-    struct list bulk;           /* frames that wait behind all others */
+    bool dialled;                     /* by us */
+    bool probes;                      /* only whether the peer lives there */
+    bool asks;                        /* who is there, as a probe does */
+    bool claims;                      /* see claims_peer in links.h */
+    struct address address;           /* that we dialled */
+    struct link_target *target;       /* borrowed; whom we dialled, or, while UP, the peer */
+    struct list link;                 /* in links->all */
+    struct list dirty;                /* in links->dirty */
+    struct list unauthenticated_link; /* in links->strangers */
+    struct list bulk;                 /* frames that wait behind all others */
     size_t bulk_len;
-    uint64_t guest;                  /* number of a stranger that has sent its JOIN; else 0 */
+    uint64_t joiner;                 /* number of a stranger that has sent its JOIN; else 0 */
     uint64_t peer_id;                /* while UP */
     uint64_t peer_instance;          /* while UP */
     uint64_t deadline_ns;            /* of everything before UP, and of LEAVING */
@@ -92,9 +92,9 @@ struct links {
     void *closed_ctx;
     struct conn_pool pool;
     struct link_self self;
-    struct buf join;     /* payload; empty: greet */
-    uint64_t last_guest; /* numbers of strangers */
-    uint64_t instance;   /* random, of this run: tells a restarted peer from one that dials twice */
+    struct buf join;      /* payload; empty: greet */
+    uint64_t last_joiner; /* numbers of strangers */
+    uint64_t instance; /* random, of this run: tells a restarted peer from one that dials twice */
     char address[ADDRESS_TEXT_LEN]; /* empty: see links_move() */
     struct link_targets targets;
     struct link_target twin_probe; /* `wanted` while it is dialled; in no list of `targets` */
@@ -105,8 +105,8 @@ struct links {
     bool held;                          /* see links_hold() */
     struct list all;
     struct list dirty;
-    struct list strangers; /* accepted, not UP; oldest first */
-    unsigned stranger_count;
+    struct list unauthenticated; /* accepted, not UP; oldest first */
+    unsigned unauthenticated_count;
     uint32_t connection_count; /* links that are not CLOSED */
     uint32_t connections_max;
     struct loop_timer *timer;

@@ -108,8 +108,8 @@ bool link_admits(struct link *link, const struct link_hello *hello)
         return true;
     }
     uint64_t now_ns = loop_now_ns(links->loop);
-    struct twin_process newcomer = process_of(hello);
-    enum twin_verdict verdict = twin_decide(&target->up->incumbent, &newcomer, now_ns);
+    struct twin_process new_process = process_of(hello);
+    enum twin_verdict verdict = twin_decide(&target->up->incumbent, &new_process, now_ns);
     if (verdict == TWIN_VERDICT_ADMIT) {
         return true;
     }

@@ -56,7 +56,7 @@ enum status links_open(struct loop *loop, const struct link_config *config,
     link_targets_init(&links->targets);
     list_init(&links->all);
     list_init(&links->dirty);
-    list_init(&links->strangers);
+    list_init(&links->unauthenticated);
     buf_init(&links->scratch, LINK_FRAME_HELLO_LEN_MAX + LINK_FRAME_HEADER_LEN);
     buf_init(&links->join, LINK_FRAME_HELLO_LEN_MAX);
     conn_pool_init(&links->pool, loop, INPUT_LEN_MAX);
@@ -119,11 +119,12 @@ void links_set_secret(struct links *links, const struct tls_secret *secret)
     links->secret = *secret;
 }
 
-bool links_guest_has_secret(const struct links *links, uint64_t guest)
+bool links_joiner_has_secret(const struct links *links, uint64_t joiner)
 {
-    for (const struct list *at = links->strangers.next; at != &links->strangers; at = at->next) {
-        const struct link *link = CONTAINER_OF_CONST(at, struct link, stranger);
-        if (link->guest == guest) {
+    for (const struct list *at = links->unauthenticated.next; at != &links->unauthenticated;
+         at = at->next) {
+        const struct link *link = CONTAINER_OF_CONST(at, struct link, unauthenticated_link);
+        if (link->joiner == joiner) {
             return channel_proves_secret(link->channel);
         }
     }

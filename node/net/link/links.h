@@ -59,8 +59,8 @@ struct link_callbacks {
                            const char *address);
 
     /* A stranger with a join token asks for a certificate, in the payload of a JOIN. To be answered
-     * by links_answer(), now or later; `guest` is its number. */
-    void (*on_join)(void *ctx, uint64_t guest, struct slice payload);
+     * by links_answer(), now or later; `joiner` is its number. */
+    void (*on_join)(void *ctx, uint64_t joiner, struct slice payload);
 
     /* The seed at that address has answered what links_ask_to_join() asks. */
     void (*on_joined)(void *ctx, const char *address, struct slice payload);
@@ -126,14 +126,14 @@ void links_set_tls(struct links *links, struct tls *tls);
 void links_set_secret(struct links *links, const struct tls_secret *secret);
 
 /* Whether that stranger of on_join has proved that it has the secret. */
-bool links_guest_has_secret(const struct links *links, uint64_t guest);
+bool links_joiner_has_secret(const struct links *links, uint64_t joiner);
 
 /* Seeds are not greeted but asked for a certificate, with this payload of a JOIN, until this node
  * belongs to a cluster. Copies it. */
 void links_ask_to_join(struct links *links, struct slice payload);
 
 /* Answer a stranger with the payload of a JOIN_REPLY; nothing happens if it is gone. */
-void links_answer(struct links *links, uint64_t guest, struct slice payload);
+void links_answer(struct links *links, uint64_t joiner, struct slice payload);
 
 /* Where we are reached (IP:PORT, the port filled in); "" as long as that is not known, when nobody
  * is dialled or heard. */

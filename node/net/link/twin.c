@@ -6,7 +6,7 @@
 #define DRIFT_PART 8u
 
 static bool started_first(const struct twin_incumbent *incumbent,
-                          const struct twin_process *newcomer, uint64_t now_ns);
+                          const struct twin_process *new_process, uint64_t now_ns);
 
 void twin_incumbent_init(struct twin_incumbent *incumbent, const struct twin_process *process,
                          uint64_t now_ns)
@@ -14,19 +14,20 @@ void twin_incumbent_init(struct twin_incumbent *incumbent, const struct twin_pro
     *incumbent = (struct twin_incumbent){.process = *process, .hello_ns = now_ns};
 }
 
-enum twin_verdict twin_decide(struct twin_incumbent *incumbent, const struct twin_process *newcomer,
-                              uint64_t now_ns)
+enum twin_verdict twin_decide(struct twin_incumbent *incumbent,
+                              const struct twin_process *new_process, uint64_t now_ns)
 {
-    if (newcomer->instance == incumbent->process.instance ||
-        started_first(incumbent, newcomer, now_ns)) {
+    if (new_process->instance == incumbent->process.instance ||
+        started_first(incumbent, new_process, now_ns)) {
         return TWIN_VERDICT_ADMIT;
     }
-    if (incumbent->rival_since_ns == 0 || incumbent->rival_instance != newcomer->instance) {
-        incumbent->rival_instance = newcomer->instance;
+    if (incumbent->rival_since_ns == 0 || incumbent->rival_instance != new_process->instance) {
+        incumbent->rival_instance = new_process->instance;
         incumbent->rival_since_ns = now_ns;
     }
     uint64_t known_ns = now_ns - incumbent->rival_since_ns;
-    uint64_t ran_ns = max_u64(known_ns, newcomer->uptime_ns - newcomer->uptime_ns / DRIFT_PART);
+    uint64_t ran_ns =
+        max_u64(known_ns, new_process->uptime_ns - new_process->uptime_ns / DRIFT_PART);
     if (incumbent->alive_ns != 0 && now_ns - incumbent->alive_ns <= ran_ns) {
         return TWIN_VERDICT_STOP;
     }
@@ -50,8 +51,8 @@ void twin_answered(struct twin_incumbent *incumbent)
 }
 
 static bool started_first(const struct twin_incumbent *incumbent,
-                          const struct twin_process *newcomer, uint64_t now_ns)
+                          const struct twin_process *new_process, uint64_t now_ns)
 {
-    uint64_t then_ns = sub_or_zero_u64(newcomer->uptime_ns, now_ns - incumbent->hello_ns);
+    uint64_t then_ns = sub_or_zero_u64(new_process->uptime_ns, now_ns - incumbent->hello_ns);
     return incumbent->process.has_uptime && then_ns > incumbent->process.uptime_ns;
 }

@@ -53,8 +53,8 @@ void twin_incumbent_init(struct twin_incumbent *incumbent, const struct twin_pro
                          uint64_t now_ns);
 
 /* A greeting with the incumbent's node id came over another connection. */
-enum twin_verdict twin_decide(struct twin_incumbent *incumbent, const struct twin_process *newcomer,
-                              uint64_t now_ns);
+enum twin_verdict twin_decide(struct twin_incumbent *incumbent,
+                              const struct twin_process *new_process, uint64_t now_ns);
 
 /* After WAIT. True: send the incumbent a challenge now. One is open at a time. */
 bool twin_challenge(struct twin_incumbent *incumbent, uint64_t now_ns);

@@ -24,7 +24,7 @@
 #define ALERT_FROM     SSL_AD_REASON_OFFSET /* reasons from here on were said by the other end */
 
 #define SECURITY_LEVEL_MAX 3 /* 128 bits, which P-256, X25519 and AES-128 have */
-#define HANDSHAKE_LEN_MAX  (4u * TLS_STRANGER_LEN_MAX) /* more than one end says at once */
+#define HANDSHAKE_LEN_MAX  (4u * TLS_UNAUTHENTICATED_LEN_MAX) /* more than one end says at once */
 
 #define SECRET_NAME  "tenure bootstrap 1" /* the key's identity, which travels in clear */
 #define DECODED_NAME "tenure bootstrap 2" /* the identity of the secret's decoded key */
@@ -352,7 +352,7 @@ static const char *set_up_context(SSL_CTX *context)
     (void)SSL_CTX_set_options(context, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
 #endif
     (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-    (void)SSL_CTX_set_max_cert_list(context, TLS_STRANGER_LEN_MAX);
+    (void)SSL_CTX_set_max_cert_list(context, TLS_UNAUTHENTICATED_LEN_MAX);
     SSL_CTX_set_msg_callback(context, on_tls_message);
     /* An authority that was itself signed by somebody may be the one that counts. */
     CHECK(X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN) == 1);
@@ -802,7 +802,8 @@ enum status tls_session_receive(struct tls_session *session, struct slice bytes,
     while (session->status == STATUS_OK && bytes.len > 0) {
         session->input = bytes;
         if (!session->ready) {
-            session->input.len = min_u64(bytes.len, TLS_STRANGER_LEN_MAX - session->received_len);
+            session->input.len =
+                min_u64(bytes.len, TLS_UNAUTHENTICATED_LEN_MAX - session->received_len);
             const char *why = mistrust(session, session->input);
             uint8_t first = session->head[0];
             if (first != SSL3_RT_HANDSHAKE && first != SSL3_RT_ALERT) {

@@ -12,15 +12,15 @@
  * pre-shared key with a key exchange (RFC 8446, section 2.2). The secret itself never travels.
  *
  * Strangers are cheap: a first message of more than TLS_HANDSHAKE_LEN_MAX bytes, more than
- * TLS_STRANGER_LEN_MAX bytes before it is known who sends them, a key that is costly to read
+ * TLS_UNAUTHENTICATED_LEN_MAX bytes before it is known who sends them, a key that is costly to read
  * (key_screen.h), and any attempt to agree on keys again end the session. */
 #ifndef NODE_NET_TLS_SESSION_H_
 #define NODE_NET_TLS_SESSION_H_
 
 #include "node/net/tls/anchor.h"
 
-#define TLS_HANDSHAKE_LEN_MAX 4096u
-#define TLS_STRANGER_LEN_MAX  8192u
+#define TLS_HANDSHAKE_LEN_MAX       4096u
+#define TLS_UNAUTHENTICATED_LEN_MAX 8192u
 
 /* How long `len` bytes can get when they are sealed (RFC 8446, section 5.2), and how much can
  * become readable with `len` more of them: the rest of a record may have been all that was missing.

@@ -386,7 +386,7 @@ static void test_tls_session__two_authorities_count_at_one_time_U5(void **state)
 static void test_tls_session__much_may_follow_the_greeting_in_one_read(void **state)
 {
     (void)state;
-    static const uint8_t message[3 * TLS_STRANGER_LEN_MAX];
+    static const uint8_t message[3 * TLS_UNAUTHENTICATED_LEN_MAX];
     struct bench bench;
     bench_init(&bench);
     struct tls_options five = options_of(&bench.five, &bench.authority);
@@ -505,7 +505,7 @@ static void test_tls_session__strangers_are_cheap_X7(void **state)
         len += sizeof drop;
     }
     assert_int_equal(status, STATUS_MALFORMED);
-    assert_true(len <= TLS_STRANGER_LEN_MAX + sizeof drop);
+    assert_true(len <= TLS_UNAUTHENTICATED_LEN_MAX + sizeof drop);
     end_close(&bench.listener);
     bench_deinit(&bench);
 }
