@@ -58,7 +58,7 @@ static enum status item_validate(const struct item_shape *shape, const struct ke
                                  struct violation *out_violation);
 static enum status identity_validate(const struct op *op, struct violation *out_violation);
 static enum status floor_validate(const struct op *op, struct violation *out_violation);
-static enum status birth_validate(const struct op *op, struct violation *out_violation);
+static enum status bootstrap_validate(const struct op *op, struct violation *out_violation);
 static enum status configure_validate(const struct op *op, struct violation *out_violation);
 static enum status invite_validate(const struct op *op, struct violation *out_violation);
 static enum status setting_validate(unsigned idx, uint64_t value, struct violation *out_violation);
@@ -217,7 +217,7 @@ static enum status cluster_op_validate(const struct op *op, uint32_t fields,
     if ((fields & OP_FIELD_TARGET_SEQUENCE) != 0 && op->target_sequence == 0) {
         return refuse_u64("sequence", 0, RULE_AT_LEAST_1, out_violation);
     }
-    return (fields & OP_FIELD_FIRST_SETTINGS) != 0 ? birth_validate(op, out_violation)
+    return (fields & OP_FIELD_FIRST_SETTINGS) != 0 ? bootstrap_validate(op, out_violation)
            : (fields & OP_FIELD_SETTINGS) != 0     ? configure_validate(op, out_violation)
            : (fields & OP_FIELD_INVITE) != 0       ? invite_validate(op, out_violation)
            : (fields & OP_FIELD_CLUSTER_ID) != 0   ? identity_validate(op, out_violation)
@@ -325,12 +325,12 @@ static enum status floor_validate(const struct op *op, struct violation *out_vio
 }
 
 /* The first format has no room for what was added to the settings since. */
-static enum status birth_validate(const struct op *op, struct violation *out_violation)
+static enum status bootstrap_validate(const struct op *op, struct violation *out_violation)
 {
     struct settings wanted = op->settings;
-    struct settings born = settings_default();
-    for (unsigned i = SETTINGS_AT_BIRTH_COUNT; i < SETTINGS_COUNT; i++) {
-        if (*settings_at(&wanted, i) != *settings_at(&born, i)) {
+    struct settings initial = settings_default();
+    for (unsigned i = INITIAL_SETTINGS_COUNT; i < SETTINGS_COUNT; i++) {
+        if (*settings_at(&wanted, i) != *settings_at(&initial, i)) {
             return refuse_u64(settings_name(i), *settings_at(&wanted, i), RULE_NOT_HERE,
                               out_violation);
         }

@@ -302,8 +302,8 @@ static void encode_cluster_fields(const struct op *op, uint32_t fields, struct b
     }
     struct settings all = op->settings;
     if ((fields & OP_FIELD_FIRST_SETTINGS) != 0) {
-        mp_write_array(out, SETTINGS_AT_BIRTH_COUNT);
-        for (unsigned i = 0; i < SETTINGS_AT_BIRTH_COUNT; i++) {
+        mp_write_array(out, INITIAL_SETTINGS_COUNT);
+        for (unsigned i = 0; i < INITIAL_SETTINGS_COUNT; i++) {
             mp_write_u64(out, *settings_at(&all, i));
         }
     }
@@ -446,8 +446,8 @@ static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, str
     }
     if ((fields & OP_FIELD_FIRST_SETTINGS) != 0) {
         out_op->settings = settings_default();
-        mp_read_array_of(reader, SETTINGS_AT_BIRTH_COUNT);
-        for (unsigned i = 0; i < SETTINGS_AT_BIRTH_COUNT; i++) {
+        mp_read_array_of(reader, INITIAL_SETTINGS_COUNT);
+        for (unsigned i = 0; i < INITIAL_SETTINGS_COUNT; i++) {
             *settings_at(&out_op->settings, i) = mp_read_u64(reader);
         }
     }

@@ -126,9 +126,9 @@ const struct cluster_identity *fsm_identity(const struct fsm *fsm)
     return &fsm->identity;
 }
 
-bool fsm_born(const struct fsm *fsm)
+bool fsm_bootstrapped(const struct fsm *fsm)
 {
-    return fsm->born;
+    return fsm->bootstrapped;
 }
 
 uint32_t fsm_format(const struct fsm *fsm)
@@ -152,7 +152,7 @@ uint64_t fsm_digest(const struct fsm *fsm)
     const struct cluster_identity *identity = &fsm->identity;
     const struct settings *settings = &fsm->settings;
     uint64_t numbers[] = {
-        fsm->born,
+        fsm->bootstrapped,
         hash64(0, identity->id, CLUSTER_ID_LEN),
         identity->generation,
         identity->generation_random,
@@ -219,7 +219,7 @@ static void apply_command(struct fsm *fsm, const struct command *command, fsm_re
     buf_clear(&fsm->grants);
     fsm->grant_count = 0;
     struct slice answer;
-    if (!fsm->born && kind != OP_KIND_BIRTH) {
+    if (!fsm->bootstrapped && kind != OP_KIND_BOOTSTRAP) {
         answer = answer_status(fsm, kind, STATUS_UNINITIALISED);
     } else if (op_kind_numbered(kind)) {
         answer = answer_numbered(fsm, command);
@@ -323,8 +323,8 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     case OP_KIND_SETTLE:
         fsm_apply_settle(fsm, op, out_result);
         return;
-    case OP_KIND_BIRTH:
-        fsm_apply_birth(fsm, op, out_result);
+    case OP_KIND_BOOTSTRAP:
+        fsm_apply_bootstrap(fsm, op, out_result);
         return;
     case OP_KIND_CONFIGURE:
         fsm_apply_configure(fsm, op);

@@ -49,7 +49,7 @@ const struct settings *fsm_settings(const struct fsm *fsm);
 
 /* The zero identity before birth. */
 const struct cluster_identity *fsm_identity(const struct fsm *fsm);
-bool fsm_born(const struct fsm *fsm);
+bool fsm_bootstrapped(const struct fsm *fsm);
 
 /* Who may still join with a token; ended ones are among them until the next command forgets them.
  * Valid until the next fsm_apply. */

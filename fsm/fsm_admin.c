@@ -52,13 +52,13 @@ void fsm_apply_settle(struct fsm *fsm, const struct op *op, struct result *out_r
     out_result->settled_ended = outcome->ended;
 }
 
-void fsm_apply_birth(struct fsm *fsm, const struct op *op, struct result *out_result)
+void fsm_apply_bootstrap(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
-    if (fsm->born) {
+    if (fsm->bootstrapped) {
         out_result->status = STATUS_INVALID;
         return;
     }
-    fsm->born = true;
+    fsm->bootstrapped = true;
     fsm_set_settings(fsm, &op->settings);
     begin_anew(fsm, op);
 }

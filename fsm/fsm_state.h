@@ -12,7 +12,7 @@
 
 struct fsm {
     /* The state. All of it is in snapshot and digest, or follows from what is. */
-    bool born;
+    bool bootstrapped;
     /* The newest one that a command which was carried out needs: of a state that knows nothing
      * newer an older release makes the same digest, and can load its snapshot. */
     uint32_t format;
@@ -146,7 +146,7 @@ void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *
 void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_open_origin(struct fsm *fsm, struct result *out_result);
 void fsm_apply_settle(struct fsm *fsm, const struct op *op, struct result *out_result);
-void fsm_apply_birth(struct fsm *fsm, const struct op *op, struct result *out_result);
+void fsm_apply_bootstrap(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_loss(struct fsm *fsm, const struct op *op);
 void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_recover(struct fsm *fsm, const struct op *op, struct result *out_result);

@@ -98,7 +98,7 @@ const char *invariants_check_step(const struct fsm *before, const struct fsm *af
     if (after->format < before->format) {
         return "the format went back";
     }
-    if (before->born && !after->born) {
+    if (before->bootstrapped && !after->bootstrapped) {
         return "the bootstrap was undone";
     }
     if (after->table.forgotten.until_ms < before->table.forgotten.until_ms ||
@@ -142,7 +142,7 @@ static const char *check_scalars(const struct fsm *fsm)
     if (!list_empty(&fsm->table.loose) || !list_empty(&fsm->owners.loose)) {
         return "something was left untidied";
     }
-    if (!fsm->born && (fsm->table.namespaces.count > 0 || fsm->origins.origins.count > 0)) {
+    if (!fsm->bootstrapped && (fsm->table.namespaces.count > 0 || fsm->origins.origins.count > 0)) {
         return "the table has data before the bootstrap";
     }
     if (!expiry_sound(&fsm->table.due) || !expiry_sound(&fsm->table.ages) ||
@@ -506,7 +506,7 @@ static const char *check_silence(const struct fsm *fsm)
 static const char *check_format(const struct fsm *fsm)
 {
     const struct settings *settings = &fsm->settings;
-    const struct settings born = settings_default();
+    const struct settings initial = settings_default();
     if (fsm->format < FORMAT_FIRST || fsm->format > FORMAT_VERSION) {
         return "the format of the state is not known";
     }
@@ -514,8 +514,8 @@ static const char *check_format(const struct fsm *fsm)
         return "the invitations are out of order";
     }
     if (fsm->format < 2 &&
-        (fsm->invites.count > 0 || settings->standbys_wanted != born.standbys_wanted ||
-         settings->replace_after_ms != born.replace_after_ms)) {
+        (fsm->invites.count > 0 || settings->standbys_wanted != initial.standbys_wanted ||
+         settings->replace_after_ms != initial.replace_after_ms)) {
         return "the state holds more than its format";
     }
     if (fsm->format < 3 && invites_have_ephemeral(&fsm->invites)) {

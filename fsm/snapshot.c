@@ -217,7 +217,7 @@ static void write_head(const struct fsm *fsm, struct buf *out)
     mp_write_u64(out, fsm->index);
     mp_write_u64(out, fsm->clock_ms);
     mp_write_u64(out, fsm->token);
-    mp_write_bool(out, fsm->born);
+    mp_write_bool(out, fsm->bootstrapped);
     mp_write_bin(out, slice_from(fsm->identity.id, CLUSTER_ID_LEN));
     mp_write_u64(out, fsm->identity.generation);
     mp_write_u64(out, fsm->identity.generation_random);

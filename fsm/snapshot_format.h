@@ -37,7 +37,7 @@ static inline unsigned snapshot_head_count(uint32_t format)
 
 static inline unsigned snapshot_settings_count(uint32_t format)
 {
-    return format < 2 ? SETTINGS_AT_BIRTH_COUNT : SETTINGS_COUNT;
+    return format < 2 ? INITIAL_SETTINGS_COUNT : SETTINGS_COUNT;
 }
 
 /* Of body and header; the header is given as it stands before the checksum. */

@@ -258,7 +258,7 @@ static void load_head(struct loader *loader)
     fsm->index = mp_read_u64_within(reader, 0, COUNTER_MAX);
     fsm->clock_ms = mp_read_u64_within(reader, 0, CLOCK_MS_MAX);
     fsm->token = mp_read_u64_within(reader, 0, COUNTER_MAX);
-    fsm->born = mp_read_bool(reader);
+    fsm->bootstrapped = mp_read_bool(reader);
     struct cluster_identity identity = {0};
     struct slice id = mp_read_bin(reader);
     if (id.len == CLUSTER_ID_LEN) {

@@ -145,7 +145,7 @@ enum op_kind {
     /* What nodes ask of themselves. None of these is numbered. */
     OP_KIND_OPEN_ORIGIN = 9,
     OP_KIND_SETTLE = 10,
-    OP_KIND_BIRTH = 11,
+    OP_KIND_BOOTSTRAP = 11,
     OP_KIND_RESTORE = 13,
     OP_KIND_RECOVER = 14,
     /* What administrators and joining nodes ask, from any node: numbered like the first ones. */
@@ -185,7 +185,7 @@ struct settings {
 };
 
 #define SETTINGS_COUNT (sizeof(struct settings) / sizeof(uint64_t))
-#define SETTINGS_AT_BIRTH_COUNT                                                                    \
+#define INITIAL_SETTINGS_COUNT                                                                     \
     9u /* the first ones; a cluster is born with defaults of the rest                              \
         */
 

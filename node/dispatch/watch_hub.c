@@ -216,7 +216,8 @@ static enum status may_watch(struct watch_hub *hub)
     }
     /* A voter that was started again has a log, and a table once a leader has told it what of that
      * is committed. */
-    return fsm_born(fsm) || !view_route(hub->deps.view)->has_table ? STATUS_OK : STATUS_NO_LEADER;
+    return fsm_bootstrapped(fsm) || !view_route(hub->deps.view)->has_table ? STATUS_OK
+                                                                           : STATUS_NO_LEADER;
 }
 
 static void carry(struct watch_hub *hub, enum watch_step step, const struct watch_part *part)

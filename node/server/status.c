@@ -336,7 +336,7 @@ static void add_table_metrics(const struct status_sources *sources, struct field
     const struct fsm *fsm = replica_fsm(sources->context->replica);
     struct dispatch_view known;
     dispatch_view(sources->context->dispatch, &known);
-    if (fsm == NULL || !fsm_born(fsm) || known.spare) {
+    if (fsm == NULL || !fsm_bootstrapped(fsm) || known.spare) {
         return;
     }
     struct fsm_stats stats;
@@ -400,10 +400,10 @@ static void add_identity(const struct status_sources *sources, const struct repl
     (void)sources;
     char cluster[2 * CLUSTER_ID_LEN + 1];
     hex_encode(view->identity.id, CLUSTER_ID_LEN, cluster);
-    bool born = view->state != REPLICA_STATE_EMPTY;
-    fields_add_text(out, "cluster_id", born ? cluster : "");
+    bool bootstrapped = view->state != REPLICA_STATE_EMPTY;
+    fields_add_text(out, "cluster_id", bootstrapped ? cluster : "");
     fields_add_u64(out, "generation", view->identity.generation);
-    if (born) {
+    if (bootstrapped) {
         fields_add_id(out, "node_id", view->node_id);
     } else {
         fields_add_text(out, "node_id", "");
@@ -415,8 +415,8 @@ static void add_identity(const struct status_sources *sources, const struct repl
 static uint64_t voters_designed(const struct status_sources *sources)
 {
     const struct fsm *fsm = replica_fsm(sources->context->replica);
-    return fsm != NULL && fsm_born(fsm) ? fsm_settings(fsm)->voters_wanted
-                                        : sources->context->config.voters;
+    return fsm != NULL && fsm_bootstrapped(fsm) ? fsm_settings(fsm)->voters_wanted
+                                                : sources->context->config.voters;
 }
 
 static void add_health(const struct status_sources *sources, const struct replica_view *view,
@@ -535,7 +535,7 @@ static void add_table(const struct status_sources *sources, struct fields *out)
     fields_add_text(out, "digest", digest);
     fields_add_u64(out, "digest_index", fsm_index(fsm));
     add_digest_vote(sources, out);
-    if (fsm_born(fsm) && !known.spare) { /* a spare's table is missing or out of date */
+    if (fsm_bootstrapped(fsm) && !known.spare) { /* a spare's table is missing or out of date */
         add_table_counts(fsm, out);
     }
 }

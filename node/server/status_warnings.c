@@ -156,7 +156,7 @@ static bool detect_voters_fewer(const struct status_sources *sources, char out_w
     const struct fsm *fsm = replica_fsm(sources->context->replica);
     struct dispatch_view known;
     dispatch_view(sources->context->dispatch, &known);
-    if (fsm == NULL || !fsm_born(fsm) || known.spare || !known.ready) {
+    if (fsm == NULL || !fsm_bootstrapped(fsm) || known.spare || !known.ready) {
         return false;
     }
     unsigned listed = (unsigned)sources->context->config.bootstrap_expect;

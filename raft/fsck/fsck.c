@@ -239,7 +239,7 @@ static enum status read_snapshots(struct check *check)
 
 /* The first write of a birth is the term, the second the log. A node that died in between, and one
  * that has merely heard of term 1, have nothing that could be lost: both are new. */
-static void forget_unfinished_birth(struct check *check)
+static void forget_unfinished_bootstrap(struct check *check)
 {
     if (check->metadata_version[0] == 1 && check->metadata_version[1] == 0 &&
         check->state.term == 1 && check->state.vote == 0 && check->state.last_index == 0) {
@@ -370,7 +370,7 @@ enum status fsck(const char *dir, const struct fsck_options *options, struct dis
         status = options->before_loss(options->loss_ctx, out_detail);
     }
     if (status == STATUS_OK) {
-        forget_unfinished_birth(check);
+        forget_unfinished_bootstrap(check);
         status = carry_out(check);
     }
     if (status == STATUS_OK) {

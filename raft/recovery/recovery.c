@@ -162,7 +162,7 @@ static enum status describe(const struct fsm *fsm, struct recovery_found *found,
     fsm_stats(fsm, &stats);
     found->token = fsm_token(fsm);
     found->leases = stats.leases_own + stats.leases_del;
-    if (!fsm_born(fsm)) {
+    if (!fsm_bootstrapped(fsm)) {
         disk_say(detail, "it holds no lease table: its cluster was never bootstrapped");
         return STATUS_UNINITIALISED;
     }

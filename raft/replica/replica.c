@@ -40,7 +40,7 @@
 #define TRAILING_ENTRIES_MAX   8192u
 
 /* The log of a founder that has written libraft's configuration and not yet the birth. */
-#define UNBORN_INDEX_MAX 1u
+#define PRE_BOOTSTRAP_INDEX_MAX 1u
 
 #define WHY_LEN 256u /* of replica_open's text */
 
@@ -64,8 +64,8 @@ static enum status verify_entry(void *ctx, struct slice bytes, struct disk_detai
 static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why);
 static enum status verify_old_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why);
 static bool is_initial_voter(const struct disk_identity *identity);
-static enum status birth_prepare(struct replica *replica, const struct disk_state *state,
-                                 struct disk_detail *out_detail);
+static enum status bootstrap_prepare(struct replica *replica, const struct disk_state *state,
+                                     struct disk_detail *out_detail);
 static void on_guard_fatal(void *ctx, enum status status, const char *detail);
 static void on_disk_failure(void *ctx, enum status status, const char *detail);
 static void on_disk_report(void *ctx, const char *line);
@@ -103,7 +103,7 @@ enum status replica_open(const struct replica_config *config,
         replica->identity.node_id = config->backend_node_id;
         replica->identity.cluster = config->backend_identity;
         replica->identity.bootstrap.voters = replica->config.voters_wanted;
-        replica->birth_due = is_initial_voter(&replica->identity);
+        replica->bootstrap_due = is_initial_voter(&replica->identity);
     } else if (config->dir == NULL) {
         no_disk_init(&replica->no_disk, replica);
         replica->config.backend = &replica->no_disk;
@@ -211,9 +211,9 @@ struct replica_initial_voters replica_initial_voters(const struct replica *repli
 
 static enum status found(struct replica *replica, const struct disk_identity *identity)
 {
-    struct op birth = replica_birth_op(identity);
+    struct op bootstrap = replica_bootstrap_op(identity);
     struct violation violation;
-    if (op_validate(&birth, &violation) != STATUS_OK) {
+    if (op_validate(&bootstrap, &violation) != STATUS_OK) {
         return STATUS_INVALID;
     }
     enum status status = become(replica, identity, "init");
@@ -221,7 +221,7 @@ static enum status found(struct replica *replica, const struct disk_identity *id
         return status;
     }
     replica->config.voters_wanted = (unsigned)identity->bootstrap.voters;
-    replica->birth_due = true;
+    replica->bootstrap_due = true;
     return start_or_stop(replica, true);
 }
 
@@ -239,7 +239,7 @@ enum status replica_join_cluster(struct replica *replica, const struct cluster_i
     if (status != STATUS_OK) {
         return status;
     }
-    replica->birth_due = false;
+    replica->bootstrap_due = false;
     return start_or_stop(replica, false);
 }
 
@@ -332,12 +332,12 @@ static bool is_initial_voter(const struct disk_identity *identity)
 }
 
 /* Has this node still to write the birth, and does it know which? */
-static enum status birth_prepare(struct replica *replica, const struct disk_state *state,
-                                 struct disk_detail *out_detail)
+static enum status bootstrap_prepare(struct replica *replica, const struct disk_state *state,
+                                     struct disk_detail *out_detail)
 {
-    replica->birth_due =
-        is_initial_voter(&replica->identity) && state->last_index <= UNBORN_INDEX_MAX;
-    if (!replica->birth_due) {
+    replica->bootstrap_due =
+        is_initial_voter(&replica->identity) && state->last_index <= PRE_BOOTSTRAP_INDEX_MAX;
+    if (!replica->bootstrap_due) {
         return STATUS_OK;
     }
     if (state->term > 0 && state->last_index == 0) {
@@ -347,15 +347,15 @@ static enum status birth_prepare(struct replica *replica, const struct disk_stat
                        "term or a vote, but its log is missing");
         return STATUS_CORRUPT;
     }
-    struct op birth = replica_birth_op(&replica->identity);
+    struct op bootstrap = replica_bootstrap_op(&replica->identity);
     struct violation violation;
-    if (op_validate(&birth, &violation) != STATUS_OK) {
+    if (op_validate(&bootstrap, &violation) != STATUS_OK) {
         (void)snprintf(out_detail->text, sizeof out_detail->text,
                        "identity: this node began to bootstrap a cluster, but the bootstrap "
                        "settings are missing or invalid");
         return STATUS_CORRUPT;
     }
-    replica->config.voters_wanted = (unsigned)birth.settings.voters_wanted;
+    replica->config.voters_wanted = (unsigned)bootstrap.settings.voters_wanted;
     return STATUS_OK;
 }
 
@@ -476,7 +476,7 @@ static enum status start_disk(struct replica *replica, bool *bootstrap, struct r
     replica->adapter.decoder = NULL;
     command_decoder_destroy(decoder);
     if (status == STATUS_OK) {
-        status = birth_prepare(replica, &state, &detail);
+        status = bootstrap_prepare(replica, &state, &detail);
     }
     if (status == STATUS_OK) {
         status = disk_owner_record(replica->disk, &detail);
@@ -612,7 +612,8 @@ static enum status verify_entry(void *ctx, struct slice bytes, struct disk_detai
     }
     for (uint32_t i = 0; status == STATUS_OK && i < entry.command_count; i++) {
         const struct op *op = &entry.commands[i].op;
-        status = op->kind == OP_KIND_BIRTH ? verify_table(replica, &op->identity, out_why) : status;
+        status =
+            op->kind == OP_KIND_BOOTSTRAP ? verify_table(replica, &op->identity, out_why) : status;
     }
     return status;
 }

@@ -35,8 +35,9 @@
 static void leadership_won(struct replica *replica, uint64_t now_ns);
 static void leadership_lost(struct replica *replica);
 static void append_barrier(struct replica *replica, uint64_t now_ns);
-static void encode_birth(const struct replica *replica, struct buf *out);
-static void on_birth(struct replica_proposal *proposal, enum status status, struct slice result);
+static void encode_bootstrap(const struct replica *replica, struct buf *out);
+static void on_bootstrap(struct replica_proposal *proposal, enum status status,
+                         struct slice result);
 static void append_ready(struct replica *replica);
 static enum status append_entry(struct replica *replica, uint64_t now_ns, bool barrier);
 static int submit(struct replica *replica, struct replica_flight *flight,
@@ -60,10 +61,10 @@ void replica_entries_init(struct replica *replica)
     list_init(&replica->flights);
     list_init(&replica->spare_flights);
     buf_init(&replica->scratch_entry, ENTRY_LEN_MAX);
-    list_init(&replica->birth.link);
-    replica->birth.deadline_ns = UINT64_MAX;
-    replica->birth.cb = on_birth;
-    replica->birth.ctx = replica;
+    list_init(&replica->bootstrap.link);
+    replica->bootstrap.deadline_ns = UINT64_MAX;
+    replica->bootstrap.cb = on_bootstrap;
+    replica->bootstrap.ctx = replica;
 }
 
 void replica_entries_deinit(struct replica *replica)
@@ -156,13 +157,13 @@ static void append_barrier(struct replica *replica, uint64_t now_ns)
         return;
     }
     /* One of several founders may have a longer log without a birth. A second one does nothing. */
-    bool due = replica->birth_due || replica->identity.bootstrap.ids[0] != 0;
-    if (due && !fsm_born(replica->adapter.fsm)) {
+    bool due = replica->bootstrap_due || replica->identity.bootstrap.ids[0] != 0;
+    if (due && !fsm_bootstrapped(replica->adapter.fsm)) {
         struct buf bytes;
         buf_init(&bytes, ENTRY_LEN_TARGET);
-        encode_birth(replica, &bytes);
-        list_init(&replica->birth.link);
-        CHECK(batch_add(&replica->batch, buf_slice(&bytes), &replica->birth) == STATUS_OK);
+        encode_bootstrap(replica, &bytes);
+        list_init(&replica->bootstrap.link);
+        CHECK(batch_add(&replica->batch, buf_slice(&bytes), &replica->bootstrap) == STATUS_OK);
         buf_deinit(&bytes);
     }
     if (append_entry(replica, replica_now(replica), true) == STATUS_OK) {
@@ -172,26 +173,26 @@ static void append_barrier(struct replica *replica, uint64_t now_ns)
     }
 }
 
-struct op replica_birth_op(const struct disk_identity *identity)
+struct op replica_bootstrap_op(const struct disk_identity *identity)
 {
-    struct op birth = {
-        .kind = OP_KIND_BIRTH,
+    struct op bootstrap = {
+        .kind = OP_KIND_BOOTSTRAP,
         .identity = identity->cluster,
         .token_floor = identity->bootstrap.token_floor,
         .settings = settings_default(),
     };
-    birth.settings.voters_wanted = identity->bootstrap.voters;
-    return birth;
+    bootstrap.settings.voters_wanted = identity->bootstrap.voters;
+    return bootstrap;
 }
 
-static void encode_birth(const struct replica *replica, struct buf *out)
+static void encode_bootstrap(const struct replica *replica, struct buf *out)
 {
-    struct command birth = {.op = replica_birth_op(&replica->identity)};
-    command_encode(&birth, out);
+    struct command bootstrap = {.op = replica_bootstrap_op(&replica->identity)};
+    command_encode(&bootstrap, out);
 }
 
 /* The table tells whether the cluster is born; who asked has nothing to add. */
-static void on_birth(struct replica_proposal *proposal, enum status status, struct slice result)
+static void on_bootstrap(struct replica_proposal *proposal, enum status status, struct slice result)
 {
     (void)proposal;
     (void)status;

@@ -110,7 +110,7 @@ struct replica {
     struct raft_io no_disk; /* the backend, where there is no directory */
     struct fsm_adapter adapter;
     bool disk_started;
-    bool birth_due;             /* the log of this founder has no birth yet, or is a simulator's */
+    bool bootstrap_due;         /* the log of this founder has no birth yet, or is a simulator's */
     bool opening;               /* inside start(), or that failed: nothing is reported */
     enum status opening_status; /* what the guard said meanwhile */
     char opening_detail[256];
@@ -135,7 +135,7 @@ struct replica {
     struct list spare_flights;
     struct replica_flight *applying; /* whose results are coming */
     struct buf scratch_entry;
-    struct replica_proposal birth;
+    struct replica_proposal bootstrap;
     bool disk_full;
 
     struct read_index reads;
@@ -200,7 +200,7 @@ void replica_entries_deinit(struct replica *replica);
 void replica_entries_hooks(struct replica *replica, struct fsm_adapter_hooks *out_hooks);
 
 /* What the birth of the cluster that this identity founds says. */
-struct op replica_birth_op(const struct disk_identity *identity);
+struct op replica_bootstrap_op(const struct disk_identity *identity);
 
 /* Notice that leadership came or went. */
 void replica_entries_role(struct replica *replica, uint64_t now_ns);

@@ -268,7 +268,7 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
         }
     }
     out_view->leader = raft->state == RAFT_LEADER;
-    out_view->bootstrapping = replica->birth_due && !fsm_born(replica->adapter.fsm);
+    out_view->bootstrapping = replica->bootstrap_due && !fsm_bootstrapped(replica->adapter.fsm);
     out_view->serving = replica_serving(replica);
     out_view->transferring = raft_transferee(raft) != 0;
     out_view->changing = raft->configuration_uncommitted_index != 0;

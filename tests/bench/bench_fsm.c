@@ -259,7 +259,7 @@ static void name_everything(struct bench *bench)
 
 static void begin(struct bench *bench)
 {
-    struct command birth = {.op = {.kind = OP_KIND_BIRTH,
+    struct command birth = {.op = {.kind = OP_KIND_BOOTSTRAP,
                                    .identity = {.id = {1}, .generation = 1},
                                    .token_floor = 1700000000000ull * 1024,
                                    .settings = settings_default()}};

@@ -27,7 +27,7 @@ struct driver *driver_create(const struct settings *settings)
     driver->results = result_decoder_create();
     buf_init(&driver->bytes, MESSAGE_LEN_MAX);
     struct op birth = {
-        .kind = OP_KIND_BIRTH,
+        .kind = OP_KIND_BOOTSTRAP,
         .identity = driver_identity(1, 1),
         .token_floor = 1000,
         .settings = settings != NULL ? *settings : settings_default(),

@@ -393,7 +393,7 @@ static void test_command__voters_wanted_are_one_three_or_five(void **state)
 static void test_command__cluster_operations_need_an_identity(void **state)
 {
     (void)state;
-    static const enum op_kind kinds[] = {OP_KIND_BIRTH, OP_KIND_RESTORE, OP_KIND_RECOVER};
+    static const enum op_kind kinds[] = {OP_KIND_BOOTSTRAP, OP_KIND_RESTORE, OP_KIND_RECOVER};
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
         struct op op = {.kind = kinds[i], .settings = settings_default(),
                         .identity = {.id = {[15] = 1}, .generation = 1},
@@ -439,7 +439,7 @@ static void test_command__configure_says_what_it_changes(void **state)
 static void test_command__a_birth_sets_what_the_first_format_has(void **state)
 {
     (void)state;
-    struct op op = {.kind = OP_KIND_BIRTH,
+    struct op op = {.kind = OP_KIND_BOOTSTRAP,
                     .settings = settings_default(),
                     .identity = {.id = {1}, .generation = 1}};
     op.settings.voters_wanted = 5;

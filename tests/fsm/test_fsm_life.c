@@ -49,7 +49,7 @@ static void test_life__before_birth_everything_is_refused(void **state)
     driver.fsm = fsm_create();
     driver.index = 0;
     driver.sequence = 0;
-    assert_false(fsm_born(driver.fsm));
+    assert_false(fsm_bootstrapped(driver.fsm));
     assert_false(fsm_timed(driver.fsm));
     assert_true(fsm_next_due_ms(driver.fsm) == UINT64_MAX);
     struct key_item item;
@@ -82,7 +82,7 @@ static void test_life__birth_sets_identity_settings_and_token_floor(void **state
     settings.leases_max = 77;
     settings.voters_wanted = 5;
     struct driver *driver = driver_create(&settings);
-    assert_true(fsm_born(driver->fsm));
+    assert_true(fsm_bootstrapped(driver->fsm));
     assert_int_equal(fsm_identity(driver->fsm)->id[0], 1);
     assert_int_equal(fsm_identity(driver->fsm)->generation, 1);
     assert_int_equal(fsm_settings(driver->fsm)->leases_max, 77);
@@ -97,7 +97,7 @@ static void test_life__a_second_birth_is_refused_and_changes_nothing(void **stat
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k");
-    struct op birth = {.kind = OP_KIND_BIRTH,
+    struct op birth = {.kind = OP_KIND_BOOTSTRAP,
                        .identity = driver_identity(9, 1),
                        .token_floor = 1u << 30,
                        .settings = settings_default()};

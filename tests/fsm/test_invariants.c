@@ -181,7 +181,7 @@ static void test_invariants__of_two_states_in_order(void **state)
                             "something forgotten came back");
         *grow_only[i] = kept;
     }
-    before->born = false;
+    before->bootstrapped = false;
     assert_string_equal(invariants_check_step(driver->fsm, before), "the bootstrap was undone");
     fsm_destroy(before);
     driver_destroy(driver);

@@ -49,7 +49,7 @@ static struct fsm *born(struct result_decoder *results)
 {
     static const struct key_item key = {.key = {(const uint8_t *)"k", 1}};
     const struct command commands[] = {
-        {.op = {.kind = OP_KIND_BIRTH, .identity = {.id = {1}, .generation = 1},
+        {.op = {.kind = OP_KIND_BOOTSTRAP, .identity = {.id = {1}, .generation = 1},
                 .token_floor = ORIGIN_TOKEN_FLOOR, .settings = settings_default()}},
         {.op = {.kind = OP_KIND_OPEN_ORIGIN, .node_id = 1, .nonce = 1}},
         {.origin = ORIGIN_TOKEN_FLOOR + 1, .sequence = 1,

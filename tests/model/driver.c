@@ -214,7 +214,7 @@ static struct command read_command(struct driver *driver, char *text)
         fatal("empty command", "");
     }
     struct command command = {.op = {.kind = kind_of(name)}};
-    if (command.op.kind == OP_KIND_BIRTH) {
+    if (command.op.kind == OP_KIND_BOOTSTRAP) {
         command.op.settings = settings_default();
     }
     for (char *word = next_word(&rest, ' '); word != NULL; word = next_word(&rest, ' ')) {
@@ -329,7 +329,7 @@ static void put_result_body(const struct result *result)
     case OP_KIND_SETTLE:
         printf(" %d %d", result->settled_applied, result->settled_ended);
         return;
-    case OP_KIND_BIRTH:
+    case OP_KIND_BOOTSTRAP:
     case OP_KIND_CONFIGURE:
     case OP_KIND_RESTORE:
     case OP_KIND_RECOVER:
@@ -501,7 +501,7 @@ static void serve_info(const struct driver *driver)
     printf("%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %d %d %" PRIu64 " %" PRIu64
            " %" PRIu64 " %" PRIu64 " %" PRIu64,
            fsm_index(driver->fsm), fsm_clock_ms(driver->fsm), fsm_token(driver->fsm),
-           fsm_next_due_ms(driver->fsm), fsm_timed(driver->fsm), fsm_born(driver->fsm),
+           fsm_next_due_ms(driver->fsm), fsm_timed(driver->fsm), fsm_bootstrapped(driver->fsm),
            stats.leases_own, stats.leases_del, stats.tombstones, stats.origins, stats.outcomes);
 }
 

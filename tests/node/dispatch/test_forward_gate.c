@@ -154,7 +154,7 @@ static void test_forward_gate__only_what_routers_make_is_proposed(void **state)
         enum status status;
     } rows[] = {
         {OP_KIND_SETTLE, STATUS_OK},      {OP_KIND_OPEN_ORIGIN, STATUS_OK},
-        {OP_KIND_BIRTH, STATUS_DENIED},   {OP_KIND_CONFIGURE, STATUS_OK},
+        {OP_KIND_BOOTSTRAP, STATUS_DENIED},   {OP_KIND_CONFIGURE, STATUS_OK},
         {OP_KIND_RESTORE, STATUS_DENIED}, {OP_KIND_RECOVER, STATUS_DENIED},
         {OP_KIND_LOSS, STATUS_OK},
     };

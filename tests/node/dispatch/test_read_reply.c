@@ -59,7 +59,7 @@ static int set_up(void **state)
     assert_non_null(bed);
     bed->fsm = fsm_create();
     read_reply_init(&bed->answer);
-    struct command birth = {.op = {.kind = OP_KIND_BIRTH,
+    struct command birth = {.op = {.kind = OP_KIND_BOOTSTRAP,
                                    .identity = {.id = {1}, .generation = 1},
                                    .settings = settings_default()}};
     apply(bed, 1000, &birth);

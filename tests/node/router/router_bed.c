@@ -314,7 +314,7 @@ struct slice bed_holder(const struct bed *bed, const char *key)
 
 static void born(struct bed *bed)
 {
-    struct command command = {.op = {.kind = OP_KIND_BIRTH,
+    struct command command = {.op = {.kind = OP_KIND_BOOTSTRAP,
                                      .identity = {.id = {1}, .generation = 1},
                                      .token_floor = 1000,
                                      .settings = settings_default()}};

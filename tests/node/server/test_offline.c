@@ -116,7 +116,7 @@ static int set_up(void **state)
     (void)snprintf(place->snapshot, sizeof place->snapshot, "%s/snapshot", place->dir);
     (void)snprintf(place->data, sizeof place->data, "%s/data", place->dir);
     struct command birth = {
-        .op = {.kind = OP_KIND_BIRTH,
+        .op = {.kind = OP_KIND_BOOTSTRAP,
                .identity = {.id = {0xab}, .generation = 1, .generation_random = 7},
                .token_floor = 1000,
                .settings = settings_default()},

@@ -283,7 +283,7 @@ static void expect_one_piece(const char *dir)
         struct replica_view view;
         replica_view(node.replica, &view);
         const struct fsm *fsm = replica_fsm(node.replica);
-        assert_true(!fsm_born(fsm) || /* the old log: it waits for its majority */
+        assert_true(!fsm_bootstrapped(fsm) || /* the old log: it waits for its majority */
                     memcmp(fsm_identity(fsm), &view.identity, sizeof view.identity) == 0);
         disk_node_close(&node);
     } else {

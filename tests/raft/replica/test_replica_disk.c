@@ -150,7 +150,7 @@ static void expect_born(const char *dir, uint64_t token_floor)
     disk_node_wait_serving(&node);
     assert_false(founding(&node));
     const struct fsm *fsm = replica_fsm(node.replica);
-    assert_true(fsm_born(fsm));
+    assert_true(fsm_bootstrapped(fsm));
     assert_int_equal(fsm_settings(fsm)->voters_wanted, 5);
     assert_int_equal(fsm_token(fsm), token_floor);
     disk_node_close(&node);

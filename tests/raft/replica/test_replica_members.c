@@ -19,7 +19,7 @@ static void test_replica__a_cluster_of_one_is_born_and_serves(void **state)
     world_init_cluster(&world, 0);
     assert_true(world_run_until(&world, world_has_leader, 100));
     const struct fsm *fsm = replica_fsm(world.nodes[0].replica);
-    assert_true(fsm_born(fsm));
+    assert_true(fsm_bootstrapped(fsm));
     assert_memory_equal(fsm_identity(fsm)->id, world.nodes[0].identity.id, CLUSTER_ID_LEN);
     assert_true(fsm_token(fsm) >= 1000000);
     uint8_t random[40] = {1};
