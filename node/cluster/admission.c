@@ -46,8 +46,8 @@ struct admit_call {
     uint64_t peer_id;
 };
 
-static enum status judge(struct admission *admission, const struct frame_join *join,
-                         struct joiner *joiner, const char **out_why);
+static enum status validate_join(struct admission *admission, const struct frame_join *join,
+                                 struct joiner *joiner, const char **out_why);
 static void on_admitted(struct dispatch_call *call, const struct proto_reply *reply);
 static void welcome(struct joiner *joiner);
 static void send_away(const struct joiner *joiner, enum status status, const char *why);
@@ -103,7 +103,7 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
     admission->joiner_count++;
     const char *why = "";
     uint64_t now_ns = loop_now_ns(admission->context->loop);
-    st = judge(admission, &join, joiner, &why);
+    st = validate_join(admission, &join, joiner, &why);
     if (st == STATUS_OK && roster_is_member(admission->roster, joiner->node_id)) {
         LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "member_certified",
                   log_id("peer", joiner->node_id));
@@ -137,8 +137,8 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
 /* May it come in? Its uses are the state machine's to count, but whoever finds none left costs the
  * log nothing; nor is one lost to a cluster that has no room. Only who was invited hears who leads,
  * and has his request read. */
-static enum status judge(struct admission *admission, const struct frame_join *join,
-                         struct joiner *joiner, const char **out_why)
+static enum status validate_join(struct admission *admission, const struct frame_join *join,
+                                 struct joiner *joiner, const char **out_why)
 {
     struct replica_view view;
     replica_view(admission->context->replica, &view);

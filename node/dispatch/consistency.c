@@ -93,7 +93,7 @@ void consistency_turn(struct consistency *consistency)
     while (digest_vote_next_to_send(digest_vote, &word)) {
         notify_members(consistency, &word);
     }
-    if (digest_vote_judge(digest_vote, view_now_ns(consistency->deps.view)) ||
+    if (digest_vote_decide(digest_vote, view_now_ns(consistency->deps.view)) ||
         consistency->standing_changed) {
         consistency->standing_changed = false;
         replica_set_standing(consistency->deps.replica, standing_of(digest_vote->finding.verdict));

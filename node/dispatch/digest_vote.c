@@ -167,7 +167,7 @@ void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
     }
 }
 
-bool digest_vote_judge(struct digest_vote *digest_vote, uint64_t now_ns)
+bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
 {
     bool patience_ended = digest_vote->doubt_since_ns != 0 &&
                           now_ns >= digest_vote->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS;

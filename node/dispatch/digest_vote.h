@@ -113,9 +113,9 @@ void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
                          const struct digest_vote_word *word);
 
 /* Compare what was said since the last time. True when the verdict is another than before. */
-bool digest_vote_judge(struct digest_vote *digest_vote, uint64_t now_ns);
+bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns);
 
-/* When to call digest_vote_quiet() and digest_vote_judge() again; UINT64_MAX: only after an event.
+/* When to call digest_vote_quiet() and digest_vote_decide() again; UINT64_MAX: only after an event.
  */
 uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote);
 

@@ -25,8 +25,8 @@ struct forward_gate {
 static struct gate_peer *find(struct forward_gate *gate, uint64_t peer_id);
 static struct gate_peer *find_or_add(struct forward_gate *gate, uint64_t peer_id);
 static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id);
-static enum status judge_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
-                                 const struct forward_gate_self *self);
+static enum status validate_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
+                                    const struct forward_gate_self *self);
 
 struct forward_gate *forward_gate_create(void)
 {
@@ -72,9 +72,9 @@ bool forward_gate_suspects(const struct forward_gate *gate, uint64_t now_ns)
     return now_ns < gate->suspect_until_ns;
 }
 
-enum forward_verdict forward_gate_judge(struct forward_gate *gate, uint64_t peer_id,
-                                        const struct frame_forward *frame,
-                                        const struct forward_gate_self *self, uint64_t now_ns)
+enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t peer_id,
+                                           const struct frame_forward *frame,
+                                           const struct forward_gate_self *self, uint64_t now_ns)
 {
     struct gate_peer *peer = find_or_add(gate, peer_id);
     if (peer != NULL && frame->number <= peer->number) {
@@ -96,7 +96,7 @@ enum forward_verdict forward_gate_judge(struct forward_gate *gate, uint64_t peer
     } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {
         gate->why = STATUS_OVERLOADED;
     } else {
-        gate->why = judge_command(gate, peer_id, frame->command, self);
+        gate->why = validate_command(gate, peer_id, frame->command, self);
     }
     if (gate->why != STATUS_OK) {
         return FORWARD_VERDICT_REFUSE;
@@ -174,8 +174,8 @@ static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id)
 
 /* Only what a router makes: numbered operations, the opening of an origin, settles. The cluster's
  * own commands (birth and the like) are never forwarded. */
-static enum status judge_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
-                                 const struct forward_gate_self *self)
+static enum status validate_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
+                                    const struct forward_gate_self *self)
 {
     struct command command;
     enum status st = command_decode(gate->decoder, bytes, &command);

@@ -50,9 +50,9 @@ void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t
 /* True while what other hosts sent may have waited in a stall: refuse it as not done. */
 bool forward_gate_suspects(const struct forward_gate *gate, uint64_t now_ns);
 
-enum forward_verdict forward_gate_judge(struct forward_gate *gate, uint64_t peer_id,
-                                        const struct frame_forward *frame,
-                                        const struct forward_gate_self *self, uint64_t now_ns);
+enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t peer_id,
+                                           const struct frame_forward *frame,
+                                           const struct forward_gate_self *self, uint64_t now_ns);
 
 /* Why the last one was refused. */
 enum status forward_gate_why(const struct forward_gate *gate);

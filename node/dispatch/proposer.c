@@ -153,8 +153,8 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         .unreported = view_format(proposer->deps.view) == 0,
     };
     enum status st = STATUS_OK;
-    switch (forward_gate_judge(proposer->deps.gate, peer_id, &frame, &self,
-                               view_now_ns(proposer->deps.view))) {
+    switch (forward_gate_validate(proposer->deps.gate, peer_id, &frame, &self,
+                                  view_now_ns(proposer->deps.view))) {
     case FORWARD_VERDICT_DROP:
         proposer->deps.stats->forwards_refused++;
         return;

@@ -31,13 +31,13 @@ struct reconfig {
 };
 
 static void advance_call(struct reconfig *reconfig, struct reconfig_call *call);
-static void end_judged(struct reconfig *reconfig, struct reconfig_call *call);
+static void end_with_verdict(struct reconfig *reconfig, struct reconfig_call *call);
 static void ask(struct reconfig *reconfig, struct reconfig_call *call);
 static bool is_final(const struct reconfig_call *call);
 static bool may_have_begun(const struct reconfig_call *call);
 static void finish(struct reconfig *reconfig, struct reconfig_call *call, enum status status);
-static void judge(struct reconfig *reconfig, const struct reconfig_request *request,
-                  struct reconfig_verdict *out_verdict);
+static void validate_request(struct reconfig *reconfig, const struct reconfig_request *request,
+                             struct reconfig_verdict *out_verdict);
 static void await_majority(const struct reconfig *reconfig, const struct reconfig_request *request,
                            struct reconfig_verdict *verdict);
 static void take_step(struct reconfig *reconfig, const struct reconfig_request *request,
@@ -180,7 +180,7 @@ static void advance_call(struct reconfig *reconfig, struct reconfig_call *call)
     if (call->answered) {
         call->answered = false;
         if (is_final(call)) {
-            end_judged(reconfig, call);
+            end_with_verdict(reconfig, call);
             return;
         }
         call->request.begun = call->request.begun || call->verdict.status == STATUS_OK;
@@ -193,7 +193,7 @@ static void advance_call(struct reconfig *reconfig, struct reconfig_call *call)
 
 /* Another asking may have been accepted, and be carried out, though this one is refused. Not so of
  * a transfer: who is asked still leads, or leads now, and that is what became of it. */
-static void end_judged(struct reconfig *reconfig, struct reconfig_call *call)
+static void end_with_verdict(struct reconfig *reconfig, struct reconfig_call *call)
 {
     bool refused = call->verdict.status != STATUS_OK;
     if (refused && !call->request.begun && may_have_begun(call) &&
@@ -219,7 +219,7 @@ static void ask(struct reconfig *reconfig, struct reconfig_call *call)
     }
     const struct route *route = view_route(reconfig->deps.view);
     if (route->kind == ROUTE_KIND_SELF) {
-        judge(reconfig, &call->request, &call->verdict);
+        validate_request(reconfig, &call->request, &call->verdict);
         call->answered = true;
     } else if (route->kind == ROUTE_KIND_PEER) {
         struct frame_reconfig frame = {.ticket = call->ticket, .request = call->request};
@@ -276,7 +276,7 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
     }
     struct reconfig_verdict verdict = {.status = STATUS_DENIED};
     if (frame.request.kind == RECONFIG_KIND_LEAVE || !node_id_is_ephemeral(peer_id)) {
-        judge(reconfig, &frame.request, &verdict);
+        validate_request(reconfig, &frame.request, &verdict);
     }
     struct frame_reconfig_reply reply = {
         .ticket = frame.ticket,
@@ -299,8 +299,8 @@ uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t joiner_
     return reconfig_member_to_evict(&view, joiner_id);
 }
 
-static void judge(struct reconfig *reconfig, const struct reconfig_request *request,
-                  struct reconfig_verdict *out_verdict)
+static void validate_request(struct reconfig *reconfig, const struct reconfig_request *request,
+                             struct reconfig_verdict *out_verdict)
 {
     view_sync(reconfig->deps.view);
     if (!view_replica(reconfig->deps.view)->serving ||

@@ -26,14 +26,14 @@ struct rest {
     const struct roles_member *lost; /* a voter that is missed */
 };
 
-static void judge_transfer(const struct reconfig_request *request, const struct roles_view *view,
-                           uint64_t term, struct reconfig_verdict *out);
-static void judge_remove(const struct reconfig_request *request, const struct roles_view *view,
-                         struct reconfig_verdict *out);
-static void judge_replace(const struct reconfig_request *request, const struct roles_view *view,
-                          struct reconfig_verdict *out);
-static void judge_leave(const struct reconfig_request *request, const struct roles_view *view,
-                        struct reconfig_verdict *out);
+static void validate_transfer(const struct reconfig_request *request, const struct roles_view *view,
+                              uint64_t term, struct reconfig_verdict *out);
+static void validate_remove(const struct reconfig_request *request, const struct roles_view *view,
+                            struct reconfig_verdict *out);
+static void validate_replace(const struct reconfig_request *request, const struct roles_view *view,
+                             struct reconfig_verdict *out);
+static void validate_leave(const struct reconfig_request *request, const struct roles_view *view,
+                           struct reconfig_verdict *out);
 static void let_go(const struct reconfig_request *request, const struct roles_view *view,
                    struct reconfig_verdict *out);
 static const struct roles_member *find(const struct roles_view *view, uint64_t id);
@@ -50,16 +50,16 @@ void reconfig_validate(const struct reconfig_request *request, const struct role
     *out_verdict = (struct reconfig_verdict){0};
     switch (request->kind) {
     case RECONFIG_KIND_TRANSFER:
-        judge_transfer(request, view, term, out_verdict);
+        validate_transfer(request, view, term, out_verdict);
         break;
     case RECONFIG_KIND_REMOVE:
-        judge_remove(request, view, out_verdict);
+        validate_remove(request, view, out_verdict);
         break;
     case RECONFIG_KIND_REPLACE:
-        judge_replace(request, view, out_verdict);
+        validate_replace(request, view, out_verdict);
         break;
     case RECONFIG_KIND_LEAVE:
-        judge_leave(request, view, out_verdict);
+        validate_leave(request, view, out_verdict);
         break;
     }
     if (request->dry_run && out_verdict->status == STATUS_OK &&
@@ -113,8 +113,8 @@ static const char *why_not_heir(const struct roles_member *heir)
 
 /* The first leader that is not the one that was asked is its end. So is the one that was asked,
  * where it serves again: nobody is served while leadership is handed over in vain. */
-static void judge_transfer(const struct reconfig_request *request, const struct roles_view *view,
-                           uint64_t term, struct reconfig_verdict *out)
+static void validate_transfer(const struct reconfig_request *request, const struct roles_view *view,
+                              uint64_t term, struct reconfig_verdict *out)
 {
     if (request->term != 0 && request->term != term && !request->dry_run) {
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " leads now", view->self_id);
@@ -156,8 +156,8 @@ static void judge_transfer(const struct reconfig_request *request, const struct 
     }
 }
 
-static void judge_remove(const struct reconfig_request *request, const struct roles_view *view,
-                         struct reconfig_verdict *out)
+static void validate_remove(const struct reconfig_request *request, const struct roles_view *view,
+                            struct reconfig_verdict *out)
 {
     const struct roles_member *member = find(view, request->id);
     if (member == NULL && request->begun) {
@@ -175,8 +175,8 @@ static void judge_remove(const struct reconfig_request *request, const struct ro
     }
 }
 
-static void judge_replace(const struct reconfig_request *request, const struct roles_view *view,
-                          struct reconfig_verdict *out)
+static void validate_replace(const struct reconfig_request *request, const struct roles_view *view,
+                             struct reconfig_verdict *out)
 {
     const struct roles_member *member = find(view, request->id);
     bool votes = member != NULL && member->role == ROLE_VOTER;
@@ -201,8 +201,8 @@ static void judge_replace(const struct reconfig_request *request, const struct r
 
 /* Never done by this word: a leader that was replaced may not know of a member, which would end and
  * stay one for ever (hazard M11). */
-static void judge_leave(const struct reconfig_request *request, const struct roles_view *view,
-                        struct reconfig_verdict *out)
+static void validate_leave(const struct reconfig_request *request, const struct roles_view *view,
+                           struct reconfig_verdict *out)
 {
     const struct roles_member *member = find(view, request->id);
     struct rest rest;

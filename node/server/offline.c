@@ -101,7 +101,7 @@ struct asked {
 static enum word word_of(const char *text, const char **out_value);
 static enum status read_words(int argc, char **argv, struct asked *asked,
                               struct disk_detail *detail);
-static enum status judge(struct asked *asked, struct disk_detail *detail);
+static enum status validate_arguments(struct asked *asked, struct disk_detail *detail);
 static bool read_number(const char *text, uint64_t *out_number);
 static bool names_missing_path(const struct asked *asked);
 static enum status run(const struct asked *asked, struct offline_report *report,
@@ -209,11 +209,11 @@ static enum status read_words(int argc, char **argv, struct asked *asked,
         (void)snprintf(detail->text, sizeof detail->text, "%.200s: %s", argv[at - 1], why);
         return STATUS_INVALID;
     }
-    return judge(asked, detail);
+    return validate_arguments(asked, detail);
 }
 
 /* One mode, and nothing that means nothing with it. */
-static enum status judge(struct asked *asked, struct disk_detail *detail)
+static enum status validate_arguments(struct asked *asked, struct disk_detail *detail)
 {
     while (asked->values[asked->mode] == NULL) {
         asked->mode++;

@@ -269,8 +269,8 @@ enum status check_data_follows(struct check *check, size_t from, bool *out_follo
 }
 
 /* Segment number `idx` is damaged behind entry `end`: is it a tail? Then plan to cut it. */
-static enum status judge_damage(struct check *check, size_t idx, const struct segment_scan *scan,
-                                uint64_t end)
+static enum status classify_damage(struct check *check, size_t idx, const struct segment_scan *scan,
+                                   uint64_t end)
 {
     struct segment *segment = &check->segments[idx];
     const char *why = scan->why != NULL ? scan->why : "fewer entries than the name says";
@@ -345,7 +345,7 @@ static enum status read_segment(struct check *check, size_t idx, uint64_t *next)
                              "more entries than the name says");
     }
     if (scan.damaged || scan.count < wanted) {
-        status = judge_damage(check, idx, &scan, end);
+        status = classify_damage(check, idx, &scan, end);
         if (status != STATUS_OK) {
             return status;
         }

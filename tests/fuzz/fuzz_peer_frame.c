@@ -31,7 +31,7 @@ static void try_forward(struct slice payload, struct buf *again)
     struct forward_gate *forwarder = forward_gate_create();
     struct forward_gate_self self = {.leader = true, .serving = true, .term = frame.term};
     frame.left_ms |= 1;
-    if (forward_gate_judge(forwarder, 2, &frame, &self, 1) == FORWARD_VERDICT_ACCEPT) {
+    if (forward_gate_validate(forwarder, 2, &frame, &self, 1) == FORWARD_VERDICT_ACCEPT) {
         forward_gate_done(forwarder, 2);
     }
     forward_gate_destroy(forwarder);

@@ -16,8 +16,8 @@ static bool is_listed(const char *hosts, const char *name);
 static size_t len_without_root(const char *name, size_t len);
 static bool knows_password(const struct guard *guard, struct slice authorization);
 
-enum guard_verdict guard_judge(const struct guard *guard, struct slice host,
-                               struct slice authorization)
+enum guard_verdict guard_validate(const struct guard *guard, struct slice host,
+                                  struct slice authorization)
 {
     if (guard->password.len == 0 && !guard->is_loopback) {
         return GUARD_VERDICT_NO_PASSWORD_SET;

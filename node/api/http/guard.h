@@ -22,7 +22,7 @@ enum guard_verdict {
 };
 
 /* The values of the headers Host and Authorization; empty where one is absent. */
-enum guard_verdict guard_judge(const struct guard *guard, struct slice host,
-                               struct slice authorization);
+enum guard_verdict guard_validate(const struct guard *guard, struct slice host,
+                                  struct slice authorization);
 
 #endif

@@ -402,7 +402,8 @@ static void end_request(struct http_request *request)
 static bool passes_guard(struct http_request *request)
 {
     struct slice host = request->ca.len > 0 ? request->ca : header_or_empty(request, "Host");
-    switch (guard_judge(&request->http->guard, host, header_or_empty(request, "Authorization"))) {
+    switch (
+        guard_validate(&request->http->guard, host, header_or_empty(request, "Authorization"))) {
     case GUARD_VERDICT_ALLOWED:
         return true;
     case GUARD_VERDICT_FOREIGN_HOST:

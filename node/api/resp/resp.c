@@ -37,7 +37,7 @@ struct resp {
 
 static enum status prepare_port(const struct config *options, char *out_why,
                                 struct resp **out_resp);
-static const char *judge_options(const struct config *options, struct resp *resp);
+static const char *validate_options(const struct config *options, struct resp *resp);
 static bool load_files(const struct config *options, struct resp *resp, char *out_why);
 static enum status bind_port(struct resp *resp, bool checks_only, char *out_why, int *out_fd);
 static bool is_serving(void *ctx);
@@ -132,7 +132,7 @@ static enum status prepare_port(const struct config *options, char *out_why, str
 {
     struct resp *resp = xcalloc(1, sizeof *resp);
     resp->config.options = options;
-    const char *why = judge_options(options, resp);
+    const char *why = validate_options(options, resp);
     if (why != NULL) {
         (void)snprintf(out_why, RESP_WHY_LEN, "redis: %s: %s", options->redis, why);
     }
@@ -145,7 +145,7 @@ static enum status prepare_port(const struct config *options, char *out_why, str
 }
 
 /* Reads the address. NULL, or why the options do not fit together. */
-static const char *judge_options(const struct config *options, struct resp *resp)
+static const char *validate_options(const struct config *options, struct resp *resp)
 {
     bool has_tls = options->redis_tls_cert[0] != '\0';
     resp->is_unix = strchr(options->redis, '/') != NULL && strstr(options->redis, "://") == NULL;

@@ -79,7 +79,7 @@ static void log_one_way(struct discovery *discovery);
 static void forget_lost(struct discovery *discovery);
 static void forget_ephemeral(struct discovery *discovery);
 static void forget_peer(struct discovery *discovery, uint64_t id);
-static void judge_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms);
+static void validate_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms);
 static bool votes(const struct discovery *discovery, uint64_t id);
 static void give_way(struct discovery *discovery, const struct swim_member *other);
 static const struct swim_member *namesake(const struct discovery *discovery, uint64_t id);
@@ -346,7 +346,7 @@ void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct sli
     if (frame.answer) {
         send_table(discovery, peer_id, false);
     }
-    judge_name(discovery, peer_id, frame.uptime_ms);
+    validate_name(discovery, peer_id, frame.uptime_ms);
 }
 
 /* Which of the cluster's keys it has: a leader may have waited for that. */
@@ -637,7 +637,7 @@ bool discovery_may_join(struct discovery *discovery)
 }
 
 /* Of two members with one name one ends, if it has only started (G8). */
-static void judge_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms)
+static void validate_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms)
 {
     struct context *context = discovery->context;
     uint64_t now_ns = loop_now_ns(context->loop);

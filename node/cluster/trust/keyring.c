@@ -36,7 +36,7 @@ struct keyring {
 };
 
 static enum status read_file(struct keyring *keyring, char *out_why, size_t why_len);
-static enum status judge(struct keyring *keyring, char *out_why, size_t why_len);
+static enum status validate_credentials(struct keyring *keyring, char *out_why, size_t why_len);
 static struct tls *make_tls(struct keyring *keyring, struct certificate_why *out_why);
 static void save(struct keyring *keyring);
 static void on_written(void *ctx, int error);
@@ -75,7 +75,7 @@ enum status keyring_open(struct keyring *keyring, char *out_why, size_t why_len)
     CHECK(keyring->file == NULL);
     enum status st = read_file(keyring, out_why, why_len);
     if (st == STATUS_OK && node_config_sealed(&keyring->context->config)) {
-        st = judge(keyring, out_why, why_len);
+        st = validate_credentials(keyring, out_why, why_len);
     }
     if (st == STATUS_OK && keyring->credentials.certificate.len > 0) {
         keyring_use(keyring);
@@ -195,7 +195,7 @@ static enum status read_file(struct keyring *keyring, char *out_why, size_t why_
 }
 
 /* Do they belong to the node that this directory is? */
-static enum status judge(struct keyring *keyring, char *out_why, size_t why_len)
+static enum status validate_credentials(struct keyring *keyring, char *out_why, size_t why_len)
 {
     struct replica_view view;
     replica_view(keyring->context->replica, &view);

@@ -64,7 +64,7 @@ struct swim *swim_create(const struct swim_config *config, uint64_t now_ns)
     swim_disseminate(swim, &swim->self);
     /* Nodes that start together don't ask together. */
     swim->tick_ns = now_ns;
-    swim->judged_ns = now_ns;
+    swim->isolation_checked_ns = now_ns;
     swim->period_ns = now_ns + rng_below(&swim->rng, SWIM_PERIOD_NS);
     swim->news_ns = now_ns + rng_below(&swim->rng, SWIM_NEWS_NS);
     swim->exchange_ns = now_ns + rng_below(&swim->rng, EXCHANGE_EARLY_NS);
@@ -183,11 +183,11 @@ void swim_tick(struct swim *swim, uint64_t now_ns)
         forgive(swim, late_ns, now_ns);
     }
     probes_turn(swim, now_ns);
-    swim_judge(swim, now_ns);
+    swim_expire_suspects(swim, now_ns);
     if (now_ns >= swim->period_ns) {
         swim->period_ns = now_ns + (links_speak(swim) ? REST_NS : SWIM_PERIOD_NS);
         ask_next(swim, now_ns);
-        swim_judge_self(swim, now_ns);
+        swim_check_isolation(swim, now_ns);
     }
     if (now_ns >= swim->news_ns && !list_empty(&swim->news)) {
         swim->news_ns = now_ns + SWIM_NEWS_NS;
@@ -210,7 +210,7 @@ void swim_tick(struct swim *swim, uint64_t now_ns)
 uint64_t swim_next_timer_ns(const struct swim *swim)
 {
     uint64_t next_ns = min_u64(swim->period_ns, swim->exchange_ns);
-    next_ns = min_u64(next_ns, min_u64(swim->revive_ns, swim_judge_next_ns(swim)));
+    next_ns = min_u64(next_ns, min_u64(swim->revive_ns, swim_next_expiry_ns(swim)));
     if (!list_empty(&swim->news)) {
         next_ns = min_u64(next_ns, swim->news_ns);
     }

@@ -75,7 +75,7 @@ struct swim {
     uint64_t news_ns;
     uint64_t exchange_ns;
     uint64_t revive_ns;
-    uint64_t judged_ns;    /* when this node looked last whether it is isolated */
+    uint64_t isolation_checked_ns; /* when this node looked last whether it is isolated */
     uint64_t wrong_for_ns; /* for so long the others have been told the wrong thing of that */
 
     struct buf bytes; /* of the effect that was taken last */
@@ -106,8 +106,8 @@ void swim_introduce(struct swim *swim, const struct rumour *rumour);
 void swim_accuse(struct swim *swim, struct entry *entry, uint64_t now_ns);
 
 /* Suspects whose time is over are dead. */
-void swim_judge(struct swim *swim, uint64_t now_ns);
-uint64_t swim_judge_next_ns(const struct swim *swim);
+void swim_expire_suspects(struct swim *swim, uint64_t now_ns);
+uint64_t swim_next_expiry_ns(const struct swim *swim);
 
 void swim_forget_old(struct swim *swim, uint64_t now_ns);
 
@@ -129,6 +129,6 @@ void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_
 
 /* --- swim_isolation.c: look whether this node reaches the others, and tell them. */
 
-void swim_judge_self(struct swim *swim, uint64_t now_ns);
+void swim_check_isolation(struct swim *swim, uint64_t now_ns);
 
 #endif

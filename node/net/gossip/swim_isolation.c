@@ -19,7 +19,7 @@ static bool reaches(const struct swim_member *member)
     return member->link == SWIM_LINK_NONE ? member->answers : member->link == SWIM_LINK_UP;
 }
 
-void swim_judge_self(struct swim *swim, uint64_t now_ns)
+void swim_check_isolation(struct swim *swim, uint64_t now_ns)
 {
     uint32_t living = 0;
     uint32_t reached = 0;
@@ -31,8 +31,8 @@ void swim_judge_self(struct swim *swim, uint64_t now_ns)
     }
     struct member_about *about = &swim->self.member.about;
     bool isolated = 2 * reached < living;
-    uint64_t passed_ns = min_u64(now_ns - swim->judged_ns, LOOK_NS);
-    swim->judged_ns = now_ns;
+    uint64_t passed_ns = min_u64(now_ns - swim->isolation_checked_ns, LOOK_NS);
+    swim->isolation_checked_ns = now_ns;
     swim->wrong_for_ns = isolated == about->isolated ? 0 : swim->wrong_for_ns + passed_ns;
     if (swim->wrong_for_ns >= ISOLATED_NS) {
         swim->wrong_for_ns = 0;

@@ -175,7 +175,7 @@ void swim_accuse(struct swim *swim, struct entry *entry, uint64_t now_ns)
     }
 }
 
-void swim_judge(struct swim *swim, uint64_t now_ns)
+void swim_expire_suspects(struct swim *swim, uint64_t now_ns)
 {
     struct list *link;
     struct list *after;
@@ -188,7 +188,7 @@ void swim_judge(struct swim *swim, uint64_t now_ns)
     }
 }
 
-uint64_t swim_judge_next_ns(const struct swim *swim)
+uint64_t swim_next_expiry_ns(const struct swim *swim)
 {
     uint64_t next_ns = UINT64_MAX;
     for (const struct list *link = swim->suspects.next; link != &swim->suspects;

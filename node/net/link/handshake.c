@@ -30,8 +30,8 @@ static void take_name(struct link *link, const struct link_hello *hello);
 static void take_refused(struct link *link, struct slice payload);
 static void take_join(struct link *link, const struct link_frame *frame);
 static void meet_cluster(struct link *link, const struct link_hello *hello);
-static bool judge(struct link *link, const struct link_hello *hello);
-static bool judge_cluster(struct link *link, const struct link_hello *hello);
+static bool validate_hello(struct link *link, const struct link_hello *hello);
+static bool validate_cluster(struct link *link, const struct link_hello *hello);
 static void meet_generation(struct link *link, const struct link_hello *hello);
 static void show_ourselves(struct link *link);
 static void say_clusters(const struct link *link, const struct link_hello *hello,
@@ -186,7 +186,7 @@ void link_refuse_sealed(struct link *link)
 static void take_hello(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
-    if (!judge(link, hello)) {
+    if (!validate_hello(link, hello)) {
         return;
     }
     if (link_identity_none(&hello->identity)) {
@@ -238,7 +238,7 @@ static void take_welcome(struct link *link, const struct link_hello *hello)
         take_name(link, hello);
         return;
     }
-    if (!judge(link, hello)) {
+    if (!validate_hello(link, hello)) {
         return;
     }
     struct link_target *dialled = link->target;
@@ -360,7 +360,7 @@ static void meet_cluster(struct link *link, const struct link_hello *hello)
 }
 
 /* May we talk to each other at all? If not, the other end has been told, or will be. */
-static bool judge(struct link *link, const struct link_hello *hello)
+static bool validate_hello(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     char why[WHY_LEN];
@@ -409,10 +409,10 @@ static bool judge(struct link *link, const struct link_hello *hello)
         }
         return false;
     }
-    return judge_cluster(link, hello);
+    return validate_cluster(link, hello);
 }
 
-static bool judge_cluster(struct link *link, const struct link_hello *hello)
+static bool validate_cluster(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     if (link_identity_none(&links->self.identity)) {

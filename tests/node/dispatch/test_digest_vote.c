@@ -56,9 +56,9 @@ static void hear(struct bed *bed, uint64_t peer_id, uint64_t index, uint64_t dig
 static enum digest_vote_verdict judge(struct bed *bed)
 {
     enum digest_vote_verdict before = bed->agreement.finding.verdict;
-    bool changed = digest_vote_judge(&bed->agreement, bed->now_ns);
+    bool changed = digest_vote_decide(&bed->agreement, bed->now_ns);
     assert_int_equal(changed, bed->agreement.finding.verdict != before);
-    assert_false(digest_vote_judge(&bed->agreement, bed->now_ns)); /* nothing new */
+    assert_false(digest_vote_decide(&bed->agreement, bed->now_ns)); /* nothing new */
     return bed->agreement.finding.verdict;
 }
 

@@ -67,7 +67,7 @@ static enum status judge(struct bed *bed, uint64_t now_ns)
 {
     bed->frame.number++;
     enum forward_verdict verdict =
-        forward_gate_judge(bed->forwarder, 2, &bed->frame, &bed->self, now_ns);
+        forward_gate_validate(bed->forwarder, 2, &bed->frame, &bed->self, now_ns);
     assert_int_not_equal(verdict, FORWARD_VERDICT_DROP);
     return verdict == FORWARD_VERDICT_ACCEPT ? STATUS_OK : forward_gate_why(bed->forwarder);
 }
@@ -125,21 +125,21 @@ static void test_forward_gate__a_copy_is_dropped_until_the_link_is_new(void **st
     struct bed bed;
     bed_init(&bed);
     assert_int_equal(judge(&bed, NOW), STATUS_OK);
-    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_validate(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_DROP);
-    assert_int_equal(forward_gate_judge(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_validate(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_ACCEPT);
     bed.frame.number = 7; /* the peer has started anew */
-    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_validate(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_DROP);
     forward_gate_peer_up(bed.forwarder, 2);
-    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_validate(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_ACCEPT);
     /* One that was refused stays refused: its copy must not be done after all. */
     bed.self.leader = false;
     assert_int_equal(judge(&bed, NOW), STATUS_NOT_LEADER);
     bed.self.leader = true;
-    assert_int_equal(forward_gate_judge(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_validate(bed.forwarder, 2, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_DROP);
     bed_deinit(&bed);
 }
@@ -191,7 +191,7 @@ static void test_forward_gate__one_peer_has_only_so_much_in_flight(void **state)
     forward_gate_done(bed.forwarder, 2);
     assert_int_equal(judge(&bed, NOW), STATUS_OK);
     bed.frame.number++;
-    assert_int_equal(forward_gate_judge(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_validate(bed.forwarder, 3, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_ACCEPT);
     bed_deinit(&bed);
 }
@@ -202,10 +202,10 @@ static void test_forward_gate__more_peers_than_there_is_room_for_are_refused(voi
     struct bed bed;
     bed_init(&bed);
     for (uint64_t peer = FORWARD_GATE_PEERS_MAX; peer > 0; peer--) {
-        assert_int_equal(forward_gate_judge(bed.forwarder, peer, &bed.frame, &bed.self, NOW),
+        assert_int_equal(forward_gate_validate(bed.forwarder, peer, &bed.frame, &bed.self, NOW),
                          FORWARD_VERDICT_ACCEPT);
     }
-    assert_int_equal(forward_gate_judge(bed.forwarder, 5000, &bed.frame, &bed.self, NOW),
+    assert_int_equal(forward_gate_validate(bed.forwarder, 5000, &bed.frame, &bed.self, NOW),
                      FORWARD_VERDICT_REFUSE);
     assert_int_equal(forward_gate_why(bed.forwarder), STATUS_OVERLOADED);
     for (uint64_t peer = 1; peer <= FORWARD_GATE_PEERS_MAX; peer++) {
@@ -224,7 +224,7 @@ static void test_forward_gate__peers_that_are_gone_make_room(void **state)
     for (uint64_t i = 0; i < 3 * FORWARD_GATE_PEERS_MAX; i++) {
         uint64_t id = node_id_ephemeral(i);
         forward_gate_peer_up(bed.forwarder, id);
-        assert_int_equal(forward_gate_judge(bed.forwarder, id, &bed.frame, &bed.self, NOW),
+        assert_int_equal(forward_gate_validate(bed.forwarder, id, &bed.frame, &bed.self, NOW),
                          FORWARD_VERDICT_ACCEPT);
         forward_gate_done(bed.forwarder, id);
         forward_gate_peer_down(bed.forwarder, id);

@@ -18,7 +18,7 @@ static const struct guard closed_guard = {.password = {3, "s:e"}, .hosts = ""};
 
 static enum guard_verdict judge(const struct guard *guard, const char *host, const char *given)
 {
-    return guard_judge(guard, slice_text(host), slice_text(given));
+    return guard_validate(guard, slice_text(host), slice_text(given));
 }
 
 static void test_http_guard__addresses_localhost_and_listed_names_pass(void **state)
