@@ -112,8 +112,8 @@ enum status join_check(struct join *join, bool is_new, char *out_why, size_t why
     }
     const struct config *config = &join->context->config;
     bool by_token = seeds_token(join->seeds) != NULL || config->join_file[0] != '\0';
-    if (node_config_sealed(config) ? !by_token && config->join_count > 0
-                                   : seeds_token(join->seeds) != NULL) {
+    if (node_config_uses_tls(config) ? !by_token && config->join_count > 0
+                                     : seeds_token(join->seeds) != NULL) {
         (void)snprintf(out_why, why_len, "%s", by_token ? WHY_NO_TLS : WHY_NO_TOKEN);
         return STATUS_INVALID;
     }
@@ -136,7 +136,7 @@ void join_restart(struct join *join)
 {
     char why[sizeof join->outbound.why];
     join->denied_ns = 0;
-    if (node_config_sealed(&join->context->config)) {
+    if (node_config_uses_tls(&join->context->config)) {
         CHECK(ask(join, why, sizeof why) == STATUS_OK); /* it did before, and writes no file */
     }
     seeds_announce_self(join->seeds);
@@ -162,7 +162,7 @@ enum status join_open(struct join *join, char *out_why, size_t why_len)
         seeds_set_awaits_token(join->seeds, true);
         LOG_EVENT(context->log, LOG_LEVEL_INFO, "join_file_awaited",
                   log_text("path", context->config.join_file));
-    } else if (node_config_sealed(&context->config) && context->config.join_count > 0) {
+    } else if (node_config_uses_tls(&context->config) && context->config.join_count > 0) {
         (void)snprintf(out_why, why_len, "%s", WHY_NO_TOKEN);
         return STATUS_INVALID;
     }
@@ -277,7 +277,7 @@ static uint64_t on_time(void *ctx)
 /* Prepare the links to ask each seed. */
 static enum status ask(struct join *join, char *out_why, size_t why_len)
 {
-    if (!node_config_sealed(&join->context->config)) {
+    if (!node_config_uses_tls(&join->context->config)) {
         (void)snprintf(out_why, why_len, "%s", WHY_NO_TLS);
         return STATUS_INVALID;
     }

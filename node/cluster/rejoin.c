@@ -136,7 +136,7 @@ static const char *why_lost(struct rejoin *rejoin)
         return "this node has missed a CA rotation";
     }
     bool refused = rejoin->last_refused_ns - rejoin->first_refused_ns >= REFUSED_NS;
-    return refused && node_config_sealed(&rejoin->context->config)
+    return refused && node_config_uses_tls(&rejoin->context->config)
                ? "members refuse this node's certificate, or it refuses theirs"
                : NULL;
 }

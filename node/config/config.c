@@ -316,7 +316,7 @@ static bool is_negated(const char *option)
     return spec != NULL && spec->kind == KIND_SWITCH;
 }
 
-bool node_config_sealed(const struct config *config)
+bool node_config_uses_tls(const struct config *config)
 {
     return config->tls && !config->insecure_network;
 }
@@ -359,7 +359,7 @@ enum status node_config_validate(struct config *config, struct config_error *out
     for (unsigned i = 0; i < config->join_count && st == STATUS_OK; i++) {
         st = validate_reachable(config, "join", config->join[i], out_error);
     }
-    if (st == STATUS_OK && config->join_token[0] != '\0' && !node_config_sealed(config)) {
+    if (st == STATUS_OK && config->join_token[0] != '\0' && !node_config_uses_tls(config)) {
         say(out_error, "join", 0, "a join token needs TLS, which is off on this node");
         st = STATUS_INVALID;
     }
@@ -517,7 +517,7 @@ static enum status validate_bootstrap(const struct config *config, struct config
         {config->join_token[0] != '\0' || config->join_file[0] != '\0',
          "takes the place of a join token: remove that, or join_file"},
         {config->join_count != count, listed},
-        {!node_config_sealed(config), "needs TLS, which is off on this node"},
+        {!node_config_uses_tls(config), "needs TLS, which is off on this node"},
         {config->no_vote || config->ephemeral, "is for voters: remove no_vote or ephemeral"},
         {config->voters != count && config->voters != VOTERS_DEFAULT,
          "is the number of voters: remove voters, which says another"},

@@ -55,7 +55,7 @@ struct config {
     bool no_vote;                       /* never a voter, nor a standby */
     bool ephemeral;                     /* likewise, and it stores nothing */
     uint64_t voters;                    /* 1, 3 or 5 */
-    bool tls;                           /* see node_config_sealed() */
+    bool tls;                           /* see node_config_uses_tls() */
     bool insecure_network;
     uint32_t log_level;  /* enum log_level */
     uint32_t log_format; /* enum log_format */
@@ -106,7 +106,7 @@ NODISCARD enum status node_config_validate(struct config *config, struct config_
 bool node_config_needs_proxy(const struct config *config);
 
 /* Whether links speak TLS: an insecure network is one without. */
-bool node_config_sealed(const struct config *config);
+bool node_config_uses_tls(const struct config *config);
 
 /* Every option with the value it has, one a line, as a file would say it; but of a join token,
  * which is a secret, only the beginning. */

@@ -204,7 +204,7 @@ static bool check_machine(struct node *node)
         (void)refuse(node, "open_files_refused", STATUS_LIMIT, why);
         return false;
     }
-    if (!self_test_openssl(node_config_sealed(&node->context.config), why)) {
+    if (!self_test_openssl(node_config_uses_tls(&node->context.config), why)) {
         (void)refuse(node, "openssl_refused", STATUS_INVALID, why);
         return false;
     }
@@ -428,7 +428,7 @@ static enum status open_port(struct node *node, const char *listen, char *out_wh
         .advertise =
             node->context.config.advertise[0] != '\0' ? node->context.config.advertise : NULL,
         .moves = dns_has_own_name(node->cluster->dns),
-        .sealed = node_config_sealed(&node->context.config),
+        .uses_tls = node_config_uses_tls(&node->context.config),
         .insecure_network = node->context.config.insecure_network,
         .connections_max = node->descriptors.links,
     };

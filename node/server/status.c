@@ -100,8 +100,8 @@ void status_report(const struct status_sources *sources, struct fields *out_fiel
     fields_add_u64(out_fields, "applied_index", view.applied_index);
     fields_add_u64(out_fields, "last_index", view.last_index);
     fields_add_u64(out_fields, "clock_lost_ms", view.clock_lost_ms);
-    fields_add_bool(out_fields, "tls", node_config_sealed(&context->config));
-    if (node_config_sealed(&context->config)) {
+    fields_add_bool(out_fields, "tls", node_config_uses_tls(&context->config));
+    if (node_config_uses_tls(&context->config)) {
         if (keyring_credentials(sources->cluster->keyring)->certificate.len > 0) {
             fields_add_u64(out_fields, "certificate_left_s",
                            keyring_certificate_left_s(sources->cluster->keyring));

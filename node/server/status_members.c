@@ -103,7 +103,7 @@ void status_add_members(const struct status_sources *sources, struct fields *out
     fields_add_text(out, "name_shared", name_conflict_find(list.rows, list.count));
     fields_add_u64(out, "wall_clocks_differ_ms", differs_ms);
     fields_add_bool(out, "wall_clocks_agree", differs_ms <= WALL_DIFFERS_MS);
-    if (node_config_sealed(&sources->context->config)) {
+    if (node_config_uses_tls(&sources->context->config)) {
         char names[NAMES_LEN];
         name_old_keys(sources, &list, names);
         fields_add_bool(out, "authority_rotating",
@@ -320,8 +320,8 @@ static void add_member(const struct status_sources *sources, const struct member
     }
     fields_add_text(out, "version", row->about == NULL ? "" : row->about->version);
     fields_add_bool(out, "tls",
-                    self ? node_config_sealed(&sources->context->config)
-                         : links_peer_sealed(sources->context->links, row->id));
+                    self ? node_config_uses_tls(&sources->context->config)
+                         : links_peer_uses_tls(sources->context->links, row->id));
     fields_add_bool(out, "old_keys", has_old_keys(sources, list, row));
     fields_add_bool(out, "ephemeral", node_id_is_ephemeral(row->id));
 }

@@ -247,7 +247,7 @@ void links_add_seed(struct links *links, const char *address)
     sim_network_changed(node_of(links)->sim);
 }
 
-bool links_peer_sealed(const struct links *links, uint64_t peer_id)
+bool links_peer_uses_tls(const struct links *links, uint64_t peer_id)
 {
     return node_of(links)->sim->config.sealed && links_peer_up(links, peer_id);
 }

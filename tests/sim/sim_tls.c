@@ -42,8 +42,8 @@ void sim_tls_create(struct sim *sim)
 {
     sim->tls = calloc(1, sizeof *sim->tls);
     CHECK(sim->tls != NULL);
-    buf_init(&sim->tls->sealed, TLS_SEALED_LEN_MAX(FRAME_LEN_MAX));
-    buf_init(&sim->tls->plain, TLS_PLAIN_LEN_MAX(TLS_SEALED_LEN_MAX(FRAME_LEN_MAX)));
+    buf_init(&sim->tls->sealed, TLS_CIPHERTEXT_LEN_MAX(FRAME_LEN_MAX));
+    buf_init(&sim->tls->plain, TLS_PLAIN_LEN_MAX(TLS_CIPHERTEXT_LEN_MAX(FRAME_LEN_MAX)));
 }
 
 void sim_tls_destroy(struct sim *sim)

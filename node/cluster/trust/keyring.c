@@ -74,7 +74,7 @@ enum status keyring_open(struct keyring *keyring, char *out_why, size_t why_len)
 {
     CHECK(keyring->file == NULL);
     enum status st = read_file(keyring, out_why, why_len);
-    if (st == STATUS_OK && node_config_sealed(&keyring->context->config)) {
+    if (st == STATUS_OK && node_config_uses_tls(&keyring->context->config)) {
         st = validate_credentials(keyring, out_why, why_len);
     }
     if (st == STATUS_OK && keyring->credentials.certificate.len > 0) {
@@ -116,7 +116,7 @@ bool keyring_lacks_certificate(const struct keyring *keyring)
 {
     struct replica_view view;
     replica_view(keyring->context->replica, &view);
-    return node_config_sealed(&keyring->context->config) && view.state == REPLICA_STATE_RUNNING &&
+    return node_config_uses_tls(&keyring->context->config) && view.state == REPLICA_STATE_RUNNING &&
            keyring->credentials.certificate.len == 0;
 }
 
@@ -124,7 +124,7 @@ enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert, str
                               uint8_t random[40], const char **out_detail)
 {
     bool by_ca = ca_cert.len + ca_key.len > 0;
-    if (by_ca && !node_config_sealed(&keyring->context->config)) {
+    if (by_ca && !node_config_uses_tls(&keyring->context->config)) {
         *out_detail = "without TLS there is nothing to sign";
         return STATUS_NO_TLS;
     }
@@ -150,7 +150,7 @@ void keyring_use(struct keyring *keyring)
     if (view.state != REPLICA_STATE_RUNNING) {
         return;
     }
-    if (node_config_sealed(&keyring->context->config)) {
+    if (node_config_uses_tls(&keyring->context->config)) {
         discovery_set_keys(keyring->discovery, keyring->credentials.gossip_keys,
                            keyring->credentials.gossip_key_count);
     }
@@ -308,7 +308,7 @@ void keyring_tick(struct keyring *keyring, const struct replica_view *view)
     if (keyring->credentials.ca_key.len > 0 && !keyring->wall_jumped) {
         renew_own(keyring, view); /* in clear, too: the cluster may leave that any day */
     }
-    if (node_config_sealed(&keyring->context->config)) {
+    if (node_config_uses_tls(&keyring->context->config)) {
         settle(keyring);
     }
 }
@@ -435,7 +435,7 @@ static uint64_t time_s(const struct keyring *keyring)
 
 bool keyring_knows_time(const struct keyring *keyring)
 {
-    return !node_config_sealed(&keyring->context->config) ||
+    return !node_config_uses_tls(&keyring->context->config) ||
            (time_s(keyring) != 0 && !keyring->wall_jumped);
 }
 

@@ -112,7 +112,7 @@ enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
     struct pending *pending = &rotation->pending[kind];
     struct replica_view view;
     replica_view(context->replica, &view);
-    if (!node_config_sealed(&context->config)) {
+    if (!node_config_uses_tls(&context->config)) {
         *out_detail = "without TLS there are no keys to rotate";
         return STATUS_NO_TLS;
     }

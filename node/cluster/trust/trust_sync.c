@@ -43,10 +43,10 @@ void trust_sync_tick(struct trust_sync *trust_sync)
         return;
     }
     keyring_tick(trust_sync->keyring, &view);
-    bool sealed = node_config_sealed(&trust_sync->context->config);
-    if (sealed && view.leader) {
+    bool uses_tls = node_config_uses_tls(&trust_sync->context->config);
+    if (uses_tls && view.leader) {
         rotation_step(trust_sync->rotation, &view);
-    } else if (sealed) {
+    } else if (uses_tls) {
         struct dispatch_view known;
         dispatch_view(trust_sync->context->dispatch, &known);
         if (links_peer_up(trust_sync->context->links, known.leader_id)) {
@@ -59,7 +59,7 @@ void trust_sync_tick(struct trust_sync *trust_sync)
 void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct slice payload)
 {
     struct frame_trust_ask frame;
-    if (!links_peer_sealed(trust_sync->context->links, peer_id) ||
+    if (!links_peer_uses_tls(trust_sync->context->links, peer_id) ||
         frame_trust_ask_decode(payload, &frame) != STATUS_OK) {
         return;
     }
@@ -85,7 +85,7 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
     buf_deinit(&certificate);
     struct replica_view view;
     replica_view(trust_sync->context->replica, &view);
-    if (view.leader && node_config_sealed(&trust_sync->context->config) &&
+    if (view.leader && node_config_uses_tls(&trust_sync->context->config) &&
         frame.version == trust_sync->credentials->trust_version) {
         if (frame.other_key && !node_id_is_ephemeral(peer_id)) {
             rotation_receive_request(trust_sync->rotation, ROTATION_KIND_GOSSIP_KEY);
@@ -108,7 +108,7 @@ void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct
     dispatch_view(context->dispatch, &known);
     bool received = view.leader ? roster_role_of(trust_sync->roster, peer_id) >= ROLE_STANDBY
                                 : known.leader_id == peer_id;
-    if (!node_config_sealed(&context->config) || !received ||
+    if (!node_config_uses_tls(&context->config) || !received ||
         frame_trust_decode(payload, &frame) != STATUS_OK) {
         return;
     }

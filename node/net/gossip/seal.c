@@ -131,11 +131,11 @@ void seal_write(struct seal *seal, uint64_t to_id, struct slice packet, struct b
     buf_append_u8(out, SEAL_VERSION);
     buf_append_u32(out, seal->marks[0]);
     buf_append(out, nonce, sizeof nonce);
-    uint8_t *sealed = buf_reserve(out, seal->plain.len + TAG_LEN);
-    CHECK(sealed != NULL);
+    uint8_t *ciphertext = buf_reserve(out, seal->plain.len + TAG_LEN);
+    CHECK(ciphertext != NULL);
     unsigned long long len = 0;
     CHECK(crypto_aead_xchacha20poly1305_ietf_encrypt(
-              sealed, &len, seal->plain.base, seal->plain.len, seal->bound, sizeof seal->bound,
+              ciphertext, &len, seal->plain.base, seal->plain.len, seal->bound, sizeof seal->bound,
               NULL, nonce, seal->keys[0].bytes) == 0);
     buf_commit(out, (size_t)len);
 }
@@ -157,12 +157,12 @@ enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *
     }
     bytes_store_u64(&seal->bound[BOUND_TO_AT], seal->self_id);
     buf_clear(&seal->plain);
-    size_t sealed_len = datagram.len - HEAD_LEN;
-    uint8_t *plain = buf_reserve(&seal->plain, sealed_len);
+    size_t ciphertext_len = datagram.len - HEAD_LEN;
+    uint8_t *plain = buf_reserve(&seal->plain, ciphertext_len);
     unsigned long long len = 0;
     if (plain == NULL ||
         crypto_aead_xchacha20poly1305_ietf_decrypt(
-            plain, &len, NULL, &datagram.base[HEAD_LEN], sealed_len, seal->bound,
+            plain, &len, NULL, &datagram.base[HEAD_LEN], ciphertext_len, seal->bound,
             sizeof seal->bound, &datagram.base[1 + MARK_LEN], seal->keys[which].bytes) != 0) {
         return SEAL_VERDICT_FORGED;
     }

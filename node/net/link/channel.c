@@ -17,11 +17,11 @@ struct channel {
     struct conn_callbacks callbacks;
     void *ctx;
     struct conn_pool *pool;
-    struct buf input;    /* in clear, left over by the owner */
-    struct buf output;   /* in clear */
-    size_t output_from;  /* what is before has been sealed */
-    struct buf sealed;   /* on its way from the session to the connection */
-    enum status verdict; /* of the session */
+    struct buf input;      /* in clear, left over by the owner */
+    struct buf output;     /* in clear */
+    size_t output_from;    /* what is before has been sealed */
+    struct buf ciphertext; /* on its way from the session to the connection */
+    enum status verdict;   /* of the session */
     bool ended;
 };
 
@@ -55,7 +55,7 @@ struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dia
     channel->pool = pool;
     buf_init(&channel->input, SIZE_MAX / 2);
     buf_init(&channel->output, SIZE_MAX / 2);
-    buf_init(&channel->sealed, SIZE_MAX / 2);
+    buf_init(&channel->ciphertext, SIZE_MAX / 2);
     return channel;
 }
 
@@ -92,7 +92,7 @@ bool channel_met_other_cluster(const struct channel *channel)
     return channel->session != NULL && tls_session_met_other_cluster(channel->session);
 }
 
-bool channel_is_sealed(const struct channel *channel)
+bool channel_uses_tls(const struct channel *channel)
 {
     return channel->session != NULL;
 }
@@ -102,18 +102,18 @@ struct uv_stream_s *channel_stream(struct channel *channel)
     return conn_stream(channel->conn);
 }
 
-static void send_sealed(struct channel *channel)
+static void send_ciphertext(struct channel *channel)
 {
-    conn_send(channel->conn, buf_slice(&channel->sealed));
-    buf_clear(&channel->sealed);
-    shrink(&channel->sealed);
+    conn_send(channel->conn, buf_slice(&channel->ciphertext));
+    buf_clear(&channel->ciphertext);
+    shrink(&channel->ciphertext);
 }
 
 void channel_start(struct channel *channel)
 {
     if (channel->session != NULL && channel->dialled) {
-        tls_session_begin(channel->session, &channel->sealed);
-        send_sealed(channel);
+        tls_session_begin(channel->session, &channel->ciphertext);
+        send_ciphertext(channel);
         conn_flush(channel->conn);
     }
     conn_read(channel->conn);
@@ -135,7 +135,7 @@ static void seal_output(struct channel *channel)
     size_t len = channel->output.len - channel->output_from;
     struct slice next = slice_from(channel->output.base + channel->output_from,
                                    len < SEAL_LEN_MAX ? len : SEAL_LEN_MAX);
-    tls_session_send(channel->session, next, &channel->sealed);
+    tls_session_send(channel->session, next, &channel->ciphertext);
     channel->output_from += next.len;
     if (channel->output_from == channel->output.len) {
         channel->output_from = 0;
@@ -146,7 +146,7 @@ static void seal_output(struct channel *channel)
         buf_consume(&channel->output, channel->output_from);
         channel->output_from = 0;
     }
-    send_sealed(channel);
+    send_ciphertext(channel);
 }
 
 void channel_flush(struct channel *channel)
@@ -209,7 +209,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     size_t retained = channel->input.len;
     bool was_ready = tls_session_ready(channel->session);
     enum status status =
-        tls_session_receive(channel->session, bytes, &channel->input, &channel->sealed);
+        tls_session_receive(channel->session, bytes, &channel->input, &channel->ciphertext);
     if (status == STATUS_INCOMPATIBLE && channel->allows_clear) { /* then these are the first */
         tls_session_destroy(channel->session);
         channel->session = NULL;
@@ -218,8 +218,8 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     bool over = status == STATUS_NOT_CONNECTED;
     channel->verdict = over ? STATUS_OK : status;
     give_on(channel, retained);
-    if (channel->sealed.len > 0) {
-        send_sealed(channel); /* a greeting, or why not */
+    if (channel->ciphertext.len > 0) {
+        send_ciphertext(channel); /* a greeting, or why not */
         conn_flush(channel->conn);
     }
     if (status != STATUS_OK) {
@@ -280,7 +280,7 @@ static void on_closed(void *ctx)
     tls_session_destroy(channel->session);
     buf_deinit(&channel->input);
     buf_deinit(&channel->output);
-    buf_deinit(&channel->sealed);
+    buf_deinit(&channel->ciphertext);
     free(channel);
     closed(owner);
 }

@@ -37,7 +37,7 @@ bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUST
 bool channel_met_other_cluster(const struct channel *channel);
 
 /* Whether what comes over it was sealed; known with the first bytes. */
-bool channel_is_sealed(const struct channel *channel);
+bool channel_uses_tls(const struct channel *channel);
 
 /* For uv_accept, uv_tcp_connect and options of the socket. */
 struct uv_stream_s *channel_stream(struct channel *channel);

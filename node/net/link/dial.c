@@ -154,7 +154,7 @@ static void on_connection(uv_stream_t *server, int st)
         drop_oldest_unauthenticated(links);
     }
     bool room = find_descriptor(links, "", false);
-    bool anonymous = links->sealed && links->tls == NULL;
+    bool anonymous = links->uses_tls && links->tls == NULL;
     if (anonymous && links->anonymous_tls == NULL) {
         links->anonymous_tls = tls_create_anonymous();
     }
@@ -224,7 +224,7 @@ static struct link *create_link(struct links *links, enum link_state state, stru
     links->connection_count++;
     link->dialled = state == LINK_STATE_DIALLING;
     link->channel = channel_create(&links->pool, tls, link->dialled, &link_conn_callbacks, link);
-    if (!links->sealed) {
+    if (!links->uses_tls) {
         channel_allow_clear(link->channel);
     }
     return link;
@@ -252,8 +252,9 @@ void links_dial(struct links *links, struct link_target *target, uint64_t now_ns
         return;
     }
     /* A probe speaks as the link does: a node in clear may be linked with one that is sealed. */
-    bool sealed = links->sealed || (target->up != NULL && channel_is_sealed(target->up->channel));
-    struct link *link = create_link(links, LINK_STATE_DIALLING, sealed ? links->tls : NULL);
+    bool uses_tls =
+        links->uses_tls || (target->up != NULL && channel_uses_tls(target->up->channel));
+    struct link *link = create_link(links, LINK_STATE_DIALLING, uses_tls ? links->tls : NULL);
     struct sockaddr_storage name;
     link->target = target;
     link->probes = target->up != NULL;
@@ -310,7 +311,7 @@ static bool lives_no_more(const struct links *links, const struct link_target *t
  * reached. */
 static bool mute(const struct links *links, const struct tls *tls)
 {
-    return links->held || (links->sealed && tls == NULL) || links->address[0] == '\0';
+    return links->held || (links->uses_tls && tls == NULL) || links->address[0] == '\0';
 }
 
 void link_socket_address(const struct address *address, struct sockaddr_storage *out_name)

@@ -16,12 +16,13 @@
 #include "fsm/base/units.h"
 #include "node/net/link/link_internal.h"
 
-#define WHY_LEN     (LINK_FRAME_WHY_LEN_MAX + 1)
-#define ONLY_SEALED "the peer requires TLS, but this node uses plaintext (--no-tls)"
-#define NOT_SEALED  "the peer uses plaintext (--no-tls), but this node requires TLS"
+#define WHY_LEN             (LINK_FRAME_WHY_LEN_MAX + 1)
+#define PEER_REQUIRES_TLS   "the peer requires TLS, but this node uses plaintext (--no-tls)"
+#define PEER_USES_PLAINTEXT "the peer uses plaintext (--no-tls), but this node requires TLS"
 
 /* A node with TLS looks at the first byte: it must see that this refusal is none. */
-_Static_assert((4 + 1 + 2 + sizeof NOT_SEALED - 1) % 256 != LINK_TLS_FIRST, "a frame begins so");
+_Static_assert((4 + 1 + 2 + sizeof PEER_USES_PLAINTEXT - 1) % 256 != LINK_TLS_FIRST,
+               "a frame begins so");
 
 static void take_hello(struct link *link, const struct link_hello *hello);
 static void take_welcome(struct link *link, const struct link_hello *hello);
@@ -95,8 +96,8 @@ void link_on_handshake_frame(struct link *link, const struct link_frame *frame)
     if (fits && is_hello && hello.claims) {
         report_claim(link, hello.identity.id);
     }
-    if (link->links->sealed && !channel_is_sealed(link->channel)) {
-        link_refuse(link, LINK_REFUSAL_TLS, ONLY_SEALED);
+    if (link->links->uses_tls && !channel_uses_tls(link->channel)) {
+        link_refuse(link, LINK_REFUSAL_TLS, PEER_REQUIRES_TLS);
     } else if (link->state != LINK_STATE_EXPECTING && frame->type == FRAME_TYPE_REFUSED) {
         take_refused(link, frame->payload);
     } else if (frame->type == FRAME_TYPE_JOIN || frame->type == FRAME_TYPE_JOIN_REPLY) {
@@ -115,7 +116,7 @@ void link_on_handshake_frame(struct link *link, const struct link_frame *frame)
 static void take_join(struct link *link, const struct link_frame *frame)
 {
     struct links *links = link->links;
-    bool unauthenticated = channel_is_sealed(link->channel) && channel_peer_id(link->channel) == 0;
+    bool unauthenticated = channel_uses_tls(link->channel) && channel_peer_id(link->channel) == 0;
     if (link->state == LINK_STATE_EXPECTING && unauthenticated && link->joiner == 0) {
         link->joiner = ++links->last_joiner;
         links->callbacks.on_join(links->callbacks.ctx, link->joiner, frame->payload);
@@ -156,7 +157,8 @@ void link_end(struct link *link, enum status status)
     char text[ADDRESS_TEXT_LEN];
     char why[WHY_LEN];
     (void)snprintf(why, sizeof why, "%s",
-                   status == STATUS_INCOMPATIBLE ? NOT_SEALED : channel_why(link->channel));
+                   status == STATUS_INCOMPATIBLE ? PEER_USES_PLAINTEXT
+                                                 : channel_why(link->channel));
     if (link->target != NULL) {
         memcpy(text, link->target->text, sizeof text);
     } else {
@@ -169,18 +171,18 @@ void link_end(struct link *link, enum status status)
     } else if (status == STATUS_INCOMPATIBLE) {
         /* Most likely no node at all; a node tells its people what it hears. */
         channel_unseal(link->channel);
-        link_refuse(link, LINK_REFUSAL_TLS, ONLY_SEALED);
+        link_refuse(link, LINK_REFUSAL_TLS, PEER_REQUIRES_TLS);
     } else {
         link_close(link, true);
     }
 }
 
-void link_refuse_sealed(struct link *link)
+void link_refuse_tls(struct link *link)
 {
     char text[ADDRESS_TEXT_LEN];
     link_text_remote(link, text);
-    link_refuse(link, LINK_REFUSAL_TLS, NOT_SEALED);
-    report_refusal(link, text, ONLY_SEALED);
+    link_refuse(link, LINK_REFUSAL_TLS, PEER_USES_PLAINTEXT);
+    report_refusal(link, text, PEER_REQUIRES_TLS);
 }
 
 static void take_hello(struct link *link, const struct link_hello *hello)
@@ -556,7 +558,7 @@ static void send_hello(struct link *link, enum frame_type type)
     };
     if (!link->asks) {
         hello.identity = links->self.identity;
-        hello.claims = link->claims && !channel_is_sealed(link->channel);
+        hello.claims = link->claims && !channel_uses_tls(link->channel);
     }
     const char *address = links->self.address[0] != '\0' ? links->self.address : links->address;
     size_t len = strnlen(address, LINK_FRAME_ADDRESS_LEN_MAX);

@@ -177,7 +177,7 @@ void link_leave(struct link *link)
 /* In clear everybody is believed. */
 bool link_proves_id(const struct link *link, uint64_t id)
 {
-    bool proves = link->links->sealed || channel_is_sealed(link->channel);
+    bool proves = link->links->uses_tls || channel_uses_tls(link->channel);
     return !proves || (id != 0 && channel_peer_id(link->channel) == id);
 }
 

@@ -80,7 +80,7 @@ struct links {
     struct link_callbacks callbacks;
     uv_tcp_t server;
     bool server_open;
-    bool sealed;
+    bool uses_tls;
     struct tls *tls; /* owned; NULL: in clear, or there is nothing to prove ourselves with yet */
     struct tls *anonymous_tls; /* owned; stands in for that on accepted links; NULL: not yet made */
     bool has_secret;
@@ -185,7 +185,7 @@ void link_on_handshake_frame(struct link *link, const struct link_frame *frame);
 void link_end(struct link *link, enum status status);
 
 /* Somebody speaks TLS to a node that does not. */
-void link_refuse_sealed(struct link *link);
+void link_refuse_tls(struct link *link);
 
 /* link_twin.c: two processes with one node id. */
 uint64_t links_uptime_ns(const struct links *links);

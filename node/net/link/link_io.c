@@ -176,9 +176,9 @@ static size_t on_bytes(void *ctx, struct slice bytes)
             link->state == LINK_STATE_CLOSED) {
             return bytes.len;
         }
-        if (link->state == LINK_STATE_EXPECTING && !links->sealed &&
+        if (link->state == LINK_STATE_EXPECTING && !links->uses_tls &&
             rest.base[0] == LINK_TLS_FIRST) {
-            link_refuse_sealed(link);
+            link_refuse_tls(link);
             return bytes.len;
         }
         struct link_frame frame;

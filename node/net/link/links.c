@@ -39,9 +39,9 @@ enum status links_open(struct loop *loop, const struct link_config *config,
     struct links *links = xcalloc(1, sizeof *links);
     links->loop = loop;
     links->callbacks = *callbacks;
-    links->sealed = config->sealed;
+    links->uses_tls = config->uses_tls;
     links->connections_max = config->connections_max > 0 ? config->connections_max : UINT32_MAX;
-    links->anywhere = config->sealed || config->insecure_network;
+    links->anywhere = config->uses_tls || config->insecure_network;
     struct address address;
     enum status st = links_set_addresses(links, config, &address, out_why);
     if (st != STATUS_OK) {
@@ -114,7 +114,7 @@ void links_set_tls(struct links *links, struct tls *tls)
 
 void links_set_secret(struct links *links, const struct tls_secret *secret)
 {
-    CHECK(links->sealed && !links->has_secret);
+    CHECK(links->uses_tls && !links->has_secret);
     links->has_secret = true;
     links->secret = *secret;
 }
@@ -264,10 +264,10 @@ static bool is_one_way(void *ctx, uint64_t peer_id)
     return target != NULL && target->up != NULL && !target->reached;
 }
 
-bool links_peer_sealed(const struct links *links, uint64_t peer_id)
+bool links_peer_uses_tls(const struct links *links, uint64_t peer_id)
 {
     const struct link_target *target = link_targets_find(&links->targets, peer_id);
-    return target != NULL && target->up != NULL && channel_is_sealed(target->up->channel);
+    return target != NULL && target->up != NULL && channel_uses_tls(target->up->channel);
 }
 
 unsigned links_peers(const struct links *links, uint64_t *out_ids, unsigned count_max)

@@ -100,7 +100,7 @@ struct link_config {
     const char *listen;    /* host:port; port 0: any, see links_address */
     const char *advertise; /* NULL: the address listened on */
     bool moves;            /* links_move() will say where others reach us, not `advertise` */
-    bool sealed;           /* speak TLS, once there is links_set_tls() */
+    bool uses_tls;         /* speak TLS, once there is links_set_tls() */
     bool insecure_network; /* allow addresses that are not loopback in clear */
 
     /* Connections at one time; 0: no bound. Strangers give way, the oldest first. One more
@@ -183,7 +183,7 @@ const char *links_peer_refusal(const struct links *links, uint64_t peer_id);
 bool links_peer_one_way(const struct links *links, uint64_t peer_id);
 
 /* True while there is a link on which the peer has proved who it is, and nobody else reads. */
-bool links_peer_sealed(const struct links *links, uint64_t peer_id);
+bool links_peer_uses_tls(const struct links *links, uint64_t peer_id);
 
 /* All peers whose address is known; returns how many were written. */
 unsigned links_peers(const struct links *links, uint64_t *out_ids, unsigned count_max);

@@ -36,7 +36,7 @@ static bool refuse_file(const char *path, const char *why, char *out_why);
 static int on_passphrase(char *out, int len, int writes, void *ctx);
 static uint64_t stamp_files(const struct server_tls *tls);
 static int read_plain(SSL *ssl, struct buf *out_plain);
-static void take_sealed(SSL *ssl, struct buf *out);
+static void take_ciphertext(SSL *ssl, struct buf *out);
 
 struct server_tls *server_tls_create(const char *certificate_path, const char *key_path,
                                      char out_why[SERVER_TLS_WHY_LEN])
@@ -112,7 +112,7 @@ bool server_tls_receive(struct server_tls_session *session, struct slice bytes,
         int len = (int)min_u64(bytes.len - at, PIECE_LEN);
         CHECK(BIO_write(SSL_get_rbio(session->ssl), bytes.base + at, len) == len);
         error = read_plain(session->ssl, out_plain);
-        take_sealed(session->ssl, out);
+        take_ciphertext(session->ssl, out);
     }
     const char *reason = ERR_reason_error_string(ERR_peek_last_error());
     ERR_clear_error();
@@ -131,11 +131,11 @@ bool server_tls_send(struct server_tls_session *session, struct slice plain, boo
     for (size_t at = 0; at < plain.len && fine; at += PIECE_LEN) {
         fine =
             SSL_write(session->ssl, plain.base + at, (int)min_u64(plain.len - at, PIECE_LEN)) > 0;
-        take_sealed(session->ssl, out);
+        take_ciphertext(session->ssl, out);
     }
     if (fine && last) {
         (void)SSL_shutdown(session->ssl);
-        take_sealed(session->ssl, out);
+        take_ciphertext(session->ssl, out);
     }
     ERR_clear_error();
     return fine;
@@ -229,7 +229,7 @@ static int read_plain(SSL *ssl, struct buf *out_plain)
     }
 }
 
-static void take_sealed(SSL *ssl, struct buf *out)
+static void take_ciphertext(SSL *ssl, struct buf *out)
 {
     char *bytes = NULL;
     long len = BIO_get_mem_data(SSL_get_wbio(ssl), &bytes);

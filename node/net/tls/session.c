@@ -344,7 +344,7 @@ static const char *set_up_context(SSL_CTX *context)
         SSL_CTX_set1_groups_list(context, "X25519") != 1) {
         return "TLS 1.3 with X25519, and AES-128-GCM or ChaCha20-Poly1305, is not available";
     }
-    /* Padding would break TLS_SEALED_LEN_MAX. */
+    /* Padding would break TLS_CIPHERTEXT_LEN_MAX. */
     CHECK(SSL_CTX_set_num_tickets(context, 0) == 1 && SSL_CTX_set_block_padding(context, 0) == 1);
     (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_options(context, SSL_OP_NO_TICKET);

@@ -25,8 +25,8 @@
 /* How long `len` bytes can get when they are sealed (RFC 8446, section 5.2), and how much can
  * become readable with `len` more of them: the rest of a record may have been all that was missing.
  */
-#define TLS_SEALED_LEN_MAX(len) ((len) + ((len) / 16384u + 1u) * 32u)
-#define TLS_PLAIN_LEN_MAX(len)  ((len) + 32768u)
+#define TLS_CIPHERTEXT_LEN_MAX(len) ((len) + ((len) / 16384u + 1u) * 32u)
+#define TLS_PLAIN_LEN_MAX(len)      ((len) + 32768u)
 
 struct tls_options {
     uint8_t cluster_id[CLUSTER_ID_LEN];

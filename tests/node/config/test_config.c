@@ -436,9 +436,9 @@ static void test_config__addresses_of_others_need_tls_or_an_insecure_network(voi
     (void)state;
     struct config config;
     assert_int_equal(parse("listen = \"10.0.0.1:7420\"; tls = true", &config), STATUS_OK);
-    assert_true(node_config_sealed(&config));
+    assert_true(node_config_uses_tls(&config));
     assert_int_equal(parse("tls = true; insecure_network = true", &config), STATUS_OK);
-    assert_false(node_config_sealed(&config));
+    assert_false(node_config_uses_tls(&config));
     refuses_at("listen = \"10.0.0.1:7420\"; tls = false",
                "listen: 10.0.0.1:7420: is not a loopback address: needs TLS");
     refuses_at("listen = \"0.0.0.0:7420\"; tls = false",

@@ -248,7 +248,7 @@ struct bed_node *bed_start(struct link_bed *bed, unsigned idx, uint64_t id,
         .on_twin = on_twin,
         .on_yield = on_yield,
     };
-    struct link_config config = {.listen = "127.0.0.1:0", .sealed = bed->sealed};
+    struct link_config config = {.listen = "127.0.0.1:0", .uses_tls = bed->sealed};
     char why[256];
     CHECK(links_open(bed->loop, &config, &callbacks, why, &node->links) == STATUS_OK);
     if (bed->sealed) {

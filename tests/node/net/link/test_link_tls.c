@@ -247,9 +247,9 @@ static void test_link__u5_a_node_in_clear_with_a_certificate_takes_both(void **s
     bed_introduce(both, clear);
     assert_true(bed_linked(sealed, both));
     assert_true(bed_linked(clear, both));
-    assert_true(links_peer_sealed(both->links, 1) && links_peer_sealed(sealed->links, 2));
-    assert_false(links_peer_sealed(both->links, 3) || links_peer_sealed(clear->links, 2));
-    assert_false(links_peer_sealed(both->links, 4));
+    assert_true(links_peer_uses_tls(both->links, 1) && links_peer_uses_tls(sealed->links, 2));
+    assert_false(links_peer_uses_tls(both->links, 3) || links_peer_uses_tls(clear->links, 2));
+    assert_false(links_peer_uses_tls(both->links, 4));
     struct pair found = {both, sealed}; /* M7 */
     assert_true(drive(bed->loop, has_found, &found));
 

@@ -122,7 +122,7 @@ static void say(struct end *end, const void *bytes, size_t len)
 {
     size_t before = end->out.len;
     tls_session_send(end->session, slice_from(bytes, len), &end->out);
-    assert_true(end->out.len - before <= TLS_SEALED_LEN_MAX(len));
+    assert_true(end->out.len - before <= TLS_CIPHERTEXT_LEN_MAX(len));
 }
 
 static void test_tls_session__two_nodes_of_a_cluster_know_each_other(void **state)
