@@ -210,13 +210,13 @@ static void join(struct key_index *index)
 {
     size_t number = index->bucket_count - 1;
     struct key_index_bucket *bucket = bucket_at(index, number);
-    struct key_index_bucket *heir = bucket_at(index, number & mask_of(index->bucket_count) >> 1);
+    struct key_index_bucket *merged = bucket_at(index, number & mask_of(index->bucket_count) >> 1);
     struct key_index_node **link = &bucket->first;
     while (*link != NULL) {
         link = &(*link)->next;
     }
-    *link = heir->first;
-    heir->first = bucket->first;
+    *link = merged->first;
+    merged->first = bucket->first;
     index->bucket_count--;
     give_back(index);
 }

@@ -48,20 +48,20 @@ void tree_remove(struct tree *tree, struct tree_node *node)
         start = node->parent;
         replace_child(tree, node, child);
     } else {
-        struct tree_node *heir = node->right;
-        while (heir->left != NULL) {
-            heir = heir->left;
+        struct tree_node *successor = node->right;
+        while (successor->left != NULL) {
+            successor = successor->left;
         }
-        start = heir->parent == node ? heir : heir->parent;
-        if (heir->parent != node) {
-            replace_child(tree, heir, heir->right);
-            heir->right = node->right;
-            heir->right->parent = heir;
+        start = successor->parent == node ? successor : successor->parent;
+        if (successor->parent != node) {
+            replace_child(tree, successor, successor->right);
+            successor->right = node->right;
+            successor->right->parent = successor;
         }
-        replace_child(tree, node, heir);
-        heir->left = node->left;
-        heir->left->parent = heir;
-        heir->height = node->height;
+        replace_child(tree, node, successor);
+        successor->left = node->left;
+        successor->left->parent = successor;
+        successor->height = node->height;
     }
     tree->count--;
     node->height = 0;

@@ -202,8 +202,8 @@ static void hand_over(struct consistency *consistency)
         return;
     }
     consistency->hand_over_at_ns = view_now_ns(consistency->deps.view) + HAND_OVER_AGAIN_NS;
-    uint64_t heir_id =
+    uint64_t transfer_target_id =
         digest_vote_sound_voter(&consistency->digest_vote, consistency->hand_overs++);
     (void)!view_transfer_leadership(consistency->deps.view,
-                                    heir_id); /* if it fails, a later turn tries again */
+                                    transfer_target_id); /* if it fails, a later turn tries again */
 }

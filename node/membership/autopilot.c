@@ -17,10 +17,10 @@
 
 /* Between two attempts to hand leadership over: nobody is served for the time of an election while
  * one of them fails. */
-#define HEIR_NS (2000u * NS_PER_MS)
+#define TRANSFER_TARGET_NS (2000u * NS_PER_MS)
 
 /* The same for a leader that may keep its vote, such as an isolated one: it serves meanwhile. */
-#define HEIR_ISOLATED_NS (20ull * NS_PER_S)
+#define TRANSFER_TARGET_ISOLATED_NS (20ull * NS_PER_S)
 
 /* Who did not catch up within this is not waited for. */
 #define SOON_NS (10ull * NS_PER_S)
@@ -45,8 +45,8 @@ struct autopilot {
     struct roles roles;
     uint64_t look_term; /* in which members and roles began */
     uint64_t look_at_ns;
-    uint32_t heirs;      /* that leadership was offered to, because this node may not vote */
-    uint64_t heir_at_ns; /* not again before */
+    uint32_t transfer_targets; /* that leadership was offered to, because this node may not vote */
+    uint64_t transfer_target_at_ns; /* not again before */
     struct relief reliefs[REPLICA_MEMBERS_MAX];
 };
 
@@ -186,13 +186,15 @@ static void look(struct autopilot *autopilot)
     struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(autopilot, members, &view);
-    uint64_t heir_id = roles_heir(&view, autopilot->heirs);
-    if (heir_id != 0 && view_now_ns(autopilot->view) >= autopilot->heir_at_ns &&
-        view_transfer_leadership(autopilot->view, heir_id) == STATUS_OK) {
-        autopilot->heirs++;
+    uint64_t transfer_target_id = roles_transfer_target(&view, autopilot->transfer_targets);
+    if (transfer_target_id != 0 &&
+        view_now_ns(autopilot->view) >= autopilot->transfer_target_at_ns &&
+        view_transfer_leadership(autopilot->view, transfer_target_id) == STATUS_OK) {
+        autopilot->transfer_targets++;
         bool urgent = !view.isolated && !roles_leader_makes_way(&view);
-        autopilot->heir_at_ns =
-            view_now_ns(autopilot->view) + (urgent ? HEIR_NS : HEIR_ISOLATED_NS);
+        autopilot->transfer_target_at_ns =
+            view_now_ns(autopilot->view) +
+            (urgent ? TRANSFER_TARGET_NS : TRANSFER_TARGET_ISOLATED_NS);
         autopilot->look_at_ns = UINT64_MAX;
         return;
     }

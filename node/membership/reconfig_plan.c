@@ -8,10 +8,10 @@
 
 #include "fsm/base/check.h"
 
-#define RULE_HEIR   "must be a voter of this cluster"
-#define RULE_VOTER  RULE_HEIR ", and not the leader"
-#define RULE_MEMBER "must be a member of this cluster"
-#define RULE_LEADER "must not be the leader: transfer leadership first"
+#define RULE_TRANSFER_TARGET "must be a voter of this cluster"
+#define RULE_VOTER           RULE_TRANSFER_TARGET ", and not the leader"
+#define RULE_MEMBER          "must be a member of this cluster"
+#define RULE_LEADER          "must not be the leader: transfer leadership first"
 #define RULE_THERE                                                                                 \
     "must be unreachable: run `tenure cluster leave` on a running member, or remove it with "      \
     "--force"
@@ -21,9 +21,9 @@
 struct rest {
     unsigned voters;
     unsigned well;
-    const struct roles_member *heir; /* standby that would vote in its place; NULL: none */
-    const struct roles_member *next; /* one that has to catch up before; NULL: none */
-    const struct roles_member *lost; /* a voter that is missed */
+    const struct roles_member *replacement; /* standby that would vote in its place; NULL: none */
+    const struct roles_member *next;        /* one that has to catch up before; NULL: none */
+    const struct roles_member *lost;        /* a voter that is missed */
 };
 
 static void validate_transfer(const struct reconfig_request *request, const struct roles_view *view,
@@ -99,16 +99,16 @@ uint64_t reconfig_dead_ephemeral(const struct roles_view *view)
 }
 
 /* NULL: there is none. */
-static const char *why_not_heir(const struct roles_member *heir)
+static const char *why_not_transfer_target(const struct roles_member *replacement)
 {
-    if (heir == NULL) {
+    if (replacement == NULL) {
         return "no other voter is reachable and up to date, so none can become the leader";
     }
-    if (!heir->there) {
+    if (!replacement->there) {
         return "that voter is unreachable";
     }
-    return heir->isolated ? "most other voters can't reach that voter"
-                          : "that voter is behind: it has just come back, or can't write";
+    return replacement->isolated ? "most other voters can't reach that voter"
+                                 : "that voter is behind: it has just come back, or can't write";
 }
 
 /* The first leader that is not the one that was asked is its end. So is the one that was asked,
@@ -131,19 +131,19 @@ static void validate_transfer(const struct reconfig_request *request, const stru
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " leads already", view->self_id);
         return;
     }
-    const struct roles_member *heir = find(view, request->id);
-    if (request->id != 0 && (heir == NULL || heir->role != ROLE_VOTER)) {
-        refuse(out, RULE_HEIR);
+    const struct roles_member *replacement = find(view, request->id);
+    if (request->id != 0 && (replacement == NULL || replacement->role != ROLE_VOTER)) {
+        refuse(out, RULE_TRANSFER_TARGET);
         return;
     }
     for (unsigned i = 0; i < view->count && request->id == 0; i++) {
         const struct roles_member *member = &view->members[i];
         if (member->id != view->self_id && member->role == ROLE_VOTER && roles_well(member)) {
-            heir = member;
+            replacement = member;
         }
     }
-    if (heir == NULL || !roles_well(heir)) {
-        hinder(out, "%s", why_not_heir(heir));
+    if (replacement == NULL || !roles_well(replacement)) {
+        hinder(out, "%s", why_not_transfer_target(replacement));
         return;
     }
     out->step = RECONFIG_STEP_TRANSFER;
@@ -152,7 +152,7 @@ static void validate_transfer(const struct reconfig_request *request, const stru
             view->self_id);
     } else {
         say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to %016" PRIx64,
-            view->self_id, heir->id);
+            view->self_id, replacement->id);
     }
 }
 
@@ -192,7 +192,7 @@ static void validate_replace(const struct reconfig_request *request, const struc
         refuse(out, RULE_VOTER);
     } else if (roles_well(member) && !request->begun) {
         refuse(out, RULE_WELL);
-    } else if (rest.heir == NULL && !request->begun) {
+    } else if (rest.replacement == NULL && !request->begun) {
         hinder(out, "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
         let_go(request, view, out);
@@ -213,12 +213,12 @@ static void validate_leave(const struct reconfig_request *request, const struct 
             "a majority has to confirm that %016" PRIx64 " is no longer a member", request->id);
     } else if (view->count == 1) {
         hinder(out, "this node is the only member: stop it instead");
-    } else if (member->id == view->self_id && rest.voters == 0 && rest.heir == NULL) {
+    } else if (member->id == view->self_id && rest.voters == 0 && rest.replacement == NULL) {
         hinder(out, "no other member has the whole log yet; wait until one has caught up");
     } else {
         let_go(request, view, out);
-        bool heirs = member->id == view->self_id && rest.well > 0;
-        out->step = heirs && out->status == STATUS_OK ? RECONFIG_STEP_TRANSFER : out->step;
+        bool can_transfer = member->id == view->self_id && rest.well > 0;
+        out->step = can_transfer && out->status == STATUS_OK ? RECONFIG_STEP_TRANSFER : out->step;
     }
 }
 
@@ -235,8 +235,8 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
     }
     struct rest rest;
     see_rest(view, request->id, &rest);
-    unsigned voters = rest.voters + (rest.heir != NULL ? 1 : 0);
-    unsigned within_reach = rest.well + (rest.heir != NULL ? 1 : 0);
+    unsigned voters = rest.voters + (rest.replacement != NULL ? 1 : 0);
+    unsigned within_reach = rest.well + (rest.replacement != NULL ? 1 : 0);
     if (within_reach <= voters / 2) {
         hinder(out,
                "of the %u voters that would remain %u can be reached and are up to date, and %u "
@@ -246,7 +246,7 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
     }
     /* An even number of voters does not last (roles.h). */
     unsigned left = rest.voters == 0 ? 0 : (rest.voters - 1) / 2 * 2 + 1;
-    bool alone = rest.heir == NULL && rest.next == NULL;
+    bool alone = rest.replacement == NULL && rest.next == NULL;
     if (alone && request->kind != RECONFIG_KIND_LEAVE && !request->force &&
         left < view->voters_wanted / 2 + 1) {
         hinder(out,
@@ -260,9 +260,9 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
         say(out, RECONFIG_STATE_UNDER_WAY,
             "%016" PRIx64 " is demoted without a replacement; voters that remain: %u", member->id,
             left);
-    } else if (rest.heir != NULL) {
+    } else if (rest.replacement != NULL) {
         say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " becomes a voter in place of %016" PRIx64,
-            rest.heir->id, member->id);
+            rest.replacement->id, member->id);
     } else {
         say(out, RECONFIG_STATE_UNDER_WAY,
             "%016" PRIx64 " is catching up to become a voter in place of %016" PRIx64,
@@ -293,7 +293,7 @@ static void see_rest(const struct roles_view *view, uint64_t without_id, struct 
             out->well += roles_well(member) ? 1 : 0;
             out->lost = roles_well(member) ? out->lost : member;
         } else if (member->role == ROLE_STANDBY && roles_well(member) && member->may_vote) {
-            out->heir = member;
+            out->replacement = member;
         } else if (roles_may_come(view, member)) {
             out->next = member;
         }

@@ -166,16 +166,16 @@ bool roles_leader_makes_way(const struct roles_view *view)
            (successor && listed_voters + 1 == view->voters_wanted);
 }
 
-uint64_t roles_heir(const struct roles_view *view, uint32_t attempt)
+uint64_t roles_transfer_target(const struct roles_view *view, uint32_t attempt)
 {
-    uint32_t heirs = 0;
+    uint32_t transfer_targets = 0;
     bool leaves = view->isolated || roles_leader_makes_way(view);
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        heirs += roles_may_inherit(view, member) ? 1 : 0;
+        transfer_targets += roles_may_inherit(view, member) ? 1 : 0;
         leaves = leaves || (member->id == view->self_id && !member->may_vote);
     }
-    uint32_t before = heirs > 0 ? attempt % heirs : 0;
+    uint32_t before = transfer_targets > 0 ? attempt % transfer_targets : 0;
     for (unsigned i = 0; i < view->count && leaves; i++) {
         if (roles_may_inherit(view, &view->members[i]) && before-- == 0) {
             return view->members[i].id;

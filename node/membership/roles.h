@@ -73,7 +73,7 @@ bool roles_well(const struct roles_member *member);
 
 struct roles_view {
     uint64_t self_id; /* the leader; always there */
-    bool isolated;    /* most others don't reach it either; only roles_heir() asks */
+    bool isolated;    /* most others don't reach it either; only roles_transfer_target() asks */
     const struct roles_member *members;
     unsigned count;
     unsigned voters_wanted; /* 1, 3 or 5 */
@@ -115,7 +115,7 @@ bool roles_leader_makes_way(const struct roles_view *view);
 /* Who is to lead in the place of a leader that may not vote, that most members can't ask, or that
  * makes way; 0: nobody can, or it may go on. Another one at each attempt: a voter with a full disk
  * may pass for well, and never takes over. */
-uint64_t roles_heir(const struct roles_view *view, uint32_t attempt);
+uint64_t roles_transfer_target(const struct roles_view *view, uint32_t attempt);
 
 /* When to ask again though nothing happens, later than now; UINT64_MAX: never. */
 uint64_t roles_timer_ns(const struct roles *roles, const struct roles_view *view);

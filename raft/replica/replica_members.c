@@ -21,7 +21,7 @@ static bool change_running(const struct replica *replica);
 static bool change_lost(const struct replica *replica);
 static void on_change(struct raft_change *request, int code);
 static void finish_change(struct replica *replica);
-static uint64_t best_heir(const struct replica *replica);
+static uint64_t best_transfer_target(const struct replica *replica);
 static void on_transfer(struct raft_transfer *request);
 static void finish_transfer(struct replica *replica);
 static int role_to_raft(enum role role);
@@ -133,7 +133,7 @@ enum status replica_transfer(struct replica *replica, uint64_t node_id, replica_
     if (replica->transfer.running || raft_transferee(&replica->raft) != 0) {
         return STATUS_BUSY;
     }
-    node_id = node_id == 0 ? best_heir(replica) : node_id;
+    node_id = node_id == 0 ? best_transfer_target(replica) : node_id;
     if (node_id == 0) {
         return STATUS_INVALID;
     }
@@ -277,19 +277,19 @@ static void finish_change(struct replica *replica)
 
 /* Of the other voters that are there the one with most of the log; 0: there is none. Libraft would
  * look at the log alone. */
-static uint64_t best_heir(const struct replica *replica)
+static uint64_t best_transfer_target(const struct replica *replica)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(replica, members);
-    const struct replica_member *heir = NULL;
+    const struct replica_member *target = NULL;
     for (unsigned i = 0; i < count; i++) {
         const struct replica_member *member = &members[i];
         if (member->role == ROLE_VOTER && member->id != replica->raft.id && member->link_up &&
-            (heir == NULL || member->match_index > heir->match_index)) {
-            heir = member;
+            (target == NULL || member->match_index > target->match_index)) {
+            target = member;
         }
     }
-    return heir == NULL ? 0 : heir->id;
+    return target == NULL ? 0 : target->id;
 }
 
 static void on_transfer(struct raft_transfer *request)

@@ -140,7 +140,7 @@ static void test_roles__a_leader_that_is_not_listed_goes_last(void **state)
         struct roles_member members[MEMBERS_MAX];
         struct roles_view view = parse(cases[i].picture, members);
         view.voters_wanted = cases[i].voters_wanted;
-        assert_int_equal(roles_heir(&view, 0), cases[i].heir_id);
+        assert_int_equal(roles_transfer_target(&view, 0), cases[i].heir_id);
     }
 }
 
@@ -312,7 +312,7 @@ static void test_roles__who_is_reached_one_way_gets_no_vote_and_keeps_one_M7(voi
     expect(3, "1V 2V 3Vx 4S<< 5S<< 6o<<", "3o");
     struct roles_member members[MEMBERS_MAX];
     struct roles_view view = parse("1Vx 2V<<", members);
-    assert_int_equal(roles_heir(&view, 0), 2);
+    assert_int_equal(roles_transfer_target(&view, 0), 2);
 }
 
 /* M1: nobody is taken away without a replacement, however many are gone. */
@@ -369,12 +369,12 @@ static void test_roles__a_leader_that_may_not_vote_has_an_heir(void **state)
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct roles_member members[MEMBERS_MAX];
         struct roles_view view = parse(rows[i].picture, members);
-        assert_int_equal(roles_heir(&view, 0), rows[i].heir_id);
+        assert_int_equal(roles_transfer_target(&view, 0), rows[i].heir_id);
     }
     struct roles_member members[MEMBERS_MAX];
     struct roles_view view = parse("1Vx 2V 3Vx 4V", members);
     for (uint32_t attempt = 0; attempt < 4; attempt++) {
-        assert_int_equal(roles_heir(&view, attempt), attempt % 2 == 0 ? 2 : 4);
+        assert_int_equal(roles_transfer_target(&view, attempt), attempt % 2 == 0 ? 2 : 4);
     }
 }
 
@@ -391,9 +391,9 @@ static void test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not(void *
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct roles_member members[MEMBERS_MAX];
         struct roles_view view = parse(rows[i].picture, members);
-        assert_int_equal(roles_heir(&view, 0), 0);
+        assert_int_equal(roles_transfer_target(&view, 0), 0);
         view.isolated = true;
-        assert_int_equal(roles_heir(&view, 0), rows[i].heir_id);
+        assert_int_equal(roles_transfer_target(&view, 0), rows[i].heir_id);
     }
 }
 
