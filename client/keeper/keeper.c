@@ -361,15 +361,15 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
         waits = any_waits(keeper, call);
     }
     for (size_t i = 0; !waits && i < call->item_count; i++) {
-        const struct lease_set_wish wish = {.ns = keeper_namespace(keeper, call->ns),
-                                            .key = key_of(&call->items[i]),
-                                            .sent_ns = tenure_now_ns(),
-                                            .ttl_ms = call->ttl_ms};
-        out_reserved[i] = lease_set_admission(&keeper->lease_set, wish.ns, wish.key) ==
+        const struct lease_set_request request = {.ns = keeper_namespace(keeper, call->ns),
+                                                  .key = key_of(&call->items[i]),
+                                                  .sent_ns = tenure_now_ns(),
+                                                  .ttl_ms = call->ttl_ms};
+        out_reserved[i] = lease_set_admission(&keeper->lease_set, request.ns, request.key) ==
                           LEASE_SET_ADMISSION_RESERVED;
         if (!out_reserved[i]) {
-            parts[i].sent_ns = wish.sent_ns;
-            parts[i].entry = lease_set_acquire(&keeper->lease_set, &wish, &parts[i].number);
+            parts[i].sent_ns = request.sent_ns;
+            parts[i].entry = lease_set_acquire(&keeper->lease_set, &request, &parts[i].number);
         }
     }
     keeper_unlock(keeper);

@@ -273,13 +273,14 @@ enum lease_set_admission lease_set_admission(const struct lease_set *lease_set, 
 }
 
 struct lease_set_entry *lease_set_acquire(struct lease_set *lease_set,
-                                          const struct lease_set_wish *wish, uint64_t *out_number)
+                                          const struct lease_set_request *request,
+                                          uint64_t *out_number)
 {
-    struct lease_set_entry *entry = find_or_create(lease_set, wish->ns, wish->key);
+    struct lease_set_entry *entry = find_or_create(lease_set, request->ns, request->key);
     CHECK(!entry->closed && entry->mark == ENTRY_MARK_NONE);
     entry->acquires++;
     entry->epoch = ++lease_set->epoch;
-    *out_number = ask(entry, wish->sent_ns, wish->ttl_ms);
+    *out_number = ask(entry, request->sent_ns, request->ttl_ms);
     settle(lease_set, entry);
     return entry;
 }

@@ -120,7 +120,7 @@ enum lease_set_admission {
 enum lease_set_admission lease_set_admission(const struct lease_set *lease_set, struct slice ns,
                                              struct slice key);
 
-struct lease_set_wish {
+struct lease_set_request {
     struct slice ns;
     struct slice key;
     uint64_t sent_ns;
@@ -128,7 +128,8 @@ struct lease_set_wish {
 };
 
 struct lease_set_entry *lease_set_acquire(struct lease_set *lease_set,
-                                          const struct lease_set_wish *wish, uint64_t *out_number);
+                                          const struct lease_set_request *request,
+                                          uint64_t *out_number);
 
 /* As it was asked for; absent ones leave what there is. */
 struct lease_set_attached {

@@ -36,8 +36,8 @@ struct joiner {
     struct proto_request request;
     uint8_t hash[INVITE_HASH_LEN];
     uint64_t node_id;
-    bool invited;    /* it has the secret of an invitation, as far as this node knows */
-    struct buf wish; /* its request for a certificate */
+    bool invited;   /* it has the secret of an invitation, as far as this node knows */
+    struct buf csr; /* its request for a certificate */
 };
 
 /* Who waits for an admission to be carried out. */
@@ -96,8 +96,8 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
     struct joiner *joiner = xcalloc(1, sizeof *joiner);
     joiner->admission = admission;
     joiner->number = number;
-    buf_init(&joiner->wish, PEER_FRAME_REQUEST_LEN_MAX);
-    buf_append(&joiner->wish, join.request.base, join.request.len);
+    buf_init(&joiner->csr, PEER_FRAME_REQUEST_LEN_MAX);
+    buf_append(&joiner->csr, join.request.base, join.request.len);
     list_init(&joiner->link);
     list_append(&admission->joiners, &joiner->link);
     admission->joiner_count++;
@@ -215,7 +215,7 @@ static void welcome(struct joiner *joiner)
     memcpy(subject.cluster_id, view.identity.id, CLUSTER_ID_LEN);
     buf_init(&certificate, CERTIFICATE_TEXT_LEN_MAX);
     buf_init(&trust, CREDENTIALS_TEXT_LEN_MAX);
-    enum status st = credentials_sign(admission->credentials, buf_slice(&joiner->wish), &subject,
+    enum status st = credentials_sign(admission->credentials, buf_slice(&joiner->csr), &subject,
                                       keyring_now_s(admission->keyring), &certificate);
     if (st == STATUS_OK) {
         rotation_expect_joiner(admission->rotation);
@@ -265,7 +265,7 @@ static void forget(struct joiner *joiner)
     CHECK(joiner->admission->joiner_count > 0);
     joiner->admission->joiner_count--;
     list_remove(&joiner->link);
-    buf_deinit(&joiner->wish);
+    buf_deinit(&joiner->csr);
     free(joiner);
 }
 

@@ -43,7 +43,7 @@ static bool may_vote(const struct members_view *view,
                      const struct swim_member *known)
 {
     if (node_id_is_ephemeral(configured_member->id) ||
-        (known != NULL && known->about.wish != MEMBER_WISH_ANY)) {
+        (known != NULL && known->about.preference != MEMBER_PREFERENCE_ANY)) {
         return false;
     }
     bool reads = known != NULL && known->incarnation > 0 && known->about.format_max >= view->format;

@@ -97,7 +97,7 @@ void peer_table_describe(struct peer_table *peers, uint64_t id, const struct mem
         memcpy(peer->name, about->name, sizeof peer->name);
         memcpy(peer->version, about->version, sizeof peer->version);
         memcpy(peer->zone, about->zone, sizeof peer->zone);
-        peer->wish = about->wish;
+        peer->preference = about->preference;
         peer->format_min = about->format_min;
         peer->format_max = about->format_max;
         peer->gone_s = gone_s;
@@ -108,7 +108,7 @@ void peer_table_describe(struct peer_table *peers, uint64_t id, const struct mem
 void peer_about(const struct peer *peer, struct member_about *out_about)
 {
     *out_about = (struct member_about){
-        .wish = peer->wish,
+        .preference = peer->preference,
         .format_min = peer->format_min,
         .format_max = peer->format_max,
     };
@@ -158,7 +158,7 @@ void peer_table_encode(const struct peer_table *peers, struct buf *out)
         len = snprintf(line, sizeof line,
                        "peer %016" PRIx64 " %s gone=%" PRIu32
                        " wish=%u format_min=%u format_max=%u name=%s version=%s zone=%s\n",
-                       peer->id, peer->address, peer->gone_s, (unsigned)peer->wish,
+                       peer->id, peer->address, peer->gone_s, (unsigned)peer->preference,
                        (unsigned)peer->format_min, (unsigned)peer->format_max, peer->name,
                        peer->version, peer->zone);
         buf_append(out, line, (size_t)len);
@@ -247,11 +247,11 @@ static bool peer_decode(struct peer_table *peers, struct slice line, bool old)
     }
     struct member_about about = {0};
     uint64_t gone_s = 0;
-    uint64_t wish = 0;
+    uint64_t preference = 0;
     uint64_t format_min = 0;
     uint64_t format_max = 0;
     if (!number_take(&line, "gone=", UINT32_MAX, &gone_s) ||
-        !number_take(&line, "wish=", MEMBER_WISH_LEAVE, &wish) ||
+        !number_take(&line, "wish=", MEMBER_PREFERENCE_LEAVE, &preference) ||
         !number_take(&line, "format_min=", UINT16_MAX, &format_min) ||
         !number_take(&line, "format_max=", UINT16_MAX, &format_max) ||
         !text_take(&line, "name=", MEMBER_NAME_LEN_MAX, about.name) ||
@@ -259,7 +259,7 @@ static bool peer_decode(struct peer_table *peers, struct slice line, bool old)
         !text_take(&line, "zone=", MEMBER_ZONE_LEN_MAX, about.zone) || line.len > 0) {
         return false;
     }
-    about.wish = (enum member_wish)wish;
+    about.preference = (enum member_preference)preference;
     about.format_min = (uint16_t)format_min;
     about.format_max = (uint16_t)format_max;
     peer_table_describe(peers, id, &about, (uint32_t)gone_s);

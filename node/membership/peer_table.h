@@ -24,7 +24,8 @@ struct peer {
     char name[MEMBER_NAME_LEN_MAX + 1]; /* empty: not known, as the next two */
     char version[MEMBER_VERSION_LEN_MAX + 1];
     char zone[MEMBER_ZONE_LEN_MAX + 1];
-    enum member_wish wish; /* this and the next two as in struct member_about; 0: not known */
+    enum member_preference
+        preference; /* this and the next two as in struct member_about; 0: not known */
     uint16_t format_min;
     uint16_t format_max;
     uint32_t gone_s;        /* for how long it has been dead; 0: it was alive */

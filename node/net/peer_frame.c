@@ -36,8 +36,8 @@
 #define RECONFIG_DRY_RUN 2u
 #define RECONFIG_BEGUN   4u
 
-#define WISH_OTHER_KEY 1u
-#define WISH_OTHER_CA  2u
+#define WANTS_OTHER_KEY 1u
+#define WANTS_OTHER_CA  2u
 
 struct wire_status {
     uint16_t number;
@@ -490,8 +490,8 @@ void frame_trust_ask_encode(const struct frame_trust_ask *frame, struct buf *out
     CHECK(frame->request.len <= PEER_FRAME_REQUEST_LEN_MAX);
     buf_append_u64(out, frame->version);
     buf_append_u8(out, frame->signs ? 1 : 0);
-    buf_append_u8(out, (uint8_t)((frame->other_key ? WISH_OTHER_KEY : 0) |
-                                 (frame->other_ca ? WISH_OTHER_CA : 0)));
+    buf_append_u8(out, (uint8_t)((frame->other_key ? WANTS_OTHER_KEY : 0) |
+                                 (frame->other_ca ? WANTS_OTHER_CA : 0)));
     buf_append(out, frame->request.base, frame->request.len);
 }
 
@@ -500,10 +500,10 @@ enum status frame_trust_ask_decode(struct slice payload, struct frame_trust_ask 
     struct byte_cursor cursor = {.rest = payload};
     struct frame_trust_ask frame = {.version = read_u64(&cursor)};
     frame.signs = read_bool(&cursor);
-    uint64_t wishes = cursor_number(&cursor, 1);
-    frame.other_key = (wishes & WISH_OTHER_KEY) != 0;
-    frame.other_ca = (wishes & WISH_OTHER_CA) != 0;
-    cursor.failed |= wishes > (WISH_OTHER_KEY | WISH_OTHER_CA);
+    uint64_t flags = cursor_number(&cursor, 1);
+    frame.other_key = (flags & WANTS_OTHER_KEY) != 0;
+    frame.other_ca = (flags & WANTS_OTHER_CA) != 0;
+    cursor.failed |= flags > (WANTS_OTHER_KEY | WANTS_OTHER_CA);
     frame.request = read_rest(&cursor, PEER_FRAME_REQUEST_LEN_MAX);
     enum status st = verdict(&cursor);
     if (st == STATUS_OK) {

@@ -248,8 +248,9 @@ static void describe_self(const struct discovery *discovery, struct member_about
         .version = TENURE_VERSION,
         .format_min = FORMAT_FIRST,
         .format_max = FORMAT_VERSION,
-        .wish = context->config.no_vote || context->config.ephemeral ? MEMBER_WISH_NO_VOTE
-                                                                     : MEMBER_WISH_ANY,
+        .preference = context->config.no_vote || context->config.ephemeral
+                          ? MEMBER_PREFERENCE_NO_VOTE
+                          : MEMBER_PREFERENCE_ANY,
         .listed = discovery->listed,
     };
     memcpy(out_about->zone, context->config.zone, sizeof out_about->zone);

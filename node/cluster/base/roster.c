@@ -36,7 +36,7 @@ struct roster {
     uint64_t full_logged_ns; /* 0: never */
 };
 
-struct wish {
+struct pending_reconfig {
     struct reconfig_call reconfig;
     context_done_cb cb;
     void *call;
@@ -339,26 +339,26 @@ enum status roster_reconfigure(struct roster *roster, const struct reconfig_requ
     if (roster->context->phase != NODE_PHASE_RUNNING) {
         return STATUS_CLOSING;
     }
-    struct wish *wish = xcalloc(1, sizeof *wish);
-    *wish = (struct wish){
+    struct pending_reconfig *pending = xcalloc(1, sizeof *pending);
+    *pending = (struct pending_reconfig){
         .reconfig = {.request = *request,
                      .deadline_ns = sub_or_zero_u64(deadline_ns, RECONFIG_MARGIN_NS),
                      .on_done = on_reconfig_done},
         .cb = cb,
         .call = call,
     };
-    enum status st = dispatch_reconfigure(roster->context->dispatch, &wish->reconfig);
+    enum status st = dispatch_reconfigure(roster->context->dispatch, &pending->reconfig);
     if (st != STATUS_OK) {
-        free(wish);
+        free(pending);
     }
     return st;
 }
 
 static void on_reconfig_done(struct reconfig_call *call, enum status status, const char *text)
 {
-    struct wish *wish = CONTAINER_OF(call, struct wish, call);
-    wish->cb(wish->call, status, text);
-    free(wish);
+    struct pending_reconfig *pending = CONTAINER_OF(call, struct pending_reconfig, call);
+    pending->cb(pending->call, status, text);
+    free(pending);
 }
 
 void roster_turn(struct roster *roster)

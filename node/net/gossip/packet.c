@@ -23,7 +23,7 @@ static void write_about(const struct member_about *about, struct buf *out)
     mp_write_bin(out, slice_text(about->name));
     mp_write_bin(out, slice_text(about->version));
     mp_write_bin(out, slice_text(about->zone));
-    mp_write_u64(out, (uint64_t)about->wish);
+    mp_write_u64(out, (uint64_t)about->preference);
     mp_write_u64(out, about->format_min);
     mp_write_u64(out, about->format_max);
     if (flag_count > 0) {
@@ -77,8 +77,8 @@ static void read_about(struct mp_reader *reader, struct member_about *out_about)
     read_word(reader, MEMBER_NAME_LEN_MAX, out_about->name);
     read_word(reader, MEMBER_VERSION_LEN_MAX, out_about->version);
     read_word(reader, MEMBER_ZONE_LEN_MAX, out_about->zone);
-    out_about->wish =
-        (enum member_wish)mp_read_u64_within(reader, MEMBER_WISH_ANY, MEMBER_WISH_LEAVE);
+    out_about->preference = (enum member_preference)mp_read_u64_within(
+        reader, MEMBER_PREFERENCE_ANY, MEMBER_PREFERENCE_LEAVE);
     out_about->format_min = (uint16_t)mp_read_u64_within(reader, 0, UINT16_MAX);
     out_about->format_max = (uint16_t)mp_read_u64_within(reader, out_about->format_min, UINT16_MAX);
     out_about->isolated = count > ABOUT_FIELDS && mp_read_u64_within(reader, 0, 1) == 1;

@@ -40,10 +40,10 @@ enum member_state {
 };
 
 /* What a member would like to be. Values travel. */
-enum member_wish {
-    MEMBER_WISH_ANY = 0,
-    MEMBER_WISH_NO_VOTE = 1,
-    MEMBER_WISH_LEAVE = 2,
+enum member_preference {
+    MEMBER_PREFERENCE_ANY = 0,
+    MEMBER_PREFERENCE_NO_VOTE = 1,
+    MEMBER_PREFERENCE_LEAVE = 2,
 };
 
 /* What a member says of itself; only it may change that, with a new incarnation. Printable ASCII
@@ -53,7 +53,7 @@ struct member_about {
     char name[MEMBER_NAME_LEN_MAX + 1];       /* may be empty, as the next */
     char version[MEMBER_VERSION_LEN_MAX + 1];
     char zone[MEMBER_ZONE_LEN_MAX + 1]; /* members of one zone may fail together; empty: of none */
-    enum member_wish wish;
+    enum member_preference preference;
     uint16_t format_min; /* formats of entries, snapshots and frames that it understands */
     uint16_t format_max;
     bool isolated; /* it reaches fewer than half of the others itself */

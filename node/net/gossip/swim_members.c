@@ -140,7 +140,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
 /* What the leader chooses voters by. A member sends its table over its links when that changes. */
 static void copy_terms(struct member_about *about, const struct member_about *from)
 {
-    about->wish = from->wish;
+    about->preference = from->preference;
     about->listed = from->listed;
     about->format_min = from->format_min;
     about->format_max = from->format_max;
@@ -154,7 +154,8 @@ void swim_introduce(struct swim *swim, const struct rumour *rumour)
         return;
     }
     struct member_about *about = &entry->member.about;
-    bool same = about->wish == rumour->about.wish && strcmp(about->zone, rumour->about.zone) == 0 &&
+    bool same = about->preference == rumour->about.preference &&
+                strcmp(about->zone, rumour->about.zone) == 0 &&
                 about->listed == rumour->about.listed &&
                 about->format_min == rumour->about.format_min &&
                 about->format_max == rumour->about.format_max &&

@@ -32,16 +32,16 @@ static struct held_lease_answer answer_of(uint64_t number, uint64_t sent_ns,
     };
 }
 
-static struct lease_set_wish wish_of(const char *key, uint64_t now_ns)
+static struct lease_set_request wish_of(const char *key, uint64_t now_ns)
 {
-    return (struct lease_set_wish){
+    return (struct lease_set_request){
         .ns = slice_text("default"), .key = slice_text(key), .sent_ns = now_ns, .ttl_ms = TTL_MS};
 }
 
 static void acquire(struct lease_set *keeping, const char *key, uint64_t token, uint64_t now_ns)
 {
     uint64_t number = 0;
-    struct lease_set_wish wish = wish_of(key, now_ns);
+    struct lease_set_request wish = wish_of(key, now_ns);
     struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
     struct lease_set_entry *kept = lease_set_acquire(keeping, &wish, &number);
     struct held_lease_answer answer = answer_of(number, now_ns, &granted);
@@ -149,7 +149,7 @@ static void test_lease_set__a_doubt_outlasts_an_acquire(void **state)
     lease_set_init(&keeping);
     for (unsigned round = 0; round < 2; round++) {
         uint64_t number = 0;
-        struct lease_set_wish wish = wish_of("a", S(1));
+        struct lease_set_request wish = wish_of("a", S(1));
         struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
         struct held_lease_answer answer = answer_of(number, S(1), &granted);
         const struct position next = {.index = ++last_index};
@@ -177,7 +177,7 @@ static void test_lease_set__who_waits_for_a_key_does_not_shorten_its_lease(void 
     struct lease_set keeping;
     uint64_t numbers[2];
     lease_set_init(&keeping);
-    struct lease_set_wish wish = wish_of("a", S(1));
+    struct lease_set_request wish = wish_of("a", S(1));
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &numbers[0]);
     (void)lease_set_acquire(&keeping, &wish, &numbers[1]);
     struct held_lease_answer answer = answer_of(numbers[0], S(20), &granted);
@@ -199,7 +199,7 @@ static void test_lease_set__short_leases_work(void **state)
     struct lease_set keeping;
     uint64_t number = 0;
     uint64_t now_ns = S(1);
-    struct lease_set_wish wish = wish_of("a", now_ns);
+    struct lease_set_request wish = wish_of("a", now_ns);
     struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 5};
     lease_set_init(&keeping);
     wish.ttl_ms = TTL;
@@ -350,7 +350,7 @@ static void test_lease_set__another_token_is_a_loss_unless_it_may_be_ours(void *
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
-    struct lease_set_wish wish = wish_of("a", S(4));
+    struct lease_set_request wish = wish_of("a", S(4));
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     lease_set_not_acquired(&keeping, kept, number, true, S(4)); /* it may have been done */
     expect_news(&keeping, S(4), HELD_LEASE_STATE_JEOPARDY);
@@ -385,7 +385,7 @@ static void test_lease_set__so_it_may_be_where_an_acquire_failed_during_a_renewa
     bool reestablish = false;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
-    struct lease_set_wish wish = wish_of("a", S(5));
+    struct lease_set_request wish = wish_of("a", S(5));
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     assert_int_equal(gather_due(&keeping, S(5), &due, 1, &reestablish), 1);
     lease_set_not_acquired(&keeping, kept, number, true, S(5));
@@ -431,7 +431,7 @@ static void test_lease_set__a_verdict_counts_until_the_next_acquire(void **state
     assert_true(lease_set_news(&keeping, S(5), &event));
     uint64_t epoch = event.epoch;
     uint64_t number = 0;
-    struct lease_set_wish wish = wish_of("a", S(6));
+    struct lease_set_request wish = wish_of("a", S(6));
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     assert_null(lease_set_drop(&keeping, ns, key, epoch)); /* it has begun */
     lease_set_not_acquired(&keeping, kept, number, false, S(6));
@@ -524,7 +524,7 @@ static void test_lease_set__what_it_never_had_is_forgotten(void **state)
     (void)state;
     struct lease_set keeping;
     uint64_t number = 0;
-    struct lease_set_wish wish = wish_of("b", S(1));
+    struct lease_set_request wish = wish_of("b", S(1));
     struct outcome held = {.kind = OUTCOME_KIND_HELD, .holder = {.token = 9}};
     lease_set_init(&keeping);
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
@@ -550,7 +550,7 @@ static void test_lease_set__many_leases_take_turns(void **state)
     for (unsigned i = 0; i < 20000; i++) {
         uint64_t number = 0;
         (void)snprintf(key, sizeof key, "k%u", i);
-        struct lease_set_wish wish = wish_of(key, S(1));
+        struct lease_set_request wish = wish_of(key, S(1));
         struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 5};
         struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
         struct held_lease_answer answer = answer_of(number, S(1), &granted);
@@ -582,7 +582,7 @@ static void test_lease_set__reserving_and_acquiring_exclude_each_other(void **st
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
     lease_set_init(&keeping);
-    struct lease_set_wish wish = wish_of("a", S(1));
+    struct lease_set_request wish = wish_of("a", S(1));
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     assert_null(lease_set_ask_idle(&keeping, ns, key));
     lease_set_not_acquired(&keeping, kept, number, false, S(1));

@@ -31,7 +31,7 @@ static struct lease_set_entry *acquire(struct lease_set *keeping, uint64_t token
                             uint64_t index, const char *meta)
 {
     uint64_t number = 0;
-    const struct lease_set_wish wish = {
+    const struct lease_set_request wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = now_ns, .ttl_ms = TTL_MS};
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
     struct lease_set_entry *kept = lease_set_acquire(keeping, &wish, &number);
@@ -117,7 +117,7 @@ static void test_lease_set__what_the_old_log_says_is_overtaken(void **state)
     struct lease_set_entry *kept = acquire(&keeping, 5, S(1), 5000, "url");
     uint64_t numbers[2];
     for (int i = 0; i < 2; i++) {
-        const struct lease_set_wish wish = {
+        const struct lease_set_request wish = {
             .ns = kept->ns, .key = kept->key, .sent_ns = S(5), .ttl_ms = TTL_MS};
         (void)lease_set_acquire(&keeping, &wish, &numbers[i]);
     }

@@ -43,7 +43,7 @@ static void acquire(const char *ns, const char *key, uint64_t ttl_ms, enum outco
 {
     static uint64_t index;
     index++;
-    const struct lease_set_wish wish = {
+    const struct lease_set_request wish = {
         .ns = slice_text(ns), .key = slice_text(key), .ttl_ms = ttl_ms};
     const struct outcome outcome = {.kind = kind,
                                     .token = kind == OUTCOME_KIND_GRANTED ? index : 0};

@@ -38,7 +38,7 @@ struct table {
 static uint64_t begin_acquire_for(struct table *table, uint64_t now_ns, uint64_t ttl_ms)
 {
     uint64_t number = 0;
-    const struct lease_set_wish wish = {
+    const struct lease_set_request wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = now_ns, .ttl_ms = ttl_ms};
     table->kept = lease_set_acquire(&table->keeping, &wish, &number);
     return number;

@@ -48,7 +48,7 @@ static struct held_lease_answer answer_of(struct race *race, uint64_t number, ui
 static void acquire(struct race *race)
 {
     uint64_t number = 0;
-    const struct lease_set_wish wish = {.ns = slice_text("default"),
+    const struct lease_set_request wish = {.ns = slice_text("default"),
                                         .key = slice_text("a"),
                                         .sent_ns = race->now_ns,
                                         .ttl_ms = TTL_MS};

@@ -32,7 +32,7 @@ static struct held_lease_answer answer_of(uint64_t number, const struct outcome 
 
 static struct lease_set_entry *begin_acquire(struct table *table, uint64_t *out_number)
 {
-    const struct lease_set_wish wish = {
+    const struct lease_set_request wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = S(1), .ttl_ms = TTL_MS};
     return lease_set_acquire(&table->keeping, &wish, out_number);
 }

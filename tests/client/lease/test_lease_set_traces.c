@@ -179,7 +179,7 @@ static void play_acquire(struct player *player, const char *const *words, const 
         return;
     }
     struct open_call *call = open_call(player, CALL_KIND_ACQUIRE, place->text, words[0]);
-    const struct lease_set_wish wish = {.ns = place->ns,
+    const struct lease_set_request wish = {.ns = place->ns,
                                         .key = place->key,
                                         .sent_ns = player->now_ns,
                                         .ttl_ms = number_of(words[2])};

@@ -45,7 +45,7 @@ static struct held_lease_answer answer_of(struct bed *bed, uint64_t number, uint
 static uint64_t begin_acquire(struct bed *bed, uint64_t now_ns, uint64_t ttl_ms)
 {
     uint64_t number = 0;
-    const struct lease_set_wish wish = {
+    const struct lease_set_request wish = {
         .ns = slice_text("default"), .key = slice_text("a"), .sent_ns = now_ns, .ttl_ms = ttl_ms};
     bed->kept = lease_set_acquire(&bed->keeping, &wish, &number);
     return number;

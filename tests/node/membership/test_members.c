@@ -44,10 +44,10 @@ static void set_up(struct bench *bench)
                                         .now_ns = SECOND_NS};
 }
 
-static void hear(struct bench *bench, uint64_t id, const char *zone, enum member_wish wish,
+static void hear(struct bench *bench, uint64_t id, const char *zone, enum member_preference wish,
                  uint16_t format_max)
 {
-    struct member_about about = {.wish = wish, .format_max = format_max};
+    struct member_about about = {.preference = wish, .format_max = format_max};
     (void)snprintf(about.address, sizeof about.address, "10.0.0.%u:7420", (unsigned)id);
     (void)snprintf(about.zone, sizeof about.zone, "%s", zone);
     swim_know(bench->swim, id, &about, 0, SECOND_NS);
@@ -200,9 +200,9 @@ static void test_members__passes_on_zones_and_wishes(void **state)
     (void)state;
     struct bench bench;
     set_up(&bench);
-    hear(&bench, 2, "rack-1", MEMBER_WISH_ANY, 3);
-    hear(&bench, 3, "rack-2", MEMBER_WISH_NO_VOTE, 3);
-    hear(&bench, 4, "rack-1", MEMBER_WISH_LEAVE, 3);
+    hear(&bench, 2, "rack-1", MEMBER_PREFERENCE_ANY, 3);
+    hear(&bench, 3, "rack-2", MEMBER_PREFERENCE_NO_VOTE, 3);
+    hear(&bench, 4, "rack-1", MEMBER_PREFERENCE_LEAVE, 3);
     assert_int_equal(ask(&bench, 10, 0).zone, 0);
     assert_int_not_equal(ask(&bench, 10, 1).zone, 0);
     assert_int_equal(ask(&bench, 10, 1).zone, ask(&bench, 10, 3).zone);
@@ -222,7 +222,7 @@ static void test_members__who_was_not_heard_yet_stays_a_spare(void **state)
     assert_true(ask(&bench, 10, 3).may_vote); /* it is a standby */
     bench.seats[3].role = ROLE_SPARE;
     assert_false(ask(&bench, 10, 3).may_vote);
-    hear(&bench, 4, "", MEMBER_WISH_ANY, 3); /* from the peers file */
+    hear(&bench, 4, "", MEMBER_PREFERENCE_ANY, 3); /* from the peers file */
     assert_false(ask(&bench, 10, 3).may_vote);
     bench.seats[0].role = ROLE_SPARE;
     assert_true(ask(&bench, 10, 0).may_vote); /* this node itself */
@@ -253,10 +253,10 @@ static void test_members__the_format_is_one_that_all_with_a_log_understand(void 
     (void)state;
     struct bench bench;
     set_up(&bench);
-    hear(&bench, 2, "", MEMBER_WISH_ANY, 2);
-    hear(&bench, 3, "", MEMBER_WISH_ANY, 4);
+    hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 2);
+    hear(&bench, 3, "", MEMBER_PREFERENCE_ANY, 4);
     assert_int_equal(members_format(&bench.view), 0); /* of the standby nothing was heard */
-    hear(&bench, 4, "", MEMBER_WISH_ANY, 1);
+    hear(&bench, 4, "", MEMBER_PREFERENCE_ANY, 1);
     assert_int_equal(members_format(&bench.view), 1);
     bench.seats[3].role = ROLE_SPARE;
     assert_int_equal(members_format(&bench.view), 2);
@@ -270,8 +270,8 @@ static void test_members__lists_everybody_once(void **state)
     (void)state;
     struct bench bench;
     set_up(&bench);
-    hear(&bench, 9, "", MEMBER_WISH_ANY, 3); /* in no configuration */
-    hear(&bench, 3, "", MEMBER_WISH_ANY, 3);
+    hear(&bench, 9, "", MEMBER_PREFERENCE_ANY, 3); /* in no configuration */
+    hear(&bench, 3, "", MEMBER_PREFERENCE_ANY, 3);
     bench.seats[0].id = 4; /* the order of seats does not matter */
     bench.seats[3].id = 1;
     bench.seats[2].match_index = 4990;
@@ -310,7 +310,7 @@ static void test_members__says_for_how_long_a_seat_has_been_dead(void **state)
     (void)state;
     struct bench bench;
     set_up(&bench);
-    hear(&bench, 2, "", MEMBER_WISH_ANY, 3);
+    hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
     bench.seats[1].link_up = false;
     bench.seats[2].link_up = false;
     assert_int_equal(ask(&bench, 10, 1).dead_ns, 0); /* gossip has not given it up */
@@ -343,7 +343,7 @@ static void test_members__who_dies_this_instant_has_not_been_dead_for_long(void 
     (void)state;
     struct bench bench;
     set_up(&bench);
-    hear(&bench, 2, "", MEMBER_WISH_ANY, 3);
+    hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
     swim_link(bench.swim, 2, SWIM_LINK_DOWN);
     bench.seats[1].link_up = false;
     uint64_t now_ns = SECOND_NS;
@@ -369,8 +369,8 @@ static void test_members__lists_the_dead_who_have_a_role(void **state)
     set_up(&bench);
     struct members_row rows[8];
     uint64_t now_ns = SECOND_NS;
-    hear(&bench, 4, "", MEMBER_WISH_ANY, 3);
-    hear(&bench, 9, "", MEMBER_WISH_ANY, 3);
+    hear(&bench, 4, "", MEMBER_PREFERENCE_ANY, 3);
+    hear(&bench, 9, "", MEMBER_PREFERENCE_ANY, 3);
     assert_int_equal(members_list(&bench.view, rows, 8), 5);
     wait_in_vain(&bench, &now_ns, 50);
     assert_int_equal(swim_find(bench.swim, 9)->state, MEMBER_STATE_DEAD);
@@ -400,7 +400,7 @@ static void test_members__says_which_way_is_broken(void **state)
     bench.seats[2].one_way = true;
     assert_int_equal(reach(&bench, 2), MEMBERS_REACH_ONE_WAY);
     bench.seats[2].one_way = false;
-    hear(&bench, 2, "", MEMBER_WISH_ANY, 3);
+    hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
     swim_link(bench.swim, 2, SWIM_LINK_UP);
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_UP);
     uint64_t now_ns = SECOND_NS;
@@ -410,7 +410,7 @@ static void test_members__says_which_way_is_broken(void **state)
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_SUSPECT);
     wait_in_vain(&bench, &now_ns, 50);
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_DOWN);
-    hear(&bench, 3, "", MEMBER_WISH_ANY, 3); /* by others, yet */
+    hear(&bench, 3, "", MEMBER_PREFERENCE_ANY, 3); /* by others, yet */
     assert_int_equal(reach(&bench, 2), MEMBERS_REACH_SUSPECT);
     struct buf packet;
     buf_init(&packet, PACKET_LEN_MAX);
@@ -427,7 +427,7 @@ static void test_members__says_who_is_isolated(void **state)
     (void)state;
     struct bench bench;
     set_up(&bench);
-    hear(&bench, 2, "", MEMBER_WISH_ANY, 3);
+    hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
     swim_link(bench.swim, 2, SWIM_LINK_UP);
     assert_false(ask(&bench, 10, 1).isolated);
     struct rumour rumour = {

@@ -79,7 +79,7 @@ static void test_peer_table__text_goes_both_ways(void **state)
         .name = "gw-3",
         .version = "0.1.0",
         .zone = "b",
-        .wish = MEMBER_WISH_NO_VOTE,
+        .preference = MEMBER_PREFERENCE_NO_VOTE,
         .format_min = 1,
         .format_max = 2,
     };
@@ -113,7 +113,7 @@ static void test_peer_table__text_goes_both_ways(void **state)
     struct member_about again;
     peer_about(third, &again);
     assert_string_equal(again.address, "127.0.0.1:7421");
-    assert_int_equal(again.wish, MEMBER_WISH_NO_VOTE);
+    assert_int_equal(again.preference, MEMBER_PREFERENCE_NO_VOTE);
     assert_int_equal(again.format_min, 1);
     assert_int_equal(again.format_max, 2);
     buf_deinit(&text);

@@ -19,7 +19,7 @@ static const struct rumour samples[] = {
                .name = "gateway-1",
                .version = "0.1.0",
                .zone = "rack-7",
-               .wish = MEMBER_WISH_LEAVE,
+               .preference = MEMBER_PREFERENCE_LEAVE,
                .format_min = 2,
                .format_max = UINT16_MAX,
                .isolated = true}},
@@ -73,7 +73,7 @@ static void test_gossip_packet__round_trip(void **state)
         assert_string_equal(rumour.about.name, samples[i].about.name);
         assert_string_equal(rumour.about.version, samples[i].about.version);
         assert_string_equal(rumour.about.zone, samples[i].about.zone);
-        assert_int_equal(rumour.about.wish, samples[i].about.wish);
+        assert_int_equal(rumour.about.preference, samples[i].about.preference);
         assert_int_equal(rumour.about.format_min, samples[i].about.format_min);
         assert_int_equal(rumour.about.format_max, samples[i].about.format_max);
         assert_int_equal(rumour.about.isolated, samples[i].about.isolated);

@@ -690,15 +690,15 @@ static void test_swim__only_its_link_changes_what_a_member_wishes(void **state)
     assert_true(packet_write_rumour(&rumour, &table));
     swim_read_table(swim, world_id(1), buf_slice(&table), world.now_ns);
     rumour.incarnation++;
-    rumour.about.wish = MEMBER_WISH_NO_VOTE;
+    rumour.about.preference = MEMBER_PREFERENCE_NO_VOTE;
     whisper(&world, 0, 1, rumour);
     rumour.incarnation++;
     buf_clear(&table);
     assert_true(packet_write_rumour(&rumour, &table));
     swim_read_table(swim, world_id(2), buf_slice(&table), world.now_ns);
-    assert_int_equal(seen(&world, 0, 1)->about.wish, MEMBER_WISH_ANY);
+    assert_int_equal(seen(&world, 0, 1)->about.preference, MEMBER_PREFERENCE_ANY);
     swim_read_table(swim, world_id(1), buf_slice(&table), world.now_ns);
-    assert_int_equal(seen(&world, 0, 1)->about.wish, MEMBER_WISH_NO_VOTE);
+    assert_int_equal(seen(&world, 0, 1)->about.preference, MEMBER_PREFERENCE_NO_VOTE);
     buf_deinit(&table);
     world_deinit(&world);
 }
