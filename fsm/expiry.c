@@ -119,7 +119,7 @@ void expiry_visit_due(const struct expiry *expiry, uint64_t now_ms, expiry_visit
     }
 }
 
-bool expiry_sound(const struct expiry *expiry)
+bool expiry_consistent(const struct expiry *expiry)
 {
     for (size_t idx = 0; idx < expiry->count; idx++) {
         if (expiry->entries[idx].node->idx != idx) {

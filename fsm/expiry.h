@@ -69,6 +69,6 @@ typedef bool (*expiry_visit_cb)(void *ctx, struct expiry_node *node);
 void expiry_visit_due(const struct expiry *expiry, uint64_t now_ms, expiry_visit_cb cb, void *ctx);
 
 /* True when every element is where it belongs. For tests and invariants. */
-bool expiry_sound(const struct expiry *expiry);
+bool expiry_consistent(const struct expiry *expiry);
 
 #endif

@@ -62,7 +62,7 @@ const char *invariants_check_loaded(const struct fsm *fsm)
 {
     const char *broken = check_scalars(fsm);
     struct sums sums = {0};
-    if (broken == NULL && !tree_sound(&fsm->table.namespaces)) {
+    if (broken == NULL && !tree_consistent(&fsm->table.namespaces)) {
         broken = "the tree of namespaces is out of order";
     }
     for (struct tree_node *node = tree_first(&fsm->table.namespaces);
@@ -145,8 +145,8 @@ static const char *check_scalars(const struct fsm *fsm)
     if (!fsm->bootstrapped && (fsm->table.namespaces.count > 0 || fsm->origins.origins.count > 0)) {
         return "the table has data before the bootstrap";
     }
-    if (!expiry_sound(&fsm->table.due) || !expiry_sound(&fsm->table.ages) ||
-        !expiry_sound(&fsm->table.floors) || !expiry_sound(&fsm->owners.idle)) {
+    if (!expiry_consistent(&fsm->table.due) || !expiry_consistent(&fsm->table.ages) ||
+        !expiry_consistent(&fsm->table.floors) || !expiry_consistent(&fsm->owners.idle)) {
         return "a queue is out of order";
     }
     return NULL;
@@ -161,7 +161,7 @@ static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retentio
 static const char *check_namespace(const struct fsm *fsm, struct lease_namespace *ns,
                                    struct sums *sums)
 {
-    if (!tree_sound(&ns->tombstones) || !tree_sound(&ns->owners)) {
+    if (!tree_consistent(&ns->tombstones) || !tree_consistent(&ns->owners)) {
         return "a tree of a namespace is out of order";
     }
     if (ns->leases.count + ns->tombstones.count + ns->owners.count == 0 && ns->purged_ms == 0) {
@@ -227,13 +227,13 @@ static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
 /* Adds the digests of the namespace's leases. */
 static const char *check_lease_structures(const struct lease_namespace *ns, uint64_t *digest)
 {
-    if (!key_order_sound(&ns->leases)) {
+    if (!key_order_consistent(&ns->leases)) {
         return "the leases of a namespace are out of order";
     }
-    if (!key_index_sound(&ns->keys) || ns->keys.count != ns->leases.count) {
+    if (!key_index_consistent(&ns->keys) || ns->keys.count != ns->leases.count) {
         return "the index of keys of a namespace is wrong";
     }
-    if (!expiry_sound(&ns->due) || ns->due.count != ns->leases.count) {
+    if (!expiry_consistent(&ns->due) || ns->due.count != ns->leases.count) {
         return "the queue of a namespace is out of order";
     }
     struct key_order_walk walk = key_order_all(&ns->leases);
@@ -249,7 +249,7 @@ static const char *check_lease_structures(const struct lease_namespace *ns, uint
             ns->due.entries[lease->due_node.idx].node != &lease->due_node) {
             return "a lease is not in the queue";
         }
-        if (!lease_digest_sound(lease)) {
+        if (!lease_digest_consistent(lease)) {
             return "the digest of a lease is wrong";
         }
         *digest += lease_digest(lease);
@@ -421,7 +421,7 @@ static uint64_t count_remaining(const struct mark *mark)
 static const char *check_origins(const struct fsm *fsm)
 {
     const struct origin_table *table = &fsm->origins;
-    if (!tree_sound(&table->origins)) {
+    if (!tree_consistent(&table->origins)) {
         return "the tree of origins is out of order";
     }
     uint64_t digest = 0;
@@ -510,7 +510,7 @@ static const char *check_format(const struct fsm *fsm)
     if (fsm->format < FORMAT_FIRST || fsm->format > FORMAT_VERSION) {
         return "the format of the state is not known";
     }
-    if (!invites_sound(&fsm->invites)) {
+    if (!invites_consistent(&fsm->invites)) {
         return "the invitations are out of order";
     }
     if (fsm->format < 2 &&

@@ -166,21 +166,21 @@ bool invites_revoke(struct invites *invites, const uint8_t id[INVITE_ID_LEN])
     return found;
 }
 
-bool invites_sound(const struct invites *invites)
+bool invites_consistent(const struct invites *invites)
 {
     uint64_t digest = 0;
-    bool sound = invites->count <= INVITES_MAX;
-    for (unsigned i = 0; i < invites->count && sound; i++) {
+    bool consistent = invites->count <= INVITES_MAX;
+    for (unsigned i = 0; i < invites->count && consistent; i++) {
         const struct invite *invite = &invites->items[i];
-        sound = (invite->uses >= 1 || invite->until_s == 0) && invite->uses <= INVITE_USES_MAX &&
-                invite->node_count <= invite->uses &&
-                (i == 0 || memcmp(invite[-1].hash, invite->hash, INVITE_HASH_LEN) < 0);
-        for (uint32_t k = 1; k < invite->node_count && sound; k++) {
-            sound = invite->nodes[k - 1] < invite->nodes[k];
+        consistent = (invite->uses >= 1 || invite->until_s == 0) &&
+                     invite->uses <= INVITE_USES_MAX && invite->node_count <= invite->uses &&
+                     (i == 0 || memcmp(invite[-1].hash, invite->hash, INVITE_HASH_LEN) < 0);
+        for (uint32_t k = 1; k < invite->node_count && consistent; k++) {
+            consistent = invite->nodes[k - 1] < invite->nodes[k];
         }
         digest += digest_of(invite);
     }
-    return sound && digest == invites->digest;
+    return consistent && digest == invites->digest;
 }
 
 size_t invites_len_max(const struct invites *invites)

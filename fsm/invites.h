@@ -67,7 +67,7 @@ bool invite_admits(const struct invite *invite, uint64_t node_id);
 bool invites_revoke(struct invites *invites, const uint8_t id[INVITE_ID_LEN]);
 
 /* In order, within their limits, and with the digest that they have. */
-bool invites_sound(const struct invites *invites);
+bool invites_consistent(const struct invites *invites);
 
 /* What the records of all of them take in a snapshot at most, in bytes. */
 size_t invites_len_max(const struct invites *invites);

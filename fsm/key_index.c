@@ -118,7 +118,7 @@ size_t key_index_memory(const struct key_index *index)
     return index->segment_cap * sizeof *index->segments + buckets * sizeof(struct key_index_bucket);
 }
 
-bool key_index_sound(const struct key_index *index)
+bool key_index_consistent(const struct key_index *index)
 {
     size_t count = 0;
     for (size_t number = 0; number < index->bucket_count; number++) {

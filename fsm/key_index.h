@@ -71,6 +71,6 @@ size_t key_index_memory(const struct key_index *index);
 
 /* True when every element stands where it is searched for and the count is right. For tests and
  * invariants. */
-bool key_index_sound(const struct key_index *index);
+bool key_index_consistent(const struct key_index *index);
 
 #endif

@@ -128,9 +128,9 @@ void *key_order_next(struct key_order_walk *walk)
     return NULL;
 }
 
-bool key_order_sound(const struct key_order *order)
+bool key_order_consistent(const struct key_order *order)
 {
-    if (!tree_sound(&order->bounds)) {
+    if (!tree_consistent(&order->bounds)) {
         return false;
     }
     size_t count = 0;

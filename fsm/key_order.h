@@ -50,6 +50,6 @@ static inline struct key_order_walk key_order_all(const struct key_order *order)
 void *key_order_next(struct key_order_walk *walk);
 
 /* True when order, bounds and counts are right. For tests and invariants. */
-bool key_order_sound(const struct key_order *order);
+bool key_order_consistent(const struct key_order *order);
 
 #endif

@@ -307,7 +307,7 @@ uint64_t lease_digest(const struct lease *lease)
     return digest_with_expiry(lease, lease_expiry_ms(lease));
 }
 
-bool lease_digest_sound(const struct lease *lease)
+bool lease_digest_consistent(const struct lease *lease)
 {
     uint64_t stored = lease->attached ? lease->attachment->digest_fixed : lease->digest_fixed;
     return stored == digest_fixed_anew(lease);

@@ -226,7 +226,7 @@ struct slice lease_meta(const struct lease *lease);     /* absent: none */
 struct slice lease_identity(const struct lease *lease); /* absent: none */
 uint64_t lease_digest(const struct lease *lease);       /* as it stands in the sum */
 /* True when what is stored of the digest is what the fields give. */
-bool lease_digest_sound(const struct lease *lease);
+bool lease_digest_consistent(const struct lease *lease);
 
 static inline uint64_t lease_table_count(const struct lease_table *table)
 {

@@ -134,7 +134,7 @@ struct tree_node *tree_next(const struct tree_node *node)
     return node->parent;
 }
 
-bool tree_sound(const struct tree *tree)
+bool tree_consistent(const struct tree *tree)
 {
     size_t count = 0;
     const struct tree_node *before = NULL;

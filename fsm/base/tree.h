@@ -60,6 +60,6 @@ static inline bool tree_node_before(const struct tree_node *a, const struct tree
 uint64_t tree_prefix(struct slice key);
 
 /* True when order, balance, links and the count are right. For tests and invariants. */
-bool tree_sound(const struct tree *tree);
+bool tree_consistent(const struct tree *tree);
 
 #endif

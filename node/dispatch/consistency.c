@@ -181,7 +181,7 @@ static enum replica_standing standing_of(enum digest_vote_verdict verdict)
 {
     switch (verdict) {
     case DIGEST_VOTE_VERDICT_EQUAL:
-        return REPLICA_STANDING_SOUND;
+        return REPLICA_STANDING_CONSISTENT;
     case DIGEST_VOTE_VERDICT_DIFFERS:
         return REPLICA_STANDING_WRONG;
     case DIGEST_VOTE_VERDICT_SPLIT:
@@ -203,7 +203,7 @@ static void hand_over(struct consistency *consistency)
     }
     consistency->hand_over_at_ns = view_now_ns(consistency->deps.view) + HAND_OVER_AGAIN_NS;
     uint64_t transfer_target_id =
-        digest_vote_sound_voter(&consistency->digest_vote, consistency->hand_overs++);
+        digest_vote_consistent_voter(&consistency->digest_vote, consistency->hand_overs++);
     (void)!view_transfer_leadership(consistency->deps.view,
                                     transfer_target_id); /* if it fails, a later turn tries again */
 }

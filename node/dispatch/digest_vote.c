@@ -228,18 +228,18 @@ uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote)
     return next_ns;
 }
 
-uint64_t digest_vote_sound_voter(const struct digest_vote *digest_vote, uint32_t turn)
+uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uint32_t turn)
 {
     uint64_t ids[DIGEST_VOTE_VOTERS_MAX];
-    uint32_t sound = 0;
+    uint32_t consistent = 0;
     for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
         const struct digest_vote_word *word =
             word_at(&digest_vote->voters[i], digest_vote->finding.index);
         if (word != NULL && word->digest == digest_vote->finding.digest) {
-            ids[sound++] = digest_vote->voters[i].id;
+            ids[consistent++] = digest_vote->voters[i].id;
         }
     }
-    return sound > 0 ? ids[turn % sound] : 0;
+    return consistent > 0 ? ids[turn % consistent] : 0;
 }
 
 /* In the place of what was said of the same index, or else of the smallest. */

@@ -121,6 +121,6 @@ uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote);
 
 /* After DIFFERS, a voter that has the state of the majority, another one for each `turn` while
  * there are others; 0: none is known. */
-uint64_t digest_vote_sound_voter(const struct digest_vote *digest_vote, uint32_t turn);
+uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uint32_t turn);
 
 #endif

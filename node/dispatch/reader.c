@@ -307,8 +307,8 @@ static void answer_read(struct reader *reader, const struct read_effect *effect)
     struct request *request = effect->request;
     const struct fsm *fsm = replica_fsm(reader->deps.replica);
     struct proto_reply content;
-    bool sound = consistency_is_ok(reader->consistency);
-    bool due = fsm != NULL && sound && !request->asked->stale &&
+    bool consistent = consistency_is_ok(reader->consistency);
+    bool due = fsm != NULL && consistent && !request->asked->stale &&
                read_reply_shows_due(fsm, request->asked, request->read_clock_ms);
     if (due && !effect->final) {
         reader->deps.stats->reads_waited_due += request->due_until_ns == 0 ? 1 : 0;
@@ -317,7 +317,7 @@ static void answer_read(struct reader *reader, const struct read_effect *effect)
     }
     if (fsm == NULL) {
         request_error_reply(request, STATUS_CLOSING, &content);
-    } else if (!sound) {
+    } else if (!consistent) {
         request_error_reply(request, STATUS_QUARANTINED, &content);
     } else {
         /* Nothing was committed for so long: the cluster's clock stands still, and by the clock of

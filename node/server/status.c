@@ -61,7 +61,7 @@ static void add_digest_vote(const struct status_sources *sources, struct fields 
 static enum digest_vote_verdict verdict_of(const struct status_sources *sources);
 static const char *state_name(const struct status_sources *sources,
                               const struct replica_view *view);
-static const char *why_not_sound(enum digest_vote_verdict verdict);
+static const char *why_not_consistent(enum digest_vote_verdict verdict);
 static const char *why_outside(const struct status_sources *sources);
 static struct diagnosis diagnose(const struct status_sources *sources,
                                  const struct replica_view *view,
@@ -199,11 +199,11 @@ void status_log_consistency(struct status_log *status_log)
     const struct digest_vote_finding *finding = &digest_vote->finding;
     if (finding->verdict != status_log->verdict) {
         status_log->verdict = finding->verdict;
-        bool sound = finding->verdict == DIGEST_VOTE_VERDICT_EQUAL;
-        LOG_EVENT(status_log->context->log, sound ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
-                  sound ? "state_agrees" : "quarantined", log_u64("index", finding->index),
+        bool consistent = finding->verdict == DIGEST_VOTE_VERDICT_EQUAL;
+        LOG_EVENT(status_log->context->log, consistent ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
+                  consistent ? "state_agrees" : "quarantined", log_u64("index", finding->index),
                   log_id("digest_of_most", finding->digest), log_u64("heard", finding->reporters),
-                  log_text("why", sound ? "" : why_not_sound(finding->verdict)));
+                  log_text("why", consistent ? "" : why_not_consistent(finding->verdict)));
     }
     if (digest_vote->differing_index != status_log->differing_index) {
         status_log->differing_index = digest_vote->differing_index;
@@ -428,13 +428,13 @@ static void add_health(const struct status_sources *sources, const struct replic
     dispatch_health(sources->context->dispatch, &health);
     struct census census;
     take_census(sources, view, &census);
-    const char *unsound = why_not_sound(verdict_of(sources));
-    unsound = unsound != NULL ? unsound : cluster_why_fenced(sources->cluster);
+    const char *inconsistency = why_not_consistent(verdict_of(sources));
+    inconsistency = inconsistency != NULL ? inconsistency : cluster_why_fenced(sources->cluster);
     const char *outside = why_outside(sources);
     bool waits = view->state == REPLICA_STATE_EMPTY && outside != NULL;
-    struct diagnosis diagnosis = unsound != NULL ? (struct diagnosis){"local", unsound}
-                                 : waits         ? (struct diagnosis){"local", outside}
-                                                 : diagnose(sources, view, &health, &census);
+    struct diagnosis diagnosis = inconsistency != NULL ? (struct diagnosis){"local", inconsistency}
+                                 : waits               ? (struct diagnosis){"local", outside}
+                                                       : diagnose(sources, view, &health, &census);
     const char *reason = diagnosis.reason;
     bool reads = view->disk_full || (known.ready && health.commit_stalled);
     const char *role = status_role_name(view->role);
@@ -453,7 +453,7 @@ static void add_health(const struct status_sources *sources, const struct replic
     fields_add_bool(out, "ready", is_ready(sources));
     fields_add_bool(out, "ready_voter",
                     is_ready(sources) && succession_is_complete(sources->cluster->succession));
-    fields_add_bool(out, "read", reason == NULL || (reads && unsound == NULL));
+    fields_add_bool(out, "read", reason == NULL || (reads && inconsistency == NULL));
     fields_add_bool(out, "write", reason == NULL);
     /* Who is not let in may be served all the same, by the leader. */
     const char *reported = reason != NULL ? reason : outside;
@@ -591,7 +591,7 @@ static const char *state_name(const struct status_sources *sources, const struct
 }
 
 /* NULL while the state here may be believed. */
-static const char *why_not_sound(enum digest_vote_verdict verdict)
+static const char *why_not_consistent(enum digest_vote_verdict verdict)
 {
     switch (verdict) {
     case DIGEST_VOTE_VERDICT_EQUAL:

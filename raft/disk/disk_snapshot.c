@@ -262,17 +262,17 @@ static enum status read_meta(struct check *check, const char *name, struct raft_
         return status;
     }
     uint8_t *at = file.base;
-    bool sound = file.len > META_HEADER_LEN && bytes_load_u64(at) == FORMAT &&
+    bool valid = file.len > META_HEADER_LEN && bytes_load_u64(at) == FORMAT &&
                  bytes_load_u64(at + 8) == crc32_raft(0, at + 16, file.len - 16);
-    if (sound) {
+    if (valid) {
         const struct raft_buffer members = {at + META_HEADER_LEN, file.len - META_HEADER_LEN};
         struct raft_configuration configuration;
-        sound = raft_configuration_decode(&members, &configuration) == 0;
-        snapshot->configuration = sound ? configuration : snapshot->configuration;
+        valid = raft_configuration_decode(&members, &configuration) == 0;
+        snapshot->configuration = valid ? configuration : snapshot->configuration;
         snapshot->configuration_index = bytes_load_u64(at + 16);
     }
     raft_free(file.base);
-    return sound ? STATUS_OK : check_corrupt(check, name, 0, "format or checksum differs");
+    return valid ? STATUS_OK : check_corrupt(check, name, 0, "format or checksum differs");
 }
 
 /* Libraft frees the bytes. Its heap is that of malloc, since nobody sets another. */

@@ -20,7 +20,7 @@ bool change_rules_may_assign(const struct change_view *view, uint64_t id, enum r
         return false;
     }
     unsigned voters = 0;
-    unsigned sound = 0;
+    unsigned up_to_date = 0;
     for (unsigned i = 0; i < view->count; i++) {
         const struct replica_member *member = &view->members[i];
         bool changes = member->id == id;
@@ -29,10 +29,10 @@ bool change_rules_may_assign(const struct change_view *view, uint64_t id, enum r
         }
         if ((changes ? role : member->role) == ROLE_VOTER) {
             voters++;
-            sound += there(view, member) && knows(view, member) ? 1 : 0;
+            up_to_date += there(view, member) && knows(view, member) ? 1 : 0;
         }
     }
-    return sound > voters / 2;
+    return up_to_date > voters / 2;
 }
 
 static bool there(const struct change_view *view, const struct replica_member *member)

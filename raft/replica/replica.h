@@ -48,7 +48,7 @@ enum replica_state {
 
 /* What the state here is worth, by comparison with that of the other voters. */
 enum replica_standing {
-    REPLICA_STANDING_SOUND,
+    REPLICA_STANDING_CONSISTENT,
     REPLICA_STANDING_DOUBTED, /* voters differ, and nobody knows who is right */
     REPLICA_STANDING_WRONG,   /* the majority has another one */
 };

@@ -102,8 +102,8 @@ enum status replica_propose(struct replica *replica, struct slice command,
         return STATUS_NOT_LEADER;
     }
     if (!replica_serving(replica)) {
-        return replica->standing == REPLICA_STANDING_SOUND ? STATUS_NOT_SERVING
-                                                           : STATUS_QUARANTINED;
+        return replica->standing == REPLICA_STANDING_CONSISTENT ? STATUS_NOT_SERVING
+                                                                : STATUS_QUARANTINED;
     }
     list_init(&proposal->link);
     proposal->format = command_format(command);
@@ -205,7 +205,7 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns)
 {
     if (!replica_running(replica) || replica->raft.state != RAFT_LEADER ||
         replica->lead.term != replica->raft.current_term ||
-        replica->standing != REPLICA_STANDING_SOUND) {
+        replica->standing != REPLICA_STANDING_CONSISTENT) {
         return; /* without a stamp the clock stands still, and nobody lapses */
     }
     if (!replica->lead.serving) {
@@ -242,7 +242,7 @@ static void append_ready(struct replica *replica)
 uint64_t replica_entries_timer_ns(const struct replica *replica)
 {
     const struct replica_lead *lead = &replica->lead;
-    if (lead->term == 0 || replica->standing != REPLICA_STANDING_SOUND) {
+    if (lead->term == 0 || replica->standing != REPLICA_STANDING_CONSISTENT) {
         return UINT64_MAX;
     }
     if (!lead->serving) {
@@ -407,7 +407,8 @@ static void on_entry_done(struct raft_apply *request, int code, void *result)
     struct replica_flight *flight = CONTAINER_OF(request, struct replica_flight, apply);
     /* Applied by a node that failed in the very moment, or with results that are not to be
      * believed: nobody knows. */
-    bool done = code == 0 && flight->applied && flight->replica->standing == REPLICA_STANDING_SOUND;
+    bool done =
+        code == 0 && flight->applied && flight->replica->standing == REPLICA_STANDING_CONSISTENT;
     if (done) {
         struct replica *replica = flight->replica;
         uint64_t now_ns = replica->callbacks.now_ns(replica->callbacks.ctx);

@@ -409,7 +409,7 @@ static void start_snapshot(struct replica *replica, const struct raft_message *m
         return; /* no place for it: the guard asks for no other snapshot to it, nor is it there */
     }
     /* A state that may be wrong must not become another node's. */
-    if (!peer->link_up || peer->sender.active || replica->standing != REPLICA_STANDING_SOUND ||
+    if (!peer->link_up || peer->sender.active || replica->standing != REPLICA_STANDING_CONSISTENT ||
         !replica_snapshots_verify_own(replica->snapshots, &message->install_snapshot) ||
         replica_snapshots_needless(replica->snapshots, peer->id)) {
         peer->snapshot_dropped = !peer->sender.active;

@@ -29,8 +29,8 @@ enum status replica_read_start(struct replica *replica, struct replica_read *rea
         return STATUS_NOT_LEADER;
     }
     if (!replica_serving(replica)) {
-        return replica->standing == REPLICA_STANDING_SOUND ? STATUS_NOT_SERVING
-                                                           : STATUS_QUARANTINED;
+        return replica->standing == REPLICA_STANDING_CONSISTENT ? STATUS_NOT_SERVING
+                                                                : STATUS_QUARANTINED;
     }
     list_init(&read->link);
     read_index_add(&replica->reads, &read->link);
@@ -46,7 +46,7 @@ enum status replica_read_wait(struct replica *replica, struct replica_read *read
     if (!replica_running(replica)) {
         return replica->state == REPLICA_STATE_EMPTY ? STATUS_UNINITIALISED : STATUS_CLOSING;
     }
-    if (replica->standing != REPLICA_STANDING_SOUND) {
+    if (replica->standing != REPLICA_STANDING_CONSISTENT) {
         return STATUS_QUARANTINED;
     }
     list_init(&read->link);

@@ -90,7 +90,7 @@ bool replica_serving(const struct replica *replica)
 {
     return replica_running(replica) && replica->raft.state == RAFT_LEADER &&
            replica->lead.serving && replica->lead.term == replica->raft.current_term &&
-           replica->standing == REPLICA_STANDING_SOUND;
+           replica->standing == REPLICA_STANDING_CONSISTENT;
 }
 
 void replica_set_standing(struct replica *replica, enum replica_standing standing)
@@ -99,7 +99,7 @@ void replica_set_standing(struct replica *replica, enum replica_standing standin
     if (replica_running(replica)) {
         guard_set_reluctant(replica->guard, standing == REPLICA_STANDING_WRONG);
     }
-    if (standing != REPLICA_STANDING_SOUND) {
+    if (standing != REPLICA_STANDING_CONSISTENT) {
         replica_entries_drop_waiting(replica, STATUS_QUARANTINED);
         replica_reads_drop_rounds(replica, STATUS_QUARANTINED);
         replica_reads_drop_waits(replica, STATUS_QUARANTINED);

@@ -102,7 +102,7 @@ static void test_expiry__first_is_first_under_random_changes(void **state)
             expiry_visit_due(&expiry, 50, on_due, &due);
             assert_int_equal(due, count_due(elements));
         }
-        assert_true(expiry_sound(&expiry));
+        assert_true(expiry_consistent(&expiry));
         expiry_deinit(&expiry);
     }
 }
@@ -124,9 +124,9 @@ static void test_expiry__many_moves_at_once(void **state)
         elements[i].at_ms = rng_below(&rng, 1000);
         expiry_set(&expiry, &elements[i].node, elements[i].at_ms);
     }
-    assert_false(expiry_sound(&expiry));
+    assert_false(expiry_consistent(&expiry));
     expiry_reorder(&expiry);
-    assert_true(expiry_sound(&expiry));
+    assert_true(expiry_consistent(&expiry));
     const struct element *last = NULL;
     struct expiry_node *node;
     while ((node = expiry_first(&expiry)) != NULL) {

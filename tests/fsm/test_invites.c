@@ -101,7 +101,7 @@ static void test_invites__for_ephemeral_nodes_admit_only_those_and_never_end(voi
         assert_int_equal(invites_admit(&invites, hash, node_id_ephemeral(i)), STATUS_OK);
     }
     assert_int_equal(invites_admit(&invites, hash, 5), STATUS_DENIED);
-    assert_true(invites_sound(&invites) && round_trip(&invites, &again));
+    assert_true(invites_consistent(&invites) && round_trip(&invites, &again));
     assert_true(invites_have_ephemeral(&again) && again.digest == digest);
     assert_true(invites_revoke(&invites, hash));
     assert_int_equal(invites_admit(&invites, hash, node_id_ephemeral(1)), STATUS_DENIED);

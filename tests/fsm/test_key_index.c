@@ -65,7 +65,7 @@ static struct element *make_elements(void)
 
 static void check_all(const struct key_index *index, struct element *elements)
 {
-    assert_true(key_index_sound(index));
+    assert_true(key_index_consistent(index));
     for (unsigned i = 0; i < ELEMENTS; i++) {
         assert_ptr_equal(find(index, &elements[i]), elements[i].in ? &elements[i] : NULL);
     }
@@ -78,12 +78,12 @@ static void test_key_index__nothing_is_in_an_empty_one(void **state)
     key_index_init(&index, &hash_key, key_of_node);
     struct element element = {.number = 1};
     assert_null(find(&index, &element));
-    assert_true(key_index_sound(&index));
+    assert_true(key_index_consistent(&index));
     put(&index, &element);
     assert_ptr_equal(find(&index, &element), &element);
     drop(&index, &element);
     assert_null(find(&index, &element));
-    assert_true(key_index_sound(&index));
+    assert_true(key_index_consistent(&index));
     key_index_deinit(&index);
     assert_null(index.segments);
 }
@@ -102,7 +102,7 @@ static void test_key_index__an_insertion_adds_one_bucket_at_most(void **state)
         assert_in_range(index.bucket_count, before, before + 1);
         assert_in_range(index.bucket_count, index.count, index.count + 8);
         if (i < 300 || i % 1024 < 2 || i % 97 == 0) {
-            assert_true(key_index_sound(&index));
+            assert_true(key_index_consistent(&index));
         }
     }
     check_all(&index, elements);
@@ -153,7 +153,7 @@ static void test_key_index__a_removal_takes_two_buckets_away_at_most(void **stat
         assert_in_range(index.bucket_count, before - 2, before);
         assert_true(index.bucket_count <= 8 || index.bucket_count <= 2 * index.count);
         if (ELEMENTS - i < 300 || i % 1024 < 2 || i % 97 == 0) {
-            assert_true(key_index_sound(&index));
+            assert_true(key_index_consistent(&index));
         }
     }
     assert_int_equal(index.bucket_count, 8);
@@ -277,12 +277,12 @@ static void test_key_index__a_misplaced_element_or_a_wrong_count_is_not_sound(vo
         put(&index, &elements[i]);
     }
     elements[3].number += 100; /* another bucket's */
-    assert_false(key_index_sound(&index));
+    assert_false(key_index_consistent(&index));
     elements[3].number -= 100;
     index.count++;
-    assert_false(key_index_sound(&index));
+    assert_false(key_index_consistent(&index));
     index.count--;
-    assert_true(key_index_sound(&index));
+    assert_true(key_index_consistent(&index));
     key_index_deinit(&index);
 }
 

@@ -55,7 +55,7 @@ static const struct element *first_in_from(unsigned idx)
 
 static void check_all(const struct key_order *order)
 {
-    assert_true(key_order_sound(order));
+    assert_true(key_order_consistent(order));
     struct key_order_walk all = key_order_all(order);
     for (unsigned idx = 0; idx < ELEMENTS; idx++) {
         struct key_order_walk from = key_order_from(order, key_of(&elements[idx]));
@@ -115,7 +115,7 @@ static void test_key_order__memory_follows_removals_in_either_direction(void **s
             for (unsigned step = 0; step < ELEMENTS; step++) {
                 unsigned idx = descending ? ELEMENTS - 1 - step : step;
                 set(&order, idx, idx % kept == 49);
-                assert_true(key_order_sound(&order));
+                assert_true(key_order_consistent(&order));
             }
             check_all(&order);
             assert_in_range(order.bounds.count, 1, 2);
@@ -135,11 +135,11 @@ static void test_key_order__a_misplaced_element_or_a_wrong_count_is_not_sound(vo
     }
     for (unsigned idx = 0; idx < 199; idx++) {
         elements[idx].key[0]++;
-        assert_false(key_order_sound(&order));
+        assert_false(key_order_consistent(&order));
         elements[idx].key[0]--;
     }
     order.count++;
-    assert_false(key_order_sound(&order));
+    assert_false(key_order_consistent(&order));
     key_order_deinit(&order);
 }
 

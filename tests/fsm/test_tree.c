@@ -107,7 +107,7 @@ static void test_tree__stays_ordered_and_balanced_under_random_changes(void **st
             assert_ptr_equal(tree_find_from(&tree, key_of(any)), from ? &from->node : NULL);
             assert_ptr_equal(tree_find_after(&tree, key_of(any)), after ? &after->node : NULL);
             if (step % 50 == 0) {
-                assert_true(tree_sound(&tree));
+                assert_true(tree_consistent(&tree));
                 check_order(&tree, elements);
             }
         }
@@ -126,7 +126,7 @@ static void test_tree__ascending_insertions_stay_flat(void **state)
         elements[i].key[1] = (uint8_t)i;
         tree_insert(&tree, &elements[i].node, slice_from(elements[i].key, 2));
     }
-    assert_true(tree_sound(&tree));
+    assert_true(tree_consistent(&tree));
     assert_true(tree.root->height <= 13);
     for (unsigned i = 0; i < COUNT; i++) {
         tree_remove(&tree, &elements[i].node);
@@ -144,7 +144,7 @@ static void test_tree__an_empty_tree_has_nothing(void **state)
     assert_null(tree_find(&tree, slice_text("a")));
     assert_null(tree_find_from(&tree, slice_from(NULL, 0)));
     assert_null(tree_find_after(&tree, slice_text("a")));
-    assert_true(tree_sound(&tree));
+    assert_true(tree_consistent(&tree));
 }
 
 static void test_tree__the_empty_prefix_is_before_everything(void **state)
@@ -169,15 +169,15 @@ static void test_tree__disorder_is_noticed(void **state)
     for (size_t i = 0; i < 3; i++) {
         tree_insert(&tree, &nodes[i], slice_from(&keys[i], 1));
     }
-    assert_true(tree_sound(&tree));
+    assert_true(tree_consistent(&tree));
     keys[0] = 'x';
-    assert_false(tree_sound(&tree));
+    assert_false(tree_consistent(&tree));
     keys[0] = 'a';
     tree.count = 2;
-    assert_false(tree_sound(&tree));
+    assert_false(tree_consistent(&tree));
     tree.count = 3;
     nodes[1].height = 3;
-    assert_false(tree_sound(&tree));
+    assert_false(tree_consistent(&tree));
 }
 
 int main(void)

@@ -316,7 +316,7 @@ static bool can_sign(const struct credentials *credentials, struct slice ca_key)
             certificate_has_key(last_of(ca_certs), last_of(ca_key)));
 }
 
-static bool is_sound(const struct credentials *credentials)
+static bool is_valid(const struct credentials *credentials)
 {
     struct slice ca_certs = buf_slice(&credentials->ca_certs);
     struct slice ca_key = buf_slice(&credentials->ca_key);
@@ -331,7 +331,7 @@ static bool is_sound(const struct credentials *credentials)
     }
     struct buf request;
     buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
-    bool sound = (trust || (ca_certs.len == 0 && credentials->gossip_key_count == 0)) &&
+    bool valid = (trust || (ca_certs.len == 0 && credentials->gossip_key_count == 0)) &&
                  (credentials->ca_rotation == CREDENTIALS_ROTATION_NONE ||
                   (trust && last_at(ca_certs) > 0)) &&
                  (ca_key.len == 0 || can_sign(credentials, ca_key)) &&
@@ -340,7 +340,7 @@ static bool is_sound(const struct credentials *credentials)
                  (key.len == 0 || certificate_request(key, &request) == STATUS_OK) &&
                  (certificate.len == 0 || certificate_has_key(certificate, key));
     buf_deinit(&request);
-    return sound;
+    return valid;
 }
 
 /* Nothing is accepted that would not have been written like that. */
@@ -395,7 +395,7 @@ enum status credentials_read(struct slice text, struct credentials *out_credenti
     }
     take_text(&rest, "authority-key ", &read->ca_key);
     take_text(&rest, "anchor ", &read->anchor);
-    return rest.len == 0 && is_sound(read) && is_written_so(read, text) ? STATUS_OK
+    return rest.len == 0 && is_valid(read) && is_written_so(read, text) ? STATUS_OK
                                                                         : STATUS_MALFORMED;
 }
 

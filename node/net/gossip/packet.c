@@ -121,7 +121,7 @@ bool packet_read_rumour(struct mp_reader *reader, struct rumour *out_rumour)
     return true;
 }
 
-bool packet_is_sound(struct mp_reader reader)
+bool packet_is_valid(struct mp_reader reader)
 {
     struct rumour rumour;
     while (packet_read_rumour(&reader, &rumour)) {

@@ -89,6 +89,6 @@ NODISCARD enum status packet_read(struct mp_reader *reader, struct packet *out_p
 NODISCARD bool packet_read_rumour(struct mp_reader *reader, struct rumour *out_rumour);
 
 /* True when the whole rest consists of rumours: nothing is believed of a packet that is cut. */
-bool packet_is_sound(struct mp_reader reader);
+bool packet_is_valid(struct mp_reader reader);
 
 #endif

@@ -96,7 +96,7 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
     struct packet packet;
     bool unknown_ephemeral = node_id_is_ephemeral(from_id) && swim_entry(swim, from_id) == NULL;
     if (from_id == swim->self.member.id || unknown_ephemeral ||
-        packet_read(&reader, &packet) != STATUS_OK || !packet_is_sound(reader)) {
+        packet_read(&reader, &packet) != STATUS_OK || !packet_is_valid(reader)) {
         swim->stats.refused++;
         return;
     }
@@ -162,7 +162,7 @@ void swim_write_table(struct swim *swim, uint64_t now_ns, struct buf *out)
 void swim_read_table(struct swim *swim, uint64_t from_id, struct slice table, uint64_t now_ns)
 {
     struct mp_reader reader = mp_reader_of(table);
-    if (from_id == swim->self.member.id || !packet_is_sound(reader)) {
+    if (from_id == swim->self.member.id || !packet_is_valid(reader)) {
         swim->stats.refused++;
         return;
     }

@@ -382,10 +382,10 @@ static void test_digest_vote__leadership_goes_to_who_is_right(void **state)
     speak(&bed, STEP, "aabbb");
     assert_int_equal(judge(&bed), DIFFERS);
     for (uint32_t turn = 0; turn < 6; turn++) {
-        assert_int_equal(digest_vote_sound_voter(&bed.agreement, turn), 3 + turn % 3);
+        assert_int_equal(digest_vote_consistent_voter(&bed.agreement, turn), 3 + turn % 3);
     }
     assert_int_equal(bed.agreement.differing_index, STEP);
-    assert_int_equal(digest_vote_sound_voter(&(struct digest_vote){0}, 3), 0);
+    assert_int_equal(digest_vote_consistent_voter(&(struct digest_vote){0}, 3), 0);
 }
 
 int main(void)

@@ -375,7 +375,7 @@ static void test_replica_failover__who_is_wrong_is_given_no_leadership(void **st
     assert_int_equal(world_leader(&world), (int)leader);
     assert_int_equal(world.nodes[leader].view.term, term);
     /* It is right again. */
-    replica_set_standing(world.nodes[wrong].replica, REPLICA_STANDING_SOUND);
+    replica_set_standing(world.nodes[wrong].replica, REPLICA_STANDING_CONSISTENT);
     assert_int_equal(replica_transfer(world.nodes[leader].replica, world.nodes[wrong].node_id,
                                       on_transferred, &done),
                      STATUS_OK);

@@ -59,7 +59,7 @@ static void test_gossip_packet__round_trip(void **state)
     assert_int_equal(packet.type, PACKET_TYPE_PING);
     assert_int_equal(packet.number, UINT32_MAX);
     assert_int_equal(packet.subject_id, 5);
-    assert_true(packet_is_sound(reader));
+    assert_true(packet_is_valid(reader));
     struct rumour rumour;
     for (size_t i = 0; i < SAMPLE_COUNT; i++) {
         assert_true(packet_read_rumour(&reader, &rumour));
@@ -94,7 +94,7 @@ static void test_gossip_packet__is_cut_at_every_byte(void **state)
     for (size_t len = 0; len < bytes.len; len++) {
         struct mp_reader reader = mp_reader_of(slice_from(bytes.base, len));
         struct packet packet;
-        sound += packet_read(&reader, &packet) == STATUS_OK && packet_is_sound(reader) ? 1 : 0;
+        sound += packet_read(&reader, &packet) == STATUS_OK && packet_is_valid(reader) ? 1 : 0;
     }
     assert_int_equal(sound, SAMPLE_COUNT);
     buf_deinit(&bytes);
@@ -105,7 +105,7 @@ static void refuses(struct rumour rumour)
     struct buf bytes;
     buf_init(&bytes, PACKET_LEN_MAX);
     assert_true(packet_write_rumour(&rumour, &bytes));
-    assert_false(packet_is_sound(mp_reader_of(buf_slice(&bytes))));
+    assert_false(packet_is_valid(mp_reader_of(buf_slice(&bytes))));
     buf_deinit(&bytes);
 }
 
@@ -150,7 +150,7 @@ static void test_gossip_packet__what_does_not_fit_is_left_out(void **state)
     }
     assert_true(count >= 14);
     assert_true(bytes.len <= PACKET_LEN_MAX);
-    assert_true(packet_is_sound(mp_reader_of(buf_slice(&bytes))));
+    assert_true(packet_is_valid(mp_reader_of(buf_slice(&bytes))));
     buf_deinit(&bytes);
 }
 
