@@ -245,7 +245,7 @@ void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write)
     }
     guard->watched_ns += min_u64(step_ns, WATCH_STEP_NS_MAX);
     if (guard->watched_ns <= guard->options.disk_stall_ns_max || guard->failed ||
-        !guard_cures(guard, GUARD_CURE_L6)) {
+        !guard_has_workaround(guard, GUARD_WORKAROUND_L6)) {
         return;
     }
     char detail[96];
@@ -261,7 +261,7 @@ void guard_options_init(struct guard_options *options)
     *options = (struct guard_options){
         .disk_stall_ns_max = GUARD_DISK_STALL_NS_MAX,
         .snapshot_pause_ms = GUARD_SNAPSHOT_PAUSE_MS,
-        .cures = GUARD_CURES_ALL,
+        .workarounds = GUARD_WORKAROUNDS_ALL,
     };
 }
 

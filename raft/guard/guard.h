@@ -76,26 +76,26 @@
 _Static_assert(RAFT_VERSION_NUMBER == 2201, "the cures were written and tested for libraft 0.22.1");
 
 /* The cures, as bits. All of them, always; tests take one away to show what it is for. */
-enum guard_cure {
-    GUARD_CURE_L1 = 1 << 0,
-    GUARD_CURE_L2 = 1 << 1,
-    GUARD_CURE_L3 = 1 << 2,
-    GUARD_CURE_L4 = 1 << 3,
-    GUARD_CURE_L5 = 1 << 4,
-    GUARD_CURE_L6 = 1 << 5,
-    GUARD_CURE_L7 = 1 << 6,
-    GUARD_CURE_L8 = 1 << 7,
-    GUARD_CURE_VOTES = 1 << 8,
-    GUARD_CURE_RESULTS = 1 << 9,
-    GUARD_CURE_BETWEEN = 1 << 10,
-    GUARD_CURE_L10 = 1 << 11,
-    GUARD_CURE_STALE = 1 << 12,
-    GUARD_CURE_TERMS = 1 << 13,
-    GUARD_CURE_HIDDEN = 1 << 14,
-    GUARD_CURE_REMOVED = 1 << 15,
-    GUARD_CURE_REPEATS = 1 << 16,
-    GUARD_CURE_REGRESSION = 1 << 17,
-    GUARD_CURES_ALL = (1 << 18) - 1,
+enum guard_workaround {
+    GUARD_WORKAROUND_L1 = 1 << 0,
+    GUARD_WORKAROUND_L2 = 1 << 1,
+    GUARD_WORKAROUND_L3 = 1 << 2,
+    GUARD_WORKAROUND_L4 = 1 << 3,
+    GUARD_WORKAROUND_L5 = 1 << 4,
+    GUARD_WORKAROUND_L6 = 1 << 5,
+    GUARD_WORKAROUND_L7 = 1 << 6,
+    GUARD_WORKAROUND_L8 = 1 << 7,
+    GUARD_WORKAROUND_VOTES = 1 << 8,
+    GUARD_WORKAROUND_RESULTS = 1 << 9,
+    GUARD_WORKAROUND_BETWEEN = 1 << 10,
+    GUARD_WORKAROUND_L10 = 1 << 11,
+    GUARD_WORKAROUND_STALE = 1 << 12,
+    GUARD_WORKAROUND_TERMS = 1 << 13,
+    GUARD_WORKAROUND_HIDDEN = 1 << 14,
+    GUARD_WORKAROUND_REMOVED = 1 << 15,
+    GUARD_WORKAROUND_REPEATS = 1 << 16,
+    GUARD_WORKAROUND_REGRESSION = 1 << 17,
+    GUARD_WORKAROUNDS_ALL = (1 << 18) - 1,
 };
 
 #define GUARD_DISK_STALL_NS_MAX 2000000000ull /* a write that hangs longer ends the node */
@@ -124,7 +124,7 @@ struct guard_options {
     bool owner_ticks;
     uint64_t disk_stall_ns_max;
     unsigned snapshot_pause_ms;
-    unsigned cures; /* for tests only; everybody else leaves GUARD_CURES_ALL */
+    unsigned workarounds; /* for tests only; everybody else leaves GUARD_WORKAROUNDS_ALL */
 };
 
 /* What passed through, for metrics and tests. */

@@ -10,7 +10,7 @@ int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, i
         return RAFT_NOTLEADER;
     }
     int code = raft_assign(raft, request, id, role, cb);
-    if (code != 0 && !guard->failed && guard_cures(guard, GUARD_CURE_L8) &&
+    if (code != 0 && !guard->failed && guard_has_workaround(guard, GUARD_WORKAROUND_L8) &&
         raft->legacy.change == request) {
         raft->legacy.change = NULL;
     }
@@ -28,7 +28,7 @@ void guard_lead(struct guard *guard)
         voters += raft->configuration.servers[idx].role == RAFT_VOTER ? 1 : 0;
     }
     if (!guard_runs(guard) || raft->state != RAFT_LEADER || voters != 1 ||
-        !guard_cures(guard, GUARD_CURE_TERMS)) {
+        !guard_has_workaround(guard, GUARD_WORKAROUND_TERMS)) {
         return;
     }
     raft_term term = raft->current_term + 1;

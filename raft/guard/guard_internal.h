@@ -128,9 +128,9 @@ static inline struct raft *guard_raft(const struct guard *guard)
     return guard->io.data;
 }
 
-static inline bool guard_cures(const struct guard *guard, enum guard_cure cure)
+static inline bool guard_has_workaround(const struct guard *guard, enum guard_workaround workaround)
 {
-    return (guard->options.cures & (unsigned)cure) != 0;
+    return (guard->options.workarounds & (unsigned)workaround) != 0;
 }
 
 /* Libraft may be entered: it has started, is not closing, and the guard has not failed. */

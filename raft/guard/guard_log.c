@@ -40,7 +40,7 @@ static void on_append_done(struct raft_io_append *inner, int status)
         append->parked = true;
         return;
     }
-    if (status != 0 && !guard->closing && guard_cures(guard, GUARD_CURE_L7)) {
+    if (status != 0 && !guard->closing && guard_has_workaround(guard, GUARD_WORKAROUND_L7)) {
         append->parked = true;
         guard_fail_io(guard, status, "writing entries");
         return;

@@ -53,7 +53,7 @@ void guard_note_regression(struct guard *guard, raft_id peer_id,
     struct raft *raft = guard_raft(guard);
     raft_index match;
     if (raft->state != RAFT_LEADER || result->term != raft->current_term ||
-        !guard_cures(guard, GUARD_CURE_REGRESSION) ||
+        !guard_has_workaround(guard, GUARD_WORKAROUND_REGRESSION) ||
         raft_match_index(raft, peer_id, &match) != 0) {
         return;
     }

@@ -78,7 +78,8 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
         guard_fail_contradicted(guard);
         return false;
     }
-    if (guard_cures(guard, GUARD_CURE_L1) && append->leader_commit > raft->commit_index &&
+    if (guard_has_workaround(guard, GUARD_WORKAROUND_L1) &&
+        append->leader_commit > raft->commit_index &&
         append->prev_log_index + append->n_entries < raft->commit_index) {
         append->leader_commit = raft->commit_index;
         guard->stats.commits_held++;
@@ -96,8 +97,8 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
 static bool guard_receive_snapshot(struct guard *guard, struct raft_message *message)
 {
     const struct raft *raft = guard_raft(guard);
-    if ((guard_cures(guard, GUARD_CURE_L3) && raft->legacy.snapshot_taking) ||
-        (guard_cures(guard, GUARD_CURE_L4) && raft->snapshot.installing)) {
+    if ((guard_has_workaround(guard, GUARD_WORKAROUND_L3) && raft->legacy.snapshot_taking) ||
+        (guard_has_workaround(guard, GUARD_WORKAROUND_L4) && raft->snapshot.installing)) {
         guard->stats.snapshots_refused++;
         guard_message_clear(message);
         return false;
@@ -167,7 +168,7 @@ static unsigned guard_run_end(const struct raft_append_entries *append, unsigned
 static bool guard_receive_append(struct guard *guard, struct raft_message *message)
 {
     struct raft_append_entries *append = &message->append_entries;
-    if (append->n_entries == 0 || !guard_cures(guard, GUARD_CURE_L2) ||
+    if (append->n_entries == 0 || !guard_has_workaround(guard, GUARD_WORKAROUND_L2) ||
         guard_run_end(append, 0) == append->n_entries) {
         return guard_deliver_append(guard, message);
     }
@@ -200,7 +201,8 @@ static void guard_calm_rejection(struct guard *guard, raft_id peer_id,
     struct raft *raft = guard_raft(guard);
     raft_index match;
     if (result->rejected == 0 || raft->state != RAFT_LEADER || result->term != raft->current_term ||
-        !guard_cures(guard, GUARD_CURE_L4) || raft_match_index(raft, peer_id, &match) != 0) {
+        !guard_has_workaround(guard, GUARD_WORKAROUND_L4) ||
+        raft_match_index(raft, peer_id, &match) != 0) {
         return;
     }
     struct guard_peer *peer = guard_peer(guard, peer_id);
@@ -226,7 +228,8 @@ static bool guard_rejection_is_late(struct guard *guard, raft_id peer,
     struct raft *raft = guard_raft(guard);
     raft_index match;
     if (result->rejected == 0 || raft->state != RAFT_LEADER || result->term != raft->current_term ||
-        !guard_cures(guard, GUARD_CURE_L10) || raft_match_index(raft, peer, &match) != 0) {
+        !guard_has_workaround(guard, GUARD_WORKAROUND_L10) ||
+        raft_match_index(raft, peer, &match) != 0) {
         return false;
     }
     if (result->rejected <= match) {
@@ -299,7 +302,7 @@ static bool guard_vote_is_gone(const struct guard *guard, const struct raft_requ
             return false;
         }
     }
-    return guard_cures(guard, GUARD_CURE_REMOVED) &&
+    return guard_has_workaround(guard, GUARD_WORKAROUND_REMOVED) &&
            guard_log_reaches(guard, asked->last_log_term, asked->last_log_index + 1);
 }
 
@@ -329,7 +332,8 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
 {
     struct raft *raft = guard_raft(guard);
     struct raft_server *self = guard_self(raft);
-    if (self == NULL || self->role == RAFT_VOTER || !guard_cures(guard, GUARD_CURE_VOTES)) {
+    if (self == NULL || self->role == RAFT_VOTER ||
+        !guard_has_workaround(guard, GUARD_WORKAROUND_VOTES)) {
         guard->recv(&guard->io, message);
         return;
     }
@@ -391,7 +395,8 @@ bool guard_receive(struct guard *guard, struct raft_message *message)
      * where a follower has the address of its leader. Taken for false, the answer to a pre-vote,
      * which carries the next term, raises the term: the leader is deposed by a node that had found
      * it. Nothing else comes of an answer that is late. */
-    if (message->type == RAFT_REQUEST_VOTE_RESULT && guard_cures(guard, GUARD_CURE_RESULTS) &&
+    if (message->type == RAFT_REQUEST_VOTE_RESULT &&
+        guard_has_workaround(guard, GUARD_WORKAROUND_RESULTS) &&
         guard_raft(guard)->state != RAFT_CANDIDATE) {
         guard->stats.results_dropped++;
         return false;

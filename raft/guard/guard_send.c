@@ -49,7 +49,7 @@ static bool guard_admit_snapshot(struct guard *guard, struct raft_message *messa
     if (guard->loaded && guard->loaded_nothing) {
         return false;
     }
-    if (guard_cures(guard, GUARD_CURE_L4)) {
+    if (guard_has_workaround(guard, GUARD_WORKAROUND_L4)) {
         raft_time now = guard->backend->time(guard->backend);
         if (peer->snapshot_in_flight || now < peer->snapshot_not_before) {
             guard->stats.snapshots_spared++;
@@ -58,7 +58,7 @@ static bool guard_admit_snapshot(struct guard *guard, struct raft_message *messa
         }
         peer->snapshot_in_flight = true;
     }
-    if (guard_cures(guard, GUARD_CURE_L5) && guard->loaded &&
+    if (guard_has_workaround(guard, GUARD_WORKAROUND_L5) && guard->loaded &&
         install->last_index == guard->loaded_index && install->last_term != guard->loaded_term) {
         install->last_term = guard->loaded_term;
         guard->stats.terms_corrected++;
@@ -75,7 +75,7 @@ static bool guard_send_term(struct guard *guard, struct raft_message *message)
     struct raft_request_vote_result *result = &message->request_vote_result;
     raft_term term = guard_raft(guard)->current_term;
     if (message->type != RAFT_REQUEST_VOTE_RESULT || !result->pre_vote || result->vote_granted ||
-        result->term >= term || !guard_cures(guard, GUARD_CURE_HIDDEN)) {
+        result->term >= term || !guard_has_workaround(guard, GUARD_WORKAROUND_HIDDEN)) {
         return false;
     }
     result->term = term;
@@ -95,7 +95,7 @@ static void guard_spare_entries(struct guard *guard, struct raft_message *messag
     struct raft_append_entries *append = &message->append_entries;
     if (append->n_entries == 0 || peer->sent.term != append->term ||
         peer->sent.prev_log_index <= append->prev_log_index ||
-        !guard_cures(guard, GUARD_CURE_REPEATS)) {
+        !guard_has_workaround(guard, GUARD_WORKAROUND_REPEATS)) {
         return;
     }
     if (guard->rejected || guard->ticks >= peer->repeat_tick) {
@@ -214,7 +214,7 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
         return 0;
     }
     if (message->type == RAFT_APPEND_ENTRIES_RESULT && guard->stale &&
-        guard_cures(guard, GUARD_CURE_STALE)) {
+        guard_has_workaround(guard, GUARD_WORKAROUND_STALE)) {
         /* It is about the term alone. What libraft never set may read as a success up to some
          * index, and if the receiver leads again, in the answer's term, it would believe that. */
         struct raft_message cleared = *message;

@@ -14,7 +14,7 @@ static void on_put_done(struct raft_io_snapshot_put *inner, int status)
         put->parked = true;
         return;
     }
-    if (status != 0 && !guard->closing && guard_cures(guard, GUARD_CURE_L7)) {
+    if (status != 0 && !guard->closing && guard_has_workaround(guard, GUARD_WORKAROUND_L7)) {
         put->parked = true;
         guard_fail_io(guard, status, "writing a snapshot");
         return;
@@ -37,7 +37,8 @@ static bool guard_snapshot_is_between(const struct guard *guard,
                                       const struct raft_snapshot *snapshot)
 {
     const struct raft *raft = guard_raft(guard);
-    return guard_cures(guard, GUARD_CURE_BETWEEN) && raft->configuration_uncommitted_index != 0 &&
+    return guard_has_workaround(guard, GUARD_WORKAROUND_BETWEEN) &&
+           raft->configuration_uncommitted_index != 0 &&
            raft->configuration_uncommitted_index <= snapshot->index;
 }
 

@@ -109,10 +109,10 @@ struct replica_stats {
     uint64_t elections; /* terms in which this node became leader */
     uint64_t messages_sent;
     uint64_t messages_received;
-    uint64_t messages_refused;   /* malformed or from a stranger */
-    uint64_t guard_cures;        /* times that a cure of the guard changed something */
-    uint64_t batch_len_max;      /* commands in the largest entry */
-    uint64_t disk_write_last_us; /* duration of the last log write */
+    uint64_t messages_refused;     /* malformed or from a stranger */
+    uint64_t guard_has_workaround; /* times that a cure of the guard changed something */
+    uint64_t batch_len_max;        /* commands in the largest entry */
+    uint64_t disk_write_last_us;   /* duration of the last log write */
     uint64_t disk_write_max_us;
     struct histogram disk_writes;
     struct histogram commits; /* of this leader's entries: from appending one to its result */

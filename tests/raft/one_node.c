@@ -79,7 +79,7 @@ void one_node_init(struct one_node *node, raft_id id)
 {
     memset(node, 0, sizeof(*node));
     node->id = id;
-    node->cures = GUARD_CURES_ALL;
+    node->cures = GUARD_WORKAROUNDS_ALL;
     node->snapshot_threshold = 1u << 30;
     node->snapshot_trailing = 2;
     node->disk_stall_ns_max = GUARD_DISK_STALL_NS_MAX;
@@ -141,7 +141,7 @@ void one_node_boot(struct one_node *node, unsigned voters, unsigned spares)
     options.on_send = on_send;
     options.on_fatal = on_fatal;
     options.ctx = node;
-    options.cures = node->cures;
+    options.workarounds = node->cures;
     options.disk_stall_ns_max = node->disk_stall_ns_max;
     node->guard = guard_create(fake_disk_boot(node->disk), &options);
     memset(&node->raft, 0, sizeof(node->raft));

@@ -56,7 +56,7 @@ static void test_guard__failed_term_or_vote_ends_the_node(void **state)
     (void)state;
     const enum fake_disk_call calls[] = {FAKE_DISK_CALL_SET_TERM, FAKE_DISK_CALL_SET_VOTE};
     for (unsigned idx = 0; idx < COUNT_OF(calls); idx++) {
-        struct one_node *node = one_node_create(2, GUARD_CURES_ALL);
+        struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
         one_node_boot(node, 3, 0);
         unsigned sent = node->sent_count;
         fake_disk_fail_next(node->disk, calls[idx], RAFT_IOERR);
@@ -82,7 +82,7 @@ static void test_guard__failed_term_or_vote_ends_the_node(void **state)
 static void test_guard__failed_truncation_ends_the_node(void **state)
 {
     (void)state;
-    struct one_node *node = one_node_create(2, GUARD_CURES_ALL);
+    struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_TRUNCATE, RAFT_IOERR);
     const struct one_node_entry entries[] = {{.term = 1, .value = 2}};
@@ -103,7 +103,7 @@ static void fail_an_append_call(void *arg)
 {
     (void)arg;
     one_node_heap_count();
-    struct one_node *node = one_node_create(2, GUARD_CURES_ALL);
+    struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_APPEND, RAFT_IOERR);
     const struct one_node_entry entries[] = {{.term = 1, .value = 2}, {.term = 1, .value = 3}};
@@ -129,7 +129,7 @@ static void test_guard__failed_append_call_leaves_memory_sound_L9(void **state)
 static void test_guard__owner_may_fail_it_once(void **state)
 {
     (void)state;
-    struct one_node *node = one_node_create(2, GUARD_CURES_ALL);
+    struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
     guard_fail(node->guard, STATUS_CORRUPT, NULL);
     guard_fail(node->guard, STATUS_IO, "again");
@@ -143,7 +143,7 @@ static void test_guard__owner_may_fail_it_once(void **state)
 static void test_guard__completions_after_a_failure_are_parked(void **state)
 {
     (void)state;
-    struct one_node *node = one_node_create(1, GUARD_CURES_ALL);
+    struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 1, 0);
     one_node_run_ms(node, 20);
     assert_int_equal(raft_state(&node->raft), RAFT_LEADER);
@@ -174,8 +174,8 @@ static void write_three(unsigned cures, struct one_node *node)
 static void test_guard__failed_write_ends_the_node_L7(void **state)
 {
     (void)state;
-    struct one_node *node = one_node_create(1, GUARD_CURES_ALL);
-    write_three(GUARD_CURES_ALL, node);
+    struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
+    write_three(GUARD_WORKAROUNDS_ALL, node);
     assert_int_equal(node->fatal_count, 1);
     assert_int_equal(node->fatal_status, STATUS_IO);
     raft_index durable = guard_durable_index(node->guard);
@@ -186,9 +186,9 @@ static void test_guard__failed_write_ends_the_node_L7(void **state)
 
 static void misnumber(void *arg)
 {
-    struct one_node *node = one_node_create(1, GUARD_CURES_ALL);
+    struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
     (void)arg;
-    write_three(GUARD_CURES_ALL & ~GUARD_CURE_L7, node);
+    write_three(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L7, node);
     CHECK(node->fatal_count == 0);
     CHECK(one_node_propose(node, 104) == 0);
     one_node_run_ms(node, 5);
@@ -209,7 +209,7 @@ static void test_guard__failed_write_misnumbers_the_log_without_L7(void **state)
 static void test_guard__failed_snapshot_ends_the_node_L7(void **state)
 {
     (void)state;
-    struct one_node *node = one_node_create(2, GUARD_CURES_ALL);
+    struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_SNAPSHOT_PUT_DONE, RAFT_IOERR);
     assert_true(one_node_install(node, 1, 1, 20));
@@ -223,7 +223,7 @@ static void test_guard__failed_snapshot_ends_the_node_L7(void **state)
 static void get_stuck(void *arg)
 {
     (void)arg;
-    struct one_node *node = one_node_create(2, GUARD_CURES_ALL & ~GUARD_CURE_L7);
+    struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L7);
     one_node_boot(node, 3, 0);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_SNAPSHOT_PUT_DONE, RAFT_IOERR);
     CHECK(one_node_install(node, 1, 1, 20));
@@ -265,7 +265,7 @@ static struct watch watch_new(unsigned cures)
 static void test_guard__write_that_hangs_two_seconds_ends_the_node_F3(void **state)
 {
     (void)state;
-    struct watch watch = watch_new(GUARD_CURES_ALL);
+    struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
     watch_for(&watch, 50, 9); /* first seen */
     watch_for(&watch, 2000, 9);
     assert_int_equal(watch.node->fatal_count, 0);
@@ -280,7 +280,7 @@ static void test_guard__write_that_hangs_two_seconds_ends_the_node_F3(void **sta
 static void test_guard__slow_writes_one_after_the_other_are_no_hang(void **state)
 {
     (void)state;
-    struct watch watch = watch_new(GUARD_CURES_ALL);
+    struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
     for (uint64_t write = 1; write < 20; write++) {
         watch_for(&watch, 1950, write);
     }
@@ -292,7 +292,7 @@ static void test_guard__slow_writes_one_after_the_other_are_no_hang(void **state
 static void test_guard__stopped_process_is_no_hanging_disk(void **state)
 {
     (void)state;
-    struct watch watch = watch_new(GUARD_CURES_ALL);
+    struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
     watch_for(&watch, 1000, 5);
     watch.now_ns += 10000 * NS_PER_MS; /* SIGSTOP, SIGCONT: the write has long been done */
     watch_for(&watch, 50, 5);
@@ -306,7 +306,7 @@ static void test_guard__stalled_fake_disk_is_seen_and_a_full_one_is_not_K4(void 
 {
     (void)state;
     for (int full = 0; full <= 1; full++) {
-        struct watch watch = watch_new(GUARD_CURES_ALL);
+        struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
         if (full == 1) {
             fake_disk_starve(watch.node->disk, true);
         } else {
@@ -413,7 +413,7 @@ static void uv_start(struct uv_case *test)
     options.on_send = uv_on_send;
     options.on_fatal = uv_on_fatal;
     options.ctx = test;
-    options.cures = test->cures;
+    options.workarounds = test->cures;
     options.disk_stall_ns_max = 200 * NS_PER_MS;
     test->guard = guard_create(&test->io, &options);
     test->fsm = (struct raft_fsm){.version = 1, .data = test, .apply = uv_on_apply};
@@ -460,9 +460,9 @@ static void test_guard__failed_write_of_raft_uv_ends_the_node_before_it_crashes_
     (void)state;
     struct uv_case *test = calloc(1, sizeof(*test));
     assert_non_null(test);
-    test->cures = GUARD_CURES_ALL;
+    test->cures = GUARD_WORKAROUNDS_ALL;
     assert_true(one_node_survives(write_to_a_failing_disk, test));
-    test->cures = GUARD_CURES_ALL & ~GUARD_CURE_L6;
+    test->cures = GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L6;
     assert_false(one_node_survives(write_to_a_failing_disk, test));
     free(test);
     remove_leftovers();

@@ -51,7 +51,7 @@ static raft_index commit_after_low_heartbeat(unsigned cures)
         .from = 1, .term = 1, .prev_index = 2, .prev_term = 1, .commit = 6};
     assert_true(one_node_append(node, &append));
     raft_index commit = raft_commit_index(&node->raft);
-    assert_int_equal(guard_stats(node->guard)->commits_held, cures & GUARD_CURE_L1 ? 1 : 0);
+    assert_int_equal(guard_stats(node->guard)->commits_held, cures & GUARD_WORKAROUND_L1 ? 1 : 0);
     one_node_destroy(node);
     return commit;
 }
@@ -59,20 +59,20 @@ static raft_index commit_after_low_heartbeat(unsigned cures)
 static void commit_index_goes_back(void *arg)
 {
     (void)arg;
-    CHECK(commit_after_low_heartbeat(GUARD_CURES_ALL & ~GUARD_CURE_L1) == 2);
+    CHECK(commit_after_low_heartbeat(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L1) == 2);
 }
 
 static void test_guard__commit_index_never_goes_back_L1(void **state)
 {
     (void)state;
-    assert_int_equal(commit_after_low_heartbeat(GUARD_CURES_ALL), 5);
+    assert_int_equal(commit_after_low_heartbeat(GUARD_WORKAROUNDS_ALL), 5);
     assert_true(one_node_shows(commit_index_goes_back, NULL));
 }
 
 static void test_guard__commit_index_still_advances_L1(void **state)
 {
     (void)state;
-    struct one_node *node = follower_with(GUARD_CURES_ALL);
+    struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fill(node, 3);
     /* Ends exactly at our commit index, and just above it: nothing to cure. */
     struct one_node_append append = {
@@ -113,14 +113,15 @@ static void snapshot_is_labelled_lower(void *arg)
 {
     uint64_t applied;
     (void)arg;
-    CHECK(snapshot_label(GUARD_CURES_ALL & ~GUARD_CURE_L1, &applied) == 3 && applied == 4);
+    CHECK(snapshot_label(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L1, &applied) == 3 &&
+          applied == 4);
 }
 
 static void test_guard__snapshot_is_labelled_with_what_it_holds_L1(void **state)
 {
     (void)state;
     uint64_t applied;
-    assert_int_equal(snapshot_label(GUARD_CURES_ALL, &applied), 5);
+    assert_int_equal(snapshot_label(GUARD_WORKAROUNDS_ALL, &applied), 5);
     assert_int_equal(applied, 4); /* entries 2..5 */
     assert_true(one_node_shows(snapshot_is_labelled_lower, NULL));
 }
@@ -158,14 +159,14 @@ static void configuration_is_filed_elsewhere(void *arg)
 {
     uint64_t split;
     (void)arg;
-    CHECK(filed_index(GUARD_CURES_ALL & ~GUARD_CURE_L2, &split) == 2 && split == 0);
+    CHECK(filed_index(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L2, &split) == 2 && split == 0);
 }
 
 static void test_guard__configuration_is_filed_at_its_own_index_L2(void **state)
 {
     (void)state;
     uint64_t split;
-    assert_int_equal(filed_index(GUARD_CURES_ALL, &split), 4);
+    assert_int_equal(filed_index(GUARD_WORKAROUNDS_ALL, &split), 4);
     assert_int_equal(split, 1);
     assert_true(one_node_shows(configuration_is_filed_elsewhere, NULL));
 }
@@ -196,20 +197,20 @@ static unsigned believed_voters(unsigned cures)
 static void old_configuration_is_kept(void *arg)
 {
     (void)arg;
-    CHECK(believed_voters(GUARD_CURES_ALL & ~GUARD_CURE_L2) == 3);
+    CHECK(believed_voters(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L2) == 3);
 }
 
 static void test_guard__committed_configuration_is_taken_over_L2(void **state)
 {
     (void)state;
-    assert_int_equal(believed_voters(GUARD_CURES_ALL), 2);
+    assert_int_equal(believed_voters(GUARD_WORKAROUNDS_ALL), 2);
     assert_true(one_node_shows(old_configuration_is_kept, NULL));
 }
 
 static void test_guard__message_is_cut_before_every_configuration_L2(void **state)
 {
     (void)state;
-    struct one_node *node = follower_with(GUARD_CURES_ALL);
+    struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     /* Configuration first: nothing to cut. Two in one message can't both be uncommitted on a sound
      * leader, but the cut must not lose an entry. */
     const struct one_node_entry one[] = {{.term = 1, .voters = 2}, {.term = 1, .value = 3}};
@@ -246,7 +247,7 @@ static void test_guard__message_is_cut_before_every_configuration_L2(void **stat
 /* A leader whose log contradicts what is committed here: libraft frees the entries twice. */
 static void contradict(void *arg)
 {
-    struct one_node *node = follower_with(GUARD_CURES_ALL);
+    struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     (void)arg;
     fill(node, 5);
     const struct one_node_entry entries[] = {{.term = 2, .value = 40}};
@@ -273,7 +274,7 @@ static void test_guard__contradicted_committed_entry_ends_the_node_L9(void **sta
 static void test_guard__contradicted_uncommitted_entry_is_replaced(void **state)
 {
     (void)state;
-    struct one_node *node = follower_with(GUARD_CURES_ALL);
+    struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fill(node, 4);
     const struct one_node_entry entries[] = {{.term = 2, .value = 50}};
     const struct one_node_append append = {.from = 3,
@@ -296,7 +297,7 @@ static void test_guard__contradicted_uncommitted_entry_is_replaced(void **state)
 static void test_guard__durable_is_persisted_and_committed(void **state)
 {
     (void)state;
-    struct one_node *node = follower_with(GUARD_CURES_ALL);
+    struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fake_disk_stall(node->disk, true);
     fill(node, 5);
     assert_int_equal(raft_commit_index(&node->raft), 5);
@@ -314,7 +315,7 @@ static void test_guard__durable_is_persisted_and_committed(void **state)
 static void test_guard__truncated_entries_do_not_count_as_durable(void **state)
 {
     (void)state;
-    struct one_node *node = follower_with(GUARD_CURES_ALL);
+    struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fake_disk_stall(node->disk, true);
     fill(node, 2); /* entries 2..6 are on their way */
     const struct one_node_entry entries[] = {{.term = 2, .value = 30}, {.term = 2, .value = 40}};
@@ -338,7 +339,7 @@ static void test_guard__truncated_entries_do_not_count_as_durable(void **state)
 static void test_guard__durable_index_is_known_again_after_a_restart(void **state)
 {
     (void)state;
-    struct one_node *node = follower_with(GUARD_CURES_ALL);
+    struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fill(node, 6);
     assert_int_equal(guard_durable_index(node->guard), 6);
     one_node_crash(node);

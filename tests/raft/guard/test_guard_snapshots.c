@@ -64,8 +64,9 @@ static void install_while_taking(void *arg)
 static void test_guard__snapshot_that_comes_while_one_is_taken_L3(void **state)
 {
     (void)state;
-    struct install_case with = {.cures = GUARD_CURES_ALL, .seen = false};
-    struct install_case without = {.cures = GUARD_CURES_ALL & ~GUARD_CURE_L3, .seen = true};
+    struct install_case with = {.cures = GUARD_WORKAROUNDS_ALL, .seen = false};
+    struct install_case without = {.cures = GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L3,
+                                   .seen = true};
     assert_true(one_node_survives(install_while_taking, &with));
     assert_false(one_node_survives(install_while_taking, &without));
 }
@@ -92,8 +93,9 @@ static void install_ten_times(void *arg)
 static void test_guard__copies_of_a_snapshot_are_freed_L4(void **state)
 {
     (void)state;
-    struct install_case with = {.cures = GUARD_CURES_ALL, .seen = false};
-    struct install_case without = {.cures = GUARD_CURES_ALL & ~GUARD_CURE_L4, .seen = true};
+    struct install_case with = {.cures = GUARD_WORKAROUNDS_ALL, .seen = false};
+    struct install_case without = {.cures = GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L4,
+                                   .seen = true};
     assert_true(one_node_survives(install_ten_times, &with));
     assert_false(one_node_survives(install_ten_times, &without));
 }
@@ -159,18 +161,19 @@ static void test_guard__snapshot_is_sent_once_at_a_time_L4(void **state)
 {
     (void)state;
     unsigned reads;
-    assert_int_equal(snapshots_in_a_storm(GUARD_CURES_ALL, false, &reads), 1);
+    assert_int_equal(snapshots_in_a_storm(GUARD_WORKAROUNDS_ALL, false, &reads), 1);
     assert_true(reads <= 2);
     /* Sent, and still within the pause. */
-    assert_int_equal(snapshots_in_a_storm(GUARD_CURES_ALL, true, &reads), 1);
+    assert_int_equal(snapshots_in_a_storm(GUARD_WORKAROUNDS_ALL, true, &reads), 1);
     assert_true(reads <= 2);
-    assert_true(snapshots_in_a_storm(GUARD_CURES_ALL & ~GUARD_CURE_L4, false, &reads) > 5);
+    assert_true(snapshots_in_a_storm(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L4, false, &reads) >
+                5);
 }
 
 static void test_guard__snapshot_is_sent_again_after_the_pause_L4(void **state)
 {
     (void)state;
-    struct one_node *node = leader_new(GUARD_CURES_ALL);
+    struct one_node *node = leader_new(GUARD_WORKAROUNDS_ALL);
     struct raft_message first;
     unsigned since = node->sent_count;
     for (unsigned step = 0; step < 10; step++) {
@@ -224,15 +227,15 @@ static unsigned reads_for_a_slow_link(unsigned cures)
 static void test_guard__snapshot_is_read_once_for_a_slow_link_L4(void **state)
 {
     (void)state;
-    assert_int_equal(reads_for_a_slow_link(GUARD_CURES_ALL), 1);
-    assert_true(reads_for_a_slow_link(GUARD_CURES_ALL & ~GUARD_CURE_L4) > 5);
+    assert_int_equal(reads_for_a_slow_link(GUARD_WORKAROUNDS_ALL), 1);
+    assert_true(reads_for_a_slow_link(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L4) > 5);
 }
 
 /* The leader takes another snapshot while one is under way to node 3, and that one is given up, for
  * itself or with its link. */
 static void give_up_snapshot(bool with_link)
 {
-    struct one_node *node = leader_new(GUARD_CURES_ALL);
+    struct one_node *node = leader_new(GUARD_WORKAROUNDS_ALL);
     struct raft_message message;
     unsigned since = node->sent_count;
     for (uint64_t value = 0; value < 100; value++) {
@@ -310,7 +313,7 @@ static void newer_snapshot_has_the_old_term(void *arg)
 {
     uint64_t corrected;
     (void)arg;
-    CHECK(term_of_newer_snapshot(GUARD_CURES_ALL & ~GUARD_CURE_L5, &corrected) != 9);
+    CHECK(term_of_newer_snapshot(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L5, &corrected) != 9);
     CHECK(corrected == 0);
 }
 
@@ -318,7 +321,7 @@ static void test_guard__newer_snapshot_is_sent_with_its_own_term_L5(void **state
 {
     (void)state;
     uint64_t corrected;
-    assert_int_equal(term_of_newer_snapshot(GUARD_CURES_ALL, &corrected), 9);
+    assert_int_equal(term_of_newer_snapshot(GUARD_WORKAROUNDS_ALL, &corrected), 9);
     assert_true(corrected > 0);
     assert_true(one_node_shows(newer_snapshot_has_the_old_term, NULL));
 }
@@ -349,7 +352,7 @@ static raft_index configuration_of_snapshot(unsigned cures)
     one_node_run_ms(node, 100);
     CHECK(fake_disk_snapshot_index(node->disk) == 4);
     CHECK(guard_stats(node->guard)->snapshots_delayed ==
-          ((cures & GUARD_CURE_BETWEEN) != 0 ? 1 : 0));
+          ((cures & GUARD_WORKAROUND_BETWEEN) != 0 ? 1 : 0));
     raft_index index = fake_disk_snapshot_configuration_index(node->disk);
     one_node_destroy(node);
     return index;
@@ -358,13 +361,13 @@ static raft_index configuration_of_snapshot(unsigned cures)
 static void snapshot_has_an_older_configuration(void *arg)
 {
     (void)arg;
-    CHECK(configuration_of_snapshot(GUARD_CURES_ALL & ~GUARD_CURE_BETWEEN) == 1);
+    CHECK(configuration_of_snapshot(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_BETWEEN) == 1);
 }
 
 static void test_guard__snapshot_has_the_configuration_of_its_index(void **state)
 {
     (void)state;
-    assert_int_equal(configuration_of_snapshot(GUARD_CURES_ALL), 3);
+    assert_int_equal(configuration_of_snapshot(GUARD_WORKAROUNDS_ALL), 3);
     assert_true(one_node_shows(snapshot_has_an_older_configuration, NULL));
 }
 
@@ -372,7 +375,7 @@ static void test_guard__snapshot_has_the_configuration_of_its_index(void **state
 static void fail_to_read(void *arg)
 {
     (void)arg;
-    struct one_node *node = leader_new(GUARD_CURES_ALL);
+    struct one_node *node = leader_new(GUARD_WORKAROUNDS_ALL);
     unsigned since = node->sent_count;
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_SNAPSHOT_GET_DONE, RAFT_IOERR);
     for (unsigned step = 0; step < 50; step++) {
@@ -402,7 +405,7 @@ static void close_while_reading(void *arg)
     (void)arg;
     one_node_heap_count();
     for (unsigned steps = 1; steps < 12; steps++) {
-        struct one_node *node = leader_new(GUARD_CURES_ALL);
+        struct one_node *node = leader_new(GUARD_WORKAROUNDS_ALL);
         for (unsigned step = 0; step < steps; step++) {
             lag(node);
             one_node_run_ms(node, 3);

@@ -62,8 +62,8 @@ static void close_after_refusal(void *arg)
 static void test_guard__refused_change_is_forgotten_L8(void **state)
 {
     (void)state;
-    struct refusal with = {.cures = GUARD_CURES_ALL, .calls = 0};
-    struct refusal without = {.cures = GUARD_CURES_ALL & ~GUARD_CURE_L8, .calls = 1};
+    struct refusal with = {.cures = GUARD_WORKAROUNDS_ALL, .calls = 0};
+    struct refusal without = {.cures = GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L8, .calls = 1};
     assert_true(one_node_survives(close_after_refusal, &with));
     assert_true(one_node_survives(close_after_refusal, &without));
 }
@@ -71,7 +71,7 @@ static void test_guard__refused_change_is_forgotten_L8(void **state)
 static void test_guard__refused_change_leaves_another_alone_L8(void **state)
 {
     (void)state;
-    struct one_node *node = node_new(1, GUARD_CURES_ALL, 1, 2);
+    struct one_node *node = node_new(1, GUARD_WORKAROUNDS_ALL, 1, 2);
     one_node_run_ms(node, 100);
     struct change first = {.request = {.data = &first}};
     assert_int_equal(guard_assign(node->guard, &first.request, 2, RAFT_STANDBY, on_change), 0);
@@ -88,7 +88,7 @@ static void test_guard__refused_change_leaves_another_alone_L8(void **state)
 static void test_guard__change_of_one_who_does_not_lead_is_refused(void **state)
 {
     (void)state;
-    struct one_node *node = node_new(2, GUARD_CURES_ALL, 3, 1);
+    struct one_node *node = node_new(2, GUARD_WORKAROUNDS_ALL, 3, 1);
     struct change change = {.request = {.data = &change}};
     assert_int_equal(guard_assign(node->guard, &change.request, 4, RAFT_STANDBY, on_change),
                      RAFT_NOTLEADER);
@@ -126,7 +126,7 @@ static void send_timeout_now(struct one_node *node, struct sending *sending)
 static void test_guard__send_completes_once_at_the_end_of_the_turn(void **state)
 {
     (void)state;
-    struct one_node *node = node_new(1, GUARD_CURES_ALL, 3, 0);
+    struct one_node *node = node_new(1, GUARD_WORKAROUNDS_ALL, 3, 0);
     unsigned since = node->sent_count;
     struct sending sendings[200]; /* more than the list's first room */
     for (unsigned idx = 0; idx < COUNT_OF(sendings); idx++) {
@@ -145,7 +145,7 @@ static void test_guard__send_completes_once_at_the_end_of_the_turn(void **state)
 static void test_guard__close_cancels_what_was_sent(void **state)
 {
     (void)state;
-    struct one_node *node = node_new(1, GUARD_CURES_ALL, 3, 0);
+    struct one_node *node = node_new(1, GUARD_WORKAROUNDS_ALL, 3, 0);
     struct sending sending;
     send_timeout_now(node, &sending);
     one_node_close(node);
@@ -157,7 +157,7 @@ static void test_guard__close_cancels_what_was_sent(void **state)
 static void test_guard__message_before_start_or_after_failure_is_freed(void **state)
 {
     (void)state;
-    struct one_node *node = node_new(2, GUARD_CURES_ALL, 3, 0);
+    struct one_node *node = node_new(2, GUARD_WORKAROUNDS_ALL, 3, 0);
     guard_fail(node->guard, STATUS_IO, NULL);
     const struct one_node_entry entries[] = {{.term = 1, .value = 2}};
     const struct one_node_append append = {.from = 1,
@@ -190,7 +190,7 @@ static struct one_node *leader_of_three(unsigned cures)
 static void test_guard__followers_learn_of_a_commit_in_the_same_turn(void **state)
 {
     (void)state;
-    struct one_node *node = leader_of_three(GUARD_CURES_ALL);
+    struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     assert_int_equal(one_node_propose(node, 5), 0);
     one_node_run_ms(node, 3);
     unsigned since = node->sent_count;
@@ -215,7 +215,7 @@ static void test_guard__followers_learn_of_a_commit_in_the_same_turn(void **stat
 static void test_guard__commit_does_not_repeat_entries_for_who_lags(void **state)
 {
     (void)state;
-    struct one_node *node = leader_of_three(GUARD_CURES_ALL);
+    struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     raft_index acked_by_slow = raft_last_index(&node->raft);
     for (unsigned round = 0; round < 20; round++) { /* peer 3 is heard no more */
         assert_int_equal(one_node_propose(node, round), 0);
@@ -242,7 +242,7 @@ static void test_guard__commit_does_not_repeat_entries_for_who_lags(void **state
 static void test_guard__entry_that_follows_carries_the_commit(void **state)
 {
     (void)state;
-    struct one_node *node = leader_of_three(GUARD_CURES_ALL);
+    struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     assert_int_equal(one_node_propose(node, 5), 0);
     one_node_run_ms(node, 3);
     for (raft_id peer = 2; peer <= 3; peer++) {
@@ -258,7 +258,7 @@ static void test_guard__entry_that_follows_carries_the_commit(void **state)
 static void test_guard__follower_has_nobody_to_notify(void **state)
 {
     (void)state;
-    struct one_node *node = node_new(2, GUARD_CURES_ALL, 3, 0);
+    struct one_node *node = node_new(2, GUARD_WORKAROUNDS_ALL, 3, 0);
     const struct one_node_append append = {
         .from = 1, .term = 1, .prev_index = 1, .prev_term = 1, .commit = 1};
     assert_true(one_node_append(node, &append));
@@ -309,21 +309,22 @@ static unsigned entries_to_a_silent_one(unsigned cures, unsigned proposals)
 static void all_is_repeated(void *arg)
 {
     (void)arg;
-    CHECK(entries_to_a_silent_one(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_REPEATS, 100) > 1000);
+    CHECK(entries_to_a_silent_one(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_REPEATS,
+                                  100) > 1000);
 }
 
 static void test_guard__silent_follower_is_sent_each_entry_about_once(void **state)
 {
     (void)state;
     /* Again when it falls silent and GUARD_SILENT_TICKS later. */
-    assert_in_range(entries_to_a_silent_one(GUARD_CURES_ALL, 100), 100, 250);
+    assert_in_range(entries_to_a_silent_one(GUARD_WORKAROUNDS_ALL, 100), 100, 250);
     assert_true(one_node_shows(all_is_repeated, NULL));
 }
 
 static void test_guard__who_lacks_entries_gets_them_at_the_next_tick(void **state)
 {
     (void)state;
-    struct one_node *node = leader_of_three(GUARD_CURES_ALL);
+    struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     raft_index had = raft_last_index(&node->raft);
     propose_beside_3(node, 40);
     raft_index last = raft_last_index(&node->raft);
@@ -347,7 +348,7 @@ static void test_guard__who_lacks_entries_gets_them_at_the_next_tick(void **stat
 static void test_guard__what_a_lost_link_carried_is_sent_again(void **state)
 {
     (void)state;
-    struct one_node *node = leader_of_three(GUARD_CURES_ALL);
+    struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     raft_index had = raft_last_index(&node->raft);
     propose_beside_3(node, 40);
     guard_link_lost(node->guard, 3);
@@ -402,14 +403,15 @@ static unsigned entries_after_late_rejection(unsigned cures, raft_index back)
 static void nothing_is_sent_any_more(void *arg)
 {
     (void)arg;
-    CHECK(entries_after_late_rejection(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_L10, 0) == 0);
+    CHECK(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_L10,
+                                       0) == 0);
 }
 
 static void test_guard__late_rejection_stops_no_follower_L10(void **state)
 {
     (void)state;
-    assert_true(entries_after_late_rejection(GUARD_CURES_ALL, 0) >= 1);
-    assert_true(entries_after_late_rejection(GUARD_CURES_ALL, 2) >= 1);
+    assert_true(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL, 0) >= 1);
+    assert_true(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL, 2) >= 1);
     assert_true(one_node_shows(nothing_is_sent_any_more, NULL));
 }
 
@@ -447,14 +449,15 @@ static raft_index claimed_to_older_term(unsigned cures, bool snapshot)
 static void stack_is_claimed_to_be_safe(void *arg)
 {
     (void)arg;
-    CHECK(claimed_to_older_term(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_STALE, true) != 0);
+    CHECK(claimed_to_older_term(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_STALE, true) !=
+          0);
 }
 
 static void test_guard__answer_to_an_older_term_claims_nothing(void **state)
 {
     (void)state;
-    assert_int_equal(claimed_to_older_term(GUARD_CURES_ALL, true), 0);
-    assert_int_equal(claimed_to_older_term(GUARD_CURES_ALL, false), 0);
+    assert_int_equal(claimed_to_older_term(GUARD_WORKAROUNDS_ALL, true), 0);
+    assert_int_equal(claimed_to_older_term(GUARD_WORKAROUNDS_ALL, false), 0);
     assert_true(one_node_shows(stack_is_claimed_to_be_safe, NULL));
 }
 
@@ -462,7 +465,7 @@ static void test_guard__answer_to_an_older_term_claims_nothing(void **state)
 
 static struct one_node *follower_new(raft_id id, unsigned voters, unsigned spares)
 {
-    struct one_node *node = node_new(id, GUARD_CURES_ALL, voters, spares);
+    struct one_node *node = node_new(id, GUARD_WORKAROUNDS_ALL, voters, spares);
     const struct one_node_append append = {
         .from = 1, .term = 1, .prev_index = 1, .prev_term = 1, .commit = 1};
     CHECK(one_node_append(node, &append));
@@ -593,7 +596,7 @@ static void crash_and_restart(void *arg)
 {
     (void)arg;
     one_node_heap_count();
-    struct one_node *node = one_node_create(1, GUARD_CURES_ALL);
+    struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
     node->snapshot_threshold = 10;
     one_node_boot(node, 1, 0);
     uint64_t applied = 0;

@@ -58,7 +58,7 @@ static bool granted(struct one_node *node, raft_id candidate, raft_term term, ra
 static void test_guard_votes__the_former_leader_gets_the_vote_it_needs(void **state)
 {
     (void)state;
-    struct one_node *node = follower(GUARD_CURES_ALL);
+    struct one_node *node = follower(GUARD_WORKAROUNDS_ALL);
     assert_true(granted(node, 1, 3, 1, true));
     assert_int_equal(fake_disk_term(node->disk), 2); /* a pre-vote writes nothing */
     assert_true(granted(node, 1, 3, 1, false));
@@ -73,7 +73,7 @@ static void test_guard_votes__the_former_leader_gets_the_vote_it_needs(void **st
 static void test_guard_votes__without_the_cure_there_is_no_leader_for_ever(void **state)
 {
     (void)state;
-    struct one_node *node = follower(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_VOTES);
+    struct one_node *node = follower(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_VOTES);
     assert_false(granted(node, 1, 3, 1, false));
     one_node_run_ms(node, 60000);
     assert_false(granted(node, 1, 4, 1, false));
@@ -83,7 +83,7 @@ static void test_guard_votes__without_the_cure_there_is_no_leader_for_ever(void 
 static void test_guard_votes__one_vote_a_term_and_only_for_a_log_as_good(void **state)
 {
     (void)state;
-    struct one_node *node = follower(GUARD_CURES_ALL);
+    struct one_node *node = follower(GUARD_WORKAROUNDS_ALL);
     assert_true(granted(node, 1, 3, 1, false));
     assert_false(granted(node, 3, 3, 1, false));
     assert_false(granted(node, 1, 4, 0, false)); /* its log is older */
@@ -115,16 +115,18 @@ static bool votes_after_demotion(unsigned cures, unsigned id, unsigned left, raf
 static void test_guard_votes__the_last_voter_is_elected_though_it_lost_the_demotion(void **state)
 {
     (void)state;
-    assert_true(votes_after_demotion(GUARD_CURES_ALL, 2, 1, 1));
-    assert_false(votes_after_demotion(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_VOTES, 2, 1, 1));
-    assert_false(votes_after_demotion(GUARD_CURES_ALL, 2, 1, 2)); /* then it has lost more */
-    assert_false(votes_after_demotion(GUARD_CURES_ALL, 3, 2, 1)); /* others may have committed */
+    assert_true(votes_after_demotion(GUARD_WORKAROUNDS_ALL, 2, 1, 1));
+    assert_false(
+        votes_after_demotion(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_VOTES, 2, 1, 1));
+    assert_false(votes_after_demotion(GUARD_WORKAROUNDS_ALL, 2, 1, 2)); /* then it has lost more */
+    assert_false(
+        votes_after_demotion(GUARD_WORKAROUNDS_ALL, 3, 2, 1)); /* others may have committed */
 }
 
 static void test_guard_votes__a_leader_that_is_followed_is_not_disturbed(void **state)
 {
     (void)state;
-    struct one_node *node = follower(GUARD_CURES_ALL);
+    struct one_node *node = follower(GUARD_WORKAROUNDS_ALL);
     assert_false(granted(node, 3, 3, 1, false));
     assert_false(granted(node, 1, 2, 1, false)); /* a late copy of its campaign for this term */
     assert_int_equal(node->raft.follower_state.current_leader.id, 1);
@@ -168,10 +170,10 @@ static bool leader_falls(unsigned cures, raft_index last_index)
 static void test_guard_votes__m6_who_has_no_vote_any_more_deposes_nobody(void **state)
 {
     (void)state;
-    assert_false(leader_falls(GUARD_CURES_ALL, 1));
-    assert_true(leader_falls(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_REMOVED, 1));
+    assert_false(leader_falls(GUARD_WORKAROUNDS_ALL, 1));
+    assert_true(leader_falls(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_REMOVED, 1));
     /* It may have got its vote by an entry that the leader lacks. */
-    assert_true(leader_falls(GUARD_CURES_ALL, 3));
+    assert_true(leader_falls(GUARD_WORKAROUNDS_ALL, 3));
 }
 
 /* Node 2 follows nobody; an answer to a pre-vote of its own, for term 3, comes late. */
@@ -195,8 +197,9 @@ static raft_term term_after_late_answer(unsigned cures)
 static void test_guard_votes__a_late_answer_to_a_pre_vote_raises_no_term(void **state)
 {
     (void)state;
-    assert_int_equal(term_after_late_answer(GUARD_CURES_ALL), 1);
-    assert_int_equal(term_after_late_answer(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_RESULTS), 3);
+    assert_int_equal(term_after_late_answer(GUARD_WORKAROUNDS_ALL), 1);
+    assert_int_equal(
+        term_after_late_answer(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_RESULTS), 3);
 }
 
 /* A voter that is alone proposes, and dies before that is on its disk, though others may have it;
@@ -228,8 +231,9 @@ static bool two_entries_in_one_place(unsigned cures)
 static void test_guard_votes__who_leads_alone_begins_a_new_term(void **state)
 {
     (void)state;
-    assert_false(two_entries_in_one_place(GUARD_CURES_ALL));
-    assert_true(two_entries_in_one_place(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_TERMS));
+    assert_false(two_entries_in_one_place(GUARD_WORKAROUNDS_ALL));
+    assert_true(
+        two_entries_in_one_place(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_TERMS));
 }
 
 /* Three voters, of which the one with the best log is in the lowest term. All others refuse it for
@@ -263,8 +267,9 @@ static raft_term term_after_refusal(unsigned cures)
 static void test_guard_votes__who_asks_in_an_old_term_is_told_of_the_new_one(void **state)
 {
     (void)state;
-    assert_int_equal(term_after_refusal(GUARD_CURES_ALL), 9);
-    assert_int_equal(term_after_refusal(GUARD_CURES_ALL & ~(unsigned)GUARD_CURE_HIDDEN), 1);
+    assert_int_equal(term_after_refusal(GUARD_WORKAROUNDS_ALL), 9);
+    assert_int_equal(term_after_refusal(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_HIDDEN),
+                     1);
 }
 
 int main(void)
