@@ -42,7 +42,7 @@ static void take_change(struct tenure_keeper *keeper, const struct tenure_change
     const char *owner = tenure_client_owner(keeper->client);
     uint64_t now_ns = tenure_now_ns();
     if (change->kind == TENURE_CHANGE_LIST_AGAIN) {
-        lease_set_doubt_all(&keeper->lease_set, now_ns);
+        lease_set_suspect_all(&keeper->lease_set, now_ns);
     } else if (change->kind == TENURE_CHANGE_TRANSFERRED && is_loss(change, owner)) {
         const struct lease_set_loss loss = {.ns = slice_text(change->ns),
                                             .key = slice_text(change->key),
@@ -55,8 +55,8 @@ static void take_change(struct tenure_keeper *keeper, const struct tenure_change
         lease_set_regranted(&keeper->lease_set, slice_text(change->ns), slice_text(change->key),
                             position, now_ns);
     } else if (is_loss(change, owner)) {
-        lease_set_doubt(&keeper->lease_set, slice_text(change->ns), slice_text(change->key),
-                        position, now_ns);
+        lease_set_suspect(&keeper->lease_set, slice_text(change->ns), slice_text(change->key),
+                          position, now_ns);
     }
     if (lease_set_due_ns(&keeper->lease_set) <= now_ns) {
         sleeper_wake(&keeper->renewer_sleeper);

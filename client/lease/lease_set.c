@@ -230,10 +230,10 @@ static void meet(struct lease_set_entry *entry, const struct held_lease_answer *
 }
 
 /* It was not ours any more there: a grant that is not heard of yet may be older. */
-static void doubt_grants(struct lease_set_entry *entry, struct position position)
+static void suspect_grants(struct lease_set_entry *entry, struct position position)
 {
-    if (entry->acquires > 0 && held_lease_is_later(position, entry->doubt)) {
-        entry->doubt = position;
+    if (entry->acquires > 0 && held_lease_is_later(position, entry->suspected_at)) {
+        entry->suspected_at = position;
     }
 }
 
@@ -241,7 +241,7 @@ static void note_absent(struct lease_set_entry *entry, const struct held_lease_a
 {
     enum outcome_kind kind = answer->outcome->kind;
     if (kind == OUTCOME_KIND_GRACE || kind == OUTCOME_KIND_LAPSED) {
-        doubt_grants(entry, answer->position);
+        suspect_grants(entry, answer->position);
     }
 }
 
@@ -302,7 +302,7 @@ static void end_acquire(struct lease_set *lease_set, struct lease_set_entry *ent
         bool elsewhere = held_lease_is_later(entry->regranted, entry->lease.position);
         entry->retry_ns = elsewhere && is_held(entry) ? AT_ONCE_NS : entry->retry_ns;
         entry->regranted = (struct position){0};
-        entry->doubt = (struct position){0};
+        entry->suspected_at = (struct position){0};
     }
     entry->epoch = ++lease_set->epoch;
     if (entry->lease.state == HELD_LEASE_STATE_LOST) {
@@ -317,8 +317,8 @@ static void take_grant(struct lease_set *lease_set, struct lease_set_entry *entr
 {
     entry->granted = answer->outcome->token;
     entry->slot_ns = answer->sent_ns;
-    bool doubted = is_held(entry) && held_lease_is_later(entry->doubt, answer->position);
-    entry->retry_ns = doubted ? answer->sent_ns : 0;
+    bool suspected = is_held(entry) && held_lease_is_later(entry->suspected_at, answer->position);
+    entry->retry_ns = suspected ? answer->sent_ns : 0;
     entry->lapsed = false;
     entry->leftover = 0; /* it was replaced by that */
     list_remove(&entry->late);
@@ -572,24 +572,24 @@ void lease_set_not_renewed(struct lease_set *lease_set, struct lease_set_entry *
     settle(lease_set, entry);
 }
 
-static void doubt(struct lease_set *lease_set, struct lease_set_entry *entry,
-                  struct position position, uint64_t now_ns)
+static void suspect_loss(struct lease_set *lease_set, struct lease_set_entry *entry,
+                         struct position position, uint64_t now_ns)
 {
-    doubt_grants(entry, position);
+    suspect_grants(entry, position);
     if (is_held(entry)) {
         entry->retry_ns = now_ns;
         settle(lease_set, entry);
     }
 }
 
-void lease_set_doubt(struct lease_set *lease_set, struct slice ns, struct slice key,
-                     struct position position, uint64_t now_ns)
+void lease_set_suspect(struct lease_set *lease_set, struct slice ns, struct slice key,
+                       struct position position, uint64_t now_ns)
 {
     struct lease_set_entry *entry = lease_set_find(lease_set, ns, key);
     /* What is under way may be answered from a log that began anew, at a lower index. */
     bool open = entry != NULL && (entry->acquires > 0 || entry->renewal != 0);
     if (open || (entry != NULL && held_lease_is_later(position, entry->lease.position))) {
-        doubt(lease_set, entry, position, now_ns);
+        suspect_loss(lease_set, entry, position, now_ns);
     }
 }
 
@@ -602,7 +602,7 @@ void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *l
     bool drawing =
         entry != NULL && (entry->acquires > 0 || entry->restoring || entry->unsettled != 0);
     if (entry == NULL || drawing || !is_held(entry) || loss->token <= entry->token) {
-        lease_set_doubt(lease_set, loss->ns, loss->key, loss->position, now_ns);
+        lease_set_suspect(lease_set, loss->ns, loss->key, loss->position, now_ns);
         return;
     }
     const struct outcome outcome = {
@@ -625,12 +625,12 @@ void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *l
     settle(lease_set, entry);
 }
 
-void lease_set_doubt_all(struct lease_set *lease_set, uint64_t now_ns)
+void lease_set_suspect_all(struct lease_set *lease_set, uint64_t now_ns)
 {
     const struct position anywhere = {.index = UINT64_MAX};
     for (struct tree_node *node = tree_first(&lease_set->all); node != NULL;
          node = tree_next(node)) {
-        doubt(lease_set, CONTAINER_OF(node, struct lease_set_entry, node), anywhere, now_ns);
+        suspect_loss(lease_set, CONTAINER_OF(node, struct lease_set_entry, node), anywhere, now_ns);
     }
 }
 
@@ -642,7 +642,7 @@ void lease_set_regranted(struct lease_set *lease_set, struct slice ns, struct sl
         return;
     }
     if (entry->acquires == 0) {
-        doubt(lease_set, entry, position, now_ns);
+        suspect_loss(lease_set, entry, position, now_ns);
     } else if (held_lease_is_later(position, entry->regranted)) {
         entry->regranted = position; /* when they have ended it shows whose that was */
     }

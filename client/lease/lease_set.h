@@ -67,14 +67,14 @@ struct lease_set_entry {
     struct slice key;
     struct buf meta; /* what a table that lost it is given again, as the next */
     struct buf identity;
-    struct position doubt;     /* where it was not ours any more, heard during an acquire */
-    struct position regranted; /* where our name was granted it again, likewise */
-    uint64_t granted;          /* token of the newest grant, with which these were asked for */
-    uint64_t named;            /* largest token that an answer has named */
-    struct position named_at;  /* by the last answer that did */
-    uint64_t open_ttl_ms;      /* smallest one of the writes that are not answered */
-    uint64_t slot_ns;          /* of the schedule, that was renewed last */
-    uint64_t retry_ns;         /* after a failure; 0: there was none */
+    struct position suspected_at; /* where it was not ours any more, heard during an acquire */
+    struct position regranted;    /* where our name was granted it again, likewise */
+    uint64_t granted;             /* token of the newest grant, with which these were asked for */
+    uint64_t named;               /* largest token that an answer has named */
+    struct position named_at;     /* by the last answer that did */
+    uint64_t open_ttl_ms;         /* smallest one of the writes that are not answered */
+    uint64_t slot_ns;             /* of the schedule, that was renewed last */
+    uint64_t retry_ns;            /* after a failure; 0: there was none */
     uint64_t epoch;
     uint64_t token;     /* to ask with */
     uint64_t unsettled; /* writes asked until one ended that may have drawn another one; 0: none */
@@ -203,9 +203,9 @@ void lease_set_not_renewed(struct lease_set *lease_set, struct lease_set_entry *
 
 /* The lease was not ours any more at that place in the log, or may have been lost unseen: unless
  * what we know is newer, what is held is due at once. */
-void lease_set_doubt(struct lease_set *lease_set, struct slice ns, struct slice key,
-                     struct position position, uint64_t now_ns);
-void lease_set_doubt_all(struct lease_set *lease_set, uint64_t now_ns);
+void lease_set_suspect(struct lease_set *lease_set, struct slice ns, struct slice key,
+                       struct position position, uint64_t now_ns);
+void lease_set_suspect_all(struct lease_set *lease_set, uint64_t now_ns);
 
 /* At that place in the log somebody else was granted it. */
 struct lease_set_loss {

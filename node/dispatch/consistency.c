@@ -185,7 +185,7 @@ static enum replica_standing standing_of(enum digest_vote_verdict verdict)
     case DIGEST_VOTE_VERDICT_DIFFERS:
         return REPLICA_STANDING_WRONG;
     case DIGEST_VOTE_VERDICT_SPLIT:
-        return REPLICA_STANDING_DOUBTED;
+        return REPLICA_STANDING_SUSPECTED;
     }
     CHECK(false);
     return REPLICA_STANDING_WRONG;

@@ -9,10 +9,10 @@
 
 /* What is known of one index, in the order in which it counts. */
 enum weight {
-    WEIGHT_STRONG,   /* more than half of all voters agree, or all have spoken */
-    WEIGHT_DOUBTFUL, /* somebody differs, and who is silent could tip the scales */
-    WEIGHT_WEAK,     /* nobody differs so far */
-    WEIGHT_NONE,     /* no other voter has spoken */
+    WEIGHT_STRONG,  /* more than half of all voters agree, or all have spoken */
+    WEIGHT_SUSPECT, /* somebody differs, and who is silent could tip the scales */
+    WEIGHT_WEAK,    /* nobody differs so far */
+    WEIGHT_NONE,    /* no other voter has spoken */
 };
 
 struct tally {
@@ -95,7 +95,7 @@ void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index)
     digest_vote->said_index = 0;
     digest_vote->sent_index = 0;
     digest_vote->moved = true;
-    digest_vote->doubt_since_ns = 0;
+    digest_vote->suspect_since_ns = 0;
     digest_vote->finding = (struct digest_vote_finding){0};
 }
 
@@ -169,8 +169,8 @@ void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
 
 bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
 {
-    bool patience_ended = digest_vote->doubt_since_ns != 0 &&
-                          now_ns >= digest_vote->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS;
+    bool patience_ended = digest_vote->suspect_since_ns != 0 &&
+                          now_ns >= digest_vote->suspect_since_ns + DIGEST_VOTE_PATIENCE_NS;
     if (!digest_vote->received_news && !patience_ended) {
         return false;
     }
@@ -196,15 +196,15 @@ bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
         conclude(digest_vote, &latest[WEIGHT_STRONG], now_ns);
     } else if (before == DIGEST_VOTE_VERDICT_DIFFERS) {
         /* What a majority has found takes another majority. */
-        digest_vote->doubt_since_ns = 0;
-    } else if (latest[WEIGHT_DOUBTFUL].index != 0) {
+        digest_vote->suspect_since_ns = 0;
+    } else if (latest[WEIGHT_SUSPECT].index != 0) {
         if (patience_ended) {
-            conclude(digest_vote, &latest[WEIGHT_DOUBTFUL], now_ns);
-        } else if (digest_vote->doubt_since_ns == 0) {
-            digest_vote->doubt_since_ns = now_ns;
+            conclude(digest_vote, &latest[WEIGHT_SUSPECT], now_ns);
+        } else if (digest_vote->suspect_since_ns == 0) {
+            digest_vote->suspect_since_ns = now_ns;
         }
     } else {
-        digest_vote->doubt_since_ns = 0;
+        digest_vote->suspect_since_ns = 0;
         const struct tally *weak = &latest[WEIGHT_WEAK];
         /* Few that agree don't outweigh more that did not. */
         if (weak->index != 0 && (before == DIGEST_VOTE_VERDICT_EQUAL ||
@@ -222,8 +222,8 @@ uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote)
         !digest_vote->moved) {
         next_ns = digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS;
     }
-    if (digest_vote->doubt_since_ns != 0) {
-        next_ns = min_u64(next_ns, digest_vote->doubt_since_ns + DIGEST_VOTE_PATIENCE_NS);
+    if (digest_vote->suspect_since_ns != 0) {
+        next_ns = min_u64(next_ns, digest_vote->suspect_since_ns + DIGEST_VOTE_PATIENCE_NS);
     }
     return next_ns;
 }
@@ -311,7 +311,7 @@ static enum weight weigh(const struct digest_vote *digest_vote, const struct tal
     if (tally->digest_count > voters / 2 || tally->reporters == voters) {
         return WEIGHT_STRONG;
     }
-    return tally->differing_id != 0 ? WEIGHT_DOUBTFUL : WEIGHT_WEAK;
+    return tally->differing_id != 0 ? WEIGHT_SUSPECT : WEIGHT_WEAK;
 }
 
 static bool replaces(const struct digest_vote_finding *finding, const struct tally *tally)
@@ -335,7 +335,7 @@ static void conclude(struct digest_vote *digest_vote, const struct tally *tally,
         .at_ns = now_ns,
     };
     digest_vote->comparisons++;
-    digest_vote->doubt_since_ns = 0;
+    digest_vote->suspect_since_ns = 0;
     if (was_wrong && speaks(digest_vote)) {
         absolve(digest_vote);
     }

@@ -71,7 +71,7 @@ struct digest_vote {
     uint64_t quiet_since_ns;
 
     bool received_news;
-    uint64_t doubt_since_ns; /* somebody differs, and more voters may speak; 0: not so */
+    uint64_t suspect_since_ns; /* somebody differs, and more voters may speak; 0: not so */
     struct digest_vote_finding finding;
     uint64_t comparisons;  /* comparisons so far */
     uint64_t differing_id; /* the last voter that was seen to differ from this node; 0: none */

@@ -53,7 +53,7 @@ struct guard_peer {
     uint64_t repeat_tick;      /* from this tick on it may get again what it was sent */
     raft_index repeated_index; /* it had been sent so much when it last got some again */
     bool link_new;             /* it has acknowledged nothing since its link was lost */
-    uint64_t doubted_tick;     /* from then on a log that ends too early is believed; 0: none */
+    uint64_t suspected_tick;   /* from then on a log that ends too early is believed; 0: none */
 };
 
 struct guard {

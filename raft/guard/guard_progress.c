@@ -41,10 +41,10 @@ static struct raft_progress *guard_progress_of(const struct raft *raft, raft_id 
 /* Nothing overtakes the first answer on a new link, and a process that starts has one. */
 static bool guard_loss_is_real(const struct guard *guard, struct guard_peer *peer)
 {
-    if (peer->doubted_tick == 0) {
-        peer->doubted_tick = guard->ticks + LATE_TICKS_MAX;
+    if (peer->suspected_tick == 0) {
+        peer->suspected_tick = guard->ticks + LATE_TICKS_MAX;
     }
-    return peer->link_new || guard->ticks >= peer->doubted_tick;
+    return peer->link_new || guard->ticks >= peer->suspected_tick;
 }
 
 void guard_note_regression(struct guard *guard, raft_id peer_id,
@@ -60,7 +60,7 @@ void guard_note_regression(struct guard *guard, raft_id peer_id,
     struct guard_peer *peer = guard_peer(guard, peer_id);
     if (result->rejected == 0) {
         peer->link_new = false;
-        peer->doubted_tick = 0;
+        peer->suspected_tick = 0;
         return;
     }
     raft_index has = min_u64(result->last_log_index, result->rejected - 1);
@@ -76,7 +76,7 @@ void guard_note_regression(struct guard *guard, raft_id peer_id,
     progress->snapshot_index = 0;
     peer->sent.term = 0;
     peer->snapshot_index = 0;
-    peer->doubted_tick = 0;
+    peer->suspected_tick = 0;
     if (guard->options.on_regression != NULL) {
         guard->options.on_regression(guard->options.ctx, peer_id, match, has);
     }

@@ -49,8 +49,8 @@ enum replica_state {
 /* What the state here is worth, by comparison with that of the other voters. */
 enum replica_standing {
     REPLICA_STANDING_CONSISTENT,
-    REPLICA_STANDING_DOUBTED, /* voters differ, and nobody knows who is right */
-    REPLICA_STANDING_WRONG,   /* the majority has another one */
+    REPLICA_STANDING_SUSPECTED, /* voters differ, and nobody knows who is right */
+    REPLICA_STANDING_WRONG,     /* the majority has another one */
 };
 
 /* What others need to know of it, cheap to ask at any time. */

@@ -429,8 +429,8 @@ static uint64_t time_s(const struct keyring *keyring)
     }
     bool fresh = loop_now_ns(keyring->context->loop) - keyring->context->start_ns < ALONE_NS;
     bool never_set = node_wall_known_s() == 0;
-    bool doubtful = never_set || (fresh && !is_valid(keyring, clocks_s[0]));
-    return count == 1 && doubtful ? 0 : majority_clock_s(clocks_s, count);
+    bool suspect = never_set || (fresh && !is_valid(keyring, clocks_s[0]));
+    return count == 1 && suspect ? 0 : majority_clock_s(clocks_s, count);
 }
 
 bool keyring_knows_time(const struct keyring *keyring)

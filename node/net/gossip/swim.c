@@ -100,15 +100,15 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
         swim->stats.refused++;
         return;
     }
-    bool doubted = false;
+    bool suspected = false;
     struct rumour rumour;
     while (packet_read_rumour(&reader, &rumour)) {
-        doubted = doubted ||
-                  (rumour.member_id == swim->self.member.id && rumour.state != MEMBER_STATE_ALIVE);
+        suspected = suspected || (rumour.member_id == swim->self.member.id &&
+                                  rumour.state != MEMBER_STATE_ALIVE);
         swim_believe(swim, &rumour, now_ns);
     }
     struct entry *from = swim_entry(swim, from_id);
-    if (doubted && from != NULL) { /* also when that was refuted: the answer was lost then */
+    if (suspected && from != NULL) { /* also when that was refuted: the answer was lost then */
         from->knows_us = false;
         swim_send(swim, from_id, PACKET_TYPE_NEWS, 0, 0);
     }

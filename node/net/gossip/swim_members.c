@@ -16,15 +16,15 @@
 
 /* No member comes so far by starts and refutations. A wrong number beyond is ignored, else nothing
  * would be left to refute it with. */
-#define DOUBTED_MAX (UINT64_MAX / 4)
-#define LIVED_MAX   (UINT64_MAX / 2)
+#define SUSPECTED_MAX (UINT64_MAX / 4)
+#define LIVED_MAX     (UINT64_MAX / 2)
 
 static uint32_t place_of(const struct swim *swim, uint64_t id);
 static void receive_own_rumour(struct swim *swim, const struct rumour *rumour);
 static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns);
 static struct entry *oldest_dead(const struct swim *swim, uint64_t now_ns);
 static void forget(struct swim *swim, struct entry *entry);
-static bool has_doubts(const struct entry *entry);
+static bool has_suspicions(const struct entry *entry);
 static void live(struct swim *swim, struct entry *entry, const struct rumour *rumour,
                  uint64_t now_ns);
 static void suspect(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t now_ns);
@@ -96,7 +96,7 @@ void swim_announce(struct swim *swim, uint64_t incarnation)
 void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_ns)
 {
     bool alive = rumour->state == MEMBER_STATE_ALIVE;
-    if (rumour->incarnation > (alive ? LIVED_MAX : DOUBTED_MAX)) {
+    if (rumour->incarnation > (alive ? LIVED_MAX : SUSPECTED_MAX)) {
         return;
     }
     if (rumour->member_id == swim->self.member.id) {
@@ -128,7 +128,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
     } else {
         entry->member.incarnation = rumour->incarnation;
         uint64_t since_ns = now_ns - rumour->age_s * NS_PER_S;
-        if (rumour->state == MEMBER_STATE_DEAD && (met || has_doubts(entry))) {
+        if (rumour->state == MEMBER_STATE_DEAD && (met || has_suspicions(entry))) {
             die(swim, entry, rumour->by_id, since_ns);
         } else {
             entry->gone_ns = rumour->state == MEMBER_STATE_DEAD ? since_ns : entry->gone_ns;
@@ -287,12 +287,12 @@ static uint32_t place_of(const struct swim *swim, uint64_t id)
 static void receive_own_rumour(struct swim *swim, const struct rumour *rumour)
 {
     const struct swim_member *self = &swim->self.member;
-    bool doubted = rumour->state != MEMBER_STATE_ALIVE;
+    bool suspected = rumour->state != MEMBER_STATE_ALIVE;
     if (rumour->incarnation < self->incarnation ||
-        (!doubted && rumour->incarnation == self->incarnation)) {
+        (!suspected && rumour->incarnation == self->incarnation)) {
         return;
     }
-    swim->stats.refuted += doubted ? 1 : 0;
+    swim->stats.refuted += suspected ? 1 : 0;
     swim_announce(swim, rumour->incarnation + 1);
 }
 
@@ -363,7 +363,7 @@ static void forget(struct swim *swim, struct entry *entry)
 
 /* Whether there is more than one witness. One node that hears badly finds everybody dead; its word
  * alone makes suspects, who have the time to refute it. */
-static bool has_doubts(const struct entry *entry)
+static bool has_suspicions(const struct entry *entry)
 {
     return entry->unanswered || entry->member.link == SWIM_LINK_DOWN ||
            (entry->member.state == MEMBER_STATE_SUSPECT && entry->accuser_count > 1);

@@ -131,7 +131,7 @@ static void test_keeper_renew__each_lease_comes_back_with_its_own_metadata(void 
     keeper_lock(keeper); /* so that all are gone when it asks */
     assert_int_equal(tenure_purge(fixture->client, NULL, &reply, NULL), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    lease_set_doubt_all(&keeper->lease_set, tenure_now_ns());
+    lease_set_suspect_all(&keeper->lease_set, tenure_now_ns());
     keeper_unlock(keeper);
     keeper_wake(keeper);
     uint64_t end_ns = tenure_now_ns() + ms_to_ns(WAIT_MS);

@@ -127,14 +127,14 @@ static void test_lease_set__a_lease_in_doubt_is_renewed_at_once(void **state)
     struct slice ns = slice_text("default");
     const struct position seen = {.index = last_index};
     const struct position next = {.index = last_index + 1};
-    lease_set_doubt(&keeping, ns, slice_text("b"), seen, S(2));
-    lease_set_doubt(&keeping, ns, slice_text("c"), next, S(2));
+    lease_set_suspect(&keeping, ns, slice_text("b"), seen, S(2));
+    lease_set_suspect(&keeping, ns, slice_text("c"), next, S(2));
     assert_int_equal(lease_set_due_ns(&keeping), S(5));
-    lease_set_doubt(&keeping, ns, slice_text("b"), next, S(2));
+    lease_set_suspect(&keeping, ns, slice_text("b"), next, S(2));
     assert_int_equal(renew(&keeping, S(2), &lost), 1);
     expect_final_loss(&keeping, S(2));
     assert_int_equal(lease_set_due_ns(&keeping), S(5));
-    lease_set_doubt_all(&keeping, S(3));
+    lease_set_suspect_all(&keeping, S(3));
     assert_int_equal(renew(&keeping, S(3), &renewed_5), 1); /* what is lost is not in doubt */
     assert_int_equal(lease_set_due_ns(&keeping), S(5));
     lease_set_deinit(&keeping);
@@ -154,9 +154,9 @@ static void test_lease_set__a_doubt_outlasts_an_acquire(void **state)
         struct held_lease_answer answer = answer_of(number, S(1), &granted);
         const struct position next = {.index = ++last_index};
         if (round == 0) {
-            lease_set_doubt(&keeping, wish.ns, wish.key, next, S(1));
+            lease_set_suspect(&keeping, wish.ns, wish.key, next, S(1));
         } else {
-            lease_set_doubt_all(&keeping, S(1));
+            lease_set_suspect_all(&keeping, S(1));
         }
         lease_set_acquired(&keeping, kept, &answer, NULL, answer.sent_ns);
         expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);

@@ -97,7 +97,7 @@ static void test_lease_set__a_doubt_outlasts_a_renewal(void **state)
     lease_set_init(&keeping);
     (void)acquire(&keeping, 5, S(1), 5000, "url");
     struct lease_set_entry *due = begin_renewal(&keeping, S(5));
-    lease_set_doubt(&keeping, due->ns, due->key, (struct position){.index = 2}, S(6));
+    lease_set_suspect(&keeping, due->ns, due->key, (struct position){.index = 2}, S(6));
     const struct held_lease_answer answer = answer_of(due->renewal, S(5), &renewed_5, 1);
     lease_set_renewed(&keeping, due, &answer, S(6));
     assert_int_equal(lease_set_due_ns(&keeping), S(6));

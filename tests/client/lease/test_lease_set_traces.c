@@ -349,7 +349,8 @@ static void play_taken(struct player *player, const char *const *words, const st
 
 static void play_doubt(struct player *player, const char *const *words, const struct place *place)
 {
-    lease_set_doubt(&player->keeping, place->ns, place->key, position_of(words[1]), player->now_ns);
+    lease_set_suspect(&player->keeping, place->ns, place->key, position_of(words[1]),
+                      player->now_ns);
 }
 
 static void play_regranted(struct player *player, const char *const *words,
@@ -364,7 +365,7 @@ static void play_doubt_all(struct player *player, const char *const *words,
 {
     (void)words;
     (void)place;
-    lease_set_doubt_all(&player->keeping, player->now_ns);
+    lease_set_suspect_all(&player->keeping, player->now_ns);
 }
 
 static void play_reserve(struct player *player, const char *const *words, const struct place *place)
