@@ -35,7 +35,7 @@ const char *name_conflict_find(const struct members_row *rows, unsigned count)
 
 static bool has_given_name(const struct members_row *row)
 {
-    bool lives = row->reach != MEMBERS_REACH_SUSPECT && row->reach != MEMBERS_REACH_DOWN;
-    return row->configured && lives && row->about != NULL && row->about->name[0] != '\0' &&
+    bool alive = row->reach != MEMBERS_REACH_SUSPECT && row->reach != MEMBERS_REACH_DOWN;
+    return row->configured && alive && row->about != NULL && row->about->name[0] != '\0' &&
            strchr(row->about->name, ':') == NULL && !node_id_is_ephemeral(row->id);
 }

@@ -144,7 +144,7 @@ void peer_table_forget(struct peer_table *peers, uint64_t id)
 void peer_table_encode(const struct peer_table *peers, struct buf *out)
 {
     char line[sizeof(struct peer) + 128];
-    int len = snprintf(line, sizeof line, FIRST_LINE "\nlife %" PRIu64 "\n", peers->life);
+    int len = snprintf(line, sizeof line, FIRST_LINE "\nlife %" PRIu64 "\n", peers->boot_counter);
     buf_append(out, line, (size_t)len);
     if (peers->self_address[0] != '\0') {
         len = snprintf(line, sizeof line, "self %s\n", peers->self_address);
@@ -219,7 +219,7 @@ static bool line_decode(struct peer_table *peers, struct slice line, bool old)
         return self_decode(peers, line);
     }
     if (slice_equal(kind, slice_text("life")) && !old) {
-        return number_decode(line, PEER_TABLE_LIFE_MAX, &peers->life);
+        return number_decode(line, PEER_TABLE_BOOT_COUNTER_MAX, &peers->boot_counter);
     }
     return slice_equal(kind, slice_text("peer")) && peer_decode(peers, line, old);
 }

@@ -12,10 +12,10 @@
 #include "fsm/base/status.h"
 #include "node/net/gossip/packet.h"
 
-#define PEER_TABLE_MAX          1024u
-#define PEER_ADDRESS_LEN_MAX    128u /* with the NUL */
-#define PEER_TABLE_FILE_LEN_MAX (512u * 1024u)
-#define PEER_TABLE_LIFE_MAX     (1ull << 40) /* the wall clock's 256ths of a second in 2106 */
+#define PEER_TABLE_MAX              1024u
+#define PEER_ADDRESS_LEN_MAX        128u /* with the NUL */
+#define PEER_TABLE_FILE_LEN_MAX     (512u * 1024u)
+#define PEER_TABLE_BOOT_COUNTER_MAX (1ull << 40) /* the wall clock's 256ths of a second in 2106 */
 
 struct peer {
     uint64_t id;
@@ -36,8 +36,8 @@ struct peer {
 };
 
 struct peer_table {
-    uint64_t life;      /* number of the start that wrote this; 0: not known */
-    struct peer *items; /* owned, in the order of ids */
+    uint64_t boot_counter; /* number of the start that wrote this; 0: not known */
+    struct peer *items;    /* owned, in the order of ids */
     uint32_t count;
     char self_address[PEER_ADDRESS_LEN_MAX]; /* where this node listened last; "" at first */
 };

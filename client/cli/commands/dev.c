@@ -83,7 +83,7 @@ static bool node_start(struct dev *dev, struct node *node);
 static bool is_port_free(const char *address);
 static void node_run(const struct dev *dev, const struct node *node);
 static bool node_await(struct dev *dev, struct node *node);
-static bool node_lives(struct node *node);
+static bool node_is_running(struct node *node);
 static bool cluster_await(struct dev *dev);
 static unsigned voters_of(struct dev *dev);
 static bool status_field(struct node *node, const char *name, char *out_text);
@@ -431,7 +431,7 @@ static bool node_await(struct dev *dev, struct node *node)
 {
     char address[TEXT_LEN_MAX];
     while (!status_field(node, "address", address)) {
-        if (!node_lives(node)) {
+        if (!node_is_running(node)) {
             if (!node->started && node_start(dev, node)) {
                 continue; /* it was ending while we took it for running */
             }
@@ -458,7 +458,7 @@ static bool node_await(struct dev *dev, struct node *node)
            (!dev->redis || write_line(node->redis_file, node->redis));
 }
 
-static bool node_lives(struct node *node)
+static bool node_is_running(struct node *node)
 {
     int status = 0;
     if (node->child && waitpid(node->pid, &status, WNOHANG) == node->pid) {
@@ -482,7 +482,7 @@ static bool cluster_await(struct dev *dev)
             i++;
             continue;
         }
-        if (!node_lives(node) || tenure_now_ns() >= dev->until_ns) {
+        if (!node_is_running(node) || tenure_now_ns() >= dev->until_ns) {
             complain("the node did not become ready in time; its log is", node->log);
             show_log(node);
             return false;

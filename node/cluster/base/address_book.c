@@ -65,9 +65,11 @@ void address_book_count_start(struct address_book *book)
     (void)clock_gettime(CLOCK_REALTIME, &t);
     uint64_t wall = t.tv_sec > 0 ? (uint64_t)t.tv_sec * STARTS_PER_S : 0;
     wall += (uint64_t)t.tv_nsec * STARTS_PER_S / NS_PER_S;
-    bool usable = wall < PEER_TABLE_LIFE_MAX; /* else no later start could have a larger number */
-    uint64_t life = book->peers.life + 1;
-    book->peers.life = min_u64(usable && wall > life ? wall : life, PEER_TABLE_LIFE_MAX);
+    bool usable =
+        wall < PEER_TABLE_BOOT_COUNTER_MAX; /* else no later start could have a larger number */
+    uint64_t boot_counter = book->peers.boot_counter + 1;
+    book->peers.boot_counter =
+        min_u64(usable && wall > boot_counter ? wall : boot_counter, PEER_TABLE_BOOT_COUNTER_MAX);
     address_book_save_now(book);
 }
 

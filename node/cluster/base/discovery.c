@@ -147,7 +147,7 @@ void discovery_begin(struct discovery *discovery)
     struct gossip_options options = {
         .identity = &view.identity,
         .self_id = view.node_id,
-        .life = discovery->peers->life,
+        .boot_counter = discovery->peers->boot_counter,
         .seed = discovery->context->start_ns ^ view.node_id,
     };
     describe_self(discovery, &options.about);
@@ -557,9 +557,9 @@ static void forget_ephemeral(struct discovery *discovery)
         uint64_t id = discovery->peers->items[i - 1].id;
         const struct swim_member *known =
             discovery->begun ? swim_find(gossip_swim(discovery->gossip), id) : NULL;
-        bool lives = (known != NULL && known->state != MEMBER_STATE_DEAD) ||
+        bool alive = (known != NULL && known->state != MEMBER_STATE_DEAD) ||
                      (discovery->begun && links_peer_up(discovery->context->links, id));
-        if (node_id_is_ephemeral(id) && !lives) {
+        if (node_id_is_ephemeral(id) && !alive) {
             forget_peer(discovery, id);
         }
     }

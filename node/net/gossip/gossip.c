@@ -133,13 +133,13 @@ enum status gossip_open(struct loop *loop, const char *listen,
 
 void gossip_begin(struct gossip *gossip, const struct gossip_options *options)
 {
-    CHECK(gossip->swim == NULL && options->life > 0);
-    gossip->seal = seal_create(options->identity, options->self_id, options->life);
+    CHECK(gossip->swim == NULL && options->boot_counter > 0);
+    gossip->seal = seal_create(options->identity, options->self_id, options->boot_counter);
     CHECK(gossip->seal != NULL);
     gossip->self_id = options->self_id;
     struct swim_config config = {
         .self_id = options->self_id,
-        .incarnation = options->life * SWIM_INCARNATIONS,
+        .incarnation = options->boot_counter * SWIM_INCARNATIONS,
         .about = options->about,
         .seed = options->seed,
     };

@@ -34,7 +34,7 @@ struct gossip_callbacks {
 struct gossip_options {
     const struct cluster_identity *identity;
     uint64_t self_id;
-    uint64_t life;             /* larger than at each earlier start of this node, from 1 */
+    uint64_t boot_counter;     /* larger than at each earlier start of this node, from 1 */
     struct member_about about; /* what the others are told; the address is where they reach us */
     uint64_t seed;
 };

@@ -24,7 +24,7 @@ _Static_assert(SEAL_KEY_LEN == crypto_aead_xchacha20poly1305_ietf_KEYBYTES, "lik
 
 struct sender {
     uint64_t id; /* 0: free */
-    uint64_t life;
+    uint64_t boot_counter;
     uint64_t newest;
     uint64_t seen;     /* bit n: the packet n before the newest has come */
     uint64_t received; /* order of the last packet of all */
@@ -33,7 +33,7 @@ struct sender {
 struct seal {
     uint8_t bound[BOUND_LEN]; /* what the tag covers beside the packet */
     uint64_t self_id;
-    uint64_t life;
+    uint64_t boot_counter;
     uint64_t counter;
     struct seal_key keys[SEAL_KEYS_MAX];
     uint32_t marks[SEAL_KEYS_MAX];
@@ -43,17 +43,18 @@ struct seal {
     struct buf plain;
 };
 
-static bool is_new(struct seal *seal, uint64_t id, uint64_t life, uint64_t counter);
+static bool is_new(struct seal *seal, uint64_t id, uint64_t boot_counter, uint64_t counter);
 static struct sender *sender_of(struct seal *seal, uint64_t id);
 
-struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_id, uint64_t life)
+struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_id,
+                         uint64_t boot_counter)
 {
     if (sodium_init() < 0) {
         return NULL;
     }
     struct seal *seal = xcalloc(1, sizeof *seal);
     seal->self_id = self_id;
-    seal->life = life;
+    seal->boot_counter = boot_counter;
     seal->bound[0] = SEAL_VERSION;
     seal_set_identity(seal, identity);
     buf_init(&seal->plain, 2048);
@@ -67,10 +68,10 @@ void seal_set_identity(struct seal *seal, const struct cluster_identity *identit
     bytes_store_u64(&seal->bound[9 + CLUSTER_ID_LEN], identity->generation_random);
 }
 
-void seal_outlive(struct seal *seal, uint64_t life)
+void seal_outlive(struct seal *seal, uint64_t boot_counter)
 {
-    if (life > seal->life) {
-        seal->life = life + 1;
+    if (boot_counter > seal->boot_counter) {
+        seal->boot_counter = boot_counter + 1;
     }
 }
 
@@ -120,7 +121,7 @@ void seal_write(struct seal *seal, uint64_t to_id, struct slice packet, struct b
     CHECK(seal->key_count > 0);
     buf_clear(&seal->plain);
     buf_append_u64(&seal->plain, seal->self_id);
-    buf_append_u64(&seal->plain, seal->life);
+    buf_append_u64(&seal->plain, seal->boot_counter);
     buf_append_u64(&seal->plain, ++seal->counter);
     buf_append(&seal->plain, packet.base, packet.len);
     CHECK(!buf_overflown(&seal->plain));
@@ -175,17 +176,17 @@ enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *
     return SEAL_VERDICT_OK;
 }
 
-static bool is_new(struct seal *seal, uint64_t id, uint64_t life, uint64_t counter)
+static bool is_new(struct seal *seal, uint64_t id, uint64_t boot_counter, uint64_t counter)
 {
     if (id == 0 || id == seal->self_id || counter == 0) {
         return false;
     }
     struct sender *sender = sender_of(seal, id);
-    if (life < sender->life) {
+    if (boot_counter < sender->boot_counter) {
         return false;
     }
-    if (life > sender->life) {
-        sender->life = life;
+    if (boot_counter > sender->boot_counter) {
+        sender->boot_counter = boot_counter;
         sender->newest = 0;
         sender->seen = 0;
     }

@@ -37,16 +37,17 @@ enum seal_verdict {
 
 struct seal;
 
-/* `life` is larger than in each earlier start of this node. NULL where the kernel gives no random
- * bytes. */
-struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_id, uint64_t life);
+/* `boot_counter` is larger than in each earlier start of this node. NULL where the kernel gives no
+ * random bytes. */
+struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_id,
+                         uint64_t boot_counter);
 void seal_destroy(struct seal *seal);
 
 /* The cluster has another generation now: understand its nodes, and nobody of the one before. */
 void seal_set_identity(struct seal *seal, const struct cluster_identity *identity);
 
 /* Another process of this node may have spoken with that life: speak with a later one. */
-void seal_outlive(struct seal *seal, uint64_t life);
+void seal_outlive(struct seal *seal, uint64_t boot_counter);
 
 /* Understand these, speak with the first. */
 void seal_set_keys(struct seal *seal, const struct seal_key *keys, unsigned count);

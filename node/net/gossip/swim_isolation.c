@@ -25,9 +25,9 @@ void swim_check_isolation(struct swim *swim, uint64_t now_ns)
     uint32_t reached = 0;
     for (uint32_t i = 0; i < swim->count; i++) {
         const struct swim_member *member = &swim->entries[i]->member;
-        bool lives = member->state != MEMBER_STATE_DEAD;
-        living += lives ? 1 : 0;
-        reached += lives && reaches(member) ? 1 : 0;
+        bool alive = member->state != MEMBER_STATE_DEAD;
+        living += alive ? 1 : 0;
+        reached += alive && reaches(member) ? 1 : 0;
     }
     struct member_about *about = &swim->self.member.about;
     bool isolated = 2 * reached < living;

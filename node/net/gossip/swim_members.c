@@ -376,9 +376,9 @@ static void live(struct swim *swim, struct entry *entry, const struct rumour *ru
     if (rumour->incarnation == member->incarnation) {
         return;
     }
-    bool another_life =
+    bool another_boot =
         rumour->incarnation / SWIM_INCARNATIONS != member->incarnation / SWIM_INCARNATIONS;
-    entry->knows_us = entry->knows_us && !another_life;
+    entry->knows_us = entry->knows_us && !another_boot;
     member->incarnation = rumour->incarnation;
     entry->accused = false;
     entry->unanswered = false;
@@ -437,9 +437,9 @@ static void die(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t
 static void date_death(struct entry *entry, const struct rumour *rumour, uint64_t now_ns)
 {
     uint64_t age_ns = rumour->age_s * NS_PER_S;
-    bool later_life = rumour->incarnation > entry->member.incarnation;
+    bool later_boot = rumour->incarnation > entry->member.incarnation;
     if (rumour->state == MEMBER_STATE_DEAD &&
-        (later_life || age_ns > now_ns - entry->member.since_ns)) {
+        (later_boot || age_ns > now_ns - entry->member.since_ns)) {
         entry->member.since_ns = now_ns - age_ns;
         entry->member.incarnation = rumour->incarnation;
     }

@@ -35,7 +35,7 @@ static void set_socket_options(struct link *link);
 static void drop_oldest_unauthenticated(struct links *links);
 static bool find_descriptor(struct links *links, const char *address, bool dialled);
 static bool mute(const struct links *links, const struct tls *tls);
-static bool lives_no_more(const struct links *links, const struct link_target *target);
+static bool is_gone(const struct links *links, const struct link_target *target);
 
 enum status links_set_addresses(struct links *links, const struct link_config *config,
                                 struct address *out_listen, char *out_why)
@@ -111,7 +111,7 @@ void links_step_targets(struct links *links, uint64_t now_ns)
         if (!known || mute(links, links->tls) || done || target->dial != NULL) {
             continue;
         }
-        if (target->dial_at_ns <= now_ns && lives_no_more(links, target)) {
+        if (target->dial_at_ns <= now_ns && is_gone(links, target)) {
             link_target_failed(target, true, &links->rng, now_ns);
         } else if (target->dial_at_ns <= now_ns) {
             links_dial(links, target, now_ns);
@@ -301,7 +301,7 @@ static void on_connect(uv_connect_t *connect, int st)
 
 /* Where that peer was there is another one now, or this node. A probe costs the other one nothing:
  * of two that tell one address it finds the one that is right. */
-static bool lives_no_more(const struct links *links, const struct link_target *target)
+static bool is_gone(const struct links *links, const struct link_target *target)
 {
     return (target->up == NULL && link_targets_taken(&links->targets, target)) ||
            (target->id != 0 && strcmp(target->text, links_address(links)) == 0);

@@ -304,7 +304,7 @@ enum status certificate_found(struct slice key, const uint8_t cluster_id[CLUSTER
     write_name(cluster_id, 0, name);
     (void)snprintf(title, sizeof title, CA_TITLE "%.32s", name + 9);
     X509 *certificate = new_certificate(pair, title, NULL, now_s - CERTIFICATE_SKEW_S,
-                                        now_s + CERTIFICATE_CA_LIFE_S);
+                                        now_s + CERTIFICATE_CA_LIFETIME_S);
     add_extension(certificate, certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
     add_extension(certificate, certificate, NID_key_usage, "critical,keyCertSign,cRLSign");
     add_extension(certificate, certificate, NID_subject_key_identifier, "hash");
@@ -418,7 +418,7 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
         uint64_t from_s = sub_or_zero_u64(signer->now_s, CERTIFICATE_SKEW_S);
         X509 *certificate = new_certificate(
             public_key, title, X509_get_subject_name(ca), max_u64(from_s, about.from_s),
-            min_u64(signer->now_s + CERTIFICATE_LIFE_S, about.until_s));
+            min_u64(signer->now_s + CERTIFICATE_LIFETIME_S, about.until_s));
         add_name(certificate, name);
         add_extension(certificate, ca, NID_basic_constraints, "critical,CA:FALSE");
         add_extension(certificate, ca, NID_key_usage, "critical,digitalSignature");

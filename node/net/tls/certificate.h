@@ -22,11 +22,11 @@
 #define CERTIFICATE_TEXT_LEN_MAX    8192u /* also of several behind each other */
 #define CERTIFICATE_FINGERPRINT_LEN 32u
 
-#define CERTIFICATE_LIFE_S (30ull * 24 * 3600)
+#define CERTIFICATE_LIFETIME_S (30ull * 24 * 3600)
 
 /* What a CA that the cluster generates says of itself. Nodes ignore its dates: the clock may have
  * been wrong when it was made, and nothing renews a CA. The dates of an operator's CA count. */
-#define CERTIFICATE_CA_LIFE_S (3650ull * 24 * 3600)
+#define CERTIFICATE_CA_LIFETIME_S (3650ull * 24 * 3600)
 
 /* A certificate begins this long before it is made: clocks of other machines may be behind the one
  * that signs, by hours where somebody took the local time for the world's. Nobody gains by it,
@@ -75,7 +75,7 @@ NODISCARD enum status certificate_request(struct slice key, struct buf *out_requ
 NODISCARD enum status certificate_node_id(struct slice request, uint64_t *out_node_id);
 
 /* Append a certificate that says: whoever has the key of this request is that node of that cluster.
- * It lives CERTIFICATE_LIFE_S, or as long as its signer. STATUS_MALFORMED (the request),
+ * It lives CERTIFICATE_LIFETIME_S, or as long as its signer. STATUS_MALFORMED (the request),
  * STATUS_CORRUPT (the signer is none), each with *out_why. */
 NODISCARD enum status certificate_sign(const struct certificate_signer *signer,
                                        struct slice request,

@@ -72,7 +72,7 @@ static void test_peer_table__text_goes_both_ways(void **state)
     (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
-    peers.life = 17;
+    peers.boot_counter = 17;
     (void)learn(&peers, 0xfedcba9876543210ull, "[::1]:7420", true);
     (void)learn(&peers, 3, "127.0.0.1:7421", false);
     struct member_about about = {
@@ -102,7 +102,7 @@ static void test_peer_table__text_goes_both_ways(void **state)
     peer_table_init(&back);
     assert_int_equal(peer_table_decode(&back, buf_slice(&text)), STATUS_OK);
     assert_int_equal(back.count, 2);
-    assert_int_equal(back.life, 17);
+    assert_int_equal(back.boot_counter, 17);
     assert_string_equal(back.self_address, "127.0.0.1:9");
     assert_string_equal(peer_table_find(&back, 0xfedcba9876543210ull)->address, "[::1]:7420");
     const struct peer *third = peer_table_find(&back, 3);
@@ -126,7 +126,7 @@ static void test_peer_table__as_many_as_there_may_be_fit_the_file(void **state)
     (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
-    peers.life = PEER_TABLE_LIFE_MAX;
+    peers.boot_counter = PEER_TABLE_BOOT_COUNTER_MAX;
     char address[PEER_ADDRESS_LEN_MAX];
     memset(address, '1', sizeof address);
     address[PEER_ADDRESS_LEN_MAX - 1] = '\0';
@@ -159,7 +159,7 @@ static void test_peer_table__an_old_file_is_read(void **state)
                                              "self 127.0.0.1:9\n"
                                              "peer 0000000000000003 127.0.0.1:7421\n")),
         STATUS_OK);
-    assert_int_equal(peers.life, 0);
+    assert_int_equal(peers.boot_counter, 0);
     assert_string_equal(peer_table_find(&peers, 3)->address, "127.0.0.1:7421");
     assert_string_equal(peer_table_find(&peers, 3)->name, "");
     peer_table_deinit(&peers);

@@ -279,7 +279,7 @@ static void test_credentials__a_certificate_is_due_at_two_thirds_of_its_life(voi
     credentials_init(&member);
     assert_false(credentials_is_due(&member, people_now_s()));
     found(&member);
-    uint64_t later_s = people_now_s() + CERTIFICATE_LIFE_S;
+    uint64_t later_s = people_now_s() + CERTIFICATE_LIFETIME_S;
     renew_at(&member, later_s);
     assert_int_equal(certificate_read(buf_slice(&member.certificate), &about), STATUS_OK);
     assert_true(credentials_is_due(&member, about.from_s - 1)); /* a clock was wrong then */

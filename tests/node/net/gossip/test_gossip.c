@@ -81,7 +81,7 @@ static void start(struct bed *bed, unsigned number)
     struct gossip_options options = {
         .identity = &cluster,
         .self_id = number + 1,
-        .life = ++node->life,
+        .boot_counter = ++node->life,
         .seed = number,
     };
     char why[GOSSIP_WHY_LEN];

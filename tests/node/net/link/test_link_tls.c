@@ -39,7 +39,7 @@ static void expect_refusal(struct link_bed *bed, struct tls *(*odd)(const struct
 
 static struct tls *expired(const struct link_bed *bed)
 {
-    return bed_tls(&bed->authority, 2, people_now_s() - CERTIFICATE_LIFE_S - 1);
+    return bed_tls(&bed->authority, 2, people_now_s() - CERTIFICATE_LIFETIME_S - 1);
 }
 
 static void test_link__x6_an_expired_certificate_is_refused_both_ways(void **state)

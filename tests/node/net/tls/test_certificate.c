@@ -52,13 +52,13 @@ static void test_certificate__a_generated_authority_signs_at_any_date(void **sta
     (void)state;
     struct papers authority = people_found(people_cluster);
     const uint64_t dates_s[] = {5, people_now_s() - 365 * DAY_S,
-                                people_now_s() + 2 * CERTIFICATE_CA_LIFE_S};
+                                people_now_s() + 2 * CERTIFICATE_CA_LIFETIME_S};
     for (size_t i = 0; i < sizeof dates_s / sizeof dates_s[0]; i++) {
         struct papers node = people_admit(&authority, people_cluster, 5, dates_s[i]);
         struct certificate_about about;
         assert_int_equal(certificate_read(buf_slice(&node.certificate), &about), STATUS_OK);
         assert_int_equal(about.from_s, i == 0 ? 0 : dates_s[i] - CERTIFICATE_SKEW_S);
-        assert_int_equal(about.until_s, dates_s[i] + CERTIFICATE_LIFE_S);
+        assert_int_equal(about.until_s, dates_s[i] + CERTIFICATE_LIFETIME_S);
         people_free(&node);
     }
     people_free(&authority);
@@ -76,7 +76,7 @@ static void test_certificate__ends_with_its_authority(void **state)
 {
     (void)state;
     struct papers authority = operators_ca();
-    uint64_t end_s = people_now_s() + CERTIFICATE_CA_LIFE_S;
+    uint64_t end_s = people_now_s() + CERTIFICATE_CA_LIFETIME_S;
     struct papers node = people_admit(&authority, people_cluster, 5, end_s - 10 * DAY_S);
     struct certificate_about about;
     assert_int_equal(certificate_read(buf_slice(&node.certificate), &about), STATUS_OK);
@@ -114,7 +114,7 @@ static void test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key(v
     struct certificate_signer bad[] = {
         {buf_slice(&other.key), good.certificate, now_s},
         {buf_slice(&node.key), buf_slice(&node.certificate), now_s},
-        {good.key, good.certificate, now_s + CERTIFICATE_CA_LIFE_S + 9},
+        {good.key, good.certificate, now_s + CERTIFICATE_CA_LIFETIME_S + 9},
         {good.key, slice_text("nothing"), now_s},
     };
     static const char *const words[] = {"does not match the", "is not allowed", "expired",

@@ -251,7 +251,7 @@ static void test_tls_session__the_owner_says_by_which_time_others_are_judged(voi
         part(&bench);
         time_s = 0;
     }
-    time_s = made_s + CERTIFICATE_LIFE_S + 1;
+    time_s = made_s + CERTIFICATE_LIFETIME_S + 1;
     expect_refusal(&bench, &theirs, &ours, "certificate expired", "has expired");
     people_free(&later);
     bench_deinit(&bench);
