@@ -13,7 +13,7 @@
 
 #define CALLS_TTL   3u               /* a renewal ends before the next one is due */
 #define SLICE_COUNT 512u             /* leases: a quarter of a millisecond */
-#define PATIENCE_NS (20 * NS_PER_MS) /* four times what all slices take alone */
+#define TIMEOUT_NS  (20 * NS_PER_MS) /* four times what all slices take alone */
 
 /* The keys stay as long as their call is under way; what an acquire may replace meanwhile is
  * copied. The leases are in keeper->due, call after call. */
@@ -75,7 +75,7 @@ static void add_call(struct pass *pass, enum proto_method method,
 /* On a machine that is overloaded each waiter takes long to wake: then renewing comes first. */
 static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
 {
-    if (tenure_now_ns() - began_ns < PATIENCE_NS) {
+    if (tenure_now_ns() - began_ns < TIMEOUT_NS) {
         keeper_give_way(keeper);
     }
 }

@@ -14,9 +14,9 @@
 #define RULE_PREFIX "must not be given beside a key"
 #define RULE_FROM   "must be what an earlier watch has said as resume"
 #define QUIET_NS    (5 * NS_PER_S) /* of a stream, before the node is asked whether it is there */
-#define PATIENCE_NS                                                                                \
-    (5 * NS_PER_S)             /* with its answer: a busy machine may stand still for a second */
-#define FULL_NS (2 * NS_PER_S) /* before a node is asked again that has too many streams */
+#define TIMEOUT_NS  (5 * NS_PER_S) /* with its answer: a busy machine may stand still for a second \
+                                    */
+#define FULL_NS (2 * NS_PER_S)     /* before a node is asked again that has too many streams */
 
 _Static_assert((int)TENURE_CHANGE_GRANTED == (int)CHANGE_KIND_GRANTED &&
                    (int)TENURE_CHANGE_TEARDOWN == (int)CHANGE_KIND_TEARDOWN &&
@@ -342,7 +342,7 @@ static uint64_t silent_ns(const struct tenure_watch *watch)
     if (!watch->stream.open) {
         return UINT64_MAX; /* nobody takes that for a stream */
     }
-    return watch->asked_ns != 0 ? watch->asked_ns + PATIENCE_NS : watch->received_ns + QUIET_NS;
+    return watch->asked_ns != 0 ? watch->asked_ns + TIMEOUT_NS : watch->received_ns + QUIET_NS;
 }
 
 /* Where nothing happens and where the node is stopped or hangs, the stream looks the same. So it is

@@ -18,10 +18,10 @@
 
 #include "fsm/base/alloc.h"
 
-#define PATIENCE_NS_MIN (500u * NS_PER_MS)
-#define PATIENCE_NS_MAX (8000ull * NS_PER_MS)
-#define PATIENCE_TIMES  4u /* as long as the last answer took */
-#define STREAM_TIMES    4u /* as long as the first answer is waited for */
+#define TIMEOUT_NS_MIN (500u * NS_PER_MS)
+#define TIMEOUT_NS_MAX (8000ull * NS_PER_MS)
+#define TIMEOUT_FACTOR 4u /* as long as the last answer took */
+#define STREAM_TIMES   4u /* as long as the first answer is waited for */
 
 struct change_feed {
     struct dispatch_deps deps;
@@ -34,7 +34,7 @@ struct change_feed {
     uint64_t peer_id; /* who was asked; 0: nobody */
     uint64_t term;
     uint64_t asked_ns;
-    uint64_t patience_ns; /* the first answer is waited for so long */
+    uint64_t timeout_ns; /* the first answer is waited for so long */
     bool answered;
     uint64_t took_ns;      /* until it came */
     uint64_t ask_at_ns;    /* again */
@@ -59,7 +59,7 @@ static bool answer(struct feeding *feeding, const struct buf *message);
 static void feeding_end(struct feeding *feeding);
 static void see_source(struct change_feed *feed);
 static void ask(struct change_feed *feed);
-static uint64_t next_patience_ns(const struct change_feed *feed);
+static uint64_t next_timeout_ns(const struct change_feed *feed);
 static void begin(struct change_feed *feed, const struct watch_position *position);
 static void take(struct change_feed *feed, const struct change *change);
 static void finish_entry(struct change_feed *feed, uint64_t index);
@@ -112,7 +112,7 @@ enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
         .peer_id = peer_id,
         .ticket = frame->ticket,
         .until_ns = view_now_ns(feed->deps.view) +
-                    min_u64(ms_to_ns(frame->left_ms), STREAM_TIMES * PATIENCE_NS_MAX),
+                    min_u64(ms_to_ns(frame->left_ms), STREAM_TIMES * TIMEOUT_NS_MAX),
     };
     list_init(&feeding->link);
     enum status st =
@@ -247,11 +247,11 @@ void change_feed_receive(struct change_feed *feed, const struct frame_query_repl
         feed->took_ns = view_now_ns(feed->deps.view) - feed->asked_ns;
     }
     if (frame->status != STATUS_OK) {
-        feed->ask_at_ns = min_u64(feed->ask_at_ns, view_now_ns(feed->deps.view) + PATIENCE_NS_MIN);
+        feed->ask_at_ns = min_u64(feed->ask_at_ns, view_now_ns(feed->deps.view) + TIMEOUT_NS_MIN);
         return;
     }
-    feed->ask_at_ns = min_u64(view_now_ns(feed->deps.view) + feed->patience_ns,
-                              feed->asked_ns + (STREAM_TIMES - 1) * feed->patience_ns);
+    feed->ask_at_ns = min_u64(view_now_ns(feed->deps.view) + feed->timeout_ns,
+                              feed->asked_ns + (STREAM_TIMES - 1) * feed->timeout_ns);
     if (proto_decode_changes(feed->deps.decoder, frame->reply, &changes) != STATUS_OK) {
         enum status st =
             proto_decode_reply(feed->deps.decoder, frame->reply, PROTO_METHOD_WATCH, &ended);
@@ -299,12 +299,12 @@ static void ask(struct change_feed *feed)
         watch_position_write(&feed->source.next, from);
         request.from = slice_from(from, sizeof from);
     }
-    feed->patience_ns = next_patience_ns(feed);
+    feed->timeout_ns = next_timeout_ns(feed);
     feed->answered = false;
     feed->peer_id = view_route(feed->deps.view)->peer_id;
     feed->term = view_route(feed->deps.view)->term;
     feed->asked_ns = view_now_ns(feed->deps.view);
-    feed->ask_at_ns = view_now_ns(feed->deps.view) + feed->patience_ns;
+    feed->ask_at_ns = view_now_ns(feed->deps.view) + feed->timeout_ns;
     feed->entry_index = 0; /* it comes again whole */
     changes_clear(feed->entry);
     struct buf *message = outbox_message(feed->deps.outbox);
@@ -312,24 +312,24 @@ static void ask(struct change_feed *feed)
     const struct frame_query frame = {
         .ticket = ++feed->ticket,
         .term = feed->term,
-        .left_ms = (uint32_t)ns_to_ms_floor(STREAM_TIMES * feed->patience_ns),
+        .left_ms = (uint32_t)ns_to_ms_floor(STREAM_TIMES * feed->timeout_ns),
         .request = buf_slice(message),
     };
     frame_query_encode(&frame, outbox_frame(feed->deps.outbox));
     if (!outbox_send(feed->deps.outbox, feed->peer_id, FRAME_TYPE_QUERY, false)) {
-        feed->ask_at_ns = view_now_ns(feed->deps.view) + PATIENCE_NS_MIN;
-        feed->patience_ns = 0; /* that says nothing of the leader */
+        feed->ask_at_ns = view_now_ns(feed->deps.view) + TIMEOUT_NS_MIN;
+        feed->timeout_ns = 0; /* that says nothing of the leader */
     }
 }
 
 /* How long the next first answer is waited for. */
-static uint64_t next_patience_ns(const struct change_feed *feed)
+static uint64_t next_timeout_ns(const struct change_feed *feed)
 {
     if (feed->term != view_route(feed->deps.view)->term) {
-        return PATIENCE_NS_MIN;
+        return TIMEOUT_NS_MIN;
     }
-    uint64_t wanted_ns = feed->answered ? PATIENCE_TIMES * feed->took_ns : 2 * feed->patience_ns;
-    return min_u64(max_u64(wanted_ns, PATIENCE_NS_MIN), PATIENCE_NS_MAX);
+    uint64_t wanted_ns = feed->answered ? TIMEOUT_FACTOR * feed->took_ns : 2 * feed->timeout_ns;
+    return min_u64(max_u64(wanted_ns, TIMEOUT_NS_MIN), TIMEOUT_NS_MAX);
 }
 
 /* This entry is the first that is heard of. */

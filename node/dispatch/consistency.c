@@ -9,7 +9,7 @@
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
 
 /* Several tries before a peer that waits for this node's word gives up and stops serving. */
-#define RESEND_NS (DIGEST_VOTE_PATIENCE_NS / 5)
+#define RESEND_NS (DIGEST_VOTE_TIMEOUT_NS / 5)
 
 _Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter is heard");
 

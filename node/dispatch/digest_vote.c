@@ -169,9 +169,9 @@ void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
 
 bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
 {
-    bool patience_ended = digest_vote->suspect_since_ns != 0 &&
-                          now_ns >= digest_vote->suspect_since_ns + DIGEST_VOTE_PATIENCE_NS;
-    if (!digest_vote->received_news && !patience_ended) {
+    bool timeout_ended = digest_vote->suspect_since_ns != 0 &&
+                         now_ns >= digest_vote->suspect_since_ns + DIGEST_VOTE_TIMEOUT_NS;
+    if (!digest_vote->received_news && !timeout_ended) {
         return false;
     }
     digest_vote->received_news = false;
@@ -198,7 +198,7 @@ bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
         /* What a majority has found takes another majority. */
         digest_vote->suspect_since_ns = 0;
     } else if (latest[WEIGHT_SUSPECT].index != 0) {
-        if (patience_ended) {
+        if (timeout_ended) {
             conclude(digest_vote, &latest[WEIGHT_SUSPECT], now_ns);
         } else if (digest_vote->suspect_since_ns == 0) {
             digest_vote->suspect_since_ns = now_ns;
@@ -223,7 +223,7 @@ uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote)
         next_ns = digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS;
     }
     if (digest_vote->suspect_since_ns != 0) {
-        next_ns = min_u64(next_ns, digest_vote->suspect_since_ns + DIGEST_VOTE_PATIENCE_NS);
+        next_ns = min_u64(next_ns, digest_vote->suspect_since_ns + DIGEST_VOTE_TIMEOUT_NS);
     }
     return next_ns;
 }

@@ -11,7 +11,7 @@
  *   SPLIT    voters differ and no majority agrees: nobody knows who is right
  *
  * More than half of all voters decide at once. As long as somebody differs and the silent ones
- * could still tip the scales, they have DIGEST_VOTE_PATIENCE_NS; then those that spoke decide. A
+ * could still tip the scales, they have DIGEST_VOTE_TIMEOUT_NS; then those that spoke decide. A
  * node that was found wrong says nothing more, so it counts nowhere. It goes on comparing: once it
  * has what the majority has, by a snapshot or because what differed is gone, its whole state is
  * right again.
@@ -26,11 +26,11 @@
 
 #include "fsm/base/units.h"
 
-#define DIGEST_VOTE_STEP        256u
-#define DIGEST_VOTE_QUIET_NS    (60000ull * NS_PER_MS)
-#define DIGEST_VOTE_PATIENCE_NS (1000ull * NS_PER_MS) /* two election time-outs */
-#define DIGEST_VOTE_WORDS_MAX   16u
-#define DIGEST_VOTE_VOTERS_MAX  64u
+#define DIGEST_VOTE_STEP       256u
+#define DIGEST_VOTE_QUIET_NS   (60000ull * NS_PER_MS)
+#define DIGEST_VOTE_TIMEOUT_NS (1000ull * NS_PER_MS) /* two election time-outs */
+#define DIGEST_VOTE_WORDS_MAX  16u
+#define DIGEST_VOTE_VOTERS_MAX 64u
 
 /* What one node said: the digest of its state once `index` was applied. */
 struct digest_vote_word {

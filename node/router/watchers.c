@@ -287,9 +287,9 @@ enum watch_step watchers_next(struct watchers *watchers, uint64_t now_ns,
 uint64_t watchers_next_timer_ns(const struct watchers *watchers)
 {
     const struct list *link = list_first(&watchers->full);
-    return link == NULL ? UINT64_MAX
-                        : CONTAINER_OF_CONST(link, struct watch_reader, full)->full_ns +
-                              WATCHERS_PATIENCE_NS;
+    return link == NULL
+               ? UINT64_MAX
+               : CONTAINER_OF_CONST(link, struct watch_reader, full)->full_ns + WATCHERS_TIMEOUT_NS;
 }
 
 void watchers_stats(const struct watchers *watchers, struct watchers_stats *out_stats)

@@ -14,7 +14,7 @@
  *     LIST_AGAIN. So is everybody when a snapshot has replaced the state.
  *   - A reader is a connection with its watchers. While it leaves more unread than
  *     WATCHERS_BACKLOG_LEN_MAX it is given nothing more. If it then takes nothing for
- *     WATCHERS_PATIENCE_NS it is SLOW, and its connection ends. If it reads, but the history has
+ *     WATCHERS_TIMEOUT_NS it is SLOW, and its connection ends. If it reads, but the history has
  *     gone on without it, it has to list again.
  *   - Who sees no change for long is told how far the log is, so that its position is remembered
  *     when it comes back.
@@ -52,7 +52,7 @@
 
 #define WATCHERS_MAX             1024u           /* of a node */
 #define WATCHERS_BACKLOG_LEN_MAX (1024u * 1024u) /* bytes, of a reader */
-#define WATCHERS_PATIENCE_NS     (1000u * NS_PER_MS)
+#define WATCHERS_TIMEOUT_NS      (1000u * NS_PER_MS)
 #define WATCHERS_PART_MAX        256u /* changes; with the longest names 300 KB */
 
 struct watchers;

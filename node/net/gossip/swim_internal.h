@@ -113,7 +113,7 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns);
 
 /* How many times as long as usual to wait for a sign of it: longer while this node hears badly,
  * unless a broken link speaks for itself. */
-uint64_t swim_patience(const struct swim *swim, const struct entry *entry);
+uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct entry *entry);
 
 /* It is heard by this node itself, so that others' doubts are theirs. */
 bool swim_has_recent_contact(const struct entry *entry, uint64_t now_ns);

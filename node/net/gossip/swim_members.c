@@ -213,7 +213,7 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns)
     }
 }
 
-uint64_t swim_patience(const struct swim *swim, const struct entry *entry)
+uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct entry *entry)
 {
     return entry != NULL && entry->member.link == SWIM_LINK_DOWN ? 1 : 1 + swim->health;
 }
@@ -486,5 +486,5 @@ static uint64_t suspicion_ns(const struct swim *swim, const struct entry *entry)
     confirmed += entry->member.link == SWIM_LINK_DOWN ? 1 : 0;
     uint64_t done = done_per_mille[expected][min_u64(confirmed, ACCUSERS_MAX - 1)];
     uint64_t span_ns = SWIM_SUSPECT_NS_MAX - SWIM_SUSPECT_NS_MIN;
-    return (SWIM_SUSPECT_NS_MAX - span_ns / 1000 * done) * swim_patience(swim, entry);
+    return (SWIM_SUSPECT_NS_MAX - span_ns / 1000 * done) * swim_suspicion_timeout_ns(swim, entry);
 }

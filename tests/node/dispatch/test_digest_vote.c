@@ -95,7 +95,7 @@ static void test_digest_vote__both_sides_of_every_majority(void **state)
         bed_init(&bed, (unsigned)strlen(cases[i].said), true);
         speak(&bed, STEP, cases[i].said);
         assert_int_equal(judge(&bed), cases[i].at_once);
-        bed.now_ns += DIGEST_VOTE_PATIENCE_NS - 1;
+        bed.now_ns += DIGEST_VOTE_TIMEOUT_NS - 1;
         assert_int_equal(judge(&bed), cases[i].at_once);
         bed.now_ns += 1;
         assert_int_equal(judge(&bed), cases[i].in_time);
@@ -124,7 +124,7 @@ static void test_digest_vote__who_does_not_vote_compares_too(void **state)
             }
         }
         (void)judge(&bed);
-        bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
+        bed.now_ns += DIGEST_VOTE_TIMEOUT_NS;
         assert_int_equal(judge(&bed), cases[i].in_time);
     }
 }
@@ -151,7 +151,7 @@ static void test_digest_vote__late_digests_count(void **state)
     bed_init(&bed, 5, true);
     speak(&bed, STEP, "abb--");
     (void)judge(&bed);
-    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
+    bed.now_ns += DIGEST_VOTE_TIMEOUT_NS;
     assert_int_equal(judge(&bed), DIFFERS);
     hear(&bed, 4, STEP, 'a');
     assert_int_equal(judge(&bed), DIFFERS);
@@ -251,12 +251,12 @@ static void test_digest_vote__a_wrong_node_says_nothing_until_it_is_right(void *
     assert_int_equal(say(&bed, 2 * STEP, 'c'), 0);
     hear(&bed, 2, 2 * STEP, 'c');
     (void)judge(&bed);
-    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
+    bed.now_ns += DIGEST_VOTE_TIMEOUT_NS;
     assert_int_equal(judge(&bed), DIFFERS);
     assert_int_equal(say(&bed, 3 * STEP, 'x'), 0);
     hear(&bed, 2, 3 * STEP, 'c');
     (void)judge(&bed);
-    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
+    bed.now_ns += DIGEST_VOTE_TIMEOUT_NS;
     assert_int_equal(judge(&bed), DIFFERS);
     /* The whole state is that of the majority again. */
     assert_int_equal(say(&bed, 4 * STEP, 'd'), 0);
@@ -285,8 +285,8 @@ static void test_digest_vote__a_split_ends_when_a_majority_is_found(void **state
     speak(&bed, STEP, "ab-");
     (void)judge(&bed);
     assert_int_equal(digest_vote_next_timer_ns(&bed.agreement),
-                     bed.now_ns + DIGEST_VOTE_PATIENCE_NS);
-    bed.now_ns += DIGEST_VOTE_PATIENCE_NS;
+                     bed.now_ns + DIGEST_VOTE_TIMEOUT_NS);
+    bed.now_ns += DIGEST_VOTE_TIMEOUT_NS;
     assert_int_equal(judge(&bed), SPLIT);
     /* It goes on to speak; the third voter comes back. */
     assert_int_equal(say(&bed, 2 * STEP, 'c'), 1);

@@ -316,7 +316,7 @@ static void test_watchers__more_than_1_mib_unread_waits_for_the_reader(void **st
     watchers_sent(bed->watchers, &bed->reader, 1, bed->now_ns);
     apply_many(bed, 1, "b");
     assert_int_equal(step(bed), WATCH_STEP_NONE);
-    assert_int_equal(watchers_next_timer_ns(bed->watchers), T0 + WATCHERS_PATIENCE_NS);
+    assert_int_equal(watchers_next_timer_ns(bed->watchers), T0 + WATCHERS_TIMEOUT_NS);
     watchers_written(bed->watchers, &bed->reader, 1, bed->now_ns);
     expect_part(bed, 1, 103);
     assert_int_equal(watchers_next_timer_ns(bed->watchers), UINT64_MAX);
@@ -330,10 +330,10 @@ static void test_watchers__whoever_takes_nothing_for_1_s_is_slow(void **state)
     (void)watch_now(bed);
     expect_part(bed, 0, 101);
     watchers_sent(bed->watchers, &bed->reader, 2 * WATCHERS_BACKLOG_LEN_MAX, bed->now_ns);
-    bed->now_ns += WATCHERS_PATIENCE_NS - 1;
+    bed->now_ns += WATCHERS_TIMEOUT_NS - 1;
     assert_int_equal(step(bed), WATCH_STEP_NONE);
     watchers_written(bed->watchers, &bed->reader, 1, bed->now_ns); /* it reads, but little */
-    bed->now_ns += WATCHERS_PATIENCE_NS - 1;
+    bed->now_ns += WATCHERS_TIMEOUT_NS - 1;
     assert_int_equal(step(bed), WATCH_STEP_NONE);
     bed->now_ns += 1;
     assert_int_equal(step(bed), WATCH_STEP_SLOW);
