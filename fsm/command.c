@@ -64,8 +64,8 @@ static enum status invite_validate(const struct op *op, struct violation *out_vi
 static enum status setting_validate(unsigned idx, uint64_t value, struct violation *out_violation);
 static enum status text_validate(const char *field, struct slice text, size_t len_max,
                                  const char *rule, struct violation *out_violation);
-static enum status refuse(const char *field, struct slice value, const char *rule,
-                          struct violation *out_violation);
+static enum status refuse_field(const char *field, struct slice value, const char *rule,
+                                struct violation *out_violation);
 static enum status refuse_u64(const char *field, uint64_t value, const char *rule,
                               struct violation *out_violation);
 
@@ -91,7 +91,7 @@ enum status namespace_validate(struct slice ns, struct violation *out_violation)
         fine = (byte >= 'a' && byte <= 'z') || (byte >= '0' && byte <= '9') || byte == '.' ||
                byte == '_' || byte == ':' || byte == '-';
     }
-    return fine ? STATUS_OK : refuse("namespace", ns, RULE_NAMESPACE, out_violation);
+    return fine ? STATUS_OK : refuse_field("namespace", ns, RULE_NAMESPACE, out_violation);
 }
 
 bool redis_namespace(struct slice ns)
@@ -146,10 +146,10 @@ struct settings settings_default(void)
 static enum status op_flags_validate(const struct op *op, struct violation *out_violation)
 {
     if (op->add && (!op->redis || op->kind != OP_KIND_RENEW || op->reestablish)) {
-        return refuse("add", slice_text("true"), RULE_ONLY_ADD, out_violation);
+        return refuse_field("add", slice_text("true"), RULE_ONLY_ADD, out_violation);
     }
     if (op->ephemeral && op->kind != OP_KIND_INVITE) {
-        return refuse("ephemeral", slice_text("true"), RULE_NOT_HERE, out_violation);
+        return refuse_field("ephemeral", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     return op->redis ? redis_validate(op, out_violation) : STATUS_OK;
 }
@@ -159,16 +159,16 @@ static enum status redis_validate(const struct op *op, struct violation *out_vio
 {
     if (op->kind != OP_KIND_TAKE && op->kind != OP_KIND_CLAIM && op->kind != OP_KIND_RENEW &&
         op->kind != OP_KIND_RELEASE) {
-        return refuse("redis", slice_text("true"), RULE_NOT_HERE, out_violation);
+        return refuse_field("redis", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (!redis_namespace(op->ns)) {
-        return refuse("namespace", op->ns, RULE_REDIS_NAMESPACE, out_violation);
+        return refuse_field("namespace", op->ns, RULE_REDIS_NAMESPACE, out_violation);
     }
     if (op->key_count != 1) {
         return refuse_u64("keys", op->key_count, RULE_ONE_KEY, out_violation);
     }
     if (op->adopt) {
-        return refuse("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
+        return refuse_field("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (op->reestablish && op->keys[0].has_if_token) {
         return refuse_u64("if_token", op->keys[0].if_token, RULE_NOT_HERE, out_violation);
@@ -190,7 +190,7 @@ static enum status caller_op_validate(const struct op *op, uint32_t fields,
             return st;
         }
     } else if (op->owner.base != NULL) {
-        return refuse("owner", op->owner, RULE_NOT_HERE, out_violation);
+        return refuse_field("owner", op->owner, RULE_NOT_HERE, out_violation);
     }
     if (op->add) {
         if (op->ttl_ms > TTL_MS_MAX) {
@@ -229,10 +229,10 @@ static enum status flags_validate(const struct op *op, uint32_t fields,
                                   struct violation *out_violation)
 {
     if (op->destroy && (fields & OP_FIELD_DESTROY) == 0) {
-        return refuse("destroy", slice_text("true"), RULE_NOT_HERE, out_violation);
+        return refuse_field("destroy", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (op->adopt && (fields & OP_FIELD_GRACE_MS) == 0) {
-        return refuse("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
+        return refuse_field("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (!op->adopt && op->grace_ms != 0) {
         return refuse_u64("grace_ms", op->grace_ms, RULE_ONLY_ADOPT, out_violation);
@@ -241,7 +241,7 @@ static enum status flags_validate(const struct op *op, uint32_t fields,
         return refuse_u64("grace_ms", op->grace_ms, RULE_GRACE_MS, out_violation);
     }
     if (op->reestablish && (fields & OP_FIELD_REESTABLISH) == 0) {
-        return refuse("reestablish", slice_text("true"), RULE_NOT_HERE, out_violation);
+        return refuse_field("reestablish", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (op->has_set_version && (fields & OP_FIELD_SET_VERSION) == 0) {
         return refuse_u64("set_version", op->set_version, RULE_NOT_HERE, out_violation);
@@ -288,16 +288,16 @@ static enum status item_validate(const struct item_shape *shape, const struct ke
         return refuse_u64("if_token", item->if_token, RULE_IF_TOKEN, out_violation);
     }
     if (item->meta.base != NULL && !shape->attachments) {
-        return refuse("meta", item->meta, RULE_META_WHERE, out_violation);
+        return refuse_field("meta", item->meta, RULE_META_WHERE, out_violation);
     }
     if (item->meta.len > META_LEN_MAX) {
-        return refuse("meta", item->meta, RULE_META, out_violation);
+        return refuse_field("meta", item->meta, RULE_META, out_violation);
     }
     if (item->identity.base != NULL && !shape->attachments) {
-        return refuse("identity", item->identity, RULE_META_WHERE, out_violation);
+        return refuse_field("identity", item->identity, RULE_META_WHERE, out_violation);
     }
     if (item->identity.len > IDENTITY_LEN_MAX) {
-        return refuse("identity", item->identity, RULE_IDENTITY, out_violation);
+        return refuse_field("identity", item->identity, RULE_IDENTITY, out_violation);
     }
     return STATUS_OK;
 }
@@ -307,8 +307,8 @@ static enum status identity_validate(const struct op *op, struct violation *out_
 {
     static const uint8_t zero[CLUSTER_ID_LEN];
     if (memcmp(op->identity.id, zero, sizeof zero) == 0) {
-        return refuse("cluster_id", slice_from(op->identity.id, CLUSTER_ID_LEN),
-                      "must not be all zero", out_violation);
+        return refuse_field("cluster_id", slice_from(op->identity.id, CLUSTER_ID_LEN),
+                            "must not be all zero", out_violation);
     }
     if (op->identity.generation == 0) {
         return refuse_u64("generation", 0, RULE_AT_LEAST_1, out_violation);
@@ -364,8 +364,8 @@ static enum status invite_validate(const struct op *op, struct violation *out_vi
 {
     size_t len = op->kind == OP_KIND_REVOKE ? INVITE_ID_LEN : INVITE_HASH_LEN;
     if (op->invite.len != len) {
-        return refuse("invite", op->invite, "must be the hash of a secret or its beginning",
-                      out_violation);
+        return refuse_field("invite", op->invite, "must be the hash of a secret or its beginning",
+                            out_violation);
     }
     if (op->kind == OP_KIND_ADMIT && op->node_id == 0) {
         return refuse_u64("node_id", 0, RULE_AT_LEAST_1, out_violation);
@@ -404,13 +404,13 @@ static enum status text_validate(const char *field, struct slice text, size_t le
                                  const char *rule, struct violation *out_violation)
 {
     if (text.len < 1 || text.len > len_max || utf8_check(text) != UTF8_OK) {
-        return refuse(field, text, rule, out_violation);
+        return refuse_field(field, text, rule, out_violation);
     }
     return STATUS_OK;
 }
 
-static enum status refuse(const char *field, struct slice value, const char *rule,
-                          struct violation *out_violation)
+static enum status refuse_field(const char *field, struct slice value, const char *rule,
+                                struct violation *out_violation)
 {
     violation_set(out_violation, field, value, rule);
     return STATUS_INVALID;

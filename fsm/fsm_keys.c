@@ -83,7 +83,7 @@ static bool limit_refuses(struct attempt *attempt);
 static bool make_room(struct fsm *fsm, struct lease_namespace *ns);
 static void carry_out(struct attempt *attempt, enum action action);
 static void extend(struct fsm *fsm, struct lease *lease, const struct op *op);
-static bool refuse(struct attempt *attempt, enum outcome_kind kind);
+static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind);
 static struct holder holder_of(const struct fsm *fsm, const struct lease *lease);
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before);
 
@@ -182,27 +182,27 @@ static enum key_state key_state_of(const struct lease *lease, const struct owner
 static bool is_refused(struct attempt *attempt, enum action action)
 {
     if (action == ACTION_TEARDOWN) {
-        return refuse(attempt, OUTCOME_KIND_TEARDOWN);
+        return refuse_attempt(attempt, OUTCOME_KIND_TEARDOWN);
     }
     if (action == ACTION_HELD) {
-        return refuse(attempt, OUTCOME_KIND_HELD);
+        return refuse_attempt(attempt, OUTCOME_KIND_HELD);
     }
     if (attempt->item->has_if_token && guard_refuses(attempt)) {
         return true;
     }
     switch (action) {
     case ACTION_LAPSED:
-        return refuse(attempt, OUTCOME_KIND_LAPSED);
+        return refuse_attempt(attempt, OUTCOME_KIND_LAPSED);
     case ACTION_LOST:
-        return refuse(attempt, OUTCOME_KIND_LOST);
+        return refuse_attempt(attempt, OUTCOME_KIND_LOST);
     case ACTION_NOT_OWNER:
-        return refuse(attempt, OUTCOME_KIND_NOT_OWNER);
+        return refuse_attempt(attempt, OUTCOME_KIND_NOT_OWNER);
     case ACTION_BEGIN:
         return grace_runs(attempt) || limit_refuses(attempt);
     case ACTION_REESTABLISH:
         return limit_refuses(attempt);
     case ACTION_REGRANT:
-        return identity_differs(attempt) && refuse(attempt, OUTCOME_KIND_MISMATCH);
+        return identity_differs(attempt) && refuse_attempt(attempt, OUTCOME_KIND_MISMATCH);
     case ACTION_EXTEND:
     case ACTION_RELEASE:
         return false;
@@ -222,11 +222,11 @@ static bool guard_refuses(struct attempt *attempt)
     case KEY_STATE_OWN_SELF:
     case KEY_STATE_DEL_SELF:
         return attempt->lease->token != attempt->item->if_token &&
-               refuse(attempt, OUTCOME_KIND_STALE);
+               refuse_attempt(attempt, OUTCOME_KIND_STALE);
     case KEY_STATE_ABSENT:
         if (attempt->row == ROW_DESTROY ||
             (attempt->row == ROW_REESTABLISH && tombstone_forbids(attempt))) {
-            return refuse(attempt, OUTCOME_KIND_LAPSED);
+            return refuse_attempt(attempt, OUTCOME_KIND_LAPSED);
         }
         return false;
     case KEY_STATE_OWN_PEER:
@@ -286,7 +286,7 @@ static bool grace_runs(struct attempt *attempt)
     }
     fsm->grace_end_ms = max_u64(fsm->grace_end_ms, end_ms);
     attempt->outcome->grace_ms_left = end_ms - fsm->clock_ms;
-    return refuse(attempt, OUTCOME_KIND_GRACE);
+    return refuse_attempt(attempt, OUTCOME_KIND_GRACE);
 }
 
 static bool limit_refuses(struct attempt *attempt)
@@ -296,13 +296,13 @@ static bool limit_refuses(struct attempt *attempt)
     while (lease_table_count(&fsm->table) >= fsm->settings.leases_max) {
         if (!make_room(fsm, NULL)) {
             attempt->outcome->limit = LIMIT_KIND_LEASES;
-            return refuse(attempt, OUTCOME_KIND_UNAVAILABLE);
+            return refuse_attempt(attempt, OUTCOME_KIND_UNAVAILABLE);
         }
     }
     while (per_namespace > 0 && attempt->ns != NULL && attempt->ns->leases.count >= per_namespace) {
         if (!make_room(fsm, attempt->ns)) {
             attempt->outcome->limit = LIMIT_KIND_LEASES_PER_NAMESPACE;
-            return refuse(attempt, OUTCOME_KIND_UNAVAILABLE);
+            return refuse_attempt(attempt, OUTCOME_KIND_UNAVAILABLE);
         }
     }
     return false;
@@ -378,7 +378,7 @@ static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
 }
 
 /* Always true, for the sake of the conditions above. */
-static bool refuse(struct attempt *attempt, enum outcome_kind kind)
+static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind)
 {
     attempt->outcome->kind = kind;
     if (attempt->lease != NULL) {

@@ -25,7 +25,7 @@
 
 const char command_exit_codes_usual[] = "0 done" ERRORS;
 
-const struct command command_table[] = {
+const struct cli_command command_table[] = {
     {
         .name = "take",
         .section = "Leases",
@@ -391,12 +391,12 @@ const struct command command_table[] = {
     {0},
 };
 
-const struct command *command_find(int argc, char **argv, int *out_words)
+const struct cli_command *command_find(int argc, char **argv, int *out_words)
 {
-    const struct command *found = NULL;
+    const struct cli_command *found = NULL;
     int words = 0;
     /* The commands of a group stand behind it, so one pass descends. */
-    for (const struct command *row = command_table; row->name != NULL && words < argc; row++) {
+    for (const struct cli_command *row = command_table; row->name != NULL && words < argc; row++) {
         const char *word = command_word_in(row, found);
         if (word != NULL && strcmp(word, argv[words]) == 0) {
             found = row;
@@ -407,7 +407,7 @@ const struct command *command_find(int argc, char **argv, int *out_words)
     return found;
 }
 
-const char *command_word_in(const struct command *command, const struct command *group)
+const char *command_word_in(const struct cli_command *command, const struct cli_command *group)
 {
     if (group == NULL) {
         return strchr(command->name, ' ') == NULL ? command->name : NULL;
@@ -417,7 +417,7 @@ const char *command_word_in(const struct command *command, const struct command 
     return is_inside ? command->name + len + 1 : NULL;
 }
 
-bool command_shows_option(const struct command *command, const struct option *option)
+bool command_shows_option(const struct cli_command *command, const struct cli_option *option)
 {
     if (option->groups != 0) {
         return (option->groups & command->groups) != 0;

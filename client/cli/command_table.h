@@ -5,7 +5,7 @@
 
 #include "client/cli/cli.h"
 
-struct command {
+struct cli_command {
     const char *name;      /* "take", "cluster init"; NULL ends the table */
     const char *section;   /* heading of this and the following rows in lists; NULL: as before */
     const char *arguments; /* for the usage line; NULL: none */
@@ -25,7 +25,7 @@ enum option_kind {
 };
 
 /* An option has one row for each meaning that it has. */
-struct option {
+struct cli_option {
     const char *name;  /* NULL ends the table */
     const char *value; /* for the help: FILE, DIR, a choice such as own|del, or any word */
     enum option_kind kind;
@@ -37,18 +37,18 @@ struct option {
     const char *letter; /* the short form, such as "-h"; may be NULL */
 };
 
-extern const struct command command_table[];
-extern const struct option option_table[];
+extern const struct cli_command command_table[];
+extern const struct cli_option option_table[];
 extern const char command_exit_codes_usual[];
 
 /* The row that the first words of argv name, and how many words that takes. A group is found where
  * none of its commands follows. NULL: there is none. */
-const struct command *command_find(int argc, char **argv, int *out_words);
+const struct cli_command *command_find(int argc, char **argv, int *out_words);
 
 /* The last word of `command` if it is directly in `group` (NULL: the top level); else NULL. */
-const char *command_word_in(const struct command *command, const struct command *group);
+const char *command_word_in(const struct cli_command *command, const struct cli_command *group);
 
 /* True if the option has an effect on the command, and so belongs in its help. */
-bool command_shows_option(const struct command *command, const struct option *option);
+bool command_shows_option(const struct cli_command *command, const struct cli_option *option);
 
 #endif

@@ -7,7 +7,7 @@
 
 #define BATCH_MAX 1000u /* keys of one request; with the longest keys it still fits a message */
 
-struct entry {
+struct ttl_entry {
     struct tenure_item item;
     uint64_t ttl_ms;
     size_t idx; /* of its outcome */
@@ -16,7 +16,7 @@ struct entry {
 struct renewal {
     struct tenure_client *client;
     uint64_t end_ns;
-    struct entry *entries;
+    struct ttl_entry *entries;
     size_t entry_count;
     struct tenure_reply **replies; /* all that came: entries and outcomes point into them */
     size_t reply_count;
@@ -162,7 +162,7 @@ static bool read_named_leases(struct renewal *renewal, const struct tenure_call 
     renewal->entry_count = call->item_count;
     renewal->entries = resize(NULL, call->item_count, sizeof *renewal->entries);
     for (size_t i = 0; i < call->item_count; i++) {
-        renewal->entries[i] = (struct entry){
+        renewal->entries[i] = (struct ttl_entry){
             .item = call->items[i], .ttl_ms = ttl_of(renewal, &reply->leases[i]), .idx = i};
     }
     return true;
@@ -182,7 +182,7 @@ static bool list_own_leases(struct renewal *renewal, struct tenure_failure *out_
                                   sizeof *renewal->entries);
         for (size_t i = 0; i < page->lease_count; i++) {
             const struct tenure_lease *lease = &page->leases[i];
-            renewal->entries[renewal->entry_count++] = (struct entry){
+            renewal->entries[renewal->entry_count++] = (struct ttl_entry){
                 .item = {.key = lease->key, .has_if_token = true, .if_token = lease->token},
                 .ttl_ms = ttl_of(renewal, lease)};
             list.after = lease->key;
@@ -196,7 +196,7 @@ static bool list_own_leases(struct renewal *renewal, struct tenure_failure *out_
 static size_t renew_entries(struct renewal *renewal, lease_verb verb, struct tenure_call call,
                             struct tenure_failure *out_failure)
 {
-    const struct entry *entries = renewal->entries;
+    const struct ttl_entry *entries = renewal->entries;
     size_t count = renewal->entry_count;
     struct tenure_item *items = resize(NULL, BATCH_MAX, sizeof *items);
     renewal->outcomes = resize(NULL, count, sizeof *renewal->outcomes);
@@ -240,8 +240,8 @@ static uint64_t ttl_of(const struct renewal *renewal, const struct tenure_lease 
 
 static int compare_entries(const void *left, const void *right)
 {
-    const struct entry *a = left;
-    const struct entry *b = right;
+    const struct ttl_entry *a = left;
+    const struct ttl_entry *b = right;
     if (a->ttl_ms != b->ttl_ms) {
         return a->ttl_ms < b->ttl_ms ? -1 : 1;
     }

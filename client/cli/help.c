@@ -9,13 +9,13 @@
 #define OPTION_COLUMN 23
 
 static void print_overview(FILE *out);
-static void print_commands(FILE *out, const struct command *group);
-static void print_options(FILE *out, const struct command *command);
+static void print_commands(FILE *out, const struct cli_command *group);
+static void print_options(FILE *out, const struct cli_command *command);
 static void print_lines(FILE *out, const char *text);
-static const char *closest_command(const struct command *group, const char *typed);
+static const char *closest_command(const struct cli_command *group, const char *typed);
 static void consider_command(struct suggestion *suggestion, const char *word, const char *name);
 
-void help_print(FILE *out, const struct command *command)
+void help_print(FILE *out, const struct cli_command *command)
 {
     if (command == NULL) {
         print_overview(out);
@@ -44,7 +44,7 @@ void help_print(FILE *out, const struct command *command)
     print_lines(out, command->exit_codes != NULL ? command->exit_codes : command_exit_codes_usual);
 }
 
-void help_refuse(const struct command *group, const char *typed)
+void help_refuse(const struct cli_command *group, const char *typed)
 {
     char what[64];
     (void)snprintf(what, sizeof what, "%s %s%scommand", typed == NULL ? "missing" : "unknown",
@@ -73,9 +73,9 @@ static void print_overview(FILE *out)
           out);
 }
 
-static void print_commands(FILE *out, const struct command *group)
+static void print_commands(FILE *out, const struct cli_command *group)
 {
-    for (const struct command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
         const char *word = command_word_in(row, group);
         if (word != NULL && row->section != NULL) {
             fprintf(out, "\n%s:\n", row->section);
@@ -86,10 +86,10 @@ static void print_commands(FILE *out, const struct command *group)
     }
 }
 
-static void print_options(FILE *out, const struct command *command)
+static void print_options(FILE *out, const struct cli_command *command)
 {
     fputs("\nOptions:\n", out);
-    for (const struct option *option = option_table; option->name != NULL; option++) {
+    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
         if (!command_shows_option(command, option)) {
             continue;
         }
@@ -113,7 +113,7 @@ static void print_lines(FILE *out, const char *text)
 
 /* Looks in all groups, so that `tenure init` leads to `tenure cluster init`; of two that are as
  * close the one in `group` wins. */
-static const char *closest_command(const struct command *group, const char *typed)
+static const char *closest_command(const struct cli_command *group, const char *typed)
 {
     /* What other tools call it. */
     static const char *const synonyms[][2] = {
@@ -127,13 +127,13 @@ static const char *closest_command(const struct command *group, const char *type
         return "snapshot inspect";
     }
     struct suggestion suggestion = {.typed = typed};
-    for (const struct command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
         const char *word = command_word_in(row, group);
         if (word != NULL) {
             consider_command(&suggestion, word, row->name);
         }
     }
-    for (const struct command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
         const char *blank = strchr(row->name, ' ');
         consider_command(&suggestion, blank != NULL ? blank + 1 : row->name, row->name);
     }

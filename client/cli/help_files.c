@@ -4,22 +4,22 @@
 
 #include <string.h>
 
-static void print_man_command(const struct command *command);
-static void print_man_option(const struct option *option);
+static void print_man_command(const struct cli_command *command);
+static void print_man_option(const struct cli_option *option);
 static void print_roff(const char *text);
-static void print_words(const struct command *command);
-static void print_completed_option(const struct option *option);
+static void print_words(const struct cli_command *command);
+static void print_completed_option(const struct cli_option *option);
 
 void help_print_man(void)
 {
     puts(".SH COMMANDS");
-    for (const struct command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
         if (row->run != NULL) {
             print_man_command(row);
         }
     }
     puts(".SH COMMON OPTIONS");
-    for (const struct option *option = option_table; option->name != NULL; option++) {
+    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
         if (option->groups == 0) {
             print_man_option(option);
         }
@@ -31,7 +31,7 @@ void help_print_completion(void)
     fputs("        '' | help) echo", stdout);
     print_words(NULL);
     puts(" help --version ;;");
-    for (const struct command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
         if (row->run == NULL) {
             printf("        '%s' | 'help %s') echo", row->name, row->name);
         } else {
@@ -42,7 +42,7 @@ void help_print_completion(void)
     }
 }
 
-static void print_man_command(const struct command *command)
+static void print_man_command(const struct cli_command *command)
 {
     fputs(".TP\n.B ", stdout);
     print_roff(command->name);
@@ -58,7 +58,7 @@ static void print_man_command(const struct command *command)
         putchar('\n');
     }
     puts(".RS");
-    for (const struct option *option = option_table; option->name != NULL; option++) {
+    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
         if (option->groups != 0 && command_shows_option(command, option)) {
             print_man_option(option);
         }
@@ -68,7 +68,7 @@ static void print_man_command(const struct command *command)
     puts("\n.EE\n.RE");
 }
 
-static void print_man_option(const struct option *option)
+static void print_man_option(const struct cli_option *option)
 {
     fputs(".TP\n.B ", stdout);
     if (option->letter != NULL) {
@@ -102,19 +102,19 @@ static void print_roff(const char *text)
 }
 
 /* What may follow a command or group (NULL: `tenure` itself), in the notation of completion.sh. */
-static void print_words(const struct command *command)
+static void print_words(const struct cli_command *command)
 {
     if (command != NULL && command->arguments != NULL && strstr(command->arguments, "FILE")) {
         fputs(" FILE", stdout);
     }
     size_t count = 0;
-    for (const struct command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
         const char *word = command_word_in(row, command);
         if (word != NULL) {
             printf("%s %s", ++count % 6 == 0 ? " \\\n           " : "", word);
         }
     }
-    for (const struct option *option = option_table; option->name != NULL; option++) {
+    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
         if (command != NULL && (option->groups & command->groups) != 0) {
             fputs(++count % 6 == 0 ? " \\\n           " : "", stdout);
             print_completed_option(option);
@@ -122,7 +122,7 @@ static void print_words(const struct command *command)
     }
 }
 
-static void print_completed_option(const struct option *option)
+static void print_completed_option(const struct cli_option *option)
 {
     const char *value = option->value;
     printf(" %s%s", option->name, value != NULL ? "=" : "");

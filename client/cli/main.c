@@ -27,8 +27,9 @@ static int help(int argc, char **argv);
 static bool asks_for_help(int argc, char **argv);
 static bool runs_command(int argc, char **argv);
 static int dispatch(int argc, char **argv);
-static enum exit_code run(const struct command *command, struct cli *cli, int argc, char **argv);
-static enum exit_code run_with_client(const struct command *command, struct cli *cli);
+static enum exit_code run(const struct cli_command *command, struct cli *cli, int argc,
+                          char **argv);
+static enum exit_code run_with_client(const struct cli_command *command, struct cli *cli);
 
 int main(int argc, char **argv)
 {
@@ -99,7 +100,7 @@ static void on_ending_signal(int number)
 static int help(int argc, char **argv)
 {
     int words = 0;
-    const struct command *command = command_find(argc, argv, &words);
+    const struct cli_command *command = command_find(argc, argv, &words);
     bool is_command = command != NULL && command->run != NULL;
     if (argc == 1 && strcmp(argv[0], "--man") == 0) {
         help_print_man();
@@ -129,7 +130,7 @@ static bool runs_command(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);
     int words = 0;
-    const struct command *command = command_find(argc - leading, argv + leading, &words);
+    const struct cli_command *command = command_find(argc - leading, argv + leading, &words);
     return command != NULL && (command->groups & OPTION_GROUP_RUN) != 0;
 }
 
@@ -139,7 +140,7 @@ static int dispatch(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);
     int words = 0;
-    const struct command *command = command_find(argc - leading, argv + leading, &words);
+    const struct cli_command *command = command_find(argc - leading, argv + leading, &words);
     if (command == NULL || command->run == NULL) {
         int rest = leading + words;
         const char *typed = rest < argc && argv[rest][0] != '-' ? argv[rest] : NULL;
@@ -161,7 +162,7 @@ static int dispatch(int argc, char **argv)
     return code == EXIT_CODE_DONE ? cli.own_code : OWN_CODE + (int)code;
 }
 
-static enum exit_code run(const struct command *command, struct cli *cli, int argc, char **argv)
+static enum exit_code run(const struct cli_command *command, struct cli *cli, int argc, char **argv)
 {
     enum exit_code code = EXIT_CODE_DONE;
     if (!options_parse(cli, command->groups, argc, argv)) {
@@ -180,7 +181,7 @@ static enum exit_code run(const struct command *command, struct cli *cli, int ar
     return code;
 }
 
-static enum exit_code run_with_client(const struct command *command, struct cli *cli)
+static enum exit_code run_with_client(const struct cli_command *command, struct cli *cli)
 {
     const char *variable = getenv("TENURE_OWNER");
     struct tenure_options options = {

@@ -21,7 +21,7 @@
 #define ANY_NUMBER "a whole number in 0..18446744073709551615"
 
 /* In the order of the help. */
-const struct option option_table[] = {
+const struct cli_option option_table[] = {
     {"--owner", TEXT("NAME", owner), .groups = OPTION_GROUP_WRITE,
      .help = "Who acquires the lease (default: $TENURE_OWNER, or a new HOST:UUID for each call)"},
     {"--owner", TEXT("NAME", owner), .groups = OPTION_GROUP_HOLDER,
@@ -121,7 +121,7 @@ const struct option option_table[] = {
 _Static_assert(sizeof option_table / sizeof option_table[0] <= 64, "one bit each");
 
 /* argv while it is read. */
-struct reader {
+struct option_reader {
     struct cli *cli;
     unsigned groups;
     char **argv;
@@ -130,11 +130,11 @@ struct reader {
     uint64_t seen; /* bits of option_table */
 };
 
-static bool read_option(struct reader *reader);
-static bool refuse_unknown(const struct reader *reader, const char *text);
-static const struct option *find(const char *text, unsigned groups, const char **out_value);
-static bool store(struct cli *cli, const struct option *option, const char *value);
-static bool refuse(const struct cli *cli, const char *what, const char *value);
+static bool read_option(struct option_reader *reader);
+static bool refuse_unknown(const struct option_reader *reader, const char *text);
+static const struct cli_option *find(const char *text, unsigned groups, const char **out_value);
+static bool store(struct cli *cli, const struct cli_option *option, const char *value);
+static bool refuse_option(const struct cli *cli, const char *what, const char *value);
 static void defaults(struct options *options);
 static bool ranges(const struct cli *cli);
 static bool wants_json(int argc, char **argv);
@@ -148,7 +148,7 @@ bool options_parse(struct cli *cli, unsigned groups, int argc, char **argv)
         complain("out of memory", NULL);
         return false;
     }
-    struct reader reader = {.cli = cli, .groups = groups, .argv = argv, .argc = argc};
+    struct option_reader reader = {.cli = cli, .groups = groups, .argv = argv, .argc = argc};
     bool only_args = false;
     for (; reader.at < argc; reader.at++) {
         const char *text = argv[reader.at];
@@ -170,7 +170,7 @@ int options_leading(int argc, char **argv)
     int at = 0;
     while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0') {
         const char *value = NULL;
-        const struct option *option = find(argv[at], 0, &value);
+        const struct cli_option *option = find(argv[at], 0, &value);
         bool separate = option != NULL && option->kind != OPTION_KIND_FLAG && value == NULL;
         at += separate && at + 1 < argc ? 2 : 1;
     }
@@ -204,41 +204,41 @@ bool parse_u64(const char *text, uint64_t *out_value)
     return decimal_parse(slice_text(text), out_value);
 }
 
-static bool read_option(struct reader *reader)
+static bool read_option(struct option_reader *reader)
 {
     const char *text = reader->argv[reader->at];
     const char *value = NULL;
-    const struct option *option = find(text, reader->groups, &value);
+    const struct cli_option *option = find(text, reader->groups, &value);
     if (option == NULL) {
         return refuse_unknown(reader, text);
     }
     if (option->groups != 0 && (option->groups & reader->groups) == 0) {
-        return refuse(reader->cli, "not an option of this command", option->name);
+        return refuse_option(reader->cli, "not an option of this command", option->name);
     }
     uint64_t bit = 1ull << (unsigned)(option - option_table);
     if ((reader->seen & bit) != 0) {
-        return refuse(reader->cli, "option given twice", option->name);
+        return refuse_option(reader->cli, "option given twice", option->name);
     }
     reader->seen |= bit;
     if (option->kind == OPTION_KIND_FLAG) {
         if (value != NULL) {
-            return refuse(reader->cli, "option takes no value", text);
+            return refuse_option(reader->cli, "option takes no value", text);
         }
     } else if (value == NULL) {
         if (reader->at + 1 >= reader->argc) {
-            return refuse(reader->cli, "option needs a value", option->name);
+            return refuse_option(reader->cli, "option needs a value", option->name);
         }
         value = reader->argv[++reader->at];
     }
     return store(reader->cli, option, value);
 }
 
-static bool refuse_unknown(const struct reader *reader, const char *text)
+static bool refuse_unknown(const struct option_reader *reader, const char *text)
 {
     char name[64];
     (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(text, "="), text);
     struct suggestion suggestion = {.typed = name};
-    for (const struct option *row = option_table; row->name != NULL; row++) {
+    for (const struct cli_option *row = option_table; row->name != NULL; row++) {
         if (row->groups != 0 && (row->groups & reader->groups) == 0) {
             continue;
         }
@@ -249,7 +249,7 @@ static bool refuse_unknown(const struct reader *reader, const char *text)
             suggestion_consider(&suggestion, row->name, row->name);
         }
     }
-    (void)refuse(reader->cli, "unknown option", text);
+    (void)refuse_option(reader->cli, "unknown option", text);
     if (suggestion.best != NULL) {
         fprintf(stderr, "Did you mean %s?\n", suggestion.best);
     }
@@ -257,11 +257,11 @@ static bool refuse_unknown(const struct reader *reader, const char *text)
 }
 
 /* The option of "--name" or "--name=value"; of two of one name that of the command's groups. */
-static const struct option *find(const char *text, unsigned groups, const char **out_value)
+static const struct cli_option *find(const char *text, unsigned groups, const char **out_value)
 {
     size_t len = strcspn(text, "=");
-    const struct option *found = NULL;
-    for (const struct option *row = option_table; row->name != NULL; row++) {
+    const struct cli_option *found = NULL;
+    for (const struct cli_option *row = option_table; row->name != NULL; row++) {
         bool named = (strlen(row->name) == len && strncmp(row->name, text, len) == 0) ||
                      (row->letter != NULL && strcmp(row->letter, text) == 0);
         if (named && (found == NULL || (row->groups & groups) != 0)) {
@@ -272,7 +272,7 @@ static const struct option *find(const char *text, unsigned groups, const char *
     return found;
 }
 
-static bool store(struct cli *cli, const struct option *option, const char *value)
+static bool store(struct cli *cli, const struct cli_option *option, const char *value)
 {
     char *place = (char *)&cli->options + option->offset;
     uint64_t number = 0;
@@ -295,7 +295,7 @@ static bool store(struct cli *cli, const struct option *option, const char *valu
     if (!valid) {
         char what[128];
         (void)snprintf(what, sizeof what, "%s %s, got", option->name, option->rule);
-        return refuse(cli, what, value);
+        return refuse_option(cli, what, value);
     }
     memcpy(place, &number, sizeof number);
     memcpy((char *)&cli->options + option->flag, &given, sizeof given);
@@ -303,7 +303,7 @@ static bool store(struct cli *cli, const struct option *option, const char *valu
 }
 
 /* False, always: what the caller returns. */
-static bool refuse(const struct cli *cli, const char *what, const char *value)
+static bool refuse_option(const struct cli *cli, const char *what, const char *value)
 {
     (void)usage_error(cli, what, value);
     return false;
@@ -343,17 +343,17 @@ static bool ranges(const struct cli *cli)
 {
     const struct options *options = &cli->options;
     if (options->has_deadline && options->deadline_ms == 0) {
-        return refuse(cli, "--deadline must be in 10ms..1m, got", "0s");
+        return refuse_option(cli, "--deadline must be in 10ms..1m, got", "0s");
     }
     if (options->has_limit && options->limit == 0) {
-        return refuse(cli, "--limit must be a whole number in 1..1000, got: 0", NULL);
+        return refuse_option(cli, "--limit must be a whole number in 1..1000, got: 0", NULL);
     }
     if (options->has_uses && options->uses == 0) {
-        return refuse(cli, "--uses must be a whole number in 1..1024, got: 0", NULL);
+        return refuse_option(cli, "--uses must be a whole number in 1..1024, got: 0", NULL);
     }
     if (options->has_voters && options->voters != 1 && options->voters != 3 &&
         options->voters != 5) {
-        return refuse(cli, "--voters must be 1, 3 or 5", NULL);
+        return refuse_option(cli, "--voters must be 1, 3 or 5", NULL);
     }
     return true;
 }

@@ -25,7 +25,7 @@
 #define CODE_NOT_FOUND  127  /* as shells have it, like the next */
 #define CODE_UNRUNNABLE 126
 
-struct run {
+struct child_run {
     const struct run_plan *plan;
     struct watchdog watchdog;
     struct terminal terminal;
@@ -45,22 +45,22 @@ struct run {
 
 static void passed_signals(sigset_t *out_signals);
 static void discard_early_signals(void);
-static bool begin(struct run *run);
-static bool launch(struct run *run);
+static bool begin(struct child_run *run);
+static bool launch(struct child_run *run);
 __attribute__((noreturn)) static void become(const struct run_plan *plan, int gate_fd);
 static void let_go_of_files(void);
-static void close_gate(struct run *run);
-static bool goes_on(const struct run *run);
-static void tend(struct run *run);
-static void take_signals(struct run *run);
-static void pass_signal(struct run *run, int number);
-static void collect(struct run *run);
-static void note_end(struct run *run, int status);
-static void note_stop(struct run *run, int signal_number);
+static void close_gate(struct child_run *run);
+static bool goes_on(const struct child_run *run);
+static void tend(struct child_run *run);
+static void take_signals(struct child_run *run);
+static void pass_signal(struct child_run *run, int number);
+static void collect(struct child_run *run);
+static void note_end(struct child_run *run, int status);
+static void note_stop(struct child_run *run, int signal_number);
 static bool stop_ourselves(void);
-static void resume(struct run *run);
+static void resume(struct child_run *run);
 static int look_interval_ms(const struct run_plan *plan);
-static void look_at_lease(struct run *run);
+static void look_at_lease(struct child_run *run);
 
 void ending_signals(sigset_t *out_signals)
 {
@@ -89,7 +89,8 @@ uint64_t ahead_ns_of(uint64_t ttl_ms)
 
 enum exit_code run_child(const struct run_plan *plan, int *out_code)
 {
-    struct run run = {.plan = plan, .signal_fd = -1, .gate_fd = -1, .watchdog = {.control_fd = -1}};
+    struct child_run run = {
+        .plan = plan, .signal_fd = -1, .gate_fd = -1, .watchdog = {.control_fd = -1}};
     terminal_open(&run.terminal);
     if (!begin(&run)) {
         complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
@@ -146,7 +147,7 @@ static void discard_early_signals(void)
 }
 
 /* The command waits at a gate, in its group, until the guard is there. False: it was not let go. */
-static bool begin(struct run *run)
+static bool begin(struct child_run *run)
 {
     int ends[2];
     discard_early_signals();
@@ -174,7 +175,7 @@ static bool begin(struct run *run)
     return !run->ended && launch(run);
 }
 
-static bool launch(struct run *run)
+static bool launch(struct child_run *run)
 {
     const struct run_plan *plan = run->plan;
     char go = 1;
@@ -244,7 +245,7 @@ static void let_go_of_files(void)
 
 /* Says what came through it. Nobody waits for that: until exec the command may be stopped, or hang
  * with a file system. */
-static void close_gate(struct run *run)
+static void close_gate(struct child_run *run)
 {
     int error = 0;
     if (run->gate_fd < 0) {
@@ -261,14 +262,14 @@ static void close_gate(struct run *run)
 
 /* --- while it runs ---------------------------------------------------------------------------- */
 
-static bool goes_on(const struct run *run)
+static bool goes_on(const struct child_run *run)
 {
     siginfo_t info;
     return !run->ended || (run->leader > 0 && waitid(P_PGID, (id_t)run->leader, &info,
                                                      WEXITED | WNOHANG | WNOWAIT) == 0);
 }
 
-static void tend(struct run *run)
+static void tend(struct child_run *run)
 {
     struct pollfd files[] = {{.fd = run->signal_fd, .events = POLLIN},
                              {.fd = run->plan->news_fd, .events = POLLIN}};
@@ -285,7 +286,7 @@ static void tend(struct run *run)
     }
 }
 
-static void take_signals(struct run *run)
+static void take_signals(struct child_run *run)
 {
     struct signalfd_siginfo info;
     while (read(run->signal_fd, &info, sizeof info) == sizeof info) {
@@ -303,7 +304,7 @@ static void take_signals(struct run *run)
 
 /* What ends or stops a job, or comes from a terminal, goes to the whole group. Any other signal has
  * a meaning that only the command knows, and would kill its children. */
-static void pass_signal(struct run *run, int number)
+static void pass_signal(struct child_run *run, int number)
 {
     run->interrupted = run->interrupted || number == SIGINT;
     if (number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT) {
@@ -318,7 +319,7 @@ static void pass_signal(struct run *run, int number)
 
 /* Whoever has ended or stopped, orphans of the command among them. Without its guard the group
  * can't go on; its number is still its own, since one of it was not collected. */
-static void collect(struct run *run)
+static void collect(struct child_run *run)
 {
     int status = 0;
     pid_t pid = 0;
@@ -339,7 +340,7 @@ static void collect(struct run *run)
     }
 }
 
-static void note_end(struct run *run, int status)
+static void note_end(struct child_run *run, int status)
 {
     run->ended = true;
     run->status = status;
@@ -349,7 +350,7 @@ static void note_end(struct run *run, int status)
 
 /* Who needs the terminal gets it, if we have it. Else we stop as well, for our shell to see; the
  * lease ends then, unless we go on in time. Editors stop themselves by SIGSTOP. */
-static void note_stop(struct run *run, int signal_number)
+static void note_stop(struct child_run *run, int signal_number)
 {
     bool wants_terminal = signal_number == SIGTTIN || signal_number == SIGTTOU;
     if (run->terminal.fd < 0 || (signal_number == SIGSTOP && !run->terminal.lent)) {
@@ -383,7 +384,7 @@ static bool stop_ourselves(void)
     return sigpending(&pending) == 0 && sigismember(&pending, SIGCONT) == 1;
 }
 
-static void resume(struct run *run)
+static void resume(struct child_run *run)
 {
     if (run->reads) {
         (void)terminal_lend(&run->terminal, run->leader);
@@ -397,7 +398,7 @@ static int look_interval_ms(const struct run_plan *plan)
     return part_ms < LOOK_MS_MAX ? (int)part_ms + 1 : (int)LOOK_MS_MAX;
 }
 
-static void look_at_lease(struct run *run)
+static void look_at_lease(struct child_run *run)
 {
     uint64_t until_ns = run->plan->until_ns(run->plan->ctx);
     if (until_ns == 0) {

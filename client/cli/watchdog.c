@@ -32,7 +32,7 @@ struct instruction {
     uint64_t signal_number;
 };
 
-struct watch {
+struct watchdog_state {
     struct watchdog_plan plan;
     int control_fd; /* -1: nobody is there any more to give any */
     int timer_fd;
@@ -48,12 +48,12 @@ static void give(const struct watchdog *watchdog, struct instruction instruction
 __attribute__((noreturn)) static void run(int control_fd, const struct watchdog_plan *plan);
 static void change_name(char *const *argv);
 static bool pin(pid_t group);
-static bool open_files(struct watch *watch);
-static bool step(struct watch *watch);
-static void read_loss_report(struct watch *watch);
-static bool obey(struct watch *watch);
-static void look_at_clock(struct watch *watch);
-static void act(struct watch *watch, int signal_number);
+static bool open_files(struct watchdog_state *watch);
+static bool step(struct watchdog_state *watch);
+static void read_loss_report(struct watchdog_state *watch);
+static bool obey(struct watchdog_state *watch);
+static void look_at_clock(struct watchdog_state *watch);
+static void act(struct watchdog_state *watch, int signal_number);
 
 bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan)
 {
@@ -116,7 +116,7 @@ static void give(const struct watchdog *watchdog, struct instruction instruction
 
 __attribute__((noreturn)) static void run(int control_fd, const struct watchdog_plan *plan)
 {
-    struct watch watch = {.plan = *plan, .control_fd = control_fd, .loss_fd = -1};
+    struct watchdog_state watch = {.plan = *plan, .control_fd = control_fd, .loss_fd = -1};
     sigset_t all;
     char ready = 1;
     (void)sigfillset(&all);
@@ -170,7 +170,7 @@ static bool pin(pid_t group)
 }
 
 /* What was inherited would keep a pipe open that somebody reads to its end. */
-static bool open_files(struct watch *watch)
+static bool open_files(struct watchdog_state *watch)
 {
     watch->control_fd = dup2(watch->control_fd, 0);
     closefrom(1); /* unlike close_range, this works before Linux 5.9 */
@@ -180,7 +180,7 @@ static bool open_files(struct watch *watch)
 }
 
 /* False: there is nothing left to guard. */
-static bool step(struct watch *watch)
+static bool step(struct watchdog_state *watch)
 {
     bool orphaned = watch->control_fd < 0;
     uint64_t at_ns = watch->plan.until_ns - (watch->warned ? 0 : watch->plan.ahead_ns);
@@ -203,7 +203,7 @@ static bool step(struct watch *watch)
     return !watch->killed || watch->control_fd >= 0;
 }
 
-static void read_loss_report(struct watch *watch)
+static void read_loss_report(struct watchdog_state *watch)
 {
     char report = 0;
     if (read(watch->loss_fd, &report, sizeof report) != sizeof report) {
@@ -218,7 +218,7 @@ static void read_loss_report(struct watch *watch)
 }
 
 /* All that was said, so that the clock is held against the newest deadline. False: it is over. */
-static bool obey(struct watch *watch)
+static bool obey(struct watchdog_state *watch)
 {
     struct instruction instruction;
     ssize_t len = 0;
@@ -241,7 +241,7 @@ static bool obey(struct watch *watch)
     return true;
 }
 
-static void look_at_clock(struct watch *watch)
+static void look_at_clock(struct watchdog_state *watch)
 {
     uint64_t now_ns = tenure_now_ns();
     if (watch->killed) {
@@ -258,7 +258,7 @@ static void look_at_clock(struct watch *watch)
 }
 
 /* What befalls only those whom the command has left behind is none of its exit code. */
-static void act(struct watch *watch, int signal_number)
+static void act(struct watchdog_state *watch, int signal_number)
 {
     struct pollfd leader = {.fd = watch->leader_fd, .events = POLLIN};
     watch->acted = watch->acted || poll(&leader, 1, 0) == 0;

@@ -300,8 +300,8 @@ static struct slice key_of(const struct tenure_item *item)
 
 /* --- acquiring -------------------------------------------------------------------------------- */
 
-static enum tenure_error refuse(struct tenure_failure *out_failure, const char *field,
-                                const char *value, const char *rule)
+static enum tenure_error refuse_keeper_call(struct tenure_failure *out_failure, const char *field,
+                                            const char *value, const char *rule)
 {
     struct violation violation;
     violation_set(&violation, field, slice_text(value), rule);
@@ -312,24 +312,25 @@ enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure
                                struct tenure_failure *out_failure)
 {
     if (keeper->process != process_stamp()) {
-        return refuse(out_failure, "keeper", "", RULE_PROCESS);
+        return refuse_keeper_call(out_failure, "keeper", "", RULE_PROCESS);
     }
     if (call->owner != NULL && strcmp(call->owner, tenure_client_owner(keeper->client)) != 0) {
-        return refuse(out_failure, "owner", call->owner, RULE_OURS);
+        return refuse_keeper_call(out_failure, "owner", call->owner, RULE_OURS);
     }
-    return call->destroy ? refuse(out_failure, "destroy", "true", RULE_DESTROY) : TENURE_ERROR_NONE;
+    return call->destroy ? refuse_keeper_call(out_failure, "destroy", "true", RULE_DESTROY)
+                         : TENURE_ERROR_NONE;
 }
 
 /* One key of a call while it runs. */
-struct part {
+struct keeper_part {
     struct lease_set_entry *entry;
     uint64_t number;
     uint64_t sent_ns;
 };
 
-static struct part *make_parts(const struct tenure_call *call)
+static struct keeper_part *make_parts(const struct tenure_call *call)
 {
-    struct part *parts = xcalloc(call->item_count + 1, sizeof *parts);
+    struct keeper_part *parts = xcalloc(call->item_count + 1, sizeof *parts);
     return parts;
 }
 
@@ -353,7 +354,7 @@ static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_ca
 /* All keys at once: whoever holds some and waits for others could wait for ever. What is reserved
  * has no part. False: there was no time left for that, and nothing has begun. */
 static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
-                  const struct keeper_time *time, struct part *parts, bool *out_reserved)
+                  const struct keeper_time *time, struct keeper_part *parts, bool *out_reserved)
 {
     keeper_lock(keeper);
     bool waits = any_waits(keeper, call);
@@ -383,7 +384,7 @@ static struct slice optional_bytes(const void *bytes, size_t len)
 
 /* `reply` NULL: there was none. */
 static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
-                   const struct part *parts, const struct tenure_reply *reply, bool unknown)
+                   const struct keeper_part *parts, const struct tenure_reply *reply, bool unknown)
 {
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock(keeper);
@@ -433,7 +434,7 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
     if (call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX || call->item_count > count_max) {
         return ask(keeper->client, call, out_reply, out_failure); /* which says what is wrong */
     }
-    struct part *parts = make_parts(call);
+    struct keeper_part *parts = make_parts(call);
     bool *reserved = make_reserved(call);
     int cancel_state = keeper_defer_cancel();
     if (begin(keeper, call, &time, parts, reserved)) {

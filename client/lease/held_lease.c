@@ -15,7 +15,7 @@ static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns)
 static void close_open(struct held_lease *lease, uint64_t number, bool answered);
 static void overtake(struct held_lease *lease, const struct held_lease_answer *answer);
 static void extend(struct held_lease *lease, const struct held_lease_answer *answer);
-static void refuse(struct held_lease *lease, const struct held_lease_answer *answer);
+static void refuse_lease(struct held_lease *lease, const struct held_lease_answer *answer);
 static void lose(struct held_lease *lease);
 static void fail(struct held_lease *lease);
 
@@ -73,7 +73,7 @@ void held_lease_answered(struct held_lease *lease, const struct held_lease_answe
     if (extends) {
         extend(lease, answer);
     } else {
-        refuse(lease, answer);
+        refuse_lease(lease, answer);
     }
 }
 
@@ -234,7 +234,7 @@ static void extend(struct held_lease *lease, const struct held_lease_answer *ans
 
 /* A refusal changes nothing. Where it names this very lease that goes on, for as long as the answer
  * says: an earlier write that ended UNKNOWN may have shortened it. */
-static void refuse(struct held_lease *lease, const struct held_lease_answer *answer)
+static void refuse_lease(struct held_lease *lease, const struct held_lease_answer *answer)
 {
     const struct holder *holder = &answer->outcome->holder;
     bool own = holder->owner.base != NULL && slice_equal(holder->owner, answer->owner);

@@ -161,8 +161,8 @@ static enum status param_admit(const struct reading *reading, enum proto_param i
 static enum proto_param param_find(enum proto_param first, struct slice name);
 static enum status refuse_object(const struct param *param, const msgpack_object *object,
                                  struct violation *violation);
-static enum status refuse(struct violation *violation, const char *field, const char *what,
-                          const char *rule);
+static enum status refuse_request(struct violation *violation, const char *field, const char *what,
+                                  const char *rule);
 static void pack_op(struct proto_map *map, const struct proto_request *request);
 static void pack_settings(struct proto_map *map, const struct op *op);
 static void pack_keys(struct proto_map *map, const struct op *op);
@@ -187,7 +187,7 @@ enum status proto_decode_request(struct proto_decoder *decoder, struct slice byt
     struct reading reading = {
         .decoder = decoder, .request = out_request, .violation = out_violation};
     if (object.via.array.size != 4) {
-        return refuse(out_violation, "request", "another array", RULE_SHAPE);
+        return refuse_request(out_violation, "request", "another array", RULE_SHAPE);
     }
     enum status st = method_read(&reading, &elements[2]);
     if (st == STATUS_OK) {
@@ -277,7 +277,7 @@ static enum status method_read(struct reading *reading, const msgpack_object *ob
 static enum status params_read(struct reading *reading, const msgpack_object *object)
 {
     if (object->type != MSGPACK_OBJECT_MAP || object->via.map.size > PROTO_PARAMS_MAX) {
-        return refuse(reading->violation, "parameters", "something else", RULE_PARAMS);
+        return refuse_request(reading->violation, "parameters", "something else", RULE_PARAMS);
     }
     for (uint32_t i = 0; i < object->via.map.size; i++) {
         enum status st = param_read(reading, &object->via.map, i);
@@ -297,7 +297,7 @@ static enum status param_read(struct reading *reading, const msgpack_object_map 
 {
     struct slice name;
     if (!proto_slice_of(&map->ptr[idx].key, &name)) {
-        return refuse(reading->violation, "parameters", "another name", RULE_NAME);
+        return refuse_request(reading->violation, "parameters", "another name", RULE_NAME);
     }
     enum proto_param id = param_find(PROTO_PARAM_KEYS, name);
     if (id == PROTO_PARAM_COUNT) {
@@ -352,7 +352,7 @@ static enum status key_read(struct reading *reading, const msgpack_object *objec
         return refuse_object(&params[PROTO_PARAM_KEY], object, reading->violation);
     }
     if (object->via.map.size > PROTO_PARAMS_MAX) {
-        return refuse(reading->violation, "keys", "a larger map", RULE_PARAMS);
+        return refuse_request(reading->violation, "keys", "a larger map", RULE_PARAMS);
     }
     return item_read(reading, &object->via.map, item);
 }
@@ -364,7 +364,7 @@ static enum status item_read(struct reading *reading, const msgpack_object_map *
     for (uint32_t i = 0; i < map->size; i++) {
         struct slice name;
         if (!proto_slice_of(&map->ptr[i].key, &name)) {
-            return refuse(reading->violation, "keys", "another name", RULE_NAME);
+            return refuse_request(reading->violation, "keys", "another name", RULE_NAME);
         }
         enum proto_param id = param_find(PROTO_PARAM_KEY, name);
         enum status st = id == PROTO_PARAM_COUNT
@@ -452,7 +452,7 @@ static enum status settings_read(const struct param *param, const msgpack_object
             return refuse_object(param, &pair->key, violation);
         }
         if ((op->settings_given >> idx & 1) != 0) {
-            return refuse(violation, settings_name(idx), "twice", RULE_ONCE);
+            return refuse_request(violation, settings_name(idx), "twice", RULE_ONCE);
         }
         const struct param value = {.field = settings_name(idx), .rule = RULE_U64};
         if (pair->val.type != MSGPACK_OBJECT_POSITIVE_INTEGER) {
@@ -488,12 +488,13 @@ static enum status keys_join(struct reading *reading)
     bool key = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_KEY)) != 0;
     bool keys = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_KEYS)) != 0;
     if (key && keys) {
-        return refuse(reading->violation, "keys", "both", RULE_KEY_OR_KEYS);
+        return refuse_request(reading->violation, "keys", "both", RULE_KEY_OR_KEYS);
     }
     if (!key) {
         for (size_t i = PROTO_PARAM_KEY + 1; i < PROTO_PARAM_COUNT; i++) {
             if ((reading->seen & PROTO_PARAM_BIT(i)) != 0) {
-                return refuse(reading->violation, params[i].field, "without key", RULE_WITH_KEY);
+                return refuse_request(reading->violation, params[i].field, "without key",
+                                      RULE_WITH_KEY);
             }
         }
         return STATUS_OK;
@@ -525,7 +526,7 @@ static enum status param_admit(const struct reading *reading, enum proto_param i
                                const msgpack_object *value, uint64_t *seen)
 {
     if ((*seen & PROTO_PARAM_BIT(id)) != 0) {
-        return refuse(reading->violation, params[id].field, "twice", RULE_ONCE);
+        return refuse_request(reading->violation, params[id].field, "twice", RULE_ONCE);
     }
     *seen |= PROTO_PARAM_BIT(id);
     if (!proto_method_takes(reading->request->method, id)) {
@@ -572,26 +573,27 @@ static enum status refuse_object(const struct param *param, const msgpack_object
         return STATUS_INVALID;
     }
     case MSGPACK_OBJECT_NIL:
-        return refuse(violation, param->field, "nil", param->rule);
+        return refuse_request(violation, param->field, "nil", param->rule);
     case MSGPACK_OBJECT_BOOLEAN:
-        return refuse(violation, param->field, object->via.boolean ? "true" : "false", param->rule);
+        return refuse_request(violation, param->field, object->via.boolean ? "true" : "false",
+                              param->rule);
     case MSGPACK_OBJECT_FLOAT32:
     case MSGPACK_OBJECT_FLOAT64:
-        return refuse(violation, param->field, "a float", param->rule);
+        return refuse_request(violation, param->field, "a float", param->rule);
     case MSGPACK_OBJECT_ARRAY:
-        return refuse(violation, param->field, "an array", param->rule);
+        return refuse_request(violation, param->field, "an array", param->rule);
     case MSGPACK_OBJECT_MAP:
-        return refuse(violation, param->field, "a map", param->rule);
+        return refuse_request(violation, param->field, "a map", param->rule);
     case MSGPACK_OBJECT_STR:
     case MSGPACK_OBJECT_BIN:
     case MSGPACK_OBJECT_EXT:
         break;
     }
-    return refuse(violation, param->field, "an extension", param->rule);
+    return refuse_request(violation, param->field, "an extension", param->rule);
 }
 
-static enum status refuse(struct violation *violation, const char *field, const char *what,
-                          const char *rule)
+static enum status refuse_request(struct violation *violation, const char *field, const char *what,
+                                  const char *rule)
 {
     violation_set_text(violation, field, what, rule);
     return STATUS_INVALID;

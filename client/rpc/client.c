@@ -78,8 +78,8 @@ static bool read_message(struct exchange *exchange, struct slice message,
 static const char *owner_of_process(struct tenure_client *client);
 static struct made_owner *owner_make(void);
 static bool read_only(enum proto_method method);
-static enum tenure_error refuse(struct tenure_failure *out_failure, const char *field,
-                                struct slice value, const char *rule);
+static enum tenure_error refuse_argument(struct tenure_failure *out_failure, const char *field,
+                                         struct slice value, const char *rule);
 
 enum tenure_error tenure_client_create(const struct tenure_options *options,
                                        struct tenure_client **out_client,
@@ -97,7 +97,7 @@ enum tenure_error client_create_with(const struct io *io, const struct tenure_op
     const char *path = given->socket == NULL ? TENURE_SOCKET_DEFAULT : given->socket;
     uint64_t deadline_ms = given->deadline_ms == 0 ? DEADLINE_MS_DEFAULT : given->deadline_ms;
     if (path[0] == '\0' || strlen(path) > SOCKET_LEN_MAX) {
-        return refuse(out_failure, "socket", slice_text(path), RULE_SOCKET);
+        return refuse_argument(out_failure, "socket", slice_text(path), RULE_SOCKET);
     }
     if (deadline_ms < DEADLINE_MS_MIN || deadline_ms > DEADLINE_MS_MAX) {
         struct violation violation;
@@ -322,10 +322,10 @@ static enum tenure_error cluster_call(struct tenure_client *client, enum proto_m
         struct slice name = optional_text(setting->name);
         unsigned idx = 0;
         if (!settings_find(name, &idx)) {
-            return refuse(out_failure, "settings", name, RULE_SETTING);
+            return refuse_argument(out_failure, "settings", name, RULE_SETTING);
         }
         if ((request.op.settings_given >> idx & 1) != 0) {
-            return refuse(out_failure, setting->name, slice_text("twice"), RULE_ONCE);
+            return refuse_argument(out_failure, setting->name, slice_text("twice"), RULE_ONCE);
         }
         request.op.settings_given |= 1u << idx;
         *settings_at(&request.op.settings, idx) = setting->value;
@@ -646,8 +646,8 @@ static bool read_only(enum proto_method method)
            handler == PROTO_HANDLER_SNAPSHOT;
 }
 
-static enum tenure_error refuse(struct tenure_failure *out_failure, const char *field,
-                                struct slice value, const char *rule)
+static enum tenure_error refuse_argument(struct tenure_failure *out_failure, const char *field,
+                                         struct slice value, const char *rule)
 {
     struct violation violation;
     violation_set(&violation, field, value, rule);

@@ -46,7 +46,8 @@ static bool set_access(const struct api_socket *socket, const struct place *plac
 static struct api_file_id file_id(int folder, const char *name);
 static bool same_file(struct api_file_id a, struct api_file_id b);
 static bool address_of(const char *path, struct sockaddr_un *out_address);
-static enum status refuse(char *out_why, enum status status, const char *path, const char *why);
+static enum status refuse_socket_path(char *out_why, enum status status, const char *path,
+                                      const char *why);
 static enum status refuse_folder(const struct place *place, char *out_why);
 
 enum status api_socket_bind(const struct api_config *config, struct api_socket *out_socket,
@@ -85,7 +86,7 @@ enum status api_socket_check(const struct api_config *config, char *out_why)
         st = check_place(socket.path, &place, false, out_why);
     }
     if (st == STATUS_OK && faccessat(AT_FDCWD, place.folder_path, W_OK | X_OK, AT_EACCESS) != 0) {
-        st = refuse(out_why, STATUS_IO, socket.path, strerror(errno));
+        st = refuse_socket_path(out_why, STATUS_IO, socket.path, strerror(errno));
     }
     (void)close(place.folder);
     return st;
@@ -194,7 +195,7 @@ static enum status split_path(const char *path, struct place *out_place, char *o
     const char *slash = strrchr(path, '/');
     const char *name = slash != NULL ? slash + 1 : path;
     if (name[0] == '\0' || strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
-        return refuse(out_why, STATUS_INVALID, path, "has no file name");
+        return refuse_socket_path(out_why, STATUS_INVALID, path, "has no file name");
     }
     *out_place = (struct place){.folder = -1, .folder_path = ".", .name = name};
     if (slash != NULL) {
@@ -247,11 +248,12 @@ static enum status open_folder(const struct api_socket *socket, struct place *pl
     enum status st = STATUS_OK;
     place->folder = open(place->folder_path, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (place->folder < 0 || fstat(place->folder, &place->about) != 0) {
-        st = refuse(out_why, STATUS_IO, place->folder_path, strerror(errno));
+        st = refuse_socket_path(out_why, STATUS_IO, place->folder_path, strerror(errno));
     } else if (is_exposed(place) && !socket->insecure_folder && !is_mount_point(place)) {
-        st = refuse(out_why, STATUS_INVALID, place->folder_path,
-                    "any user may replace files in this folder; choose another one, chmod +t it, "
-                    "or allow it with --insecure-socket-folder");
+        st = refuse_socket_path(
+            out_why, STATUS_INVALID, place->folder_path,
+            "any user may replace files in this folder; choose another one, chmod +t it, "
+            "or allow it with --insecure-socket-folder");
     }
     if (st != STATUS_OK && place->folder >= 0) {
         (void)close(place->folder);
@@ -283,16 +285,18 @@ static enum status check_place(const char *path, const struct place *place, bool
 {
     struct stat about;
     if (fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) != 0) {
-        return errno == ENOENT ? STATUS_OK : refuse(out_why, STATUS_IO, path, strerror(errno));
+        return errno == ENOENT ? STATUS_OK
+                               : refuse_socket_path(out_why, STATUS_IO, path, strerror(errno));
     }
     if (S_ISLNK(about.st_mode)) {
-        return refuse(out_why, STATUS_INVALID, path, "is a symbolic link; links are not followed");
+        return refuse_socket_path(out_why, STATUS_INVALID, path,
+                                  "is a symbolic link; links are not followed");
     }
     if (!S_ISSOCK(about.st_mode)) {
-        return refuse(out_why, STATUS_INVALID, path, "exists and is not a socket");
+        return refuse_socket_path(out_why, STATUS_INVALID, path, "exists and is not a socket");
     }
     if (about.st_uid != geteuid()) {
-        return refuse(out_why, STATUS_INVALID, path, "is the socket of another user");
+        return refuse_socket_path(out_why, STATUS_INVALID, path, "is the socket of another user");
     }
     enum status st = probe(path, out_why);
     if (st != STATUS_OK || !clear) {
@@ -300,11 +304,11 @@ static enum status check_place(const char *path, const struct place *place, bool
     }
     if (!same_file(file_id(place->folder, place->name),
                    (struct api_file_id){about.st_dev, about.st_ino})) {
-        return refuse(out_why, STATUS_IN_USE, path,
-                      "changed while it was being checked; try again");
+        return refuse_socket_path(out_why, STATUS_IN_USE, path,
+                                  "changed while it was being checked; try again");
     }
     if (unlinkat(place->folder, place->name, 0) != 0) {
-        return refuse(out_why, STATUS_IO, path, strerror(errno));
+        return refuse_socket_path(out_why, STATUS_IO, path, strerror(errno));
     }
     return STATUS_OK;
 }
@@ -320,12 +324,13 @@ static enum status check_group(const struct api_socket *own, const struct place 
     }
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0) {
-        return refuse(out_why, STATUS_IO, own->path, strerror(errno));
+        return refuse_socket_path(out_why, STATUS_IO, own->path, strerror(errno));
     }
     bool refused = fchown(fd, (uid_t)-1, gid) != 0 && (errno == EPERM || errno == EINVAL);
     (void)close(fd);
-    return refused ? refuse(out_why, STATUS_IO, own->path,
-                            "cannot be given to socket_group: make the node's user a member of it")
+    return refused ? refuse_socket_path(
+                         out_why, STATUS_IO, own->path,
+                         "cannot be given to socket_group: make the node's user a member of it")
                    : STATUS_OK;
 }
 
@@ -336,7 +341,7 @@ static enum status probe(const char *path, char *out_why)
     CHECK(address_of(path, &address));
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0) {
-        return refuse(out_why, STATUS_IO, path, strerror(errno));
+        return refuse_socket_path(out_why, STATUS_IO, path, strerror(errno));
     }
     int st = connect(fd, (const struct sockaddr *)&address, sizeof address);
     int error = st == 0 ? 0 : errno;
@@ -345,20 +350,20 @@ static enum status probe(const char *path, char *out_why)
         return STATUS_OK;
     }
     if (error == 0 || error == EAGAIN || error == EPROTOTYPE) {
-        return refuse(out_why, STATUS_IN_USE, path, "another process listens there");
+        return refuse_socket_path(out_why, STATUS_IN_USE, path, "another process listens there");
     }
-    return refuse(out_why, STATUS_IO, path, strerror(error));
+    return refuse_socket_path(out_why, STATUS_IO, path, strerror(error));
 }
 
 static enum status bind_and_listen(struct api_socket *own, const struct place *place, char *out_why)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0) {
-        return refuse(out_why, STATUS_IO, own->path, strerror(errno));
+        return refuse_socket_path(out_why, STATUS_IO, own->path, strerror(errno));
     }
     if (bind_with_mode(fd, own) != 0) {
         enum status st = errno == EADDRINUSE ? STATUS_IN_USE : STATUS_IO;
-        (void)refuse(out_why, st, own->path, strerror(errno));
+        (void)refuse_socket_path(out_why, st, own->path, strerror(errno));
         (void)close(fd);
         return st;
     }
@@ -366,7 +371,7 @@ static enum status bind_and_listen(struct api_socket *own, const struct place *p
     bool known = fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
                  S_ISSOCK(about.st_mode);
     if (!known || !set_access(own, place) || listen(fd, SOMAXCONN) != 0) {
-        (void)refuse(out_why, STATUS_IO, own->path, strerror(errno));
+        (void)refuse_socket_path(out_why, STATUS_IO, own->path, strerror(errno));
         if (known) {
             (void)unlinkat(place->folder, place->name, 0);
         }
@@ -430,7 +435,8 @@ static bool address_of(const char *path, struct sockaddr_un *out_address)
     return true;
 }
 
-static enum status refuse(char *out_why, enum status status, const char *path, const char *why)
+static enum status refuse_socket_path(char *out_why, enum status status, const char *path,
+                                      const char *why)
 {
     (void)snprintf(out_why, API_SOCKET_WHY_LEN, "%s: %s", path, why);
     return status;

@@ -50,7 +50,7 @@ _Static_assert(INVITE_HASH_LEN == JOIN_TOKEN_HASH_LEN, "and its hash the table o
 
 /* The last refused link of a node that is in no cluster: it dials more than once a second, and may
  * do so for ever. */
-struct refusal {
+struct join_refusal {
     char why[LINK_FRAME_WHY_LEN_MAX + 1];
     uint64_t at_ns;     /* 0: there was none */
     uint64_t logged_ns; /* when this reason was last logged */
@@ -68,8 +68,8 @@ struct join {
     uint64_t unanswered_ns;          /* when to log next that no seed answers; 0: not set yet */
     uint64_t answered_ns;            /* see join_answered_ns() */
     bool unanswered;                 /* that was logged, and none has answered since */
-    struct refusal outbound;         /* of a link that this node dialled: shown in its status */
-    struct refusal inbound;          /* of one that it accepted: only logged */
+    struct join_refusal outbound;    /* of a link that this node dialled: shown in its status */
+    struct join_refusal inbound;     /* of one that it accepted: only logged */
     uint64_t certificate_ns;         /* when a dialled link last failed over a certificate */
     char certificate_why[PEER_ADDRESS_LEN_MAX + LINK_FRAME_WHY_LEN_MAX + 2];
 };
@@ -477,7 +477,7 @@ static enum status enter_cluster(struct join *join, const struct cluster_identit
 }
 
 /* Whether the log has to say it, again. */
-static bool is_news(struct refusal *refusal, const char *why, uint64_t now_ns)
+static bool is_news(struct join_refusal *refusal, const char *why, uint64_t now_ns)
 {
     bool same = refusal->at_ns != 0 && strcmp(refusal->why, why) == 0;
     refusal->at_ns = now_ns;
@@ -493,7 +493,7 @@ static bool is_news(struct refusal *refusal, const char *why, uint64_t now_ns)
  */
 void join_on_link_refused(struct join *join, const char *address, const char *why, bool dialled)
 {
-    struct refusal *refusal = dialled ? &join->outbound : &join->inbound;
+    struct join_refusal *refusal = dialled ? &join->outbound : &join->inbound;
     struct replica_view view;
     replica_view(join->context->replica, &view);
     uint64_t now_ns = loop_now_ns(join->context->loop);
@@ -516,7 +516,7 @@ bool join_is_unanswered(const struct join *join)
 
 const char *join_why_refused(const struct join *join)
 {
-    const struct refusal *refusal = &join->outbound;
+    const struct join_refusal *refusal = &join->outbound;
     bool lately =
         refusal->at_ns != 0 && loop_now_ns(join->context->loop) - refusal->at_ns < REFUSAL_NS;
     return lately ? refusal->why : NULL;

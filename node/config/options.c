@@ -34,7 +34,7 @@ static enum status take_modes(const struct option *option, enum options_mode *mo
 static enum status read_file(const char *path, struct config *config,
                              struct config_error *out_error);
 static enum status read_text(const char *path, struct buf *out, struct config_error *out_error);
-static enum status refuse(struct config_error *out_error, const char *what, const char *why);
+static enum status refuse_flag(struct config_error *out_error, const char *what, const char *why);
 static enum status check_token(const struct config *config, struct config_error *out_error);
 static bool is_mode(const char *name);
 static bool find_group(const char *name, int64_t *out_gid);
@@ -58,7 +58,7 @@ static enum status read_line(int argc, char **argv, struct config *out_config,
     const char *file = NULL;
     for (int at = 1; at < argc;) {
         if (count == OPTIONS_MAX) {
-            return refuse(out_error, "command line", "too many options");
+            return refuse_flag(out_error, "command line", "too many options");
         }
         struct option *option = &options[count];
         if (cut(argc, argv, &at, option, out_error) != STATUS_OK ||
@@ -67,7 +67,7 @@ static enum status read_line(int argc, char **argv, struct config *out_config,
         }
         for (unsigned i = 0; i < count; i++) {
             if (strcmp(options[i].name, option->name) == 0) {
-                return refuse(out_error, argv[at - 1], "given twice");
+                return refuse_flag(out_error, argv[at - 1], "given twice");
             }
         }
         count++;
@@ -143,12 +143,12 @@ static enum status cut(int argc, char **argv, int *at, struct option *out_option
 {
     const char *word = strcmp(argv[*at], "-h") == 0 ? "--help" : argv[*at];
     if (strncmp(word, "--", 2) != 0 || word[2] == '\0') {
-        return refuse(out_error, word,
-                      "unexpected argument; options begin with two hyphens (see --help)");
+        return refuse_flag(out_error, word,
+                           "unexpected argument; options begin with two hyphens (see --help)");
     }
     size_t len = strcspn(word + 2, "=");
     if (len == 0 || len > NAME_LEN_MAX) {
-        return refuse(out_error, word, "unknown option");
+        return refuse_flag(out_error, word, "unknown option");
     }
     *out_option = (struct option){0};
     memcpy(out_option->name, word + 2, len);
@@ -157,7 +157,7 @@ static enum status cut(int argc, char **argv, int *at, struct option *out_option
                 strcmp(out_option->name, "version") == 0 ||
                 node_config_option_is_switch(out_option->name);
     if (bare) {
-        return word[2 + len] == '=' ? refuse(out_error, word, "takes no value") : STATUS_OK;
+        return word[2 + len] == '=' ? refuse_flag(out_error, word, "takes no value") : STATUS_OK;
     }
     if (word[2 + len] == '=') {
         out_option->value = word + 2 + len + 1;
@@ -178,7 +178,7 @@ static enum status take_modes(const struct option *option, enum options_mode *mo
         } else if (strcmp(option->value, "config") == 0) {
             *mode = OPTIONS_MODE_SAMPLE;
         } else {
-            return refuse(out_error, "--help", "takes no value, or =config or =man");
+            return refuse_flag(out_error, "--help", "takes no value, or =config or =man");
         }
     } else if (strcmp(option->name, "version") == 0 &&
                (*mode == OPTIONS_MODE_RUN || *mode == OPTIONS_MODE_CHECK)) {
@@ -187,7 +187,7 @@ static enum status take_modes(const struct option *option, enum options_mode *mo
         *mode = OPTIONS_MODE_CHECK;
     } else if (strcmp(option->name, "config") == 0) {
         if (option->value == NULL || option->value[0] == '\0') {
-            return refuse(out_error, "--config", "needs a value");
+            return refuse_flag(out_error, "--config", "needs a value");
         }
         *file = option->value;
     }
@@ -219,18 +219,18 @@ static enum status read_text(const char *path, struct buf *out, struct config_er
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0) {
-        return refuse(out_error, path, strerror(errno));
+        return refuse_flag(out_error, path, strerror(errno));
     }
     struct stat about;
     enum status st = STATUS_OK;
     if (fstat(fd, &about) != 0) {
-        st = refuse(out_error, path, strerror(errno));
+        st = refuse_flag(out_error, path, strerror(errno));
     } else if (S_ISDIR(about.st_mode)) {
-        st = refuse(out_error, path, "is a directory");
+        st = refuse_flag(out_error, path, "is a directory");
     } else if (!S_ISREG(about.st_mode)) {
-        st = refuse(out_error, path, "is not a regular file");
+        st = refuse_flag(out_error, path, "is not a regular file");
     } else if (about.st_size > (off_t)CONFIG_TEXT_LEN_MAX) {
-        st = refuse(out_error, path, "too long for a configuration file");
+        st = refuse_flag(out_error, path, "too long for a configuration file");
     }
     while (st == STATUS_OK && out->len <= CONFIG_TEXT_LEN_MAX) {
         uint8_t chunk[4096];
@@ -239,7 +239,7 @@ static enum status read_text(const char *path, struct buf *out, struct config_er
             break;
         }
         if (len < 0 && errno != EINTR) {
-            st = refuse(out_error, path, strerror(errno));
+            st = refuse_flag(out_error, path, strerror(errno));
         } else if (len > 0) {
             size_t room = CONFIG_TEXT_LEN_MAX + 1 - out->len;
             buf_append(out, chunk, (size_t)len < room ? (size_t)len : room);
@@ -258,14 +258,14 @@ static enum status check_token(const struct config *config, struct config_error 
         return STATUS_OK;
     }
     if (join_token_read(slice_text(config->join_token), &token, &why) != STATUS_OK) {
-        return refuse(out_error, "join", why.text);
+        return refuse_flag(out_error, "join", why.text);
     }
     explicit_bzero(&token, sizeof token);
     return STATUS_OK;
 }
 
 /* What a terminal sees of `what` is printable ASCII. */
-static enum status refuse(struct config_error *out_error, const char *what, const char *why)
+static enum status refuse_flag(struct config_error *out_error, const char *what, const char *why)
 {
     char shown[256];
     size_t len = strnlen(what, sizeof shown - 1);

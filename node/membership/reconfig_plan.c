@@ -38,7 +38,7 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
                    struct reconfig_verdict *out);
 static const struct roles_member *find(const struct roles_view *view, uint64_t id);
 static void see_rest(const struct roles_view *view, uint64_t without_id, struct rest *out);
-static void refuse(struct reconfig_verdict *out, const char *rule);
+static void refuse_reconfig(struct reconfig_verdict *out, const char *rule);
 static void hinder(struct reconfig_verdict *out, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 static void say(struct reconfig_verdict *out, enum reconfig_state state, const char *format, ...)
@@ -133,7 +133,7 @@ static void validate_transfer(const struct reconfig_request *request, const stru
     }
     const struct roles_member *replacement = find(view, request->id);
     if (request->id != 0 && (replacement == NULL || replacement->role != ROLE_VOTER)) {
-        refuse(out, RULE_TRANSFER_TARGET);
+        refuse_reconfig(out, RULE_TRANSFER_TARGET);
         return;
     }
     for (unsigned i = 0; i < view->count && request->id == 0; i++) {
@@ -165,11 +165,11 @@ static void validate_remove(const struct reconfig_request *request, const struct
     } else if (member == NULL && request->term != 0) {
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do", request->id);
     } else if (member == NULL) {
-        refuse(out, RULE_MEMBER);
+        refuse_reconfig(out, RULE_MEMBER);
     } else if (member->id == view->self_id) {
-        refuse(out, RULE_LEADER);
+        refuse_reconfig(out, RULE_LEADER);
     } else if (member->there && !request->force && !request->begun) {
-        refuse(out, RULE_THERE);
+        refuse_reconfig(out, RULE_THERE);
     } else {
         let_go(request, view, out);
     }
@@ -189,9 +189,9 @@ static void validate_replace(const struct reconfig_request *request, const struc
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is not a voter; there are %u voters",
             request->id, rest.voters);
     } else if (!votes || member->id == view->self_id) {
-        refuse(out, RULE_VOTER);
+        refuse_reconfig(out, RULE_VOTER);
     } else if (roles_well(member) && !request->begun) {
-        refuse(out, RULE_WELL);
+        refuse_reconfig(out, RULE_WELL);
     } else if (rest.replacement == NULL && !request->begun) {
         hinder(out, "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
@@ -301,7 +301,7 @@ static void see_rest(const struct roles_view *view, uint64_t without_id, struct 
 }
 
 /* It can never be asked of this member. */
-static void refuse(struct reconfig_verdict *out, const char *rule)
+static void refuse_reconfig(struct reconfig_verdict *out, const char *rule)
 {
     out->status = STATUS_INVALID;
     (void)snprintf(out->text, sizeof out->text, "%s", rule);

@@ -6,7 +6,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-struct census {
+struct role_census {
     bool leaves;          /* the leader itself */
     bool listed_may_come; /* a listed member has no vote, and could have one soon */
     unsigned voters;
@@ -27,12 +27,13 @@ struct census {
 
 static void pass_over(struct roles *roles, const struct roles_view *view);
 static void take_census(const struct roles *roles, const struct roles_view *view,
-                        struct census *out);
+                        struct role_census *out);
 static struct roles_step step_even(struct roles *roles, const struct roles_view *view,
-                                   const struct census *census);
+                                   const struct role_census *census);
 static struct roles_step step_odd(const struct roles *roles, const struct roles_view *view,
-                                  const struct census *census);
-static struct roles_step step_standbys(const struct roles_view *view, const struct census *census);
+                                  const struct role_census *census);
+static struct roles_step step_standbys(const struct roles_view *view,
+                                       const struct role_census *census);
 
 static struct roles_step make(const struct roles_member *member, enum role role)
 {
@@ -83,7 +84,7 @@ bool roles_may_come(const struct roles_view *view, const struct roles_member *me
 }
 
 /* Those who remain must have a majority without it; and who wants to go takes nobody along. */
-static bool may_demote(const struct census *census, const struct roles_member *member)
+static bool may_demote(const struct role_census *census, const struct roles_member *member)
 {
     if (member == NULL || (census->leaves && member->may_vote)) {
         return false;
@@ -93,14 +94,14 @@ static bool may_demote(const struct census *census, const struct roles_member *m
 }
 
 /* Who becomes a voter counts from its entry on, and a majority of all has to confirm it. */
-static bool may_promote(const struct census *census)
+static bool may_promote(const struct role_census *census)
 {
     return census->candidates > 0 && census->voters_up + 1 > (census->voters + 1) / 2;
 }
 
 struct roles_step roles_next(struct roles *roles, const struct roles_view *view)
 {
-    struct census census;
+    struct role_census census;
     pass_over(roles, view);
     take_census(roles, view, &census);
     CHECK(census.voters > 0);
@@ -213,7 +214,7 @@ uint64_t roles_timer_ns(const struct roles *roles, const struct roles_view *view
 
 /* On the way from one odd number to the next, or from one voter to its replacement. */
 static struct roles_step step_even(struct roles *roles, const struct roles_view *view,
-                                   const struct census *census)
+                                   const struct role_census *census)
 {
     bool grows = census->voters < view->voters_wanted;
     if (grows && may_promote(census)) {
@@ -240,7 +241,7 @@ static unsigned neighbours(const struct roles_view *view, const struct roles_mem
 }
 
 /* Whether that member would stand more alone than the voter that would go for it. */
-static bool spreads(const struct roles_view *view, const struct census *census,
+static bool spreads(const struct roles_view *view, const struct role_census *census,
                     const struct roles_member *member)
 {
     return member != NULL && census->worst != NULL && census->voters_well == census->voters &&
@@ -250,14 +251,14 @@ static bool spreads(const struct roles_view *view, const struct census *census,
 
 /* Whether that member is listed and can take the vote of a voter that is not. A sole voter promotes
  * it in order to have a voter to hand over to. */
-static bool takes_vote_back(const struct census *census, const struct roles_member *member)
+static bool takes_vote_back(const struct role_census *census, const struct roles_member *member)
 {
     bool unlisted = census->worst != NULL ? !census->worst->listed : census->voters_unlisted > 0;
     return member != NULL && member->listed && unlisted && census->voters_well == census->voters;
 }
 
 static struct roles_step step_odd(const struct roles *roles, const struct roles_view *view,
-                                  const struct census *census)
+                                  const struct role_census *census)
 {
     if (census->voters > view->voters_wanted && may_demote(census, census->worst)) {
         return demote(census->worst);
@@ -281,7 +282,7 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
 
 /* As many standbys as wished, or as voters are missing. A listed member that is to get its vote
  * back has to be a standby first. */
-static unsigned standbys_needed(const struct roles_view *view, const struct census *census)
+static unsigned standbys_needed(const struct roles_view *view, const struct role_census *census)
 {
     unsigned voting = census->voters - census->failing;
     unsigned missing = voting < view->voters_wanted ? view->voters_wanted - voting : 0;
@@ -290,7 +291,8 @@ static unsigned standbys_needed(const struct roles_view *view, const struct cens
     return missing > view->standbys_wanted ? missing : view->standbys_wanted;
 }
 
-static struct roles_step step_standbys(const struct roles_view *view, const struct census *census)
+static struct roles_step step_standbys(const struct roles_view *view,
+                                       const struct role_census *census)
 {
     unsigned needed = standbys_needed(view, census);
     if (census->idle != NULL) {
@@ -358,7 +360,7 @@ static void take_better(const struct roles_view *view, const struct roles_member
 }
 
 static void count_voter(const struct roles_view *view, const struct roles_member *member,
-                        struct census *out)
+                        struct role_census *out)
 {
     out->voters++;
     out->voters_well += roles_well(member) ? 1 : 0;
@@ -388,7 +390,7 @@ static bool is_needed_less(const struct roles_view *view, const struct roles_mem
 }
 
 static void count_standby(const struct roles *roles, const struct roles_view *view,
-                          const struct roles_member *member, struct census *out)
+                          const struct roles_member *member, struct role_census *out)
 {
     if (!member->may_vote || (!member->there && ill(view, member))) {
         out->idle = member;
@@ -409,9 +411,9 @@ static void count_standby(const struct roles *roles, const struct roles_view *vi
 }
 
 static void take_census(const struct roles *roles, const struct roles_view *view,
-                        struct census *out)
+                        struct role_census *out)
 {
-    *out = (struct census){0};
+    *out = (struct role_census){0};
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
         out->listed_may_come |= member->listed && roles_may_come(view, member);

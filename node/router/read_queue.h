@@ -38,7 +38,7 @@ enum read_round_state {
     READ_ROUND_STATE_UNWANTED, /* nobody waits any more; the replica here is to be told */
 };
 
-struct read_round {
+struct read_batch {
     enum read_round_state state;
     uint64_t ticket;
     uint64_t term;
@@ -79,7 +79,7 @@ struct read_queue {
     struct list querying;
     struct list answering;
     struct list failing;
-    struct read_round rounds[READ_QUEUE_ROUNDS_MAX];
+    struct read_batch rounds[READ_QUEUE_ROUNDS_MAX];
     uint32_t query_count;
     uint64_t ticket_last;
     uint64_t retry_at_ns;

@@ -13,7 +13,7 @@
 #define LOOK_MAX     16384u /* changes that one step compares; well below a millisecond */
 #define PROGRESS_PER 4u     /* told how far the log is after this part of the history */
 
-struct entry {
+struct history_entry {
     uint64_t index;
     uint32_t count;          /* at least 1 */
     size_t len;              /* of all this */
@@ -41,8 +41,8 @@ struct watchers {
     uint64_t since_index; /* every change from this entry on is remembered */
     uint64_t last_index;  /* of the last entry that was applied */
 
-    struct entry *entries[WATCHERS_HISTORY_MAX]; /* owned; by number */
-    uint64_t first;                              /* numbers, from 1 on */
+    struct history_entry *entries[WATCHERS_HISTORY_MAX]; /* owned; by number */
+    uint64_t first;                                      /* numbers, from 1 on */
     uint64_t next;
     uint64_t count_total; /* changes, also forgotten ones */
     uint64_t len_total;
@@ -54,9 +54,10 @@ struct watchers {
     struct watchers_stats stats;
 };
 
-static struct entry **entry_slot(struct watchers *watchers, uint64_t number);
+static struct history_entry **entry_slot(struct watchers *watchers, uint64_t number);
 static size_t entry_len(const struct changes *changes);
-static struct entry *entry_create(uint64_t index, const struct changes *changes, size_t len);
+static struct history_entry *entry_create(uint64_t index, const struct changes *changes,
+                                          size_t len);
 static struct slice keep_name(uint8_t **names, struct slice name);
 static uint64_t entry_find(struct watchers *watchers, uint64_t index);
 static void forget_first(struct watchers *watchers);
@@ -297,14 +298,14 @@ void watchers_stats(const struct watchers *watchers, struct watchers_stats *out_
     *out_stats = watchers->stats;
 }
 
-static struct entry **entry_slot(struct watchers *watchers, uint64_t number)
+static struct history_entry **entry_slot(struct watchers *watchers, uint64_t number)
 {
     return &watchers->entries[number % WATCHERS_HISTORY_MAX];
 }
 
 static size_t entry_len(const struct changes *changes)
 {
-    size_t len = sizeof(struct entry);
+    size_t len = sizeof(struct history_entry);
     for (uint32_t i = 0; i < changes_count(changes); i++) {
         struct change change = changes_get(changes, i);
         len += sizeof change + change.ns.len + change.key.len + change.owner.len +
@@ -313,9 +314,9 @@ static size_t entry_len(const struct changes *changes)
     return len;
 }
 
-static struct entry *entry_create(uint64_t index, const struct changes *changes, size_t len)
+static struct history_entry *entry_create(uint64_t index, const struct changes *changes, size_t len)
 {
-    struct entry *entry = xmalloc(len);
+    struct history_entry *entry = xmalloc(len);
     entry->index = index;
     entry->count = changes_count(changes);
     entry->len = len;
@@ -363,7 +364,7 @@ static uint64_t entry_find(struct watchers *watchers, uint64_t index)
 static void forget_first(struct watchers *watchers)
 {
     CHECK(watchers->first < watchers->next);
-    struct entry **slot = entry_slot(watchers, watchers->first++);
+    struct history_entry **slot = entry_slot(watchers, watchers->first++);
     watchers->since_index = (*slot)->index + 1;
     watchers->stats.history -= (*slot)->count;
     watchers->stats.history_len -= (*slot)->len;
@@ -396,7 +397,7 @@ static uint32_t look(struct watchers *watchers, struct watcher *watcher, uint32_
 {
     uint32_t count = 0;
     while (watcher->at < watchers->next && count<WATCHERS_PART_MAX && * budget> 0) {
-        const struct entry *entry = *entry_slot(watchers, watcher->at);
+        const struct history_entry *entry = *entry_slot(watchers, watcher->at);
         const struct change *change = &entry->changes[watcher->place];
         if (entry->index >= watcher->from_index && is_for(watcher, change)) {
             watchers->part[count++] = *change;

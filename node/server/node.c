@@ -72,8 +72,8 @@ static enum node_exit open_web(struct node *node);
 static enum node_exit open_redis(struct node *node);
 static enum status configure_api(const struct node *node, struct api_config *out_config,
                                  char *out_why);
-static enum node_exit refuse(struct node *node, const char *event, enum status status,
-                             const char *why);
+static enum node_exit refuse_start(struct node *node, const char *event, enum status status,
+                                   const char *why);
 static void on_turn_end(void *ctx, uint64_t now_ns);
 static void on_timer(void *ctx, uint64_t now_ns);
 static void on_tick(void *ctx, uint64_t now_ns);
@@ -201,11 +201,11 @@ static bool check_machine(struct node *node)
 {
     char why[WHY_LEN] = "";
     if (!descriptors_share_process(&node->descriptors, why)) {
-        (void)refuse(node, "open_files_refused", STATUS_LIMIT, why);
+        (void)refuse_start(node, "open_files_refused", STATUS_LIMIT, why);
         return false;
     }
     if (!self_test_openssl(node_config_uses_tls(&node->context.config), why)) {
-        (void)refuse(node, "openssl_refused", STATUS_INVALID, why);
+        (void)refuse_start(node, "openssl_refused", STATUS_INVALID, why);
         return false;
     }
     return true;
@@ -273,7 +273,7 @@ static enum node_exit check_start(struct node *node)
     enum status st = cluster_check(
         node->cluster, ephemeral || preflight_is_new(node->context.config.data), why, sizeof why);
     if (st != STATUS_OK) {
-        enum node_exit code = refuse(node, "join_refused", st, why);
+        enum node_exit code = refuse_start(node, "join_refused", st, why);
         return st == STATUS_INCOMPATIBLE ? code : NODE_EXIT_CONFIG;
     }
     if (!preflight_check_config(&node->context.config, node->context.log)) {
@@ -295,7 +295,7 @@ static enum node_exit check_addresses(struct node *node)
         node->context.links = NULL;
     } else if (st != STATUS_IN_USE ||
                !(listens_at_any_port(node) || preflight_is_locked(node->context.config.data))) {
-        (void)refuse(node, "address_refused", st, why);
+        (void)refuse_start(node, "address_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
     struct api_config config;
@@ -305,19 +305,19 @@ static enum node_exit check_addresses(struct node *node)
     }
     if (st != STATUS_OK && !(preflight_is_socket(node->context.config.socket) &&
                              preflight_is_locked(node->context.config.data))) {
-        (void)refuse(node, "socket_refused", st, why);
+        (void)refuse_start(node, "socket_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
     st = web_check(&node->context.config, why);
     if (st != STATUS_OK &&
         !(st == STATUS_IN_USE && preflight_is_locked(node->context.config.data))) {
-        (void)refuse(node, "http_refused", st, why);
+        (void)refuse_start(node, "http_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
     st = resp_check(&node->context.config, why);
     if (st != STATUS_OK &&
         !(st == STATUS_IN_USE && preflight_is_locked(node->context.config.data))) {
-        (void)refuse(node, "redis_refused", st, why);
+        (void)refuse_start(node, "redis_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
     return NODE_EXIT_STOPPED;
@@ -328,7 +328,7 @@ static enum node_exit check_directory(struct node *node)
 {
     int error = preflight_directory_error(node->context.config.data);
     if (error != 0) {
-        return refuse(node, "no_data_directory", STATUS_IO, strerror(error));
+        return refuse_start(node, "no_data_directory", STATUS_IO, strerror(error));
     }
     uint64_t generation = 0;
     enum superseded how = superseded_read(node->context.config.data, &generation);
@@ -336,7 +336,7 @@ static enum node_exit check_directory(struct node *node)
         char why[WHY_LEN];
         (void)snprintf(why, sizeof why, "superseded by generation %" PRIu64 ": %s", generation,
                        superseded_why(how));
-        return refuse(node, "superseded", STATUS_INCOMPATIBLE, why);
+        return refuse_start(node, "superseded", STATUS_INCOMPATIBLE, why);
     }
     return NODE_EXIT_STOPPED;
 }
@@ -344,7 +344,7 @@ static enum node_exit check_directory(struct node *node)
 static enum node_exit open_directory(struct node *node)
 {
     if (mkdir(node->context.config.data, 0700) != 0 && errno != EEXIST) {
-        return refuse(node, "no_data_directory", STATUS_IO, strerror(errno));
+        return refuse_start(node, "no_data_directory", STATUS_IO, strerror(errno));
     }
     return NODE_EXIT_STOPPED;
 }
@@ -355,7 +355,7 @@ static enum node_exit open_replica(struct node *node)
     struct hash_key hash_key = {0};
     if (getrandom(&seed, sizeof seed, 0) != (ssize_t)sizeof seed ||
         getrandom(&hash_key, sizeof hash_key, 0) != (ssize_t)sizeof hash_key) {
-        return refuse(node, "no_randomness", STATUS_IO, strerror(errno));
+        return refuse_start(node, "no_randomness", STATUS_IO, strerror(errno));
     }
     struct replica_config config = {
         .dir = node->context.config.ephemeral ? NULL : node->context.config.data,
@@ -375,7 +375,7 @@ static enum node_exit open_replica(struct node *node)
     char why[WHY_LEN] = "";
     enum status st = replica_open(&config, &callbacks, why, &node->context.replica);
     if (st != STATUS_OK) {
-        return refuse(node, "data_refused", st, why);
+        return refuse_start(node, "data_refused", st, why);
     }
     if (config.dir != NULL) {
         close_on_fork_add(replica_lock_fd(node->context.replica));
@@ -401,7 +401,7 @@ static enum node_exit open_links(struct node *node)
         st = open_port(node, node->context.config.listen, why);
     }
     if (st != STATUS_OK) {
-        return refuse(node, "address_refused", st, why);
+        return refuse_start(node, "address_refused", st, why);
     }
     if (node->context.config.insecure_network) {
         log_event(node->context.log, LOG_LEVEL_WARN, "insecure_network");
@@ -451,7 +451,7 @@ static enum node_exit open_trust(struct node *node)
     char why[WHY_LEN] = "";
     const char *event = NULL;
     enum status st = cluster_open(node->cluster, &event, why, sizeof why);
-    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, event, st, why);
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, event, st, why);
 }
 
 /* Before the local API, out of whose descriptors it is served. */
@@ -464,7 +464,7 @@ static enum node_exit open_web(struct node *node)
     struct service_node service_node = service_node_of(node);
     uint32_t connections_max = descriptors_take(&node->descriptors, HTTP_CONNECTIONS_MAX);
     enum status st = web_open(&node->context, &service_node, connections_max, why, &node->web);
-    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "http_refused", st, why);
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, "http_refused", st, why);
 }
 
 /* Likewise. */
@@ -478,7 +478,7 @@ static enum node_exit open_redis(struct node *node)
     struct service_node service_node = service_node_of(node);
     enum status st =
         redis_port_open(&node->context, &service_node, connections_max, why, &node->resp);
-    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse(node, "redis_refused", st, why);
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, "redis_refused", st, why);
 }
 
 static enum node_exit open_api(struct node *node)
@@ -498,7 +498,7 @@ static enum node_exit open_api(struct node *node)
         st = api_open(node->context.loop, &config, &callbacks, why, &node->api);
     }
     if (st != STATUS_OK) {
-        return refuse(node, "socket_refused", st, why);
+        return refuse_start(node, "socket_refused", st, why);
     }
     service_set_api(node->service, node->api);
     return NODE_EXIT_STOPPED;
@@ -527,8 +527,8 @@ static enum status configure_api(const struct node *node, struct api_config *out
     return STATUS_OK;
 }
 
-static enum node_exit refuse(struct node *node, const char *event, enum status status,
-                             const char *why)
+static enum node_exit refuse_start(struct node *node, const char *event, enum status status,
+                                   const char *why)
 {
     LOG_EVENT(node->context.log, LOG_LEVEL_ERROR, event, log_text("status", status_name(status)),
               log_text("data", node->context.config.data), log_text("why", why));

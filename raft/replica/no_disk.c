@@ -5,7 +5,7 @@
 
 #include "raft/replica/replica_internal.h"
 
-static int refuse(struct raft_io *io)
+static int refuse_io(struct raft_io *io)
 {
     (void)snprintf(io->errmsg, sizeof io->errmsg, "this node has no data directory");
     return RAFT_IOERR;
@@ -51,14 +51,14 @@ static int on_start(struct raft_io *io, unsigned period_ms, raft_io_tick_cb tick
 static int on_configuration(struct raft_io *io, const struct raft_configuration *configuration)
 {
     (void)configuration;
-    return refuse(io);
+    return refuse_io(io);
 }
 
 /* A term, a vote, or the index at which to truncate. */
 static int on_number(struct raft_io *io, unsigned long long number)
 {
     (void)number;
-    return refuse(io);
+    return refuse_io(io);
 }
 
 static int on_append(struct raft_io *io, struct raft_io_append *request,
@@ -68,7 +68,7 @@ static int on_append(struct raft_io *io, struct raft_io_append *request,
     (void)entries;
     (void)count;
     (void)cb;
-    return refuse(io);
+    return refuse_io(io);
 }
 
 static int on_snapshot_put(struct raft_io *io, unsigned trailing,
@@ -79,7 +79,7 @@ static int on_snapshot_put(struct raft_io *io, unsigned trailing,
     (void)request;
     (void)snapshot;
     (void)cb;
-    return refuse(io);
+    return refuse_io(io);
 }
 
 static int on_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *request,
@@ -87,7 +87,7 @@ static int on_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *requ
 {
     (void)request;
     (void)cb;
-    return refuse(io);
+    return refuse_io(io);
 }
 
 static raft_time on_time(struct raft_io *io)

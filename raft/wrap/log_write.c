@@ -38,7 +38,7 @@
 #define SHORT_LEN_MAX (ZEROS_LEN / 8) /* longer writes would use the zeros up too soon */
 #define PIECE_LEN     ((size_t)2 * 1024 * 1024)
 
-struct context {
+struct write_context {
     struct io_uring ring;
     bool has_ring;
     bool asks_ring;
@@ -54,21 +54,21 @@ int on_submit(aio_context_t id, long count, struct iocb **requests) __asm__("__w
 int on_getevents(aio_context_t id, long count_min, long count_max, struct io_event *out_events,
                  struct timespec *timeout) __asm__("__wrap_UvOsIoGetevents");
 
-static int start_write(struct context *context, struct iocb *request);
-static void write_now(struct context *context, const struct iocb *request);
+static int start_write(struct write_context *context, struct iocb *request);
+static void write_now(struct write_context *context, const struct iocb *request);
 static uint64_t end_of(const struct iocb *request);
-static size_t zeros_after(const struct context *context, const struct iocb *request);
+static size_t zeros_after(const struct write_context *context, const struct iocb *request);
 static ssize_t write_in_pieces(const struct iocb *request, const struct iovec *parts);
 static ssize_t write_durably(const struct iocb *request, const struct iovec *parts, int count);
 static bool is_unsupported(int error);
-static int wait_for_ring(struct context *context, struct io_uring_cqe **out_done);
-static int fetch(struct context *context, struct io_event *out_event);
+static int wait_for_ring(struct write_context *context, struct io_uring_cqe **out_done);
+static int fetch(struct write_context *context, struct io_event *out_event);
 
 static _Thread_local struct io_event written; /* by write_now, until it is fetched; `obj` 0: none */
 
 __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
 {
-    struct context *context = calloc(1, sizeof *context);
+    struct write_context *context = calloc(1, sizeof *context);
     if (context == NULL) {
         return -ENOMEM;
     }
@@ -82,7 +82,7 @@ __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
 /* A write under way is over before its bytes are anybody else's. */
 __attribute__((used)) int on_destroy(aio_context_t id)
 {
-    struct context *context = (struct context *)(uintptr_t)id;
+    struct write_context *context = (struct write_context *)(uintptr_t)id;
     struct io_uring_cqe *done = NULL;
     if (context->under_way) {
         (void)wait_for_ring(context, &done);
@@ -97,7 +97,7 @@ __attribute__((used)) int on_destroy(aio_context_t id)
 __attribute__((used)) int on_submit(aio_context_t id, long count, struct iocb **requests)
 {
     (void)count; /* always one */
-    struct context *context = (struct context *)(uintptr_t)id;
+    struct write_context *context = (struct write_context *)(uintptr_t)id;
     if ((requests[0]->aio_flags & IOCB_FLAG_RESFD) != 0) {
         bool overwrites = end_of(requests[0]) <= context->written_len;
         return overwrites ? start_write(context, requests[0]) : -EAGAIN;
@@ -112,7 +112,7 @@ __attribute__((used)) int on_getevents(aio_context_t id, long count_min, long co
     (void)count_min; /* one, with all the time in the world */
     (void)count_max;
     (void)timeout;
-    struct context *context = (struct context *)(uintptr_t)id;
+    struct write_context *context = (struct write_context *)(uintptr_t)id;
     if (written.obj != 0) {
         out_events[0] = written;
         written = (struct io_event){0};
@@ -126,7 +126,7 @@ __attribute__((used)) int on_getevents(aio_context_t id, long count_min, long co
 
 /* A ring that refused a write still holds it. It is asked for nothing more, so that the kernel
  * never comes to it. */
-static int start_write(struct context *context, struct iocb *request)
+static int start_write(struct write_context *context, struct iocb *request)
 {
     int event_fd = (int)request->aio_resfd;
     if (context->asks_ring && !context->has_ring) {
@@ -151,7 +151,7 @@ static int start_write(struct context *context, struct iocb *request)
 }
 
 /* Also libraft's probe of the file system, the only one that has no vector. */
-static void write_now(struct context *context, const struct iocb *request)
+static void write_now(struct write_context *context, const struct iocb *request)
 {
     static _Alignas(ZEROS_ALIGN) uint8_t zeros[ZEROS_LEN]; /* never touched, so never resident */
     const struct iovec *parts = (const struct iovec *)(uintptr_t)request->aio_buf;
@@ -186,7 +186,7 @@ static uint64_t end_of(const struct iocb *request)
 }
 
 /* Never beyond the end of the file, whose space is certain. */
-static size_t zeros_after(const struct context *context, const struct iocb *request)
+static size_t zeros_after(const struct write_context *context, const struct iocb *request)
 {
     uint64_t end = end_of(request);
     struct stat file;
@@ -233,7 +233,7 @@ static bool is_unsupported(int error)
     return error == EOPNOTSUPP || error == ENOSYS || error == EINVAL || error == EPERM;
 }
 
-static int wait_for_ring(struct context *context, struct io_uring_cqe **out_done)
+static int wait_for_ring(struct write_context *context, struct io_uring_cqe **out_done)
 {
     int code = 0;
     do {
@@ -242,7 +242,7 @@ static int wait_for_ring(struct context *context, struct io_uring_cqe **out_done
     return code;
 }
 
-static int fetch(struct context *context, struct io_event *out_event)
+static int fetch(struct write_context *context, struct io_event *out_event)
 {
     struct io_uring_cqe *done = NULL;
     int code = wait_for_ring(context, &done);

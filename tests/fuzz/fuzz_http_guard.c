@@ -23,7 +23,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     struct slice host = slice_from(data, (size_t)(newline - data));
     struct slice authorization = slice_from(newline + 1, len - host.len - 1);
-    struct guard guard = {.password = {.len = 1, .bytes = "p"}, .hosts = "a.example,b.example."};
+    struct http_guard guard = {.password = {.len = 1, .bytes = "p"},
+                               .hosts = "a.example,b.example."};
     enum guard_verdict verdict = guard_validate(&guard, host, authorization);
     if (verdict != GUARD_VERDICT_FOREIGN_HOST) {
         CHECK(host.base[0] == '[' || (host.base[0] >= '0' && host.base[0] <= '9') ||

@@ -39,7 +39,7 @@
 #define ANY_PORT       LOOPBACK "0"
 
 /* One node of the cluster and where its things are. */
-struct node {
+struct dev_node {
     unsigned number;
     char folder[PATH_MAX];
     char data[PATH_MAX];
@@ -66,7 +66,7 @@ struct dev {
     bool no_tls;
     bool redis;
     char program[PATH_MAX]; /* tenured */
-    struct node nodes[NODES_MAX];
+    struct dev_node nodes[NODES_MAX];
     unsigned count;
     uint64_t until_ns;
 };
@@ -79,21 +79,21 @@ static bool path_of(char *out, const char *folder, const char *name);
 static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
 static enum exit_code write_tokens(const struct dev *dev, const struct tenure_reply *reply);
-static bool node_start(struct dev *dev, struct node *node);
+static bool node_start(struct dev *dev, struct dev_node *node);
 static bool is_port_free(const char *address);
-static void node_run(const struct dev *dev, const struct node *node);
-static bool node_await(struct dev *dev, struct node *node);
-static bool node_is_running(struct node *node);
+static void node_run(const struct dev *dev, const struct dev_node *node);
+static bool node_await(struct dev *dev, struct dev_node *node);
+static bool node_is_running(struct dev_node *node);
 static bool cluster_await(struct dev *dev);
 static unsigned voters_of(struct dev *dev);
-static bool status_field(struct node *node, const char *name, char *out_text);
-static pid_t running_pid(const struct node *node);
-static pid_t filed_pid(const struct node *node);
+static bool status_field(struct dev_node *node, const char *name, char *out_text);
+static pid_t running_pid(const struct dev_node *node);
+static pid_t filed_pid(const struct dev_node *node);
 static size_t arguments_of(pid_t pid, char *out, size_t size);
-static void end_await(const struct node *node);
+static void end_await(const struct dev_node *node);
 static bool read_line(const char *path, char *out, size_t size);
 static bool write_line(const char *path, const char *line);
-static void show_log(const struct node *node);
+static void show_log(const struct dev_node *node);
 static void step_wait(void);
 static void show(const struct cli *cli, const struct dev *dev);
 static void print_export(const char *socket);
@@ -137,7 +137,7 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
         return EXIT_CODE_INTERNAL;
     }
     dev->until_ns = tenure_now_ns() + START_NS_MAX;
-    struct node *first = &dev->nodes[0];
+    struct dev_node *first = &dev->nodes[0];
     if (!node_start(dev, first) || !node_await(dev, first)) {
         return EXIT_CODE_UNAVAILABLE;
     }
@@ -177,7 +177,7 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
 static bool nodes_start(struct dev *dev, bool joining)
 {
     for (unsigned i = 1; i < dev->count; i++) {
-        struct node *node = &dev->nodes[i];
+        struct dev_node *node = &dev->nodes[i];
         if (node->joins == joining && !node_start(dev, node)) {
             return false;
         }
@@ -218,7 +218,7 @@ static enum exit_code write_tokens(const struct dev *dev, const struct tenure_re
         const struct tenure_field *field = &reply->fields[at];
         bool token = strcmp(field->name, "join_token") == 0 && field->text != NULL;
         for (unsigned i = 1; token && i < dev->count; i++) {
-            const struct node *node = &dev->nodes[i];
+            const struct dev_node *node = &dev->nodes[i];
             if (node->joins && !write_line(node->token_file, field->text)) {
                 return EXIT_CODE_INTERNAL;
             }
@@ -232,7 +232,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
 {
     unsigned stopped = 0;
     for (unsigned i = 0; i < NODES_MAX; i++) {
-        struct node *node = &dev->nodes[i];
+        struct dev_node *node = &dev->nodes[i];
         node->pid = node->number == 0 ? 0 : running_pid(node);
         if (node->pid != 0) {
             stopped++;
@@ -241,7 +241,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
     }
     uint64_t until_ns = tenure_now_ns() + STOP_NS_MAX;
     for (unsigned i = 0; i < NODES_MAX; i++) {
-        struct node *node = &dev->nodes[i];
+        struct dev_node *node = &dev->nodes[i];
         while (node->pid != 0 && running_pid(node) == node->pid) {
             if (tenure_now_ns() >= until_ns) {
                 (void)kill(node->pid, SIGKILL);
@@ -283,7 +283,7 @@ static bool dev_open(struct dev *dev, const char *dir, bool create)
 
 static bool node_open(struct dev *dev, unsigned number, bool create)
 {
-    struct node *node = &dev->nodes[number - 1];
+    struct dev_node *node = &dev->nodes[number - 1];
     char name[16];
     (void)snprintf(name, sizeof name, "%u", number);
     if (!path_of(node->folder, dev->dir, name) || !path_of(node->data, node->folder, "data") ||
@@ -350,7 +350,7 @@ bool find_program(char *out)
 }
 
 /* In the background, unless it runs already. */
-static bool node_start(struct dev *dev, struct node *node)
+static bool node_start(struct dev *dev, struct dev_node *node)
 {
     node->pid = running_pid(node);
     if (node->pid != 0) {
@@ -407,7 +407,7 @@ static bool is_port_free(const char *address)
 }
 
 /* In the child: becomes the node, away from terminal and descriptors of ours. */
-__attribute__((noreturn)) static void node_run(const struct dev *dev, const struct node *node)
+__attribute__((noreturn)) static void node_run(const struct dev *dev, const struct dev_node *node)
 {
     (void)setsid();
     (void)signal(SIGPIPE, SIG_DFL);
@@ -427,7 +427,7 @@ __attribute__((noreturn)) static void node_run(const struct dev *dev, const stru
 }
 
 /* Until it answers; then its addresses are known. */
-static bool node_await(struct dev *dev, struct node *node)
+static bool node_await(struct dev *dev, struct dev_node *node)
 {
     char address[TEXT_LEN_MAX];
     while (!status_field(node, "address", address)) {
@@ -458,7 +458,7 @@ static bool node_await(struct dev *dev, struct node *node)
            (!dev->redis || write_line(node->redis_file, node->redis));
 }
 
-static bool node_is_running(struct node *node)
+static bool node_is_running(struct dev_node *node)
 {
     int status = 0;
     if (node->child && waitpid(node->pid, &status, WNOHANG) == node->pid) {
@@ -476,7 +476,7 @@ static bool cluster_await(struct dev *dev)
 {
     unsigned wanted = dev->count >= VOTERS_WANTED ? VOTERS_WANTED : 1;
     for (unsigned i = 0; i < dev->count;) {
-        struct node *node = &dev->nodes[i];
+        struct dev_node *node = &dev->nodes[i];
         char ready[TEXT_LEN_MAX];
         if (status_field(node, "ready", ready) && strcmp(ready, "yes") == 0) {
             i++;
@@ -520,7 +520,7 @@ static unsigned voters_of(struct dev *dev)
 }
 
 /* A field of the node's status as text, a flag as yes or no. */
-static bool status_field(struct node *node, const char *name, char *out_text)
+static bool status_field(struct dev_node *node, const char *name, char *out_text)
 {
     struct tenure_reply *reply = NULL;
     bool found = false;
@@ -540,7 +540,7 @@ static bool status_field(struct node *node, const char *name, char *out_text)
 }
 
 /* The pid that the node's file names, if that process runs on our data directory; else 0. */
-static pid_t running_pid(const struct node *node)
+static pid_t running_pid(const struct dev_node *node)
 {
     char arguments[4 * PATH_MAX];
     pid_t pid = filed_pid(node);
@@ -554,7 +554,7 @@ static pid_t running_pid(const struct node *node)
 }
 
 /* What stands in the node's file; 0: nothing. */
-static pid_t filed_pid(const struct node *node)
+static pid_t filed_pid(const struct dev_node *node)
 {
     char line[32];
     uint64_t pid = 0;
@@ -579,7 +579,7 @@ static size_t arguments_of(pid_t pid, char *out, size_t size)
 
 /* A process that was killed gives up its memory first and its lock on the data directory last: wait
  * for what is in between, but not for ever, since nobody may be there to collect it. */
-static void end_await(const struct node *node)
+static void end_await(const struct dev_node *node)
 {
     char first[2];
     pid_t pid = filed_pid(node);
@@ -620,7 +620,7 @@ static bool write_line(const char *path, const char *line)
 }
 
 /* Its last lines, as far as one buffer holds them. */
-static void show_log(const struct node *node)
+static void show_log(const struct dev_node *node)
 {
     char tail[2048];
     FILE *file = fopen(node->log, "re");
@@ -652,7 +652,7 @@ static void show(const struct cli *cli, const struct dev *dev)
 {
     json_t *nodes = cli->options.json ? json_array() : NULL;
     for (unsigned i = 0; i < dev->count; i++) {
-        const struct node *node = &dev->nodes[i];
+        const struct dev_node *node = &dev->nodes[i];
         if (nodes == NULL) {
             printf("node %u: socket ", node->number);
             print_text(stdout, node->socket);

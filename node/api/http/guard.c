@@ -11,12 +11,12 @@
 #define SCHEME_LEN   (sizeof SCHEME - 1)
 #define USER_LEN_MAX 256u
 
-static bool is_own_host(const struct guard *guard, struct slice host);
+static bool is_own_host(const struct http_guard *guard, struct slice host);
 static bool is_listed(const char *hosts, const char *name);
 static size_t len_without_root(const char *name, size_t len);
-static bool knows_password(const struct guard *guard, struct slice authorization);
+static bool knows_password(const struct http_guard *guard, struct slice authorization);
 
-enum guard_verdict guard_validate(const struct guard *guard, struct slice host,
+enum guard_verdict guard_validate(const struct http_guard *guard, struct slice host,
                                   struct slice authorization)
 {
     if (guard->password.len == 0 && !guard->is_loopback) {
@@ -32,7 +32,7 @@ enum guard_verdict guard_validate(const struct guard *guard, struct slice host,
 }
 
 /* The port says nothing: tunnels and proxies change it, and browsers leave out 80 and 443. */
-static bool is_own_host(const struct guard *guard, struct slice host)
+static bool is_own_host(const struct http_guard *guard, struct slice host)
 {
     struct endpoint endpoint;
     if (endpoint_parse(host, &endpoint) != STATUS_OK) {
@@ -70,7 +70,7 @@ static size_t len_without_root(const char *name, size_t len)
     return len > 0 && name[len - 1] == '.' ? len - 1 : len;
 }
 
-static bool knows_password(const struct guard *guard, struct slice authorization)
+static bool knows_password(const struct http_guard *guard, struct slice authorization)
 {
     const char *text = (const char *)authorization.base;
     if (authorization.len <= SCHEME_LEN || strncasecmp(text, SCHEME, SCHEME_LEN) != 0) {

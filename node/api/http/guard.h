@@ -8,7 +8,7 @@
 
 #include "node/config/password.h"
 
-struct guard {
+struct http_guard {
     struct password password; /* zeroed: none */
     bool is_loopback;         /* the server listens on this machine only */
     const char *hosts;        /* borrowed; further names, separated by commas */
@@ -22,7 +22,7 @@ enum guard_verdict {
 };
 
 /* The values of the headers Host and Authorization; empty where one is absent. */
-enum guard_verdict guard_validate(const struct guard *guard, struct slice host,
+enum guard_verdict guard_validate(const struct http_guard *guard, struct slice host,
                                   struct slice authorization);
 
 #endif

@@ -60,7 +60,7 @@ struct http {
     struct loop_timer *timer;
     int listen_fd;
     char address[ADDRESS_TEXT_LEN];
-    struct guard guard;
+    struct http_guard guard;
     uint32_t connections_max;
     uint64_t request_ns;
     struct http_route routes[HTTP_ROUTES_MAX];

@@ -19,18 +19,18 @@
 _Static_assert(RESP_DIGEST_LEN == DIGEST_SHA1_HEX_LEN, "a script is known by its SHA-1");
 
 /* A command as it is being run. */
-struct run {
+struct command_run {
     struct resp_caller *caller;
     struct resp_writer *writer;
-    const struct spec *spec;
+    const struct command_spec *spec;
     const struct slice *args; /* behind the name */
     uint32_t count;
     struct resp_action *action;
 };
 
-struct spec {
+struct command_spec {
     const char *name;
-    bool (*run)(const struct run *run); /* returns as resp_command_run */
+    bool (*run)(const struct command_run *run); /* returns as resp_command_run */
     uint32_t count_min;
     uint32_t count_max;
     const char *usage; /* NULL: a command of the connection */
@@ -38,37 +38,37 @@ struct spec {
     bool before_auth;
 };
 
-static bool run_set(const struct run *run);
-static bool run_keyed(const struct run *run);
-static bool run_scan(const struct run *run);
-static bool run_evalsha(const struct run *run);
-static bool run_eval(const struct run *run);
-static bool run_script(const struct run *run);
-static bool run_hello(const struct run *run);
-static bool run_auth(const struct run *run);
-static bool run_select(const struct run *run);
-static bool run_ping(const struct run *run);
-static bool run_quit(const struct run *run);
-static bool run_client(const struct run *run);
-static bool run_info(const struct run *run);
-static bool run_role(const struct run *run);
+static bool run_set(const struct command_run *run);
+static bool run_keyed(const struct command_run *run);
+static bool run_scan(const struct command_run *run);
+static bool run_evalsha(const struct command_run *run);
+static bool run_eval(const struct command_run *run);
+static bool run_script(const struct command_run *run);
+static bool run_hello(const struct command_run *run);
+static bool run_auth(const struct command_run *run);
+static bool run_select(const struct command_run *run);
+static bool run_ping(const struct command_run *run);
+static bool run_quit(const struct command_run *run);
+static bool run_client(const struct command_run *run);
+static bool run_info(const struct command_run *run);
+static bool run_role(const struct command_run *run);
 static bool is_master(const struct resp_caller *caller);
-static const struct spec *find_spec(struct slice name);
-static bool parse_script(const struct run *run, const struct resp_row *row);
-static bool read_script_arg(const struct run *run, char letter, struct slice arg);
-static const struct resp_row *find_script(const struct run *run, struct slice text,
+static const struct command_spec *find_spec(struct slice name);
+static bool parse_script(const struct command_run *run, const struct resp_row *row);
+static bool read_script_arg(const struct command_run *run, char letter, struct slice arg);
+static const struct resp_row *find_script(const struct command_run *run, struct slice text,
                                           char out_digest[RESP_DIGEST_LEN]);
-static bool read_ttl(const struct run *run, struct slice arg, uint64_t unit_ms);
-static bool authenticate(const struct run *run, struct slice user, struct slice password);
+static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t unit_ms);
+static bool authenticate(const struct command_run *run, struct slice user, struct slice password);
 static bool is_plain_word(struct slice name);
 static bool refuse_command(struct resp_caller *caller, struct slice name);
-static bool refuse_usage(const struct run *run);
-static bool refuse_with(const struct run *run, const char *error);
+static bool refuse_usage(const struct command_run *run);
+static bool refuse_with(const struct command_run *run, const char *error);
 
 #define ANY (RESP_ARGS_MAX - 1)
 
 /* The most frequent first. */
-static const struct spec specs[] = {
+static const struct command_spec specs[] = {
     {"set", run_set, 2, ANY, .usage = USAGE_SET, .verb = RESP_VERB_SET_NX},
     {"evalsha", run_evalsha, 2, ANY, .usage = "EVALSHA sha1 1 key value ..."},
     {"get", run_keyed, 1, 1, .usage = "GET key", .verb = RESP_VERB_GET},
@@ -95,8 +95,8 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
                       struct resp_action *out_action)
 {
     CHECK(command->count > 0);
-    const struct spec *spec = find_spec(command->args[0]);
-    const struct run run = {
+    const struct command_spec *spec = find_spec(command->args[0]);
+    const struct command_run run = {
         .caller = caller,
         .writer = &caller->writer,
         .spec = spec,
@@ -117,7 +117,7 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
     return spec->run(&run);
 }
 
-static bool run_set(const struct run *run)
+static bool run_set(const struct command_run *run)
 {
     bool if_absent = false;
     const struct slice *ttl = NULL;
@@ -146,14 +146,14 @@ static bool run_set(const struct run *run)
 }
 
 /* A key, and maybe a value. */
-static bool run_keyed(const struct run *run)
+static bool run_keyed(const struct command_run *run)
 {
     run->action->key = run->args[0];
     run->action->value = run->count > 1 ? run->args[1] : (struct slice){0};
     return true;
 }
 
-static bool run_scan(const struct run *run)
+static bool run_scan(const struct command_run *run)
 {
     struct resp_action *reconfig = run->action;
     reconfig->value = slice_text("*");
@@ -170,21 +170,21 @@ static bool run_scan(const struct run *run)
     return fine || refuse_usage(run);
 }
 
-static bool run_evalsha(const struct run *run)
+static bool run_evalsha(const struct command_run *run)
 {
     const struct resp_row *row = resp_scripts_find(&run->caller->shared->scripts, run->args[0]);
     return row != NULL ? parse_script(run, row)
                        : refuse_with(run, "NOSCRIPT No matching script. Please use EVAL.");
 }
 
-static bool run_eval(const struct run *run)
+static bool run_eval(const struct command_run *run)
 {
     char digest[RESP_DIGEST_LEN];
     const struct resp_row *row = find_script(run, run->args[0], digest);
     return row != NULL && parse_script(run, row);
 }
 
-static bool run_script(const struct run *run)
+static bool run_script(const struct command_run *run)
 {
     char digest[RESP_DIGEST_LEN];
     if (resp_is(run->args[0], "exists")) {
@@ -220,7 +220,7 @@ static void put_hello(const struct resp_caller *caller, struct resp_writer *writ
     resp_put_array(writer, 0);
 }
 
-static bool run_hello(const struct run *run)
+static bool run_hello(const struct command_run *run)
 {
     uint64_t version = run->writer->resp3 ? 3 : 2;
     if (run->count > 0 && !resp_number(run->args[0], &version)) {
@@ -251,7 +251,7 @@ static bool run_hello(const struct run *run)
     return false;
 }
 
-static bool run_auth(const struct run *run)
+static bool run_auth(const struct command_run *run)
 {
     if (run->count == 1 && run->caller->shared->password == NULL) {
         return refuse_with(run, "ERR AUTH <password> called without any password configured for "
@@ -264,7 +264,7 @@ static bool run_auth(const struct run *run)
     return false;
 }
 
-static bool run_select(const struct run *run)
+static bool run_select(const struct command_run *run)
 {
     uint64_t database = 0;
     if (!resp_number(run->args[0], &database) || database >= RESP_DATABASES) {
@@ -275,7 +275,7 @@ static bool run_select(const struct run *run)
     return false;
 }
 
-static bool run_ping(const struct run *run)
+static bool run_ping(const struct command_run *run)
 {
     if (run->count == 0) {
         resp_put_status(run->writer, "PONG");
@@ -285,7 +285,7 @@ static bool run_ping(const struct run *run)
     return false;
 }
 
-static bool run_quit(const struct run *run)
+static bool run_quit(const struct command_run *run)
 {
     run->caller->quit = true;
     resp_put_status(run->writer, "OK");
@@ -293,7 +293,7 @@ static bool run_quit(const struct run *run)
 }
 
 /* Nothing shows the names, so they are not kept. Clients try other subcommands and go on at ERR. */
-static bool run_client(const struct run *run)
+static bool run_client(const struct command_run *run)
 {
     bool names = run->count == 2 && resp_is(run->args[0], "setname");
     bool informs = run->count == 3 && resp_is(run->args[0], "setinfo") &&
@@ -310,7 +310,7 @@ static bool run_client(const struct run *run)
     return false;
 }
 
-static bool run_info(const struct run *run)
+static bool run_info(const struct command_run *run)
 {
     char text[256];
     (void)snprintf(text, sizeof text,
@@ -323,7 +323,7 @@ static bool run_info(const struct run *run)
     return false;
 }
 
-static bool run_role(const struct run *run)
+static bool run_role(const struct command_run *run)
 {
     if (is_master(run->caller)) {
         resp_put_array(run->writer, 3);
@@ -348,7 +348,7 @@ static bool is_master(const struct resp_caller *caller)
     return caller->shared->is_serving(caller->shared->serving_ctx);
 }
 
-static const struct spec *find_spec(struct slice name)
+static const struct command_spec *find_spec(struct slice name)
 {
     for (size_t i = 0; i < sizeof specs / sizeof specs[0]; i++) {
         if (resp_is(name, specs[i].name)) {
@@ -359,7 +359,7 @@ static const struct spec *find_spec(struct slice name)
 }
 
 /* The arguments are the script, the number of keys, the key, the value, and those of the row. */
-static bool parse_script(const struct run *run, const struct resp_row *row)
+static bool parse_script(const struct command_run *run, const struct resp_row *row)
 {
     size_t more_count = strlen(row->args);
     if (!resp_is(run->args[1], "1") || run->count != 4 + more_count) {
@@ -380,7 +380,7 @@ static bool parse_script(const struct run *run, const struct resp_row *row)
     return true;
 }
 
-static bool read_script_arg(const struct run *run, char letter, struct slice arg)
+static bool read_script_arg(const struct command_run *run, char letter, struct slice arg)
 {
     struct resp_action *reconfig = run->action;
     if (letter == 't') {
@@ -401,7 +401,7 @@ static bool read_script_arg(const struct run *run, char letter, struct slice arg
 }
 
 /* NULL: the refusal is written. */
-static const struct resp_row *find_script(const struct run *run, struct slice text,
+static const struct resp_row *find_script(const struct command_run *run, struct slice text,
                                           char out_digest[RESP_DIGEST_LEN])
 {
     digest_sha1_hex(text, out_digest);
@@ -418,7 +418,7 @@ static const struct resp_row *find_script(const struct run *run, struct slice te
 }
 
 /* A TTL is made longer where it is too short, but never cut: a lock that ends early is broken. */
-static bool read_ttl(const struct run *run, struct slice arg, uint64_t unit_ms)
+static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t unit_ms)
 {
     uint64_t number = 0;
     bool adds = run->action->verb == RESP_VERB_EXTEND;
@@ -431,7 +431,7 @@ static bool read_ttl(const struct run *run, struct slice arg, uint64_t unit_ms)
 }
 
 /* There is one user. False: the refusal is written, and the connection stays what it was. */
-static bool authenticate(const struct run *run, struct slice user, struct slice password)
+static bool authenticate(const struct command_run *run, struct slice user, struct slice password)
 {
     struct resp_shared *shared = run->caller->shared;
     bool matches = shared->password == NULL || password_matches(shared->password, password);
@@ -467,7 +467,7 @@ static bool refuse_command(struct resp_caller *caller, struct slice name)
     return false;
 }
 
-static bool refuse_usage(const struct run *run)
+static bool refuse_usage(const struct command_run *run)
 {
     if (run->spec->usage != NULL) {
         resp_put_error(run->writer, "INVALID Tenure offers this command only as %s",
@@ -480,7 +480,7 @@ static bool refuse_usage(const struct run *run)
 }
 
 /* Always false, for the sake of the conditions above. */
-static bool refuse_with(const struct run *run, const char *error)
+static bool refuse_with(const struct command_run *run, const char *error)
 {
     resp_put_error(run->writer, "%s", error);
     return false;

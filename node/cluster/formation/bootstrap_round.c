@@ -12,7 +12,7 @@
 
 #define ROUND_NS (2 * NS_PER_S) /* as long as a link may be silent */
 
-struct listing {
+struct listed_node {
     struct bootstrap_round *round;
     struct endpoint endpoint;
     struct resolver *resolver;                /* NULL: it is an address */
@@ -34,17 +34,17 @@ struct bootstrap_round {
     bool asking;
     bool lacked_lookup;
     struct buf question;
-    struct listing entries[BOOTSTRAP_MEMBERS_MAX];
+    struct listed_node entries[BOOTSTRAP_MEMBERS_MAX];
     unsigned count;
 };
 
 static void on_timer(void *ctx, uint64_t now_ns);
 static void ask(struct bootstrap_round *round, unsigned idx);
-static struct address choose_address(const struct listing *entry, bool answered);
+static struct address choose_address(const struct listed_node *entry, bool answered);
 static void end_if_answered(struct bootstrap_round *round);
 static void on_reply(void *ctx, enum status status, struct slice reply);
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why);
-static void hang_up(struct listing *entry);
+static void hang_up(struct listed_node *entry);
 
 struct bootstrap_round *bootstrap_round_create(struct context *context,
                                                const struct tls_secret *secret,
@@ -60,7 +60,7 @@ struct bootstrap_round *bootstrap_round_create(struct context *context,
     round->timer = loop_timer_create(context->loop, on_timer, round);
     buf_init(&round->question, LINK_FRAME_HELLO_LEN_MAX);
     for (unsigned i = 0; i < round->count; i++) {
-        struct listing *entry = &round->entries[i];
+        struct listed_node *entry = &round->entries[i];
         entry->round = round;
         buf_init(&entry->reply, BOOTSTRAP_RECORD_LEN_MAX);
         enum status st = endpoint_parse(slice_text(context->config.join[i]), &entry->endpoint);
@@ -99,7 +99,7 @@ enum bootstrap_answer bootstrap_round_answer(const struct bootstrap_round *round
                                              struct bootstrap_record_report *out_report)
 {
     CHECK(idx < round->count);
-    const struct listing *entry = &round->entries[idx];
+    const struct listed_node *entry = &round->entries[idx];
     if (entry->reply.len == 0) {
         return entry->failure;
     }
@@ -112,7 +112,7 @@ void bootstrap_round_close(struct bootstrap_round *round)
 {
     loop_timer_destroy(round->timer);
     for (unsigned i = 0; i < round->count; i++) {
-        struct listing *entry = &round->entries[i];
+        struct listed_node *entry = &round->entries[i];
         hang_up(entry);
         credentials_wipe(&entry->reply);
         if (entry->resolver != NULL) {
@@ -145,7 +145,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
 
 static void ask(struct bootstrap_round *round, unsigned idx)
 {
-    struct listing *entry = &round->entries[idx];
+    struct listed_node *entry = &round->entries[idx];
     bool answered = entry->reply.len > 0;
     credentials_wipe(&entry->reply);
     buf_init(&entry->reply, BOOTSTRAP_RECORD_LEN_MAX);
@@ -173,7 +173,7 @@ static void ask(struct bootstrap_round *round, unsigned idx)
 }
 
 /* Of the addresses of a name: the one that has answered, or else the next. */
-static struct address choose_address(const struct listing *entry, bool answered)
+static struct address choose_address(const struct listed_node *entry, bool answered)
 {
     for (unsigned i = 0; i < entry->found_count; i++) {
         if (address_equal(&entry->found[i], &entry->address)) {
@@ -195,7 +195,7 @@ static void end_if_answered(struct bootstrap_round *round)
 
 static void on_reply(void *ctx, enum status status, struct slice reply)
 {
-    struct listing *entry = ctx;
+    struct listed_node *entry = ctx;
     buf_append(&entry->reply, reply.base, reply.len);
     entry->failure = status == STATUS_IO       ? BOOTSTRAP_ANSWER_SILENT
                      : status == STATUS_DENIED ? BOOTSTRAP_ANSWER_OTHER_SECRET
@@ -206,7 +206,7 @@ static void on_reply(void *ctx, enum status status, struct slice reply)
 
 static void on_found(void *ctx, const struct address *found, unsigned count, const char *why)
 {
-    struct listing *entry = ctx;
+    struct listed_node *entry = ctx;
     (void)why; /* dns.c logs it */
     CHECK(count <= RESOLVER_FOUND_MAX);
     for (unsigned i = 0; i < count; i++) {
@@ -216,7 +216,7 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
     entry->looked_up = true;
 }
 
-static void hang_up(struct listing *entry)
+static void hang_up(struct listed_node *entry)
 {
     if (entry->inquiry != NULL) {
         inquiry_close(entry->inquiry);

@@ -30,11 +30,11 @@ static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns);
 static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns);
 static bool links_speak(const struct swim *swim);
 static void ask_next(struct swim *swim, uint64_t now_ns);
-static struct entry *relinked(const struct swim *swim);
-static struct entry *successor_due(struct swim *swim);
-static struct entry *next_in_order(struct swim *swim);
+static struct swim_entry *relinked(const struct swim *swim);
+static struct swim_entry *successor_due(struct swim *swim);
+static struct swim_entry *next_in_order(struct swim *swim);
 static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns);
-static struct entry *anybody(struct swim *swim, bool dead);
+static struct swim_entry *anybody(struct swim *swim, bool dead);
 static void send_news(struct swim *swim);
 static void exchange(struct swim *swim, uint64_t now_ns);
 static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect);
@@ -107,7 +107,7 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
                                   rumour.state != MEMBER_STATE_ALIVE);
         swim_believe(swim, &rumour, now_ns);
     }
-    struct entry *from = swim_entry(swim, from_id);
+    struct swim_entry *from = swim_entry(swim, from_id);
     if (suspected && from != NULL) { /* also when that was refuted: the answer was lost then */
         from->knows_us = false;
         swim_send(swim, from_id, PACKET_TYPE_NEWS, 0, 0);
@@ -130,7 +130,7 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
 
 void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
 {
-    struct entry *entry = swim_entry(swim, id);
+    struct swim_entry *entry = swim_entry(swim, id);
     if (entry == NULL || entry->member.link == link) {
         return;
     }
@@ -194,7 +194,7 @@ void swim_tick(struct swim *swim, uint64_t now_ns)
         send_news(swim);
     }
     if (now_ns >= swim->revive_ns) {
-        struct entry *dead = anybody(swim, true);
+        struct swim_entry *dead = anybody(swim, true);
         swim->revive_ns = dead == NULL ? UINT64_MAX : now_ns + SWIM_REVIVE_NS;
         if (dead != NULL && dead->member.link == SWIM_LINK_UP) {
             swim->exchange_id = dead->member.id;
@@ -228,7 +228,7 @@ bool swim_next_effect(struct swim *swim, uint64_t now_ns, struct swim_effect *ou
     if (next_packet(swim, now_ns, out_effect)) {
         return true;
     }
-    const struct entry *entry = swim_entry(swim, swim->exchange_id);
+    const struct swim_entry *entry = swim_entry(swim, swim->exchange_id);
     swim->exchange_id = 0;
     if (entry != NULL) {
         out_effect->kind = SWIM_EFFECT_KIND_EXCHANGE;
@@ -240,7 +240,7 @@ bool swim_next_effect(struct swim *swim, uint64_t now_ns, struct swim_effect *ou
         return false;
     }
     out_effect->kind = SWIM_EFFECT_KIND_CHANGED;
-    out_effect->member = &CONTAINER_OF(link, struct entry, changed)->member;
+    out_effect->member = &CONTAINER_OF(link, struct swim_entry, changed)->member;
     return true;
 }
 
@@ -266,7 +266,7 @@ const struct swim_member *swim_find(const struct swim *swim, uint64_t id)
     if (id == swim->self.member.id) {
         return &swim->self.member;
     }
-    const struct entry *entry = swim_entry(swim, id);
+    const struct swim_entry *entry = swim_entry(swim, id);
     return entry == NULL ? NULL : &entry->member;
 }
 
@@ -280,7 +280,7 @@ void swim_stats(const struct swim *swim, struct swim_stats *out_stats)
 
 static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *packet)
 {
-    struct entry *subject = swim_entry(swim, packet->subject_id);
+    struct swim_entry *subject = swim_entry(swim, packet->subject_id);
     if (from_id == packet->subject_id && subject != NULL) {
         subject->member.answers = true;
         subject->misses = 0;
@@ -311,7 +311,7 @@ static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *p
 static void take_ask(struct swim *swim, uint64_t from_id, const struct packet *packet,
                      uint64_t now_ns)
 {
-    struct entry *subject = swim_entry(swim, packet->subject_id);
+    struct swim_entry *subject = swim_entry(swim, packet->subject_id);
     if (subject == NULL) {
         return;
     }
@@ -366,7 +366,7 @@ static void probes_turn(struct swim *swim, uint64_t now_ns)
 static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe)
 {
     uint64_t wait_ns = SWIM_DIRECT_NS + (probe->asked_others ? SWIM_INDIRECT_NS : 0);
-    const struct entry *subject = swim_entry(swim, probe->subject_id);
+    const struct swim_entry *subject = swim_entry(swim, probe->subject_id);
     return probe->start_ns + wait_ns * swim_suspicion_timeout_ns(swim, subject);
 }
 
@@ -374,7 +374,7 @@ static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe
  * of them: where hardly anybody does, chance alone would find it suspect again and again. */
 static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns)
 {
-    struct entry *subject = swim_entry(swim, probe->subject_id);
+    struct swim_entry *subject = swim_entry(swim, probe->subject_id);
     if (subject != NULL && ++subject->misses >= MISSES_MAX) {
         subject->member.answers = false;
     }
@@ -399,7 +399,7 @@ static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns)
 
 static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
 {
-    struct entry *subject = swim_entry(swim, probe->subject_id);
+    struct swim_entry *subject = swim_entry(swim, probe->subject_id);
     bool received_any = false;
     for (uint32_t i = 0; i < swim->count && !received_any; i++) {
         received_any =
@@ -424,7 +424,7 @@ static bool links_speak(const struct swim *swim)
 {
     bool speak = true;
     for (uint32_t i = 0; i < swim->count && speak; i++) {
-        const struct entry *entry = swim->entries[i];
+        const struct swim_entry *entry = swim->entries[i];
         bool known = (entry->misses == 0 && entry->member.answers) || entry->misses >= MISSES_MAX;
         speak = entry->member.state == MEMBER_STATE_DEAD ||
                 (entry->member.link == SWIM_LINK_UP && known);
@@ -434,7 +434,7 @@ static bool links_speak(const struct swim *swim)
 
 static void ask_next(struct swim *swim, uint64_t now_ns)
 {
-    struct entry *entry = swim_entry(swim, swim->urgent_id);
+    struct swim_entry *entry = swim_entry(swim, swim->urgent_id);
     swim->urgent_id = 0;
     if (entry == NULL) {
         entry = relinked(swim);
@@ -452,11 +452,11 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
 
 /* One whose link is back counts as reached by TCP only until it answers, and its turn may be two
  * rounds away. Those that were asked least come first. */
-static struct entry *relinked(const struct swim *swim)
+static struct swim_entry *relinked(const struct swim *swim)
 {
-    struct entry *found = NULL;
+    struct swim_entry *found = NULL;
     for (uint32_t i = 0; i < swim->count; i++) {
-        struct entry *entry = swim->entries[i];
+        struct swim_entry *entry = swim->entries[i];
         if (entry->member.link == SWIM_LINK_UP && !entry->member.answers &&
             entry->member.state != MEMBER_STATE_DEAD &&
             entry->misses < (found != NULL ? found->misses : MISSES_MAX)) {
@@ -469,26 +469,26 @@ static struct entry *relinked(const struct swim *swim)
 /* Among many, chance leaves one member in 150 unasked by anybody for five periods. So every other
  * question goes to the next one by id, unless a link watches it: each has somebody who misses it
  * within two. Who hears nobody has all to ask, and no turn to spend on the same one twice. */
-static struct entry *successor_due(struct swim *swim)
+static struct swim_entry *successor_due(struct swim *swim)
 {
     swim->successors_turn = !swim->successors_turn;
     if (!swim->successors_turn || swim->health > 0 || swim_count(swim) < SWIM_RING_MEMBERS_MIN) {
         return NULL;
     }
-    struct entry *successor = swim_successor(swim);
+    struct swim_entry *successor = swim_successor(swim);
     return successor != NULL && successor->member.link != SWIM_LINK_UP ? successor : NULL;
 }
 
 /* Each once, in an order that is drawn anew each time around: so nobody waits longer than two
  * rounds (SWIM, section 4.3). */
-static struct entry *next_in_order(struct swim *swim)
+static struct swim_entry *next_in_order(struct swim *swim)
 {
     for (uint32_t tries = 0; tries <= swim->count; tries++) {
         if (swim->order_at >= swim->count) {
             swim->order_at = 0;
             for (uint32_t i = swim->count; i > 1; i--) {
                 uint32_t k = (uint32_t)rng_below(&swim->rng, i);
-                struct entry *moved = swim->order[i - 1];
+                struct swim_entry *moved = swim->order[i - 1];
                 swim->order[i - 1] = swim->order[k];
                 swim->order[k] = moved;
             }
@@ -510,20 +510,20 @@ static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns)
     struct list *after;
     LIST_FOR_EACH(link, after, &swim->suspects)
     {
-        struct swim_member *member = &CONTAINER_OF(link, struct entry, suspect)->member;
+        struct swim_member *member = &CONTAINER_OF(link, struct swim_entry, suspect)->member;
         member->since_ns = min_u64(member->since_ns + late_ns, now_ns);
     }
 }
 
 /* A member by chance, from among the dead or the others. */
-static struct entry *anybody(struct swim *swim, bool dead)
+static struct swim_entry *anybody(struct swim *swim, bool dead)
 {
     if (swim->count == 0) {
         return NULL;
     }
     uint32_t start = (uint32_t)rng_below(&swim->rng, swim->count);
     for (uint32_t i = 0; i < swim->count; i++) {
-        struct entry *entry = swim->order[(start + i) % swim->count];
+        struct swim_entry *entry = swim->order[(start + i) % swim->count];
         if ((entry->member.state == MEMBER_STATE_DEAD) == dead) {
             return entry;
         }
@@ -536,7 +536,7 @@ static struct entry *anybody(struct swim *swim, bool dead)
 static void send_news(struct swim *swim)
 {
     for (unsigned i = 0; i < NEWS_RECEIVERS; i++) {
-        const struct entry *entry = anybody(swim, false);
+        const struct swim_entry *entry = anybody(swim, false);
         if (entry != NULL) {
             swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
         }
@@ -547,7 +547,7 @@ static void send_news(struct swim *swim)
 static void exchange(struct swim *swim, uint64_t now_ns)
 {
     swim_forget_old(swim, now_ns);
-    const struct entry *entry = anybody(swim, false);
+    const struct swim_entry *entry = anybody(swim, false);
     swim->exchange_id =
         entry == NULL || entry->member.link == SWIM_LINK_DOWN ? 0 : entry->member.id;
     bool early = swim->exchanges++ < EXCHANGES_EARLY;
@@ -561,7 +561,7 @@ static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *
         const struct parcel *parcel = &swim->parcels[swim->parcel_first];
         swim->parcel_first = (swim->parcel_first + 1) % PARCELS_MAX;
         swim->parcel_count--;
-        const struct entry *to = swim_entry(swim, parcel->to_id);
+        const struct swim_entry *to = swim_entry(swim, parcel->to_id);
         if (to == NULL) {
             continue;
         }
@@ -596,7 +596,7 @@ static void write_news(struct swim *swim, uint64_t now_ns)
     list_init(&sent);
     struct list *link;
     while ((link = list_first(&swim->news)) != NULL) {
-        struct entry *entry = CONTAINER_OF(link, struct entry, news);
+        struct swim_entry *entry = CONTAINER_OF(link, struct swim_entry, news);
         struct rumour rumour =
             swim_rumour_of(entry, entry->member.state == MEMBER_STATE_ALIVE, now_ns);
         if (!packet_write_rumour(&rumour, &swim->bytes)) {

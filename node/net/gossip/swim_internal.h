@@ -16,7 +16,7 @@
 #define SWIM_REVIVE_NS (500 * NS_PER_MS) /* between the dead who are asked whether they are */
 
 /* A member and what this node does about it. */
-struct entry {
+struct swim_entry {
     struct swim_member member;
     struct list news; /* linked while there is something to tell of it */
     uint8_t transmits_left;
@@ -50,10 +50,10 @@ struct parcel {
 };
 
 struct swim {
-    struct entry self;
-    struct entry **entries; /* all but this node, by id */
+    struct swim_entry self;
+    struct swim_entry **entries; /* all but this node, by id */
     uint32_t count;
-    struct entry **order; /* in which they are asked; shuffled each time around */
+    struct swim_entry **order; /* in which they are asked; shuffled each time around */
     uint32_t order_at;
     bool successors_turn; /* to be asked, in this period */
     uint64_t urgent_id;   /* to be asked next: its link broke */
@@ -87,10 +87,10 @@ struct swim {
 
 void swim_members_init(struct swim *swim);
 void swim_members_deinit(struct swim *swim);
-struct entry *swim_entry(const struct swim *swim, uint64_t id);
+struct swim_entry *swim_entry(const struct swim *swim, uint64_t id);
 
 /* The next by id after this node that is alive, the lowest after the highest; NULL: none is. */
-struct entry *swim_successor(const struct swim *swim);
+struct swim_entry *swim_successor(const struct swim *swim);
 
 /* This node says something new of itself: that has to reach everybody, not only whom it is told to
  * by chance. */
@@ -103,7 +103,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
 void swim_introduce(struct swim *swim, const struct rumour *rumour);
 
 /* This node has asked in vain. */
-void swim_accuse(struct swim *swim, struct entry *entry, uint64_t now_ns);
+void swim_accuse(struct swim *swim, struct swim_entry *entry, uint64_t now_ns);
 
 /* Suspects whose time is over are dead. */
 void swim_expire_suspects(struct swim *swim, uint64_t now_ns);
@@ -113,15 +113,15 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns);
 
 /* How many times as long as usual to wait for a sign of it: longer while this node hears badly,
  * unless a broken link speaks for itself. */
-uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct entry *entry);
+uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct swim_entry *entry);
 
 /* It is heard by this node itself, so that others' doubts are theirs. */
-bool swim_has_recent_contact(const struct entry *entry, uint64_t now_ns);
+bool swim_has_recent_contact(const struct swim_entry *entry, uint64_t now_ns);
 
-struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_t now_ns);
+struct rumour swim_rumour_of(const struct swim_entry *entry, bool with_about, uint64_t now_ns);
 
 /* Tell everybody, beginning with whoever is written to next. */
-void swim_disseminate(struct swim *swim, struct entry *entry);
+void swim_disseminate(struct swim *swim, struct swim_entry *entry);
 
 /* Queues a packet; drops it if the queue is full. */
 void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,

@@ -21,19 +21,19 @@
 
 static uint32_t place_of(const struct swim *swim, uint64_t id);
 static void receive_own_rumour(struct swim *swim, const struct rumour *rumour);
-static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns);
-static struct entry *oldest_dead(const struct swim *swim, uint64_t now_ns);
-static void forget(struct swim *swim, struct entry *entry);
-static bool has_suspicions(const struct entry *entry);
-static void live(struct swim *swim, struct entry *entry, const struct rumour *rumour,
+static struct swim_entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns);
+static struct swim_entry *oldest_dead(const struct swim *swim, uint64_t now_ns);
+static void forget(struct swim *swim, struct swim_entry *entry);
+static bool has_suspicions(const struct swim_entry *entry);
+static void live(struct swim *swim, struct swim_entry *entry, const struct rumour *rumour,
                  uint64_t now_ns);
-static void suspect(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t now_ns);
-static void die(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t since_ns);
-static void date_death(struct entry *entry, const struct rumour *rumour, uint64_t now_ns);
-static void warn(struct swim *swim, struct entry *entry, const struct rumour *rumour);
-static void enter_state(struct swim *swim, struct entry *entry, enum member_state state,
+static void suspect(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uint64_t now_ns);
+static void die(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uint64_t since_ns);
+static void date_death(struct swim_entry *entry, const struct rumour *rumour, uint64_t now_ns);
+static void warn(struct swim *swim, struct swim_entry *entry, const struct rumour *rumour);
+static void enter_state(struct swim *swim, struct swim_entry *entry, enum member_state state,
                         uint64_t since_ns);
-static uint64_t suspicion_ns(const struct swim *swim, const struct entry *entry);
+static uint64_t suspicion_ns(const struct swim *swim, const struct swim_entry *entry);
 
 void swim_members_init(struct swim *swim)
 {
@@ -53,17 +53,17 @@ void swim_members_deinit(struct swim *swim)
     free(swim->order);
 }
 
-struct entry *swim_entry(const struct swim *swim, uint64_t id)
+struct swim_entry *swim_entry(const struct swim *swim, uint64_t id)
 {
     uint32_t at = place_of(swim, id);
     return at < swim->count && swim->entries[at]->member.id == id ? swim->entries[at] : NULL;
 }
 
-struct entry *swim_successor(const struct swim *swim)
+struct swim_entry *swim_successor(const struct swim *swim)
 {
     uint32_t start = place_of(swim, swim->self.member.id);
     for (uint32_t i = 0; i < swim->count; i++) {
-        struct entry *entry = swim->entries[(start + i) % swim->count];
+        struct swim_entry *entry = swim->entries[(start + i) % swim->count];
         if (entry->member.state == MEMBER_STATE_ALIVE) {
             return entry;
         }
@@ -77,7 +77,7 @@ void swim_know(struct swim *swim, uint64_t id, const struct member_about *about,
     if (id == 0 || id == swim->self.member.id || swim_entry(swim, id) != NULL) {
         return;
     }
-    struct entry *entry = meet(swim, id, now_ns);
+    struct swim_entry *entry = meet(swim, id, now_ns);
     if (entry != NULL) {
         entry->member.about = *about;
         entry->gone_ns = gone_s == 0 ? 0 : now_ns - gone_s * NS_PER_S;
@@ -103,7 +103,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
         receive_own_rumour(swim, rumour);
         return;
     }
-    struct entry *entry = swim_entry(swim, rumour->member_id);
+    struct swim_entry *entry = swim_entry(swim, rumour->member_id);
     bool met = entry == NULL;
     if (met) {
         /* Without its address nobody could ask whether it is true; and who has forgotten an old
@@ -149,7 +149,7 @@ static void copy_terms(struct member_about *about, const struct member_about *fr
 
 void swim_introduce(struct swim *swim, const struct rumour *rumour)
 {
-    struct entry *entry = swim_entry(swim, rumour->member_id);
+    struct swim_entry *entry = swim_entry(swim, rumour->member_id);
     if (entry == NULL || !rumour->has_about) {
         return;
     }
@@ -168,7 +168,7 @@ void swim_introduce(struct swim *swim, const struct rumour *rumour)
     }
 }
 
-void swim_accuse(struct swim *swim, struct entry *entry, uint64_t now_ns)
+void swim_accuse(struct swim *swim, struct swim_entry *entry, uint64_t now_ns)
 {
     if (entry->member.state != MEMBER_STATE_DEAD) {
         swim->stats.suspected += entry->member.state == MEMBER_STATE_ALIVE ? 1 : 0;
@@ -182,7 +182,7 @@ void swim_expire_suspects(struct swim *swim, uint64_t now_ns)
     struct list *after;
     LIST_FOR_EACH(link, after, &swim->suspects)
     {
-        struct entry *entry = CONTAINER_OF(link, struct entry, suspect);
+        struct swim_entry *entry = CONTAINER_OF(link, struct swim_entry, suspect);
         if (now_ns - entry->member.since_ns >= suspicion_ns(swim, entry)) {
             die(swim, entry, swim->self.member.id, entry->gone_ns != 0 ? entry->gone_ns : now_ns);
         }
@@ -194,7 +194,7 @@ uint64_t swim_next_expiry_ns(const struct swim *swim)
     uint64_t next_ns = UINT64_MAX;
     for (const struct list *link = swim->suspects.next; link != &swim->suspects;
          link = link->next) {
-        const struct entry *entry = CONTAINER_OF_CONST(link, struct entry, suspect);
+        const struct swim_entry *entry = CONTAINER_OF_CONST(link, struct swim_entry, suspect);
         next_ns = min_u64(next_ns, entry->member.since_ns + suspicion_ns(swim, entry));
     }
     return next_ns;
@@ -203,7 +203,7 @@ uint64_t swim_next_expiry_ns(const struct swim *swim)
 void swim_forget_old(struct swim *swim, uint64_t now_ns)
 {
     for (uint32_t i = swim->count; i > 0; i--) {
-        struct entry *entry = swim->entries[i - 1];
+        struct swim_entry *entry = swim->entries[i - 1];
         uint64_t after_s =
             node_id_is_ephemeral(entry->member.id) ? SWIM_FORGET_EPHEMERAL_S : SWIM_FORGET_S;
         if (entry->member.state == MEMBER_STATE_DEAD &&
@@ -213,18 +213,18 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns)
     }
 }
 
-uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct entry *entry)
+uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct swim_entry *entry)
 {
     return entry != NULL && entry->member.link == SWIM_LINK_DOWN ? 1 : 1 + swim->health;
 }
 
-bool swim_has_recent_contact(const struct entry *entry, uint64_t now_ns)
+bool swim_has_recent_contact(const struct swim_entry *entry, uint64_t now_ns)
 {
     return entry->member.link == SWIM_LINK_UP ||
            (entry->member.contacted && now_ns - entry->received_ns < RECEIVED_NS);
 }
 
-struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_t now_ns)
+struct rumour swim_rumour_of(const struct swim_entry *entry, bool with_about, uint64_t now_ns)
 {
     const struct swim_member *member = &entry->member;
     struct rumour rumour = {
@@ -243,7 +243,7 @@ struct rumour swim_rumour_of(const struct entry *entry, bool with_about, uint64_
     return rumour;
 }
 
-void swim_disseminate(struct swim *swim, struct entry *entry)
+void swim_disseminate(struct swim *swim, struct swim_entry *entry)
 {
     unsigned digits = 1;
     for (uint32_t count = swim->count + 1; count >= 10; count /= 10) {
@@ -297,16 +297,16 @@ static void receive_own_rumour(struct swim *swim, const struct rumour *rumour)
 }
 
 /* A new member, alive until somebody says otherwise; NULL when there is no room. */
-static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
+static struct swim_entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
 {
     if (swim->count + 1 == SWIM_MEMBERS_MAX) {
-        struct entry *oldest = oldest_dead(swim, now_ns);
+        struct swim_entry *oldest = oldest_dead(swim, now_ns);
         if (oldest == NULL) {
             return NULL;
         }
         forget(swim, oldest);
     }
-    struct entry *entry = xcalloc(1, sizeof *entry);
+    struct swim_entry *entry = xcalloc(1, sizeof *entry);
     entry->member = (struct swim_member){
         .id = id,
         .state = MEMBER_STATE_ALIVE,
@@ -330,11 +330,11 @@ static struct entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
     return entry;
 }
 
-static struct entry *oldest_dead(const struct swim *swim, uint64_t now_ns)
+static struct swim_entry *oldest_dead(const struct swim *swim, uint64_t now_ns)
 {
-    struct entry *oldest = NULL;
+    struct swim_entry *oldest = NULL;
     for (uint32_t i = 0; i < swim->count; i++) {
-        struct entry *entry = swim->entries[i];
+        struct swim_entry *entry = swim->entries[i];
         if (entry->member.state == MEMBER_STATE_DEAD &&
             (oldest == NULL ||
              now_ns - entry->member.since_ns > now_ns - oldest->member.since_ns)) {
@@ -344,7 +344,7 @@ static struct entry *oldest_dead(const struct swim *swim, uint64_t now_ns)
     return oldest;
 }
 
-static void forget(struct swim *swim, struct entry *entry)
+static void forget(struct swim *swim, struct swim_entry *entry)
 {
     uint32_t at = place_of(swim, entry->member.id);
     memmove(&swim->entries[at], &swim->entries[at + 1], (swim->count - at - 1) * sizeof entry);
@@ -363,13 +363,13 @@ static void forget(struct swim *swim, struct entry *entry)
 
 /* Whether there is more than one witness. One node that hears badly finds everybody dead; its word
  * alone makes suspects, who have the time to refute it. */
-static bool has_suspicions(const struct entry *entry)
+static bool has_suspicions(const struct swim_entry *entry)
 {
     return entry->unanswered || entry->member.link == SWIM_LINK_DOWN ||
            (entry->member.state == MEMBER_STATE_SUSPECT && entry->accuser_count > 1);
 }
 
-static void live(struct swim *swim, struct entry *entry, const struct rumour *rumour,
+static void live(struct swim *swim, struct swim_entry *entry, const struct rumour *rumour,
                  uint64_t now_ns)
 {
     struct swim_member *member = &entry->member;
@@ -398,7 +398,7 @@ static void live(struct swim *swim, struct entry *entry, const struct rumour *ru
 }
 
 /* Suspected for the first time, or by one more. */
-static void suspect(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t now_ns)
+static void suspect(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uint64_t now_ns)
 {
     bool first = entry->member.state == MEMBER_STATE_ALIVE;
     entry->accuser_count = first ? 0 : entry->accuser_count;
@@ -421,7 +421,7 @@ static void suspect(struct swim *swim, struct entry *entry, uint64_t by_id, uint
     swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
 }
 
-static void die(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t since_ns)
+static void die(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uint64_t since_ns)
 {
     entry->by_id = by_id;
     entry->knows_us = false;
@@ -434,7 +434,7 @@ static void die(struct swim *swim, struct entry *entry, uint64_t by_id, uint64_t
 
 /* Of one that is known to be dead: a later life has ended too, or the same one earlier than we
  * found. A mere suspicion says nothing new. */
-static void date_death(struct entry *entry, const struct rumour *rumour, uint64_t now_ns)
+static void date_death(struct swim_entry *entry, const struct rumour *rumour, uint64_t now_ns)
 {
     uint64_t age_ns = rumour->age_s * NS_PER_S;
     bool later_boot = rumour->incarnation > entry->member.incarnation;
@@ -447,7 +447,7 @@ static void date_death(struct entry *entry, const struct rumour *rumour, uint64_
 
 /* We hear it, others don't: it is told, and will refute that; and so is the other, to ask us the
  * next time. */
-static void warn(struct swim *swim, struct entry *entry, const struct rumour *rumour)
+static void warn(struct swim *swim, struct swim_entry *entry, const struct rumour *rumour)
 {
     if (entry->accused && entry->member.incarnation == rumour->incarnation) {
         return;
@@ -459,7 +459,7 @@ static void warn(struct swim *swim, struct entry *entry, const struct rumour *ru
     swim_send(swim, rumour->by_id, PACKET_TYPE_ACK, 0, entry->member.id);
 }
 
-static void enter_state(struct swim *swim, struct entry *entry, enum member_state state,
+static void enter_state(struct swim *swim, struct swim_entry *entry, enum member_state state,
                         uint64_t since_ns)
 {
     entry->member.state = state;
@@ -473,7 +473,7 @@ static void enter_state(struct swim *swim, struct entry *entry, enum member_stat
 
 /* Lifeguard, section IV.B: between the longest and the shortest time by the logarithm of how many
  * have confirmed it, of those who can be expected to. */
-static uint64_t suspicion_ns(const struct swim *swim, const struct entry *entry)
+static uint64_t suspicion_ns(const struct swim *swim, const struct swim_entry *entry)
 {
     static const uint64_t done_per_mille[ACCUSERS_MAX][ACCUSERS_MAX] = {
         {1000, 1000, 1000, 1000},

@@ -67,7 +67,8 @@ static struct slice without_blanks(struct slice text)
     return text;
 }
 
-static enum status refuse(struct certificate_why *out_why, enum status status, const char *why)
+static enum status refuse_token(struct certificate_why *out_why, enum status status,
+                                const char *why)
 {
     certificate_say(out_why, why);
     return status;
@@ -78,14 +79,14 @@ enum status join_token_read(struct slice text, struct join_token *out_token,
 {
     text = without_blanks(text);
     if (!slice_starts_with(text, slice_text(PREFIX))) {
-        return refuse(out_why, STATUS_MALFORMED, "a join token begins with " PREFIX);
+        return refuse_token(out_why, STATUS_MALFORMED, "a join token begins with " PREFIX);
     }
     text = slice_from(text.base + strlen(PREFIX), text.len - strlen(PREFIX));
     out_token->ephemeral = slice_starts_with(text, slice_text(EPHEMERAL));
     const char *version = out_token->ephemeral ? EPHEMERAL VERSION : VERSION;
     if (!slice_starts_with(text, slice_text(version))) {
-        return refuse(out_why, STATUS_INCOMPATIBLE,
-                      "the join token has a version that this node does not support");
+        return refuse_token(out_why, STATUS_INCOMPATIBLE,
+                            "the join token has a version that this node does not support");
     }
     text = slice_from(text.base + strlen(version), text.len - strlen(version));
     uint8_t bytes[BYTES_MAX];
@@ -95,14 +96,14 @@ enum status join_token_read(struct slice text, struct join_token *out_token,
                  len > FIXED_LEN + CRC_LEN &&
                  bytes_load_u32(bytes + len - CRC_LEN) == crc32c(0, bytes, len - CRC_LEN);
     if (!whole) {
-        return refuse(out_why, STATUS_MALFORMED,
-                      "the join token is incomplete or was altered; copy it again");
+        return refuse_token(out_why, STATUS_MALFORMED,
+                            "the join token is incomplete or was altered; copy it again");
     }
     memcpy(out_token->cluster_id, bytes, CLUSTER_ID_LEN);
     memcpy(out_token->fingerprint, bytes + CLUSTER_ID_LEN, CERTIFICATE_FINGERPRINT_LEN);
     memcpy(out_token->secret, bytes + FIXED_LEN - JOIN_TOKEN_SECRET_LEN, JOIN_TOKEN_SECRET_LEN);
     if (!read_addresses(slice_from(bytes + FIXED_LEN, len - FIXED_LEN - CRC_LEN), out_token)) {
-        return refuse(out_why, STATUS_MALFORMED, "the join token's addresses can't be read");
+        return refuse_token(out_why, STATUS_MALFORMED, "the join token's addresses can't be read");
     }
     return STATUS_OK;
 }

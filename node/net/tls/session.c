@@ -707,7 +707,7 @@ bool tls_session_met_other_cluster(const struct tls_session *session)
     return session->met_other_cluster;
 }
 
-static void refuse(struct tls_session *session, enum status status, const char *why)
+static void refuse_handshake(struct tls_session *session, enum status status, const char *why)
 {
     session->status = status;
     certificate_say(&session->why, why);
@@ -723,7 +723,7 @@ static void conclude(struct tls_session *session, int code)
         return;
     }
     if (kind == SSL_ERROR_ZERO_RETURN) {
-        refuse(session, STATUS_NOT_CONNECTED, "the peer closed the TLS session");
+        refuse_handshake(session, STATUS_NOT_CONNECTED, "the peer closed the TLS session");
         return;
     }
     if (session->why.text[0] != '\0') {
@@ -789,8 +789,8 @@ static void read_input(struct tls_session *session, struct buf *out_plain)
     /* The second is the beginning of a message that is unwanted. */
     if (session->unwanted || (session->status == STATUS_OK && session->ready &&
                               SSL_is_init_finished(session->ssl) != 1)) {
-        refuse(session, STATUS_MALFORMED,
-               "TLS key updates, tickets and handshake retries are not allowed");
+        refuse_handshake(session, STATUS_MALFORMED,
+                         "TLS key updates, tickets and handshake retries are not allowed");
     }
 }
 
@@ -807,11 +807,11 @@ enum status tls_session_receive(struct tls_session *session, struct slice bytes,
             const char *why = mistrust(session, session->input);
             uint8_t first = session->head[0];
             if (first != SSL3_RT_HANDSHAKE && first != SSL3_RT_ALERT) {
-                refuse(session, STATUS_INCOMPATIBLE, "the peer does not speak TLS");
+                refuse_handshake(session, STATUS_INCOMPATIBLE, "the peer does not speak TLS");
                 break;
             }
             if (why != NULL) {
-                refuse(session, STATUS_MALFORMED, why);
+                refuse_handshake(session, STATUS_MALFORMED, why);
                 break;
             }
         }

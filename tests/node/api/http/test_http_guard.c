@@ -13,10 +13,11 @@
 
 #define RIGHT "Basic YW55b25lOnM6ZQ==" /* anyone:s:e */
 
-static const struct guard open_guard = {.is_loopback = true, .hosts = "Tenure.example,b.example."};
-static const struct guard closed_guard = {.password = {3, "s:e"}, .hosts = ""};
+static const struct http_guard open_guard = {.is_loopback = true,
+                                             .hosts = "Tenure.example,b.example."};
+static const struct http_guard closed_guard = {.password = {3, "s:e"}, .hosts = ""};
 
-static enum guard_verdict judge(const struct guard *guard, const char *host, const char *given)
+static enum guard_verdict judge(const struct http_guard *guard, const char *host, const char *given)
 {
     return guard_validate(guard, slice_text(host), slice_text(given));
 }
@@ -48,7 +49,7 @@ static void test_http_guard__other_names_are_refused_even_with_the_password(void
 static void test_http_guard__beyond_loopback_nobody_passes_unless_a_password_is_set(void **state)
 {
     (void)state;
-    const struct guard guard = {.hosts = ""};
+    const struct http_guard guard = {.hosts = ""};
     assert_int_equal(judge(&guard, "127.0.0.1", ""), GUARD_VERDICT_NO_PASSWORD_SET);
     assert_int_equal(judge(&guard, "127.0.0.1", "Basic Og=="), GUARD_VERDICT_NO_PASSWORD_SET);
 }
@@ -56,7 +57,7 @@ static void test_http_guard__beyond_loopback_nobody_passes_unless_a_password_is_
 static void test_http_guard__a_password_is_needed_wherever_one_is_set(void **state)
 {
     (void)state;
-    struct guard guard = closed_guard;
+    struct http_guard guard = closed_guard;
     guard.is_loopback = true;
     assert_int_equal(judge(&guard, "localhost", RIGHT), GUARD_VERDICT_ALLOWED);
     assert_int_equal(judge(&guard, "localhost", "basic  OnM6ZQ=="), GUARD_VERDICT_ALLOWED);
