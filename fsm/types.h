@@ -33,13 +33,15 @@
 #define MESSAGE_LEN_MAX  (8u * 1024u * 1024u) /* a message on the API socket */
 
 /* The rules in the words of an INVALID error, the same on every path (hazard T5). */
-#define RULE_NAMESPACE        "must be 1..64 bytes of [a-z0-9._:-]"
-#define RULE_KEY              "must be 1..512 bytes of UTF-8 without control characters"
-#define RULE_OWNER            "must be 1..255 bytes of UTF-8 without control characters"
-#define RULE_META             "must be 0..1024 bytes"
-#define RULE_IDENTITY         "must be 0..32 bytes"
-#define RULE_TTL_MS           "must be a whole number of milliseconds in 10..86400000"
-#define RULE_GRACE_MS         "must be a whole number of milliseconds in 0..the retention of tombstones"
+#define RULE_NAMESPACE "must be 1..64 bytes of [a-z0-9._:-]"
+#define RULE_KEY       "must be 1..512 bytes of UTF-8 without control characters"
+#define RULE_OWNER     "must be 1..255 bytes of UTF-8 without control characters"
+#define RULE_META      "must be 0..1024 bytes"
+#define RULE_IDENTITY  "must be 0..32 bytes"
+#define RULE_TTL_MS    "must be a whole number of milliseconds in 10..86400000"
+
+#define RULE_GRACE_MS "must be a whole number of milliseconds in 0..the retention of tombstones"
+
 #define RULE_KEYS             "must be 1..10000 keys"
 #define RULE_ONE_KEY          "must be exactly one key"
 #define RULE_NOT_HERE         "is not part of this operation"

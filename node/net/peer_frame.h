@@ -12,7 +12,6 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
-#include "fsm/role.h"
 #include "fsm/types.h"
 
 /* A forwarded command is one part of a request and fits an entry. */
@@ -105,7 +104,7 @@ struct frame_health {
 /* PEERS: from a leader, what each node is to the cluster, and where it is. */
 struct frame_peer {
     uint64_t id;
-    uint8_t role;         /* enum role; any other number is a newer node's and as good as unknown */
+    uint8_t role;         /* enum role of fsm/role.h; any other number counts as ROLE_NONE */
     struct slice address; /* 1..PEER_FRAME_ADDRESS_LEN_MAX bytes */
 };
 

@@ -13,7 +13,7 @@ from cases import all_cases
 
 # The cases of tests/cluster are found by what they call. These are the others.
 OTHER_TESTS = ("client/test_client", "python/client", "python/threads", "pool/docker",
-               "chaos/compose")
+               "container/compose", "chaos/compose")
 
 
 def has_time_bound(function, seen):

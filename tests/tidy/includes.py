@@ -73,7 +73,7 @@ LIBRARIES = [
     (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
     (r"libconfig\.h", r"node/config/\w+\.c"),
     (r"openssl/.*", r"node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
-    (r"sodium\.h", r"node/net/gossip/seal\.c|client/rpc/derive\.c"
+    (r"sodium\.h", r"node/net/gossip/seal\.c|node/net/tls/join_token\.c|client/rpc/derive\.c"
                    r"|node/config/password\.c|node/api/http/guard\.c"),
     (r"microhttpd\.h", r"node/api/http/http_internal\.h"),
     (r"jansson\.h", r"client/cli/.*|node/api/dashboard/.*"),

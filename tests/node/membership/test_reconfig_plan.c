@@ -80,7 +80,7 @@ static void judge_rows(const struct row *rows, size_t count)
 #define NOT_NOW   STATUS_HINDERED, (enum reconfig_state)0, RECONFIG_STEP_NONE
 #define ORDER(what, whom, ...)                                                                     \
     {                                                                                              \
-        .kind = RECONFIG_KIND_##what, .id = (whom), __VA_ARGS__                                       \
+        .kind = RECONFIG_KIND_##what, .id = (whom), __VA_ARGS__                                    \
     }
 
 static void test_reconfig_plan__transfer(void **state)

@@ -15,7 +15,7 @@
 
 static const struct http_guard open_guard = {.is_loopback = true,
                                              .hosts = "Tenure.example,b.example."};
-static const struct http_guard closed_guard = {.password = {3, "s:e"}, .hosts = ""};
+static const struct http_guard closed_guard = {.password = {.len = 3, .bytes = "s:e"}, .hosts = ""};
 
 static enum guard_verdict judge(const struct http_guard *guard, const char *host, const char *given)
 {
