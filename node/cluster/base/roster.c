@@ -356,7 +356,7 @@ enum status roster_reconfigure(struct roster *roster, const struct reconfig_requ
 
 static void on_reconfig_done(struct reconfig_call *call, enum status status, const char *text)
 {
-    struct pending_reconfig *pending = CONTAINER_OF(call, struct pending_reconfig, call);
+    struct pending_reconfig *pending = CONTAINER_OF(call, struct pending_reconfig, reconfig);
     pending->cb(pending->call, status, text);
     free(pending);
 }
