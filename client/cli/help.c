@@ -122,6 +122,7 @@ static const char *closest_command(const struct cli_command *group, const char *
         {"ls", "list"},       {"backup", "snapshot save"}, {"version", "--version"},
         {"leader", "status"}, {"info", "status"},          {"leases", "list"},
         {"nodes", "members"}, {"peers", "members"},        {"replicas", "members"},
+        {"del", "release"},   {"delete", "release"},
     };
     if (group != NULL && strcmp(group->name, "snapshot") == 0 && strcmp(typed, "status") == 0) {
         return "snapshot inspect";

@@ -91,6 +91,7 @@ bool screen_confirm(const char *question)
     if (fgets(answer, sizeof answer, stdin) == NULL) {
         fputc('\n', out);
     } else if (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0) {
+        wait_notice_restart();
         return true;
     }
     complain("not confirmed; nothing was changed", NULL);

@@ -39,6 +39,14 @@ void wait_notice_start(const struct cli *cli)
     }
     format_notice(awaited_by(cli), "", notice.line);
     format_notice("a node to listen on ", notice.socket.sun_path, notice.line_without_node);
+    wait_notice_restart();
+}
+
+void wait_notice_restart(void)
+{
+    if (notice.line[0] == '\0') {
+        return;
+    }
     atomic_store(&notice.is_pending, true);
 
     sigset_t all;
@@ -104,7 +112,8 @@ static void format_notice(const char *what, const char *value, char out_line[LIN
 static void *print_later(void *unused)
 {
     (void)nanosleep(&(struct timespec){.tv_sec = 1}, NULL);
-    if (atomic_load(&notice.is_pending)) {
+    /* After a quick answer to a question two threads are asleep, and only one may print. */
+    if (atomic_exchange(&notice.is_pending, false)) {
         const char *line = is_node_absent() ? notice.line_without_node : notice.line;
         ssize_t written = write(STDERR_FILENO, line, strlen(line));
         (void)written;

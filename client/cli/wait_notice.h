@@ -9,6 +9,9 @@
  * names the socket if no node listens there. Call it at most once. */
 void wait_notice_start(const struct cli *cli);
 
+/* The person has answered a question, so the notice of wait_notice_start() is due again. */
+void wait_notice_restart(void);
+
 /* The command has printed something, so the pending notice is not needed. */
 void wait_notice_cancel(void);
 

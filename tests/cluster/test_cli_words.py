@@ -23,7 +23,8 @@ def case_cli_suggestions(_rounds):
             return cluster.cli(cluster.nodes[0], *line.split())
         for line, meant in (("leader", "status"), ("cluster leader", "status"), ("lease", "list"),
                             ("replica", "members"), ("leave", "cluster leave"),
-                            ("cluster laeve", "cluster leave"), ("relase", "release")):
+                            ("cluster laeve", "cluster leave"), ("relase", "release"),
+                            ("del", "release")):
             expect(run(line), 2, f"^Did you mean `tenure {meant}`")
         for word in ("leaders lead learn least leases remote rename reload releases restart rest "
                      "resolve reserve recovery cover replay replicate invoke prune merge pause "

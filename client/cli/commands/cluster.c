@@ -81,7 +81,11 @@ static enum exit_code init_cluster(const struct cli *cli, const struct tenure_cl
     } else {
         const char *name = reply_text(before, "name");
         bool is_new = reply_text(before, "cluster_id")[0] == '\0';
-        print_name(stdout, name[0] != '\0' ? name : "This node");
+        if (name[0] != '\0') {
+            print_name(stdout, name);
+        } else {
+            print_text(stdout, "This node");
+        }
         fputs(is_new ? " has created the cluster " : " already belongs to the cluster ", stdout);
         print_text(stdout, reply_text(reply, "cluster_id"));
         puts(is_new ? ", and is its first voter." : "; nothing was changed.");

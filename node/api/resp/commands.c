@@ -82,6 +82,7 @@ static const struct command_spec specs[] = {
      .verb = RESP_VERB_SCAN},
     {"script", run_script, 2, ANY, .usage = "SCRIPT LOAD script, or SCRIPT EXISTS sha1 ..."},
     {"ping", run_ping, 0, 1, .usage = NULL},
+    {"echo", run_ping, 1, 1, .usage = NULL}, /* `redis-cli --pipe` waits for its reply. */
     {"hello", run_hello, 0, ANY, .before_auth = true},
     {"auth", run_auth, 1, 2, .before_auth = true},
     {"quit", run_quit, 0, ANY, .before_auth = true},

@@ -345,8 +345,10 @@ static enum status read_signer(const struct certificate_signer *signer, EVP_PKEY
     *out_key = certificate_take_key(&key);
     *out_certificate = certificate_take(&certificate);
     const char *why = NULL;
-    if (*out_key == NULL || *out_certificate == NULL) {
-        why = "the CA key or certificate can't be read";
+    if (*out_certificate == NULL) {
+        why = "the CA certificate can't be read: it must be PEM, not UTF-16 or DER";
+    } else if (*out_key == NULL) {
+        why = "the CA key can't be read: it must be PEM, not UTF-16 or DER, without a passphrase";
     } else if (X509_check_private_key(*out_certificate, *out_key) != 1) {
         why = "the CA key does not match the CA certificate";
     } else if (!certificate_describe(*out_certificate, out_about) || !out_about->is_ca) {

@@ -159,13 +159,15 @@ static SSL_CTX *load_context(const struct server_tls *tls, char *out_why)
     }
     fine = fine && is_readable(chain, out_why) && is_readable(key, out_why);
     if (fine && SSL_CTX_use_certificate_chain_file(context, chain) != 1) {
-        fine =
-            refuse_file(chain, "must hold a certificate in PEM whose key is long enough", out_why);
+        fine = refuse_file(
+            chain, "must hold a certificate in PEM (not UTF-16 or DER) whose key is long enough",
+            out_why);
     }
     if (fine && (SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1 ||
                  SSL_CTX_check_private_key(context) != 1)) {
-        fine = refuse_file(key, "must hold the certificate's key in PEM, without a passphrase",
-                           out_why);
+        fine = refuse_file(
+            key, "must hold the certificate's key in PEM (not UTF-16 or DER), without a passphrase",
+            out_why);
     }
     ERR_clear_error();
     if (!fine) {
