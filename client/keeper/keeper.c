@@ -9,6 +9,7 @@
 #include "client/keeper/outcome_map.h"
 #include "client/keeper/partial_call.h"
 #include "client/rpc/client.h"
+#include "client/rpc/pooled_conn.h"
 #include "client/rpc/process.h"
 #include "client/rpc/reply.h"
 #include "fsm/base/alloc.h"
@@ -147,6 +148,7 @@ static void stop_and_join(struct tenure_keeper *keeper, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         CHECK(pthread_join(keeper->thread[i], NULL) == 0);
     }
+    pooled_conn_move(&keeper->renewals, keeper->client);
 }
 
 /* A time of CLOCK_BOOTTIME for a condition, which knows no suspend: it wakes late after one. */
@@ -170,6 +172,7 @@ bool keeper_stop(struct tenure_keeper *keeper, uint64_t end_ns)
     }
     bool stopped = keeper->threads == own;
     keeper_unlock(keeper);
+    pooled_conn_move(&keeper->renewals, keeper->client);
     return stopped;
 }
 
@@ -245,6 +248,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
         return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
     }
     keeper->client = client;
+    client_init_view(&keeper->renewals, client);
     keeper->options = options != NULL ? *options : (struct tenure_keeper_options){0};
     keeper->process = process_stamp();
     (void)pthread_mutex_init(&keeper->lock, NULL);
@@ -439,12 +443,16 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
     int cancel_state = keeper_defer_cancel();
     if (begin(keeper, call, &time, parts, reserved)) {
         const struct tenure_call rest = keeper_rest(call, &time);
-        const struct partial_call partial = {.client = keeper->client,
+        struct tenure_client view;
+        client_init_view(&view, keeper->client);
+        const struct partial_call partial = {.client = &view,
                                              .ask = ask,
                                              .call = &rest,
                                              .reserved = reserved,
                                              .refusal = TENURE_OUTCOME_TEARDOWN};
         error = partial_call_ask(&partial, out_reply, out_failure);
+        /* The node has answered on this connection, so renewals can rely on it. */
+        pooled_conn_move(&view, error == TENURE_ERROR_NONE ? &keeper->renewals : keeper->client);
         finish(keeper, call, parts, error == TENURE_ERROR_NONE ? *out_reply : NULL,
                error == TENURE_ERROR_UNKNOWN);
     } else {

@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 
 #include "client/lease/lease_set.h"
+#include "client/rpc/client.h"
 #include "client/rpc/sleeper.h"
 #include "client/tenure.h"
 
@@ -15,6 +16,7 @@
 
 struct tenure_keeper {
     struct tenure_client *client;
+    struct tenure_client renewals; /* a view of it, with the connection of the latest acquire */
     struct tenure_keeper_options options;
     uint64_t process; /* whose threads they are */
     pthread_t thread[KEEPER_THREADS];

@@ -6,12 +6,14 @@
 #include "client/keeper/outcome_map.h"
 #include "client/keeper/partial_call.h"
 #include "client/lease/lease_release.h"
+#include "client/rpc/pooled_conn.h"
 #include "client/rpc/reply.h"
 #include "fsm/base/alloc.h"
 
 /* One call while it runs; each array has an element for each of its items. */
 struct release_call {
     struct tenure_keeper *keeper;
+    struct tenure_client *client; /* that sends it */
     const struct tenure_call *call;
     struct keeper_time time;
     struct release *releases;
@@ -46,9 +48,14 @@ static bool begin_releases(struct release_call *run)
     while (busy && keeper_wait(keeper, &run->time)) {
         busy = any_busy(run);
     }
+    size_t count = 0;
     for (size_t i = 0; !busy && i < run->call->item_count; i++) {
         run->skipped[i] = !release_begin(&keeper->lease_set, &run->releases[i]);
+        count += run->releases[i].entry != NULL ? 1 : 0;
     }
+    /* A release may use the connection for renewals only if it leaves nothing to renew. */
+    bool is_last = count > 0 && count == keeper->lease_set.all.count;
+    run->client = is_last ? &keeper->renewals : keeper->client;
     keeper_unlock(keeper);
     return !busy;
 }
@@ -62,7 +69,7 @@ static enum tenure_error send_releases(struct release_call *run, struct tenure_r
     }
     struct tenure_call rest = keeper_rest(run->call, &run->time);
     rest.items = run->items;
-    const struct partial_call partial = {.client = run->keeper->client,
+    const struct partial_call partial = {.client = run->client,
                                          .ask = tenure_release,
                                          .call = &rest,
                                          .reserved = run->skipped,
@@ -124,6 +131,9 @@ static void end_releases(struct release_call *run, enum tenure_error error,
         }
         release_end(&keeper->lease_set, release, error == TENURE_ERROR_INVALID ? NULL : &answer,
                     tenure_now_ns());
+    }
+    if (keeper->lease_set.all.count == 0) {
+        pooled_conn_move(&keeper->renewals, keeper->client);
     }
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);

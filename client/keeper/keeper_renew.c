@@ -199,7 +199,7 @@ static bool run_pass(struct tenure_keeper *keeper)
     }
     keeper_unlock(keeper);
     size_t count = link_items(&pass);
-    pipeline_run(keeper->client, calls_of(&pass), count, on_call_done, &pass);
+    pipeline_run(&keeper->renewals, calls_of(&pass), count, on_call_done, &pass);
     buf_deinit(&pass.calls);
     buf_deinit(&pass.items);
     buf_deinit(&pass.attached);

@@ -10,6 +10,7 @@
 #include "client/keeper/teardown_claim.h"
 #include "client/lease/lease_set.h"
 #include "client/rpc/client.h"
+#include "client/rpc/pooled_conn.h"
 #include "client/rpc/process.h"
 #include "client/rpc/reply.h"
 #include "client/rpc/sleeper.h"
@@ -21,8 +22,8 @@
 #define PAUSE_NS    (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
 
 struct tenure_teardown {
-    struct tenure_client *client;
-    uint64_t process; /* whose thread it is */
+    struct tenure_client view; /* keeps the connection of the claim until the release */
+    uint64_t process;          /* whose thread it is */
     char *ns;
     char *key;
     char *owner;
@@ -74,7 +75,7 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     call.cancel_fd = teardown->sleeper.timer_fd; /* tenure_teardown_end sets it to its deadline */
     sleeper_alarm(&teardown->sleeper, UINT64_MAX);
     pthread_mutex_unlock(&teardown->lock);
-    enum tenure_error error = tenure_heartbeat(teardown->client, &call, &reply, NULL);
+    enum tenure_error error = tenure_heartbeat(&teardown->view, &call, &reply, NULL);
     pthread_mutex_lock(&teardown->lock);
     if (error == TENURE_ERROR_NONE) {
         note(teardown, number, called_ns, &reply->outcomes[0]);
@@ -124,7 +125,7 @@ static void release(struct tenure_teardown *teardown)
     uint64_t end_ns = teardown->end_ns;
     held_lease_let_go(&teardown->lease);
     pthread_mutex_unlock(&teardown->lock);
-    teardown->released = release_until(teardown->client, &call, end_ns, &reply, &teardown->failure);
+    teardown->released = release_until(&teardown->view, &call, end_ns, &reply, &teardown->failure);
     pthread_mutex_lock(&teardown->lock);
     tenure_reply_free(reply);
 }
@@ -154,6 +155,7 @@ static void *run(void *ctx)
 
 static void free_all(struct tenure_teardown *teardown)
 {
+    pooled_conn_move(&teardown->view, teardown->view.parent);
     sleeper_deinit(&teardown->sleeper);
     (void)pthread_mutex_destroy(&teardown->lock);
     free(teardown->ns);
@@ -165,7 +167,7 @@ static void free_all(struct tenure_teardown *teardown)
 static struct tenure_teardown *create(struct tenure_client *client, const struct tenure_call *call)
 {
     struct tenure_teardown *teardown = xcalloc(1, sizeof *teardown);
-    teardown->client = client;
+    client_init_view(&teardown->view, client);
     teardown->process = process_stamp();
     teardown->ns = strdup(call->ns != NULL ? call->ns : client->ns);
     teardown->key = strdup(call->items[0].key != NULL ? call->items[0].key : "");
@@ -197,7 +199,7 @@ static bool hold_marker(struct tenure_teardown *teardown, const struct tenure_ou
         return true;
     }
     teardown->ending = true;
-    teardown->end_ns = now_ns + ms_to_ns(teardown->client->deadline_ms);
+    teardown->end_ns = now_ns + ms_to_ns(teardown->view.deadline_ms);
     (void)run(teardown);
     return false;
 }
@@ -227,7 +229,7 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
     }
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
-    enum tenure_error error = teardown_claim(client, call, &reply, &failure);
+    enum tenure_error error = teardown_claim(&teardown->view, call, &reply, &failure);
     bool granted = error == TENURE_ERROR_NONE && reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
     if (granted && !hold_marker(teardown, &reply->outcomes[0])) {
         tenure_reply_free(reply);
@@ -279,7 +281,7 @@ enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown, uint64_t
     if (teardown == NULL || teardown->process != process_stamp()) {
         return TENURE_ERROR_NONE; /* a child has no marker */
     }
-    uint64_t length_ms = deadline_ms != 0 ? deadline_ms : teardown->client->deadline_ms;
+    uint64_t length_ms = deadline_ms != 0 ? deadline_ms : teardown->view.deadline_ms;
     pthread_mutex_lock(&teardown->lock);
     teardown->end_ns = tenure_now_ns() + ms_to_ns(min_u64(length_ms, DEADLINE_MS_MAX));
     teardown->ending = true;

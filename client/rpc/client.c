@@ -146,9 +146,19 @@ void tenure_client_destroy(struct tenure_client *client)
     free(client);
 }
 
+void client_init_view(struct tenure_client *view, struct tenure_client *client)
+{
+    *view = (struct tenure_client){.io = client->io,
+                                   .socket = client->socket,
+                                   .ns = client->ns,
+                                   .owner = client->owner,
+                                   .deadline_ms = client->deadline_ms,
+                                   .parent = client};
+}
+
 const char *tenure_client_owner(struct tenure_client *client)
 {
-    return client->owner != NULL ? client->owner : owner_of_process(client);
+    return client->owner != NULL ? client->owner : owner_of_process(client_root(client));
 }
 
 enum tenure_error client_deadline(const struct tenure_client *client, uint64_t given_ms,
@@ -168,7 +178,7 @@ uint32_t client_draw_ids(struct tenure_client *client, uint32_t count)
 {
     uint32_t last = 0;
     do {
-        last = atomic_fetch_add(&client->last_id, count);
+        last = atomic_fetch_add(&client_root(client)->last_id, count);
     } while (last > UINT32_MAX - count);
     return last + 1;
 }

@@ -28,7 +28,20 @@ struct tenure_client {
     _Atomic uint32_t last_id;
     _Atomic(struct pooled_conn *) idle[CLIENT_IDLE_MAX];
     _Atomic(struct pooled_conn *) idle_bulk; /* see pooled_conn.h */
+    struct tenure_client *parent;            /* NULL unless this is a view */
+    _Atomic(struct pooled_conn *) dedicated; /* only a view has one */
 };
+
+/* A view makes calls as `client` does, but keeps the connection of its last call to itself, so
+ * that other callers cannot starve it. It takes from the client's pool when it has none. The view
+ * borrows `client`, and ends with pooled_conn_move(view, client). */
+void client_init_view(struct tenure_client *view, struct tenure_client *client);
+
+/* The client itself, or the one behind a view. */
+static inline struct tenure_client *client_root(struct tenure_client *client)
+{
+    return client->parent != NULL ? client->parent : client;
+}
 
 /* How long a call may last that is given this long; 0: the client says it. INVALID: nobody may. */
 enum tenure_error client_deadline(const struct tenure_client *client, uint64_t given_ms,

@@ -8,7 +8,8 @@
 #include <stdlib.h>
 
 static struct pooled_conn *pooled_conn_create(void);
-static bool pooled_conn_fits(const struct pooled_conn *pooled, size_t len_max);
+static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled);
+static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max);
 static bool pooled_conn_leave(_Atomic(struct pooled_conn *) *place, struct pooled_conn *pooled);
 static void pooled_conn_destroy(const struct io *io, struct pooled_conn *pooled);
 
@@ -16,6 +17,9 @@ enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled
                                      bool fresh, enum status *out_status)
 {
     const struct io *io = client->io;
+    if (pooled->conn < 0 && !fresh) {
+        pooled_conn_adopt_dedicated(client, pooled);
+    }
     if (pooled->conn >= 0) {
         /* Idle and healthy is one that has nothing to say: neither an end nor bytes that nobody
          * asked for. */
@@ -56,9 +60,13 @@ void pooled_conn_disconnect(const struct io *io, struct pooled_conn *pooled)
 struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_count)
 {
     bool bulk = key_count >= POOLED_CONN_BULK_KEYS_MIN;
-    struct pooled_conn *pooled = bulk ? atomic_exchange(&client->idle_bulk, NULL) : NULL;
+    struct tenure_client *root = client_root(client);
+    struct pooled_conn *pooled = bulk ? atomic_exchange(&root->idle_bulk, NULL) : NULL;
+    if (pooled == NULL && client != root) {
+        pooled = atomic_exchange(&client->dedicated, NULL);
+    }
     for (size_t i = 0; i < CLIENT_IDLE_MAX && pooled == NULL; i++) {
-        pooled = atomic_exchange(&client->idle[i], NULL);
+        pooled = atomic_exchange(&root->idle[i], NULL);
     }
     if (pooled == NULL) {
         pooled = pooled_conn_create();
@@ -74,22 +82,32 @@ struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_
 
 void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled)
 {
-    if (pooled->bulk && pooled_conn_fits(pooled, POOLED_CONN_BULK_LEN_MAX) &&
-        pooled_conn_leave(&client->idle_bulk, pooled)) {
+    pooled_conn_trim(pooled, POOLED_CONN_BULK_LEN_MAX);
+    if (client->parent != NULL && pooled_conn_leave(&client->dedicated, pooled)) {
         return;
     }
-    if (!pooled_conn_fits(pooled, POOLED_CONN_LEN_MAX)) {
-        buf_deinit(&pooled->in);
-        buf_deinit(&pooled->out);
-        proto_decoder_destroy(pooled->decoder);
-        pooled->decoder = proto_decoder_create();
+    struct tenure_client *root = client_root(client);
+    if (pooled->bulk && pooled_conn_leave(&root->idle_bulk, pooled)) {
+        return;
     }
+    pooled_conn_trim(pooled, POOLED_CONN_LEN_MAX);
     for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
-        if (pooled_conn_leave(&client->idle[i], pooled)) {
+        if (pooled_conn_leave(&root->idle[i], pooled)) {
             return;
         }
     }
     pooled_conn_destroy(client->io, pooled);
+}
+
+void pooled_conn_move(struct tenure_client *view, struct tenure_client *to)
+{
+    struct pooled_conn *pooled = atomic_exchange(&view->dedicated, NULL);
+    if (pooled != NULL && to != view->parent) {
+        pooled = atomic_exchange(&to->dedicated, pooled);
+    }
+    if (pooled != NULL) {
+        pooled_conn_return(view->parent, pooled);
+    }
 }
 
 void pooled_conns_clear(struct tenure_client *client)
@@ -110,9 +128,26 @@ static struct pooled_conn *pooled_conn_create(void)
     return pooled;
 }
 
-static bool pooled_conn_fits(const struct pooled_conn *pooled, size_t len_max)
+/* The view may have gained a connection since the call began, and a new one may not be had. */
+static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled)
 {
-    return pooled->in.cap <= len_max && pooled->out.cap <= len_max;
+    struct pooled_conn *dedicated = atomic_exchange(&client->dedicated, NULL);
+    if (dedicated != NULL) {
+        pooled->conn = dedicated->conn;
+        pooled->process = dedicated->process;
+        dedicated->conn = -1;
+        pooled_conn_destroy(client->io, dedicated);
+    }
+}
+
+static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max)
+{
+    if (pooled->in.cap > len_max || pooled->out.cap > len_max) {
+        buf_deinit(&pooled->in);
+        buf_deinit(&pooled->out);
+        proto_decoder_destroy(pooled->decoder);
+        pooled->decoder = proto_decoder_create();
+    }
 }
 
 /* True: it is there for the next call. */

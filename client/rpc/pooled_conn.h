@@ -47,6 +47,10 @@ struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_
 /* Takes the seat; it is kept if it has a connection and there is room. */
 void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled);
 
+/* Moves a view's dedicated connection, if it has one, to another view or to the client's pool. The
+ * other view's older connection goes to the pool, since it may have broken meanwhile. */
+void pooled_conn_move(struct tenure_client *view, struct tenure_client *to);
+
 /* Ends all that are idle. */
 void pooled_conns_clear(struct tenure_client *client);
 

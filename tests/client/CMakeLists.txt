@@ -35,7 +35,7 @@ tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgCon
     ARGS $<TARGET_FILE:tenure>)
 tenure_test(cli/test_doctor SOURCES fake_node.c LIBS tenure-client PkgConfig::JANSSON
     ARGS $<TARGET_FILE:tenure>)
-foreach(test IN ITEMS keeper/test_keeper keeper/test_keeper_hazards
+foreach(test IN ITEMS keeper/test_crowds keeper/test_keeper keeper/test_keeper_hazards
     keeper/test_keeper_latency keeper/test_keeper_release keeper/test_keeper_renew
     keeper/test_reserve keeper/test_shutdown keeper/test_teardown_claim)
     tenure_test(${test} SOURCES keeper/keeper_bed.c fake_node.c LIBS tenure-client

@@ -78,7 +78,9 @@ void gateway_start_node(struct fixture *fixture)
         (void)setenv("TSAN_OPTIONS", "report_bugs=0", 1);
 #endif
         (void)execl(getenv(GATEWAY_PROGRAM), "tenured", "--data", data, "--socket", fixture->socket,
-                    "--listen", "127.0.0.1:0", "--reserve", "1MiB", (char *)NULL);
+                    "--listen", "127.0.0.1:0", "--reserve", "1MiB", "--connections-max",
+                    fixture->connections_max != NULL ? fixture->connections_max : "0",
+                    (char *)NULL);
         _exit(127);
     }
 }

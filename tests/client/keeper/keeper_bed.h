@@ -26,6 +26,7 @@ struct fixture {
     char folder[128];
     char socket[160];
     pid_t node;
+    const char *connections_max; /* for the next start of the node; NULL: its default */
     struct tenure_client *client;
     struct tenure_keeper *keeper;
     struct tenure_client *other; /* another owner */
