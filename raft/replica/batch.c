@@ -116,7 +116,8 @@ void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns
     batch->linger_until_ns = now_ns + BATCH_LINGER_NS;
 }
 
-/* Not for the last eighth: one slow caller would hold up all the others. */
+/* The entry does not wait for the last eighth of the callers, because one slow caller would delay
+ * all the others. */
 bool batch_lingers(const struct batch *batch, uint64_t now_ns)
 {
     return batch->added_count < batch->answered_count - batch->answered_count / 8 &&
@@ -242,7 +243,8 @@ static struct replica_proposal *proposal_at(struct list *link)
     return CONTAINER_OF(link, struct replica_proposal, link);
 }
 
-/* Out of its entry, which waits, together with its command. */
+/* Removes a proposal from its waiting entry, together with its command, which starts at byte offset
+ * `command_at`. */
 static void proposal_remove(struct batch *batch, struct replica_proposal *proposal,
                             size_t command_at)
 {

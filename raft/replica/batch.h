@@ -1,23 +1,26 @@
-/* What goes into the next log entry, and how many entries are under way.
+/* Collects commands into log entries, and limits how many entries are in flight.
  *
- * A commit costs a sync on a majority of disks whether it carries one command or a thousand. So
- * commands are collected while an entry is under way and leave together when it comes back; with
- * nothing under way the commands of this loop turn leave at once: at light load nobody waits.
+ * A commit costs a sync on a majority of disks whether it carries one command or a thousand. So the
+ * leader collects commands while an entry is in flight, and submits them together when that entry
+ * completes. With nothing in flight, the commands of a loop turn are submitted at the end of that
+ * turn, so a light load adds no delay.
  *
- * Callers that ask again as soon as they are answered would take turns in two groups, and pay for
- * two commits where one would do. So after an entry of BATCH_LINGER_COUNT_MIN commands or more, the
- * next one lingers until most of those callers are back, for at most BATCH_LINGER_NS. If fewer than
- * half come back, the next BATCH_LINGER_SKIPS such entries do not linger.
+ * Callers that send their next request as soon as they are answered would alternate in two groups,
+ * and pay for two commits where one would do. So after an entry of BATCH_LINGER_COUNT_MIN commands
+ * or more, the next entry lingers until most of those callers are back, for at most
+ * BATCH_LINGER_NS. If fewer than half come back, the next BATCH_LINGER_SKIPS such entries do not
+ * linger.
  *
- *   - an entry is closed when nothing is in flight and it does not linger
- *   - while fewer than BATCH_IN_FLIGHT_MAX are in flight, also when it is full or has waited
- *     behind the one closed last: the end of a long write shares the commit of its beginning
- *   - an entry takes commands up to ENTRY_LEN_TARGET bytes; a longer one travels alone
- *   - at most BATCH_OUTSTANDING_LEN_MAX bytes wait or are in flight; beyond that: OVERLOADED
- *   - a command whose deadline has passed when its entry is closed is left out: it would be done
- *     for nobody
+ *   - An entry is closed when nothing is in flight and it does not linger.
+ *   - While fewer than BATCH_IN_FLIGHT_MAX entries are in flight, an entry is also closed when it
+ *     is full, or was already waiting when the previous one was closed. Thus the last entry of a
+ *     long write shares a commit with the first.
+ *   - An entry takes commands up to ENTRY_LEN_TARGET bytes; a longer command gets its own entry.
+ *   - At most BATCH_OUTSTANDING_LEN_MAX bytes wait or are in flight; more fail with OVERLOADED.
+ *   - A command whose deadline has passed when its entry is closed is left out, because its caller
+ *     no longer waits for it.
  *
- * Pure. Driven by raft/replica/replica, which asks batch_ready() at the end of each loop turn. */
+ * The module does no I/O. The replica calls batch_ready() at the end of each loop turn. */
 #ifndef RAFT_REPLICA_BATCH_H_
 #define RAFT_REPLICA_BATCH_H_
 
@@ -30,75 +33,89 @@
 #define BATCH_LINGER_NS        1000000u
 #define BATCH_LINGER_SKIPS     8u
 
-#define BATCH_IN_FLIGHT_MAX       16u /* a renewal of 10,000 keys of 40 bytes has 14 entries */
+/* The most entries in flight at once. One renewal of 10,000 keys of 40 bytes needs 14 entries. */
+#define BATCH_IN_FLIGHT_MAX       16u
 #define BATCH_OUTSTANDING_LEN_MAX (2u * 1024u * 1024u)
 
-/* The commands of one entry, and those who wait for their results, in order. */
+/* The commands of one log entry, and the proposals that wait for their results, in the same
+ * order. */
 struct batch_entry {
     struct list link;
     struct list proposals;
     struct buf commands;
     uint32_t command_count;
-    /* The newest that a command asked for: also one that was taken out again, since whoever may
-     * propose it knows that everybody reads it. */
+    /* The entry's format version: the highest that any of its commands needs. Removing a command
+     * does not lower it, which is safe because a command is proposed only if all nodes can read its
+     * format. */
     uint32_t format;
 };
 
 struct batch {
-    struct list waiting; /* entries not closed yet; the last one takes the next command */
-    struct list spare;   /* emptied entries, kept with their memory */
+    /* Entries that are not closed yet. The next command goes into the last one. */
+    struct list waiting;
+    struct list spare; /* Empty entries, kept to reuse their memory. */
     unsigned spare_count;
     unsigned in_flight;
-    bool follows;           /* the first waiting entry was there when the last one was closed */
+    /* True if the first waiting entry was already waiting when the previous entry was closed. It
+     * then need not wait for the entries in flight. */
+    bool follows;
     size_t outstanding_len; /* bytes of commands that wait or are in flight */
 
     uint64_t linger_until_ns;
-    uint32_t answered_count; /* callers that the next entry lingers for; 0: it does not */
-    uint32_t added_count;    /* commands since they were answered */
+    /* How many callers were just answered. The next entry lingers for their next commands; 0 if it
+     * does not linger. */
+    uint32_t answered_count;
+    /* How many commands were added since the last group of callers was answered. */
+    uint32_t added_count;
     unsigned linger_skips;
 };
 
 void batch_init(struct batch *batch);
 
-/* Nothing may wait or be in flight (CHECK). */
+/* Frees the batch's memory. CHECKs that no entry waits or is in flight. */
 void batch_deinit(struct batch *batch);
 
-/* Collect one encoded command, copied, which needs `proposal->format`; `proposal`, of which link,
- * entry and command_len are used here, is linked until batch_take. STATUS_OVERLOADED;
- * STATUS_TOO_LARGE when no entry could hold it. */
+/* Copies one encoded command into the next entry, and links `proposal` to that entry until
+ * batch_take(). The caller sets `proposal->format`; the batch sets link, entry and command_len.
+ * Returns STATUS_OVERLOADED if too many bytes are outstanding, and STATUS_TOO_LARGE if no entry
+ * could hold the command. */
 NODISCARD enum status batch_add(struct batch *batch, struct slice command,
                                 struct replica_proposal *proposal);
 
-/* Take the proposal and its command out when its entry is not closed yet; else false. */
+/* Removes the proposal and its command from their entry, and returns true. Returns false, and
+ * changes nothing, if that entry is already closed. */
 bool batch_cancel(struct batch *batch, struct replica_proposal *proposal);
 
 /* True when an entry should be closed now. */
 bool batch_ready(const struct batch *batch, uint64_t now_ns);
 bool batch_waiting(const struct batch *batch);
 
-/* So many commands were committed together, and their callers are being answered. */
+/* Records that an entry of `command_count` commands was committed and that its callers are being
+ * answered. The next entry may then linger to collect their next commands. */
 void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns);
 
-/* True while the next entry waits for those callers, until `linger_until_ns` at the latest. */
+/* Returns true while the next entry is held back for new commands from the callers that were just
+ * answered. That ends at `linger_until_ns` at the latest. */
 bool batch_lingers(const struct batch *batch, uint64_t now_ns);
 
-/* Leave out of the first waiting entry what is past its deadline at `now_ns`: the links of its
- * proposals go to the end of `out_proposals`. To be called before batch_close(), with the time that
- * the entry is closed at. False when nothing is left of that entry, which is then gone. */
+/* Removes the commands whose deadline has passed from the first waiting entry, and appends their
+ * proposals to `out_proposals`. Call it before batch_close(), with the time at which the entry is
+ * closed. Returns false if no command remains; the entry is then discarded. */
 bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposals);
 
-/* Take the first entry; from now on it counts as in flight. With nothing waiting it is an empty
- * one, for an entry that carries a stamp only. */
+/* Closes and returns the first waiting entry, which now counts as in flight. If none waits, returns
+ * an empty entry, which the leader uses to commit only a clock stamp. */
 struct batch_entry *batch_close(struct batch *batch);
 
-/* Take the proposals out of an entry that is closed: their links go to the end of `out_proposals`,
- * in order. */
+/* Moves the proposals of a closed entry to the end of `out_proposals`, in order. */
 void batch_take(struct batch_entry *entry, struct list *out_proposals);
 
-/* The entry has been applied, or has failed. Its proposals must have been taken (CHECK). */
+/* Releases an in-flight entry after it was applied or has failed. CHECKs that batch_take() has
+ * removed its proposals. */
 void batch_done(struct batch *batch, struct batch_entry *entry);
 
-/* Give up everything that waits: its proposals go to the end of `out_proposals`, in order. */
+/* Discards all entries that are not closed yet, and appends their proposals to `out_proposals` in
+ * order. */
 void batch_drop_waiting(struct batch *batch, struct list *out_proposals);
 
 #endif

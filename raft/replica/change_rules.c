@@ -1,4 +1,5 @@
-/* One look at each member. Whoever is not reachable counts as not there. */
+/* The rules of change_rules.h, checked in one pass over the members. A member whose link is down
+ * counts as absent. */
 #include "raft/replica/change_rules.h"
 
 #include "fsm/base/check.h"

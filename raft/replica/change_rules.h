@@ -1,43 +1,48 @@
-/* Whether one member may change now.
+/* Decides whether the leader may safely add a member, or change its role, now.
  *
  * libraft changes one member per entry and checks nothing else: not that the leader has committed
- * in its own term, not that the others know of the change before, not that a majority of what would
- * remain is there. A cluster that shrinks or grows at the wrong moment can be left without a
- * possible leader, all its nodes alive. So each change waits for quiet ground:
+ * in its own term, not that the others know of the previous change, not that a majority of the new
+ * voters is reachable. A cluster that shrinks or grows at the wrong moment can be unable to elect a
+ * leader although all its nodes are alive. So each change waits until these conditions hold:
  *
- *   - no other change is under way, and the leader serves
- *   - a majority of those who will vote is there and has the last change on its disk
- *   - who becomes a voter is one of them, has been a standby, and its log is close to the leader's
- *   - who becomes a spare knows why: a spare hears nothing of the log any more, and one that still
- *     takes itself for a voter would stand for election
+ *   - No other change is in progress, and the leader is serving.
+ *   - A majority of the new voters is reachable and has the last change on disk.
+ *   - A new voter is a reachable standby that has the last change, and whose log is close to the
+ *     leader's.
+ *   - A new spare is a standby that has the last change, if it is reachable. A spare receives no
+ *     more entries, and would campaign if it still believed itself a voter.
  *
- * A voter that is gone, or whose disk is stuck, may lack the last change: else nobody could ever
- * take its place.
+ * A voter that is gone, or whose disk is stuck, may lack the last change; otherwise it could never
+ * be replaced.
  *
- * Who should have which role is not decided here but in node/membership/roles. Pure. */
+ * node/membership/roles decides which member should have which role. This module does no I/O. */
 #ifndef RAFT_REPLICA_CHANGE_RULES_H_
 #define RAFT_REPLICA_CHANGE_RULES_H_
 
 #include "raft/replica/replica.h"
 
-/* How far behind the leader a new voter may be: what may be unacknowledged. */
+/* A standby may become a voter only if it has acknowledged all but this many entries of the
+ * leader's log. */
 #define CHANGE_RULES_LAG_MAX 64u
 
 struct change_view {
-    uint64_t self_id; /* the leader */
+    uint64_t self_id; /* The leader's node id. */
     const struct replica_member *members;
     unsigned count;
-    uint64_t last_index;   /* of the leader's log */
-    uint64_t change_index; /* entry of the last configuration */
-    bool running;          /* a change is not committed, or catching up */
-    bool serving;          /* an entry of the leader's own term is applied */
+    uint64_t last_index;   /* The last index of the leader's log. */
+    uint64_t change_index; /* The log index of the last committed configuration. */
+    /* True while a membership change is uncommitted, or a member is catching up for its
+     * promotion. */
+    bool running;
+    bool serving; /* True once the leader has applied an entry of its own term. */
 };
 
-/* Whether a new spare may be added now. It changes no majority, so that only a change under way and
- * a leader that does not serve stand against it. */
+/* Returns true if a new spare may be added now. A spare changes no majority, so it is enough that
+ * the leader is serving and no other change is in progress. */
 bool change_rules_may_admit(const struct change_view *view);
 
-/* Whether that member, which is not the leader, may get another role; NONE: leave. */
+/* Returns true if the member `id` may be given `role` now; ROLE_NONE removes the member. `id` must
+ * not be the leader. */
 bool change_rules_may_assign(const struct change_view *view, uint64_t id, enum role role);
 
 #endif

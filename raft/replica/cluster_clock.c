@@ -1,6 +1,6 @@
-/* How time is lost: every public call first moves the base to now and leaves behind what lies
- * beyond the lead. The part beyond the limit is dropped at the moment when it is noticed, before a
- * commit can raise the limit and let it back in; that is what makes lost time stay lost. */
+/* Every public call first advances the clock to the present, and discards any time beyond
+ * CLUSTER_CLOCK_LEAD_MS past the last committed stamp. This happens before a commit can raise that
+ * limit, so discarded time never comes back. */
 #include "raft/replica/cluster_clock.h"
 
 #include "fsm/base/check.h"

@@ -1,7 +1,7 @@
 /* A snapshot is encoded into memory of ours that libraft borrows, and given back in
  * snapshot_finalize: copying it into libraft's heap would cost as much again as encoding it.
  * Libraft wants the bytes at once. It gets a buffer that stays empty until they are complete, and
- * the guard keeps the snapshot from the disk for so long. */
+ * the guard keeps the snapshot from the disk until then. */
 #include "raft/replica/fsm_adapter.h"
 
 #include <inttypes.h>
@@ -162,7 +162,8 @@ static int on_snapshot_finalize(struct raft_fsm *raft_fsm, struct raft_buffer *b
     return 0;
 }
 
-/* On success the bytes are ours to free, on failure they stay libraft's. */
+/* Replaces the table with the snapshot in `bytes`. On success this function frees the bytes; on
+ * failure libraft still owns them. */
 static int on_restore(struct raft_fsm *raft_fsm, struct raft_buffer *bytes)
 {
     struct fsm_adapter *adapter = adapter_of(raft_fsm);
@@ -201,7 +202,8 @@ static int on_restore(struct raft_fsm *raft_fsm, struct raft_buffer *bytes)
     return 0;
 }
 
-/* To libraft, if it is complete. Libraft only reads it, though its buffers are not const. */
+/* Points libraft's buffer at the snapshot's bytes, which are empty until encoding is complete.
+ * Libraft only reads them, though its buffers are not const. */
 static void show_snapshot(struct fsm_adapter *adapter)
 {
     struct slice bytes = table_copy_bytes(adapter->snapshot);

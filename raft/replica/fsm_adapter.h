@@ -1,12 +1,12 @@
-/* libraft's view of the state machine: raft_fsm on top of fsm/.
+/* Implements libraft's state machine interface, raft_fsm, on top of fsm/.
  *
- * Decodes each committed entry, applies it, hands its results to whoever waits for them, takes and
- * restores snapshots. Two things must never happen here: an entry skipped (this replica would
- * differ from the others for ever), and a failure answered to libraft (it would apply the entry
- * again). So apply always answers 0, and what can't be decoded ends the node by `on_fatal`; after
- * that nothing is applied any more.
+ * The adapter decodes each committed entry, applies it and passes its results to the hooks. It also
+ * takes and restores snapshots. It must never skip an entry, or this replica would differ from the
+ * others forever. It must never return a failure from apply, or libraft would apply the entry
+ * again. So apply always returns 0, and an entry that can't be decoded stops the node through
+ * `on_fatal`; nothing is applied after that.
  *
- * Driven by libraft inside its steps; nothing here calls libraft. */
+ * Libraft calls the adapter from inside its steps; the adapter never calls libraft. */
 #ifndef RAFT_REPLICA_FSM_ADAPTER_H_
 #define RAFT_REPLICA_FSM_ADAPTER_H_
 
@@ -20,62 +20,77 @@
 
 struct fsm_adapter_hooks {
     void *ctx;
-    /* The entry at this index is about to be applied: its results will follow. True when somebody
-     * here waits for them. */
+    /* Called before the entry at `index` is applied. Returns true if a local proposal waits for the
+     * entry's results; on_result is then called for each command. */
     bool (*on_begin)(void *ctx, uint64_t index);
     fsm_result_cb on_result;
-    /* It has been applied. */
+    /* Called after the entry at `index` has been applied. */
     void (*on_applied)(void *ctx, uint64_t index, const struct entry *entry);
     /* The whole state was replaced by a snapshot. */
     void (*on_restored)(void *ctx);
-    /* Called once. `detail` is valid during the call. */
+    /* Called at most once, when an entry or a snapshot is unusable and the node must stop. `detail`
+     * is valid during the call. */
     void (*on_fatal)(void *ctx, enum status status, const char *detail);
 };
 
 /* A snapshot that was loaded to verify it, so that restoring it need not do that again. */
 struct loaded_snapshot {
-    struct fsm *fsm;   /* owned; NULL: there is none */
-    uint64_t checksum; /* snapshot_checksum() */
+    struct fsm *fsm; /* The decoded table, owned; NULL if no snapshot is loaded. */
+    /* The snapshot_checksum() of the bytes from which the table was decoded. */
+    uint64_t checksum;
 };
 
 struct fsm_adapter {
-    struct raft_fsm raft_fsm; /* what raft_init gets */
-    struct raft *raft;        /* borrowed; its fields are read, none of its functions called */
-    struct fsm *fsm;          /* owned; replaced by a restore */
+    struct raft_fsm raft_fsm; /* The callbacks to pass to raft_init(). */
+    /* The libraft instance, borrowed. The adapter reads its fields but calls none of its
+     * functions. */
+    struct raft *raft;
+    struct fsm *fsm; /* The lease table, owned. Restoring a snapshot replaces it. */
     struct command_decoder *decoder;
     struct hash_key hash_key;
     struct fsm_adapter_hooks hooks;
     struct table_copies copies;
-    struct table_copy *snapshot; /* owned; libraft borrows its bytes until they are on disk */
-    struct raft_buffer snapshot_buffer; /* empty until it is complete */
-    size_t snapshot_len;                /* of the last one that was taken or restored */
-    struct loaded_snapshot prepared;    /* the one that is about to be restored */
+    /* The snapshot being taken, owned, or NULL. Libraft borrows its bytes until they are on
+     * disk. */
+    struct table_copy *snapshot;
+    /* The buffer that libraft gets for a snapshot. It stays empty until encoding is complete. */
+    struct raft_buffer snapshot_buffer;
+    /* The size in bytes of the last snapshot that was taken or restored. */
+    size_t snapshot_len;
+    /* The verified snapshot that libraft is about to restore. */
+    struct loaded_snapshot prepared;
     bool failed;
     uint64_t bytes_applied;
-    /* Since the last snapshot, for the threshold. */
+    /* The entries and bytes applied since the last snapshot. They decide when the next one is
+     * due. */
     uint64_t entries_since_snapshot;
     uint64_t bytes_since_snapshot;
-    uint64_t snapshots_taken; /* begun, whether or not they were stored */
+    /* How many snapshots were begun, whether or not they were stored. */
+    uint64_t snapshots_taken;
 };
 
-/* `raft` is the instance that will get raft_fsm. */
+/* Initialises the adapter with an empty table. `raft` is the libraft instance to which the caller
+ * will pass `adapter->raft_fsm`. */
 void fsm_adapter_init(struct fsm_adapter *adapter, struct raft *raft,
                       const struct replica_config *config, const struct fsm_adapter_hooks *hooks);
 
-/* At the end of each turn, before the guard's: goes on with the snapshots that are being encoded.
- */
+/* Encodes the next slice of each unfinished snapshot. Call it at the end of each loop turn, before
+ * guard_end_turn(). */
 void fsm_adapter_turn(struct fsm_adapter *adapter, uint64_t now_ns);
 
-/* Before libraft gets a peer's snapshot of the log up to `index`: loads it, so that the restore
- * can't fail after the log is gone. NULL if it may be installed, else a static sentence. An intact
- * snapshot of a newer format may: the restore ends the node, which an upgrade starts again. */
+/* Decodes a peer's snapshot of the log up to `index` before libraft receives it, so that the
+ * restore can't fail after libraft has discarded the log. Returns NULL if the snapshot may be
+ * installed, otherwise a static string that says why not. An intact snapshot of a newer format may
+ * be installed: restoring it stops the node, which can start again after an upgrade. */
 const char *fsm_adapter_prepare_restore(struct fsm_adapter *adapter,
                                         const struct raft_buffer *bytes, uint64_t index);
 
-/* Libraft does not install it. */
+/* Frees the table that fsm_adapter_prepare_restore() decoded, when libraft will not install that
+ * snapshot. */
 void fsm_adapter_cancel_restore(struct fsm_adapter *adapter);
 
-/* When libraft is closed, or was never started. */
+/* Frees the table and all else that the adapter owns. Libraft must be closed, or never have been
+ * started. */
 void fsm_adapter_deinit(struct fsm_adapter *adapter);
 
 #endif

@@ -1,8 +1,8 @@
-/* The log audit: how.
+/* Implements the log audit that log_audit.h describes.
  *
- * A node of a release without LOG_QUERY drops it. Its requests for votes say where its log ends,
- * and a refill shows in its AppendEntries, so an incomplete log needs nothing new of it. Against
- * such a leader the guard's comparison of terms is all that protects committed entries. */
+ * A node of an older release drops LOG_QUERY. But its vote requests say where its log ends, and its
+ * AppendEntries show a refill, so a node with an incomplete log needs no more from it. When such a
+ * node leads, only the guard's comparison of terms protects committed entries. */
 #include "raft/replica/log_audit.h"
 
 #include <inttypes.h>
@@ -11,16 +11,18 @@
 #include "fsm/base/alloc.h"
 #include "raft/replica/replica_internal.h"
 
-/* Between two queries to the voters; well within an election time-out. */
+/* How often a node with an incomplete log and no leader asks the voters where their logs end. This
+ * is well within an election timeout. */
 #define POLL_PERIOD_NS (200ull * NS_PER_MS)
 
-/* Queries to one leader: one may be lost, and an older release never answers. */
+/* The most queries that a follower sends to one leader. A query may be lost, but an older release
+ * never answers. */
 #define LEADER_QUERIES_MAX 3u
 #define REPORT_WAIT_NS     (500ull * NS_PER_MS)
 
-/* Where the log of a voter ends, as heard since ours became incomplete. */
+/* The last entry of a voter's log, as reported since this node's log became incomplete. */
 struct log_end {
-    uint64_t node_id; /* 0: free */
+    uint64_t node_id; /* The voter's id; 0 if the slot is unused. */
     raft_term term;
     raft_index index;
 };
@@ -29,15 +31,20 @@ struct log_audit {
     struct replica *replica;
 
     bool incomplete;
-    raft_term refill_term; /* of the leader that has set refill_index; 0: none has */
+    /* The term of the leader whose first AppendEntries set refill_index; 0 if none has. */
+    raft_term refill_term;
     raft_index refill_index;
     uint64_t poll_ns;
-    struct log_end ends[REPLICA_MEMBERS_MAX]; /* by the place in the configuration */
+    /* Where each member's log ends, indexed by its position in the configuration. */
+    struct log_end ends[REPLICA_MEMBERS_MAX];
 
-    uint64_t leader_id; /* whose log was compared last, or is being compared; 0: nobody's */
+    /* The leader whose log was last compared with ours, or is being compared; 0 if none. */
+    uint64_t leader_id;
     raft_term leader_term;
     unsigned queries_left;
-    uint64_t report_due_ns; /* no snapshot of it is taken before; 0: it has reported */
+    /* Snapshots from the leader are dropped until this time, while its log report is awaited; 0
+     * once the report has arrived. */
+    uint64_t report_due_ns;
 };
 
 static bool audit_store(struct log_audit *audit, enum disk_mark mark, bool set);
@@ -95,12 +102,15 @@ bool log_audit_admits(struct log_audit *audit, const struct raft_message *messag
                                                .term = asked->last_log_term,
                                                .index = asked->last_log_index});
         return audit_may_elect(audit, asked->last_log_term, asked->last_log_index);
-    case RAFT_REQUEST_VOTE_RESULT: /* it may ask for pre-votes, which changes nothing */
+    /* A node with an incomplete log may ask for pre-votes, which is harmless, but must not win. */
+    case RAFT_REQUEST_VOTE_RESULT:
         return !message->request_vote_result.vote_granted ||
                audit_may_elect(audit, guard_log_term(replica->guard), replica->raft.last_stored);
     case RAFT_TIMEOUT_NOW:
         return !audit->incomplete;
-    case RAFT_INSTALL_SNAPSHOT: /* does not show which entries went into it, and comes again */
+    /* A snapshot does not show which entries went into it, so it is dropped until the leader's
+     * report is in. The leader sends it again. */
+    case RAFT_INSTALL_SNAPSHOT:
         (void)audit_meet_leader(audit, message->server_id, message->install_snapshot.term);
         return replica->now_ns >= audit->report_due_ns;
     case RAFT_APPEND_ENTRIES_RESULT:
@@ -116,8 +126,8 @@ void log_audit_receive(struct log_audit *audit, uint64_t peer_id, const struct m
         return;
     }
     CHECK(message->kind == MESSAGE_KIND_LOG_QUERY);
-    /* A leader has all that was committed up to its term. Anybody else answers for what it knows as
-     * committed itself. */
+    /* A leader has every entry that was committed up to its term. Any other node reports only on
+     * entries that it knows to be committed. */
     const struct replica *replica = audit->replica;
     const struct message_log_query *query = &message->log_query;
     bool has_all = replica->raft.state == RAFT_LEADER && replica->raft.current_term >= query->term;
@@ -170,7 +180,8 @@ void log_audit_turn(struct log_audit *audit, uint64_t now_ns)
     }
 }
 
-/* On the loop, as libraft writes a vote. False: the disk failed, and the node stops. */
+/* Sets or clears a mark in the data directory. It blocks the loop, as libraft does to write a vote.
+ * Returns false if the write failed, which stops the node. */
 static bool audit_store(struct log_audit *audit, enum disk_mark mark, bool set)
 {
     struct replica *replica = audit->replica;
@@ -203,8 +214,9 @@ static void audit_begin_waiting(struct log_audit *audit, const char *why)
                 audit->replica->raft.last_stored, why);
 }
 
-/* A committed entry of the leader's own term comes behind all that earlier leaders have committed.
- * What this one did with our acknowledgements ends at refill_index. */
+/* Returns true if the current leader has restored all entries that this node may have lost. A
+ * committed entry of the leader's term follows everything that earlier leaders committed, and this
+ * leader relied on our acknowledgements only up to refill_index. */
 static bool audit_refilled(const struct log_audit *audit)
 {
     const struct raft *raft = &audit->replica->raft;
@@ -236,7 +248,9 @@ static void audit_note_end(struct log_audit *audit, struct log_end end)
     }
 }
 
-/* Whether this node may help to elect one whose log ends there. Libraft compares it with ours. */
+/* Returns true if this node may help to elect a candidate whose log ends at `term` and `index`. If
+ * our log is incomplete, every other voter must have reported a log that is no more recent. Libraft
+ * itself compares the candidate's log with ours. */
 static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index)
 {
     const struct raft *raft = &audit->replica->raft;
@@ -266,15 +280,17 @@ static bool audit_admits_append(struct log_audit *audit, const struct raft_messa
         audit->refill_term = append->term;
         audit->refill_index = max_u64(append->prev_log_index, append->leader_commit);
     }
-    /* Entries of a term that we know may continue another log than ours: they wait for the report,
-     * and the leader sends them again. */
+    /* In a leader's first message, entries of a term that we already know may continue another log
+     * than ours. They are dropped to wait for the report, and the leader sends them again. */
     bool first = audit_meet_leader(audit, message->server_id, append->term);
     return !first || append->n_entries == 0 ||
            append->entries[0].term > guard_log_term(replica->guard);
 }
 
-/* The query leaves before libraft's answer, so the report comes before whatever that answer causes.
- * A leader of an older term is asked too: it may be elected again. True at the first meeting. */
+/* Asks a leader for its log report, if that is still needed. Returns true for the first message of
+ * this leader in this term. The query is sent before libraft's reply, so the report arrives before
+ * anything that the reply causes. A leader of an older term is asked too, because it may be elected
+ * again. */
 static bool audit_meet_leader(struct log_audit *audit, uint64_t peer_id, raft_term term)
 {
     bool first = audit->leader_id != peer_id || audit->leader_term != term;
@@ -339,8 +355,8 @@ static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
         }
         return;
     }
-    /* A node that does not know itself as a voter never stands, so its log must not be the one that
-     * a candidate has to reach. */
+    /* A node that does not know itself as a voter never campaigns, so its log must not be the one
+     * that a candidate has to reach. */
     audit_note_end(audit, (struct log_end){.node_id = peer_id,
                                            .term = report->voter ? report->last_term : 0,
                                            .index = report->voter ? report->last_index : 0});

@@ -1,4 +1,5 @@
-/* See the header. The guard sends, receives and ticks, so none of that is here. */
+/* A raft_io that stores nothing (see no_disk.h). It has no send, receive or tick, because the guard
+ * provides those. */
 #include "raft/replica/no_disk.h"
 
 #include <stdio.h>
@@ -54,7 +55,7 @@ static int on_configuration(struct raft_io *io, const struct raft_configuration 
     return refuse_io(io);
 }
 
-/* A term, a vote, or the index at which to truncate. */
+/* Stands in for set_term, set_vote and truncate, which each take one number. It always fails. */
 static int on_number(struct raft_io *io, unsigned long long number)
 {
     (void)number;
@@ -95,7 +96,8 @@ static raft_time on_time(struct raft_io *io)
     return ns_to_ms_floor(replica_now(io->impl));
 }
 
-/* It seeds election timeouts, which a spare has no use for. */
+/* Libraft uses random numbers for election timeouts. A spare never campaigns, so a constant will
+ * do. */
 static int on_random(struct raft_io *io, int min, int max)
 {
     (void)io;

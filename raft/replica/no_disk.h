@@ -7,7 +7,7 @@
 
 struct replica;
 
-/* Borrows the replica, for its clock. */
+/* Fills `io` with a libraft backend that stores nothing. It borrows `replica` to read the clock. */
 void no_disk_init(struct raft_io *io, struct replica *replica);
 
 #endif

@@ -7,10 +7,10 @@
  * Practice", 6.4; docs/design.md, "Reads", has the argument for libraft's membership changes).
  *
  *   - a round serves the reads that waited when it began, never one that came later
- *   - one round is under way at a time; those who come meanwhile share the next one
+ *   - one round is under way at a time; reads that arrive meanwhile share the next one
  *   - only answers with the round's own term and number count, each voter once
  *
- * Pure: who is asked, and when, is the caller's business (raft/replica/replica). */
+ * The module does no I/O: the caller sends the questions (raft/replica/replica). */
 #ifndef RAFT_REPLICA_READ_INDEX_H_
 #define RAFT_REPLICA_READ_INDEX_H_
 
@@ -20,27 +20,30 @@
 
 #define READ_INDEX_VOTERS_MAX 64u
 
-/* Asked again after this long without a majority: frames may be dropped. */
+/* The leader repeats a confirmation request after this long without a majority, because messages
+ * may be dropped. */
 #define READ_INDEX_RETRY_NS 50000000ull
 
 struct read_round {
     uint64_t term;
-    uint64_t index;    /* commit index when it began */
-    uint64_t clock_ms; /* the leader's clock when it began */
+    uint64_t index;    /* The leader's commit index when the round began. */
+    uint64_t clock_ms; /* The leader's cluster clock when the round began. */
     uint64_t began_ns;
 };
 
 struct read_index {
-    struct list waiting;    /* no round covers these yet */
-    struct list confirming; /* served by the round under way */
+    struct list waiting;    /* Reads that wait for the next confirmation round. */
+    struct list confirming; /* Reads that the current confirmation round will serve. */
     bool running;
     struct read_round round;
-    uint64_t nonce; /* of the latest round */
+    /* The number of the latest round. Voters echo it, so that late answers are ignored. */
+    uint64_t nonce;
     uint64_t asked_ns;
-    uint64_t voters[READ_INDEX_VOTERS_MAX]; /* who may still answer; the leader is not among them */
+    /* The ids of the voters that the round asks, without the leader. */
+    uint64_t voters[READ_INDEX_VOTERS_MAX];
     bool answered[READ_INDEX_VOTERS_MAX];
     unsigned voter_count;
-    unsigned missing; /* answers that are still needed */
+    unsigned missing; /* How many more voters must confirm for a majority. */
 };
 
 void read_index_init(struct read_index *reads);
@@ -49,26 +52,29 @@ void read_index_add(struct read_index *reads, struct list *read);
 /* True when reads wait and no round is under way. */
 bool read_index_wants_round(const struct read_index *reads);
 
-/* Begin a round for everything that waits. `voters` are all voters of the configuration but the
- * leader itself, which is one of them. */
+/* Begins a confirmation round for all waiting reads. `voters` lists the configuration's voters
+ * except the leader, which counts towards the majority without being asked. */
 void read_index_begin(struct read_index *reads, const struct read_round *round,
                       const uint64_t *voters, unsigned voter_count);
 
-/* True when it is time to ask those who have not answered (the first time: at once); the caller
- * then asks each whom read_index_ask() names. */
+/* read_index_should_ask() returns true if confirmation requests are due: at the start of a round,
+ * then every READ_INDEX_RETRY_NS. read_index_ask() stores the ids of the voters that have not
+ * answered in `out_ids` and returns their number; the caller sends each a request. */
 bool read_index_should_ask(const struct read_index *reads, uint64_t now_ns);
 unsigned read_index_ask(struct read_index *reads, uint64_t now_ns, uint64_t *out_ids);
 
-/* A voter says that it has this term. Anything that doesn't belong to the round is ignored. */
+/* Counts a voter's confirmation that it is still in `term`. Ignores an answer whose term or nonce
+ * is not the current round's. */
 void read_index_answer(struct read_index *reads, uint64_t voter, uint64_t term, uint64_t nonce);
 
-/* The round under way has its majority. */
+/* Returns true if a majority of the voters has confirmed the current round. */
 bool read_index_confirmed(const struct read_index *reads);
 
 /* End the round: its reads go to the end of `out_reads`. */
 void read_index_end(struct read_index *reads, struct list *out_reads);
 
-/* Leadership is gone: everything that waits or is being confirmed goes to `out_reads`. */
+/* Moves all reads, waiting or being confirmed, to `out_reads` for the caller to fail, as when
+ * leadership is lost. */
 void read_index_drop(struct read_index *reads, struct list *out_reads);
 
 #endif

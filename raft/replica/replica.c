@@ -1,4 +1,4 @@
-/* The replica's life: start, fail-stop, close.
+/* The replica's life cycle: start, fail-stop, close.
  *
  *   EMPTY --init or join--> RUNNING --close--> CLOSED
  *     |                        |
@@ -8,14 +8,15 @@
  * A start that failed has run no turn of the loop, so that no write can have failed half way and
  * libraft may still be closed in order; after a later fail-stop it may not be touched.
  *
- * A founder's node id is the beginning of its cluster's id, so that a node which died between
- * writing its identity and its first log entry knows after the restart that it still has to write
- * that entry; every other node without a log waits to be admitted. What the cluster was asked to be
- * stands in the identity too: written at once, there is no moment in which one is on disk without
- * the other. It holds until the birth is in the log, behind libraft's first entry.
+ * A node that bootstraps a cluster alone takes the first bytes of the cluster id as its node id.
+ * If it dies between writing its identity and its first log entry, it thus knows to write
+ * that entry after the restart. Every other node without a log waits to be admitted. The bootstrap
+ * settings are in the identity file too, so that neither is ever on disk without the other. They
+ * apply until the bootstrap command is in the log, after libraft's first entry.
  *
- * Nodes that found a cluster together have each other's ids in the identity instead. Each writes
- * the same first entry, and whichever leads a table that is not born proposes the birth. */
+ * Nodes that bootstrap a cluster together have each other's ids in the identity instead. Each
+ * writes the same first entry, and a leader among them proposes the bootstrap command if the table
+ * is not bootstrapped yet. */
 #include "raft/replica/replica_internal.h"
 
 #include <inttypes.h>
@@ -32,17 +33,19 @@
 #define ELECTION_MS_DEFAULT      500u
 #define SNAPSHOT_ENTRIES_DEFAULT 8192u
 
-/* The log in memory is what was added since the last snapshot, and what trails behind it: below 16
- * MiB, but under large batches below 32 MiB (replica_snapshots.c). */
+/* By default a snapshot is due after this many bytes of entries. The log in memory holds the
+ * entries since the last snapshot and the trailing entries before it. It stays below 16 MiB, or
+ * below 32 MiB under large batches (replica_snapshots.c). */
 #define SNAPSHOT_BYTES_DEFAULT (8u * 1024u * 1024u)
 #define TRAILING_BYTES         (8u * 1024u * 1024u)
 #define TRAILING_ENTRIES_MIN   256u
 #define TRAILING_ENTRIES_MAX   8192u
 
-/* The log of a founder that has written libraft's configuration and not yet the birth. */
+/* The last log index of an initial voter that has written libraft's first configuration but not yet
+ * the bootstrap command. */
 #define PRE_BOOTSTRAP_INDEX_MAX 1u
 
-#define WHY_LEN 256u /* of replica_open's text */
+#define WHY_LEN 256u /* The size of the `out_why` buffer of replica_open(). */
 
 _Static_assert(REPLICA_INITIAL_VOTERS_MAX == DISK_INITIAL_VOTERS_MAX,
                "the identity names every founder");
@@ -72,7 +75,7 @@ static void on_disk_report(void *ctx, const char *line);
 static void on_raft_closed(struct raft *raft);
 static void on_disk_closed(void *ctx);
 
-/* --- life */
+/* --- life cycle */
 
 enum status replica_open(const struct replica_config *config,
                          const struct replica_callbacks *callbacks, char *out_why,
@@ -278,8 +281,9 @@ void replica_change_id(struct replica *replica, uint64_t node_id)
     replica->raft.id = node_id;
 }
 
-/* Write down who this is. Where nobody can say whether the disk keeps it, this process must not go
- * on as if it were nobody: it could be asked again, and answer that no cluster was begun. */
+/* Stores the node's identity; `what` names the operation in the log. If it is unknown whether the
+ * identity reached the disk, the node stops. If it continued as an empty node, it could be asked
+ * again and wrongly answer that no bootstrap was begun. */
 static enum status become(struct replica *replica, const struct disk_identity *identity,
                           const char *what)
 {
@@ -331,7 +335,8 @@ static bool is_initial_voter(const struct disk_identity *identity)
            memcmp(&identity->node_id, identity->cluster.id, sizeof identity->node_id) == 0;
 }
 
-/* Has this node still to write the birth, and does it know which? */
+/* Sets bootstrap_due if this node has yet to append the bootstrap command. Returns STATUS_CORRUPT
+ * if so but its log is missing or its stored bootstrap settings are invalid. */
 static enum status bootstrap_prepare(struct replica *replica, const struct disk_state *state,
                                      struct disk_detail *out_detail)
 {
@@ -341,7 +346,7 @@ static enum status bootstrap_prepare(struct replica *replica, const struct disk_
         return STATUS_OK;
     }
     if (state->term > 0 && state->last_index == 0) {
-        /* Its configuration is written before it votes or hears of a later term. */
+        /* An initial voter writes its configuration before it votes or learns of a later term. */
         (void)snprintf(out_detail->text, sizeof out_detail->text,
                        "metadata1: offset 16: this node began to bootstrap a cluster and has a "
                        "term or a vote, but its log is missing");
@@ -379,8 +384,8 @@ static enum status open_disk(struct replica *replica, char *out_why)
                            "others join with empty directories");
             return STATUS_CORRUPT;
         }
-        /* What is to be finished may have been finished before, and its log lost: the tokens of
-         * then lie below the floor of now, and not below the one that was kept. */
+        /* The bootstrap may have completed once already, and its log been lost. Tokens issued then
+         * are below a floor taken from today's clock, but not below the stored floor. */
         struct disk_bootstrap *bootstrap = &replica->identity.bootstrap;
         bootstrap->token_floor = max_u64(bootstrap->token_floor, replica->config.token_floor);
     }
@@ -390,7 +395,8 @@ static enum status open_disk(struct replica *replica, char *out_why)
     return status;
 }
 
-/* In a node that runs already, where nobody waits for the reason. */
+/* Starts the replica in a node that is already running. No caller takes the reason for a failure,
+ * so on_fatal reports it. */
 static enum status start_or_stop(struct replica *replica, bool bootstrap)
 {
     char why[WHY_LEN] = "";
@@ -448,8 +454,8 @@ static enum status start(struct replica *replica, bool bootstrap, char *out_why)
     return STATUS_OK;
 }
 
-/* Nothing is to come of libraft any more, and nobody to be told what still fails: only closing is
- * left. */
+/* Marks the replica as FAILED after a failed start. The guard passes nothing more to libraft, later
+ * errors are not reported, and the replica can only be closed. */
 static void start_failed(struct replica *replica, enum status status, const char *why)
 {
     replica->state = REPLICA_STATE_FAILED;
@@ -531,7 +537,8 @@ static enum status start_raft(struct replica *replica, bool bootstrap, char *out
     return STATUS_OK;
 }
 
-/* The founders, or this node alone, as voters. Returns libraft's code. */
+/* Writes libraft's first configuration, in which the initial voters, or this node alone, are the
+ * voters. Returns libraft's error code. */
 static int write_first_entry(struct replica *replica)
 {
     struct replica_initial_voters initial_voters = replica_initial_voters(replica);
@@ -572,8 +579,8 @@ static void raft_settings(struct replica *replica)
     }
 }
 
-/* As many as fit, but not more than lie between two snapshots, and never so few that a follower
- * which was away for a moment needs a snapshot. */
+/* Keeps as many entries as fit in TRAILING_BYTES, but no more than lie between two snapshots, and
+ * never so few that a briefly absent follower needs a snapshot. */
 unsigned replica_trailing_entries(const struct replica_config *config, uint64_t entry_len)
 {
     uint64_t entries = TRAILING_BYTES / max_u64(1, entry_len);
@@ -581,7 +588,9 @@ unsigned replica_trailing_entries(const struct replica_config *config, uint64_t 
     return (unsigned)max_u64(entries, TRAILING_ENTRIES_MIN);
 }
 
-/* Who puts old files back by hand gives the cluster a second table, or the new one the old name. */
+/* Returns STATUS_CORRUPT if the table's cluster identity differs from the identity file. That
+ * happens when an operator copies old files back, and would give one cluster identity two different
+ * tables. */
 static enum status verify_table(const struct replica *replica, const struct cluster_identity *table,
                                 struct disk_detail *out_why)
 {
@@ -631,7 +640,8 @@ static enum status snapshot_refused(enum status status, uint32_t version, const 
     return status;
 }
 
-/* The table is kept for libraft's restore, which follows. */
+/* Verifies a snapshot by decoding it, and keeps the decoded table for libraft's restore, which
+ * follows. */
 static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_detail *out_why)
 {
     struct replica *replica = ctx;
@@ -678,7 +688,8 @@ static void on_disk_failure(void *ctx, enum status status, const char *detail)
     if (replica->guard != NULL) {
         guard_fail(replica->guard, status, detail);
     } else if (!replica->opening) {
-        replica->callbacks.on_fatal(replica->callbacks.ctx, status, detail); /* it closes */
+        /* The replica is closing, and the guard is already destroyed. */
+        replica->callbacks.on_fatal(replica->callbacks.ctx, status, detail);
     }
 }
 
@@ -688,7 +699,7 @@ static void on_disk_report(void *ctx, const char *line)
     replica->callbacks.on_log(replica->callbacks.ctx, 1, line);
 }
 
-/* Everything that waits ends before libraft closes; what is in flight ends inside raft_close. */
+/* Waiting operations fail here. Entries in flight complete inside raft_close(). */
 void replica_close_begin(struct replica *replica)
 {
     replica->close_begun = true;
@@ -740,7 +751,7 @@ static void on_disk_closed(void *ctx)
     replica->close_cb(replica->close_ctx);
 }
 
-/* Fail-stop: nobody will answer for what is pending. */
+/* After a fail-stop libraft calls back no more, so all pending operations are failed here. */
 void replica_abandon(struct replica *replica)
 {
     replica_entries_abandon(replica);

@@ -2,8 +2,8 @@
  *
  * Everything above sees commands, results, reads and members; nothing above sees libraft. The
  * replica decides when an entry is closed and stamped, when a read is linearizable, whether a
- * membership change is safe now, and when it must stop for good. It never reads a clock by itself,
- * opens no socket and has no thread: the owner
+ * membership change is safe now, and when it must stop permanently. It never reads a clock by
+ * itself, opens no socket and has no thread: the owner
  *
  *   - passes received bytes in (replica_receive) and carries sent ones away (callback `send`)
  *   - calls replica_turn at the end of every loop turn: after polling and again before it, since
@@ -29,93 +29,120 @@ struct replica;
 #define REPLICA_MEMBERS_MAX        64u
 #define REPLICA_INITIAL_VOTERS_MAX 5u
 
-/* No message that `send` is given is longer. */
+/* The longest message, in bytes, that the replica passes to its `send` callback. */
 #define REPLICA_MESSAGE_LEN_MAX (5u * 1024u * 1024u)
 
 struct replica_member {
     uint64_t id;
     enum role role;
-    uint64_t match_index; /* leader only: what the member has on disk; else 0 */
+    /* On the leader, the last log index that the member is known to have on disk; 0 on other
+     * nodes. */
+    uint64_t match_index;
     bool link_up;
 };
 
 enum replica_state {
     REPLICA_STATE_EMPTY, /* the data directory belongs to no cluster yet */
     REPLICA_STATE_RUNNING,
-    REPLICA_STATE_FAILED, /* fail-stop; see on_fatal */
-    REPLICA_STATE_CLOSED, /* or closing */
+    REPLICA_STATE_FAILED, /* The replica stopped after a fatal error; see on_fatal. */
+    REPLICA_STATE_CLOSED, /* The replica is closed, or its close has begun. */
 };
 
-/* What the state here is worth, by comparison with that of the other voters. */
+/* Whether this node's table can be trusted, as found by comparing it with those of the other
+ * voters. */
 enum replica_standing {
     REPLICA_STANDING_CONSISTENT,
-    REPLICA_STANDING_SUSPECTED, /* voters differ, and nobody knows who is right */
-    REPLICA_STANDING_WRONG,     /* the majority has another one */
+    /* The voters' tables differ, and it is not known which is right. */
+    REPLICA_STANDING_SUSPECTED,
+    REPLICA_STANDING_WRONG, /* This node's table differs from that of the majority. */
 };
 
-/* What others need to know of it, cheap to ask at any time. */
+/* The replica's current status. replica_view() is cheap and may be called at any time. */
 struct replica_view {
     enum replica_state state;
-    uint64_t node_id; /* 0 while empty */
+    uint64_t node_id; /* This node's id; 0 while it belongs to no cluster. */
     struct cluster_identity identity;
-    enum role role; /* as far as this node knows */
-    bool leader;    /* leads in `term` */
-    bool serving;   /* leads, an entry of its own term is applied, and its state is sound: may
-                     * propose and read */
+    enum role role; /* This node's role in the latest configuration that it has received. */
+    bool leader;    /* True if this node is the leader of `term`. */
+    /* True if this node may propose and read: it leads, has applied an entry of its own term, and
+     * its table is consistent. */
+    bool serving;
     bool transferring;
-    bool changing;      /* the members that are shown are not committed yet */
-    bool bootstrapping; /* a cluster was founded here, and its birth is not applied yet */
+    bool changing; /* True while the latest membership configuration is not committed. */
+    /* True if this node began to bootstrap a cluster and has not applied the bootstrap command
+     * yet. */
+    bool bootstrapping;
     uint64_t term;
-    uint64_t leader_id; /* a hint; 0: unknown */
+    /* The node believed to be the leader, which may be out of date; 0 if unknown. */
+    uint64_t leader_id;
     uint64_t commit_index;
     uint64_t applied_index;
     uint64_t last_index;
-    uint64_t stored_index; /* the last that is on disk; a follower may have applied later ones */
-    uint64_t last_term;    /* of the last entry that is on disk; 0: there is none */
+    /* The last log index on this node's disk. A follower may have applied later entries. */
+    uint64_t stored_index;
+    /* The term of the last entry on this node's disk; 0 if there is none. */
+    uint64_t last_term;
     /* On a follower: the commit index in the last AppendEntries, and whether two election timeouts
      * have passed since that came. */
     uint64_t leader_commit_index;
     bool leader_silent;
-    bool disk_full;      /* one of the next two */
-    bool disk_low;       /* this node's own disk is full, or nearly */
-    bool disk_slow;      /* this node's writes to its log take too long for it to lead */
-    bool append_refused; /* this leader's last entry found too few voters with room for it */
-    bool log_incomplete; /* it may lack acknowledged entries, so this node does not vote freely */
-    uint64_t clock_lost_ms; /* cluster time given away to stalls in this term */
+    bool disk_full; /* True if disk_low or append_refused is true. */
+    bool disk_low;  /* this node's own disk is full, or nearly */
+    bool disk_slow; /* this node's writes to its log take too long for it to lead */
+    /* True if this leader's last entry was refused because too few voters have disk space for
+     * it. */
+    bool append_refused;
+    /* True if the log may lack entries that this node acknowledged. Its voting is then restricted
+     * (log_audit.h). */
+    bool log_incomplete;
+    /* On a serving leader, the real time that the cluster clock skipped in this term because
+     * commits stalled. */
+    uint64_t clock_lost_ms;
 };
 
-/* What is wrong without stopping the node; see replica_problem(). */
+/* Problems that are reported but do not stop the node; see replica_problem(). */
 enum replica_problem {
-    REPLICA_PROBLEM_SNAPSHOT_DAMAGED,  /* the one on this disk was, within the last hour */
-    REPLICA_PROBLEM_SNAPSHOT_REJECTED, /* the leader sends a damaged one */
+    /* The snapshot on this node's disk was found damaged within the last hour. */
+    REPLICA_PROBLEM_SNAPSHOT_DAMAGED,
+    /* This node received a damaged snapshot from the leader. */
+    REPLICA_PROBLEM_SNAPSHOT_REJECTED,
     REPLICA_PROBLEM_FOLLOWER_STRANDED, /* this leader can't bring a follower up to date */
-    REPLICA_PROBLEM_SNAPSHOT_FAILING,  /* none can be stored; these three are the disk's */
-    REPLICA_PROBLEM_DISK_RETRYING,     /* other work on the data directory keeps failing */
-    REPLICA_PROBLEM_DISK_SLOW,         /* writes to the log are slow, or other work hangs */
+    /* Storing a snapshot on this node's disk keeps failing. */
+    REPLICA_PROBLEM_SNAPSHOT_FAILING,
+    /* Work on the data directory, other than storing a snapshot, keeps failing and is retried. */
+    REPLICA_PROBLEM_DISK_RETRYING,
+    /* Writes to the log are slow, or other work on the data directory hangs. */
+    REPLICA_PROBLEM_DISK_SLOW,
 };
 
 struct replica_stats {
-    uint64_t entries_appended; /* by this leader since start */
+    /* Entries that this node has appended as leader since it started. */
+    uint64_t entries_appended;
     uint64_t entries_applied;
     uint64_t commands_applied;
-    uint64_t stamps; /* entries that carried no command */
+    uint64_t stamps; /* Appended entries that carried only a clock stamp and no command. */
     uint64_t read_rounds;
     uint64_t reads;
-    uint64_t snapshots_taken;    /* and stored */
-    uint64_t snapshots_damaged;  /* found so on this disk, or missing */
-    uint64_t snapshots_rejected; /* received damaged */
+    uint64_t snapshots_taken; /* Snapshots that this node has taken and stored. */
+    /* Times that this node found its own snapshot damaged or missing. */
+    uint64_t snapshots_damaged;
+    uint64_t snapshots_rejected; /* Snapshots from peers that were rejected as damaged. */
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
     uint64_t elections; /* terms in which this node became leader */
     uint64_t messages_sent;
     uint64_t messages_received;
-    uint64_t messages_refused;     /* malformed or from a stranger */
-    uint64_t guard_has_workaround; /* times that a cure of the guard changed something */
-    uint64_t batch_len_max;        /* commands in the largest entry */
-    uint64_t disk_write_last_us;   /* duration of the last log write */
+    /* Received messages that were dropped: malformed, naming a wrong candidate, or from a peer for
+     * which no slot was free. */
+    uint64_t messages_refused;
+    /* How often one of the guard's workarounds for libraft took effect. */
+    uint64_t guard_has_workaround;
+    uint64_t batch_len_max;      /* The most commands that one appended entry has carried. */
+    uint64_t disk_write_last_us; /* duration of the last log write */
     uint64_t disk_write_max_us;
     struct histogram disk_writes;
-    struct histogram commits; /* of this leader's entries: from appending one to its result */
+    /* The commit latency of this leader's entries, from appending an entry to its result. */
+    struct histogram commits;
 };
 
 struct replica_callbacks {
@@ -124,193 +151,230 @@ struct replica_callbacks {
     /* Monotonic clock that counts suspend, in nanoseconds; read when an entry is closed. */
     uint64_t (*now_ns)(void *ctx);
 
-    /* Carry these bytes to the peer's replica_receive; copy them before returning. False when the
-     * peer is not reachable or its queue is full: then they are dropped, which is always allowed.
-     * `bulk` bytes (snapshot chunks) may wait behind everything else. */
+    /* Sends `bytes` to the peer's replica_receive(), and must copy them before it returns. Returns
+     * false if the peer is unreachable or its queue is full; the bytes are then dropped, which is
+     * always allowed. `bulk` messages (snapshot chunks) may be queued behind all others. */
     bool (*send)(void *ctx, uint64_t peer_id, bool bulk, struct slice bytes);
 
-    /* Role, term, leader hint, serving, membership or state changed. Ask replica_view. Called from
-     * replica_turn only. */
+    /* Called when the role, term, known leader, serving flag, membership or state has changed;
+     * replica_view() has the new values. Only replica_turn() calls it. */
     void (*on_view)(void *ctx);
 
-    /* An entry of ours was applied (or, with `changes` NULL, a snapshot was installed and anything
-     * may have changed). Do not call back into the replica from here but for views and reads of
-     * the table. Not called for what is applied inside replica_open. */
+    /* Called after a command entry was applied, with what it changed. `changes` is NULL after a
+     * snapshot was installed, when anything may have changed. The callback may call the replica
+     * only to get views and to read the table. It is not called for entries applied inside
+     * replica_open(). */
     void (*on_applied)(void *ctx, uint64_t index, const struct changes *changes);
 
-    /* Fail-stop: this node can't be sure of its disk or its state any more. Called once, possibly
-     * from inside libraft: end the process or write it down, but don't call the replica. */
+    /* Called once when the node must stop because its disk or its state can no longer be trusted.
+     * It may be called from inside libraft, so it may end the process or record the failure, but
+     * must not call the replica. */
     void (*on_fatal)(void *ctx, enum status status, const char *detail);
 
-    /* One line worth a person's eye; `level` 0 error, 1 warning, 2 info. */
+    /* Logs one line for the operator. `level` is 0 for an error, 1 for a warning, 2 for information
+     * and 3 for debugging. */
     void (*on_log)(void *ctx, int level, const char *text);
 };
 
-/* What the data directory would hold beside log and identity, for a simulation. */
+/* In a simulation, stands in for the files of the data directory other than the log and the
+ * identity. */
 struct replica_backend_files {
-    uint64_t watermark; /* the log is durable and committed up to here */
-    bool incomplete;    /* the marks of raft/disk/disk.h */
+    uint64_t watermark; /* The log is known to be on disk and committed up to this index. */
+    /* This field and the next stand for DISK_MARK_INCOMPLETE and DISK_MARK_CONTRADICTED of
+     * raft/disk/disk.h. */
+    bool incomplete;
     bool contradicted;
 };
 
 struct replica_config {
-    /* Production: a directory and the uv loop. Simulation: `backend` (borrowed) instead. Neither:
-     * a spare that stores nothing, and must be given no message. */
+    /* Where the replica stores its log. Production sets `dir` and `loop`; a simulation sets
+     * `backend` (borrowed) instead. With neither, the replica is a spare that stores nothing and
+     * must not be given any message. */
     const char *dir;
     struct uv_loop_s *loop;
     struct raft_io *backend;
     /* Simulation only, with `backend`: the identity that the directory would hold. */
     uint64_t backend_node_id;
     struct cluster_identity backend_identity;
-    /* Likewise, for the disk watchdog: guard_watch(). NULL: that disk never hangs. */
+    /* Simulation only: reports the oldest unfinished write to the disk watchdog, guard_watch().
+     * NULL if the simulated disk never hangs. */
     uint64_t (*backend_oldest_write)(void *ctx);
     void *backend_ctx;
-    struct replica_backend_files *backend_files; /* borrowed, read and written; NULL: none */
+    /* Simulation only: the watermark and marks, which the replica borrows, reads and writes. May be
+     * NULL. */
+    struct replica_backend_files *backend_files;
 
-    uint64_t seed;            /* of election timeouts */
-    struct hash_key hash_key; /* fsm_set_hash_key(): random; simulations can do with zero */
-    unsigned tick_ms;         /* 50 */
-    unsigned election_ms;     /* 500 */
-    /* 1, 3 or 5; 0: the default. What a cluster that is born here is designed for; afterwards the
-     * table says how many (fsm_settings), also where another node was told something else. */
+    uint64_t seed; /* Seeds the random election timeouts; 0 keeps libraft's own seed. */
+    /* The key of the table's hash function (fsm_set_hash_key()). It should be random; simulations
+     * may use zero. */
+    struct hash_key hash_key;
+    unsigned tick_ms;     /* The period of libraft's tick; 0 for the default, 50. */
+    unsigned election_ms; /* The election timeout; 0 for the default, 500. */
+    /* How many voters a cluster that is bootstrapped here should have: 1, 3 or 5, or 0 for the
+     * default. After the bootstrap the table's setting (fsm_settings()) applies on every node,
+     * whatever this field says. */
     unsigned voters_wanted;
-    /* The least token floor, by the wall clock of now, of a birth that an earlier start left
-     * undone; 0: the clock is of no use, and the floor that was kept must do. */
+    /* The lowest token floor to use if this start completes an interrupted bootstrap. The caller
+     * derives it from the wall clock, or passes 0 if that clock is unusable; the stored floor then
+     * applies alone. */
     uint64_t token_floor;
-    /* A snapshot every so many entries; 0: the default, which a large table stretches up to
-     * fourfold unless `snapshot_bytes` is set. */
+    /* A snapshot is taken after at most this many entries. 0 selects the default, which grows up to
+     * fourfold for a large table unless `snapshot_bytes` is set. */
     uint64_t snapshot_entries;
-    /* Or bytes, whichever is first, but up to three times as many within 10 s of the last one; 0:
-     * the default. */
+    /* A snapshot is also taken after this many bytes of entries, or up to three times as many
+     * within 10 s of the last snapshot. 0 selects the default. */
     uint64_t snapshot_bytes;
-    size_t snapshot_slice_len; /* bytes that are encoded in a millisecond; 0: the default */
-    uint64_t reserve_len;      /* bytes kept free by a reserve file; 0: the default, 64 MiB */
-    bool owns_process; /* there is no other replica in it, so the log gets memory of its own */
+    /* How many bytes of a snapshot are encoded per millisecond; 0 for the default. */
+    size_t snapshot_slice_len;
+    uint64_t reserve_len; /* bytes kept free by a reserve file; 0: the default, 64 MiB */
+    /* True if this is the only replica in the process. The log in memory then uses its own
+     * allocator (raft/wrap/log_memory.h). */
+    bool owns_process;
 };
 
-/* Open the data directory: lock it, read the identity, check every file before libraft sees it,
- * and, when the node belongs to a cluster, start. On failure a sentence in out_why (len >= 256):
- * STATUS_IN_USE ("in use by pid N"), STATUS_CORRUPT (file and offset), STATUS_INCOMPATIBLE (both
- * versions), STATUS_IO, STATUS_DISK_FULL. Files are as they were after each of these. What failed
- * behind all checks, as on a disk without any space, has handles in the loop already: then
- * *out_replica is a FAILED replica that can only be closed and destroyed, else NULL. */
+/* Opens the data directory: locks it, reads the identity, checks every file before libraft sees it,
+ * and starts the replica if the node belongs to a cluster.
+ *
+ * On failure, writes a sentence to `out_why` (at least 256 bytes) and returns STATUS_IN_USE ("in
+ * use by pid N"), STATUS_CORRUPT (with file and offset), STATUS_INCOMPATIBLE (with both versions),
+ * STATUS_IO or STATUS_DISK_FULL. The files are unchanged, and *out_replica is normally NULL. But a
+ * start that fails after all checks, as on a disk without any space, already has handles in the
+ * loop. Then *out_replica is a FAILED replica, which the caller must close and destroy. */
 NODISCARD enum status replica_open(const struct replica_config *config,
                                    const struct replica_callbacks *callbacks, char *out_why,
                                    struct replica **out_replica);
 
-/* What locks the data directory, open until replica_close(); -1: there is none. Borrowed. */
+/* Returns the file descriptor that locks the data directory, or -1 if there is no directory. The
+ * replica owns it and keeps it open until replica_close(). */
 int replica_lock_fd(const struct replica *replica);
 
-/* Close in order: pending operations end, libraft closes, handles close, then `cb` once, possibly
- * before this returns. Allowed in a completion; it then begins when that has returned. Free with
- * replica_destroy afterwards. Of a replica that FAILED while it ran only its own memory could be
- * freed and is not: libraft's handles point there, and the directory stays locked until the process
- * ends. */
+/* replica_close() ends the pending operations, closes libraft and the handles, and then calls `cb`
+ * once, possibly before it returns. If it is called from a completion callback, the close begins
+ * when that callback returns. Afterwards, free the replica with replica_destroy(). A replica that
+ * FAILED while running is never freed, because libraft's handles still point into it; its directory
+ * stays locked until the process ends. */
 typedef void (*replica_close_cb)(void *ctx);
 void replica_close(struct replica *replica, replica_close_cb cb, void *ctx);
 void replica_destroy(struct replica *replica);
 
-/* A cluster of one: draw the ids, write them, bootstrap, start, and propose the birth. Only while
- * EMPTY (else BUSY). `token_floor` is what the token counter is raised to, `voters_wanted` how many
- * voters the cluster is designed for, 0: as the configuration says; where one of the two breaks its
- * rule the answer is INVALID and nothing is written. `random` are 40 random bytes.
+/* Bootstraps a cluster of one node: derives the ids from the 40 `random` bytes, stores them, starts
+ * libraft and proposes the bootstrap command. The token counter is raised to `token_floor`.
+ * `voters_wanted` is how many voters the cluster should have, or 0 for the value in replica_config.
+ * Returns:
  *
- * OK: both are on disk with the identity, so that the cluster will be what was asked for whenever
- * this process ends, with a token floor of at least that; it is there once the view says `founding`
- * no more. IO: nothing was founded. UNKNOWN: the identity is there, and perhaps not after a power
- * cut; the next start founds the cluster if it finds it. That is a fail-stop, of which on_fatal
- * tells within this call. So it is when the identity is written and the start fails; the next start
- * then founds the cluster. */
+ *   - OK: both values are on disk with the identity. Even after a crash the cluster gets that
+ *     number of voters and at least that token floor. It exists once the view's `bootstrapping` is
+ *     false.
+ *   - BUSY: the replica is not EMPTY.
+ *   - INVALID: `token_floor` or `voters_wanted` is not allowed, and nothing was written.
+ *   - IO: no cluster was bootstrapped.
+ *   - UNKNOWN: the identity was written but may not survive a power cut. This call invokes
+ *     on_fatal, and the next start completes the bootstrap if it finds the identity.
+ *
+ * If the identity is stored but the start fails, this call also invokes on_fatal, and the next
+ * start completes the bootstrap. */
 NODISCARD enum status replica_init_cluster(struct replica *replica, uint64_t token_floor,
                                            uint64_t voters_wanted, const uint8_t random[40]);
 
 struct replica_initial_voters {
-    uint64_t ids[REPLICA_INITIAL_VOTERS_MAX]; /* rising */
+    uint64_t ids[REPLICA_INITIAL_VOTERS_MAX]; /* The voters' node ids, in ascending order. */
     unsigned count;
 };
 
-/* The same for one of several nodes that found a cluster together, and are its first voters. Each
- * calls this with the same identity and founders; the cluster is born once a majority has. INVALID
- * also where `node_id` is none of them. */
+/* Like replica_init_cluster(), for one of several nodes that bootstrap a cluster together as its
+ * initial voters. Each calls this with the same `identity` and `initial_voters`, and the cluster
+ * exists once a majority has. Also returns INVALID if `node_id` is not an initial voter. */
 NODISCARD enum status replica_found_together(struct replica *replica,
                                              const struct cluster_identity *identity,
                                              uint64_t node_id,
                                              const struct replica_initial_voters *initial_voters,
                                              uint64_t token_floor);
 
-/* What that was called with, also before a restart. None on other nodes, and after a recovery. */
+/* Returns the initial voters that were passed to replica_found_together(), even before a restart.
+ * The list is empty on other nodes, and after a recovery. */
 struct replica_initial_voters replica_initial_voters(const struct replica *replica);
 
-/* Become a node of that cluster: write the identity with this new node id, start without a log.
- * Only while EMPTY. The leader then adds the node (replica_admit). UNKNOWN and a failing start
- * as above. */
+/* Makes an EMPTY replica a node of an existing cluster: stores the identity with the new `node_id`,
+ * and starts without a log. The leader then adds the node with replica_admit(). If the result is
+ * UNKNOWN or the start fails, this call invokes on_fatal, as replica_init_cluster() does. */
 NODISCARD enum status replica_join_cluster(struct replica *replica,
                                            const struct cluster_identity *identity,
                                            uint64_t node_id);
 
-/* Go on under a higher generation of the same cluster, as a node that is to be admitted anew. Only
- * while RUNNING without a log: what a log holds belongs to the generation that it was written in
- * (else BUSY, and nothing is changed). IO: likewise. UNKNOWN: a fail-stop, of which on_fatal tells
- * within this call. */
+/* Moves this node to a higher generation of the same cluster, to which it must then be admitted
+ * again. The replica must be RUNNING with an empty log, because entries belong to the generation in
+ * which they were written; otherwise the result is BUSY. After BUSY or IO nothing has changed.
+ * UNKNOWN is fatal, and this call invokes on_fatal. */
 NODISCARD enum status replica_follow_generation(struct replica *replica,
                                                 const struct cluster_identity *identity);
 
-/* Go on as another node. Only while RUNNING, and only a replica that stores nothing. */
+/* Changes this node's id. The replica must be RUNNING and have no data directory. */
 void replica_change_id(struct replica *replica, uint64_t node_id);
 
 void replica_view(const struct replica *replica, struct replica_view *out_view);
 
-/* The view of the last on_view; before the first one, the present view. Who acts upon changes looks
- * at this: what replica_view() shows in the middle of a turn may be undone by its end, and then
- * nobody tells of it. */
+/* Returns the view as of the last on_view call, or the current view before the first such call.
+ * Code that reacts to changes should use this one: what replica_view() shows in the middle of a
+ * turn may be undone by its end, and on_view is then not called. */
 void replica_view_reported(const struct replica *replica, struct replica_view *out_view);
 void replica_stats(const struct replica *replica, struct replica_stats *out_stats);
 
-/* A sentence with the values while that problem stands, else NULL. Valid until the next turn. */
+/* Returns a sentence that describes `problem` if the replica has that problem now, otherwise NULL.
+ * The string is valid until the next turn. */
 const char *replica_problem(const struct replica *replica, enum replica_problem problem);
 
-/* There is a leader, and nothing has been appended for a second: no lease lives, and nobody waits.
- * The leader's heartbeats are 250 ms apart then, not 50. */
+/* Returns true if the cluster is idle: it has a leader, and no entry was appended for a second, so
+ * there are no leases and no waiters. The leader then sends heartbeats every 250 ms instead of
+ * every 50 ms. */
 bool replica_quiet(const struct replica *replica);
 
 /* Members of the current configuration, at most REPLICA_MEMBERS_MAX; returns how many. */
 unsigned replica_members(const struct replica *replica, struct replica_member *out_members);
 
-/* Unless the state is SOUND (which it is at first) nothing is proposed, stamped, read, admitted or
- * promoted here, no snapshot of it is sent, and what was under way ends QUARANTINED or, if it may
- * have been done, LEADERSHIP_LOST. The log is kept all the same, and votes are given. With a WRONG
- * one this node stands for election only when nobody else has been elected for a while: there may
- * be committed entries that only it has left, and it can give them to the one that leadership is
- * then handed to (replica_transfer, the owner's business). Not from a callback of the replica. */
+/* Sets whether this node's table can be trusted; initially it is CONSISTENT. In any other standing
+ * this node proposes, stamps, reads, admits and promotes nothing, and sends no snapshot. Pending
+ * operations end with QUARANTINED, or with LEADERSHIP_LOST if they may have been executed. The node
+ * still stores the log and votes.
+ *
+ * A WRONG node campaigns only if no other node was elected for a while. It may hold the only copy
+ * of committed entries, and can pass them on when the owner transfers leadership with
+ * replica_transfer().
+ *
+ * Must not be called from a callback of the replica. */
 void replica_set_standing(struct replica *replica, enum replica_standing standing);
 
-/* The table, for reads after a read point; NULL unless RUNNING. */
+/* Returns the lease table, or NULL unless the replica is RUNNING. For a linearizable read, first
+ * obtain a read point. */
 const struct fsm *replica_fsm(const struct replica *replica);
 
 /* Begins a snapshot of the table as it is now, which the following turns complete. The replica must
  * be RUNNING; the copy may outlive it. */
 struct table_copy;
 struct table_copy *replica_copy_table(struct replica *replica);
-/* The snapshot, valid as long as the copy; absent until it is complete. */
+/* Returns the encoded snapshot, which is valid as long as the copy. The slice has a NULL base until
+ * the copy is complete. */
 struct slice table_copy_bytes(const struct table_copy *copy);
-/* Complete or not; NULL is ignored. */
+/* Frees the copy, whether or not it is complete. NULL is ignored. */
 void table_copy_destroy(struct table_copy *copy);
 
 /* --- Time and transport */
 
-/* At the end of every loop turn: closes the entry that collects this turn's commands when one may
- * go out, tells followers of commits, starts a read round when reads wait. */
+/* Call this at the end of every loop turn. It submits the commands collected in the turn if an
+ * entry may be sent, notifies followers of commits, and starts a confirmation round if reads are
+ * waiting. */
 void replica_turn(struct replica *replica, uint64_t now_ns);
 
-/* When replica_turn wants to be called at the latest; UINT64_MAX: no wish. */
+/* Returns the time by which replica_turn() must be called again, or UINT64_MAX if there is none. */
 uint64_t replica_next_timer_ns(const struct replica *replica);
 
-/* Bytes that the peer's `send` gave; the peer's id has been authenticated by the transport. */
+/* Handles one message that the peer's replica passed to its `send` callback. The transport must
+ * have authenticated `peer_id`. */
 void replica_receive(struct replica *replica, uint64_t peer_id, struct slice bytes,
                      uint64_t now_ns);
 
-/* The link to the peer came up or speaks again, broke, or has been silent for 300 ms (fail over at
- * once when it was the leader's). */
+/* The transport reports the state of the link to a peer: up (connected, or active again after a
+ * silence), down (broken), or silent (nothing received for 300 ms). If the link to the leader is
+ * down or silent, failover begins at once. */
 void replica_link_up(struct replica *replica, uint64_t peer_id);
 void replica_link_down(struct replica *replica, uint64_t peer_id, uint64_t now_ns);
 void replica_link_silent(struct replica *replica, uint64_t peer_id, uint64_t now_ns);
@@ -319,38 +383,43 @@ void replica_link_silent(struct replica *replica, uint64_t peer_id, uint64_t now
 
 struct replica_proposal;
 
-/* OK with the encoded struct result (valid during the call), or why not: the status' class tells
- * whether it may have been done. */
+/* Completes a proposal. With STATUS_OK, `result` is the encoded struct result, valid during the
+ * call. Otherwise the class of `status` says whether the command may have been executed. */
 typedef void (*replica_proposal_cb)(struct replica_proposal *proposal, enum status status,
                                     struct slice result);
 
-/* Embedded by the caller, who keeps it alive until the completion. */
+/* One proposed command. The caller embeds this struct, sets cb, ctx and deadline_ns, and keeps it
+ * alive until the completion. */
 struct replica_proposal {
-    struct list link;          /* the replica's, as the next three */
-    struct batch_entry *entry; /* that it is in; NULL: in none */
+    struct list link;          /* This field and the next three are private to the replica. */
+    struct batch_entry *entry; /* The log entry that holds the command, or NULL. */
     size_t command_len;
-    uint32_t format; /* that its command needs */
+    uint32_t format; /* The entry format version that the command needs. */
     replica_proposal_cb cb;
     void *ctx;
-    /* By the clock of `now_ns`; UINT64_MAX: none. A command that still waits for its entry to be
-     * closed at this time is never submitted. */
+    /* If the command still waits for its entry to be closed at this time, it is never submitted.
+     * The clock is the `now_ns` callback; UINT64_MAX means no deadline. */
     uint64_t deadline_ns;
 };
 
-/* Propose one encoded command (command_encode; already validated), copied. Refused, without a
- * completion: NOT_LEADER, NOT_SERVING, QUARANTINED, OVERLOADED, TOO_LARGE (no entry can hold it),
- * CLOSING. It completes with OK; DEADLINE, DISK_FULL, NOT_LEADER, QUARANTINED or CLOSING if it was
- * never submitted; or LEADERSHIP_LOST. */
+/* Proposes one command, which the caller has validated and encoded with command_encode(). The bytes
+ * are copied. The call may refuse, without a completion, with NOT_LEADER, NOT_SERVING, QUARANTINED,
+ * OVERLOADED, TOO_LARGE (no entry can hold the command) or CLOSING.
+ *
+ * An accepted proposal completes with OK; with DEADLINE, DISK_FULL, NOT_LEADER, QUARANTINED or
+ * CLOSING if it was never submitted; or with LEADERSHIP_LOST if it may have been executed. */
 NODISCARD enum status replica_propose(struct replica *replica, struct slice command,
                                       struct replica_proposal *proposal);
 
-/* Take back an accepted proposal that has not completed yet. True when it was not submitted: it is
- * gone and never completes. False when it is under way: it completes as if nothing was asked. */
+/* Tries to cancel an accepted proposal that has not completed. Returns true if it was not submitted
+ * yet; it is then dropped and never completes. Returns false if it is in flight; it then completes
+ * normally. */
 bool replica_proposal_cancel(struct replica *replica, struct replica_proposal *proposal);
 
 /* --- Reads */
 
-/* What a linearizable read is true of: the table once `index` is applied, at this clock. */
+/* Where a linearizable read takes effect: it sees the table once `index` is applied, at the cluster
+ * time `clock_ms`. */
 struct read_point {
     uint64_t index;
     uint64_t clock_ms;
@@ -367,35 +436,38 @@ struct replica_read {
     struct read_point point;
 };
 
-/* A read point of a confirmation round that starts after this call (leader only; refused with
- * NOT_LEADER, NOT_SERVING, CLOSING, QUARANTINED). Completes once this node has applied the
- * index: OK, or NOT_LEADER / NO_QUORUM (reads change nothing, so none of these is MAYBE). */
+/* Starts a linearizable read on the leader, which obtains a read point from a confirmation round
+ * that begins after this call. The call may refuse with NOT_LEADER, NOT_SERVING, CLOSING or
+ * QUARANTINED. The read completes with OK once this node has applied the point's index, or fails,
+ * as with NOT_LEADER or NO_QUORUM. A read changes nothing, so no failure is of the MAYBE class. */
 NODISCARD enum status replica_read_start(struct replica *replica, struct replica_read *read);
 
-/* Complete once this node has applied `point.index` (set by the caller in the read): the follower's
- * half of a read whose point the leader gave. */
+/* Completes `read` once this node has applied `read->point.index`, which the caller sets. A
+ * follower uses this after the leader has given it a read point. */
 NODISCARD enum status replica_read_wait(struct replica *replica, struct replica_read *read);
 
-/* Forget a pending read: no completion any more. */
+/* Cancels a pending read. Its callback is not called. */
 void replica_read_cancel(struct replica *replica, struct replica_read *read);
 
-/* --- Membership; leader only. One change at a time, on quiet ground (change_rules.h). */
+/* --- Membership; leader only. One change at a time, and only when change_rules.h allows it. */
 
 typedef void (*replica_change_cb)(void *ctx, enum status status);
 
-/* Add a node as spare; OK at once for one that is a member already. BUSY while a change runs. */
+/* Adds a node to the cluster as a spare. If it is already a member, the change completes with OK
+ * without an entry. Returns BUSY while another change is in progress. */
 NODISCARD enum status replica_admit(struct replica *replica, uint64_t node_id, replica_change_cb cb,
                                     void *ctx);
 
-/* Give another member another role, or take it out with NONE. From spare to voter and back it goes
- * by way of standby. BUSY while the ground is not quiet enough for this change: ask again. INVALID
- * for who leads, for a stranger, for a role that the member has, and for any role of an ephemeral
- * node. */
+/* Gives a member another role, or removes it with ROLE_NONE. Between spare and voter, a member must
+ * pass through standby. Returns BUSY if the change is not safe now (change_rules.h); the caller may
+ * retry. Returns INVALID if the node is the leader, is not a member, already has that role, or is
+ * ephemeral and `role` is not ROLE_NONE. */
 NODISCARD enum status replica_assign(struct replica *replica, uint64_t node_id, enum role role,
                                      replica_change_cb cb, void *ctx);
 
-/* Hand leadership to a voter that is up to date; 0: to the best of those that are there, INVALID if
- * there is none. The completion says OK when another leader is known. */
+/* Transfers leadership to the voter `node_id` once it is up to date. 0 selects the reachable voter
+ * with the longest log; the result is INVALID if there is none. `cb` gets OK if this node then
+ * follows another leader, otherwise NO_LEADER. */
 NODISCARD enum status replica_transfer(struct replica *replica, uint64_t node_id,
                                        replica_change_cb cb, void *ctx);
 

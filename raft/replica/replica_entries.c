@@ -1,11 +1,12 @@
-/* How commands become entries, and entries results.
+/* Turns commands into log entries, and applied entries into results.
  *
- * A new leader first appends an entry of its own and serves only once that is applied: until then
- * it does not know what is committed, and its clock may not run. That entry carries the clock as
- * applied so far, which moves nothing, and the cluster's birth where there was none.
+ * A new leader first appends an entry of its own, the barrier, and serves only once that is
+ * applied. Until then it does not know what is committed, and its clock must not run. The barrier
+ * carries the last applied stamp, so it does not move the clock. It also carries the bootstrap
+ * command if the cluster needs one.
  *
- * Results are collected while libraft applies an entry, and handed out when it calls back for it:
- * inside apply nobody may be called who might propose. */
+ * Results are collected while libraft applies an entry, and delivered when libraft calls back for
+ * that entry, because a completion might propose, which is not allowed inside apply. */
 #include "raft/replica/replica_internal.h"
 
 #include <inttypes.h>
@@ -15,19 +16,20 @@
 #include "fsm/base/check.h"
 #include "fsm/command_codec.h"
 
-/* A leader commits a stamp every 250 ms while anything depends on time (docs/protocol.md, Time);
- * what is left of that is for the timer's lateness and the commit. */
+/* The interval between clock stamps. A leader must commit one every 250 ms while anything depends
+ * on time (docs/protocol.md, Time); the other 50 ms allow for a late timer and for the commit. */
 #define STAMP_INTERVAL_NS 200000000ull
 
-/* After libraft refused an entry that nobody waits for, for lack of space. */
+/* How long the leader waits to retry a stamp or barrier that libraft refused for lack of space. */
 #define REFUSED_RETRY_NS 50000000ull
 
-/* Room in prepared segments that a majority must have for a command to be taken: half a segment. */
+/* A command is accepted only if a majority has this much room in prepared segments: half a
+ * segment. */
 #define CAPACITY_MIN_KIB 4096u
 
-/* Between two entries that go to full disks all the same. libraft prepares segments only for
- * entries that need one, and a node that could not prepare any at its start would call its disk
- * full for ever. */
+/* While the disks are full, the leader still submits one empty entry at this interval. libraft
+ * prepares segments only when an entry needs one, so a node that could prepare none at startup
+ * would otherwise report a full disk forever. */
 #define FULL_TRY_NS 1000000000ull
 
 #define RESULTS_LEN_MAX (64u * 1024u * 1024u)
@@ -139,12 +141,12 @@ static void leadership_won(struct replica *replica, uint64_t now_ns)
     replica->stats.elections++;
 }
 
-/* What waits was never submitted, so certainly not done; what is in flight ends with libraft's
- * callbacks, and may have been done. */
+/* Waiting commands were never submitted, so they fail as not executed. Entries in flight complete
+ * through libraft's callbacks, and may have been executed. */
 static void leadership_lost(struct replica *replica)
 {
     replica->lead = (struct replica_lead){0};
-    replica->disk_full = false; /* told by what this leader could not append */
+    replica->disk_full = false; /* Only a leader learns this, from a refused append. */
     replica_entries_drop_waiting(replica, STATUS_NOT_LEADER);
     replica_reads_drop_rounds(replica, STATUS_NOT_LEADER);
     replica_links_drop_transfers(replica);
@@ -156,7 +158,8 @@ static void append_barrier(struct replica *replica, uint64_t now_ns)
         batch_waiting(&replica->batch)) {
         return;
     }
-    /* One of several founders may have a longer log without a birth. A second one does nothing. */
+    /* One of several initial voters may have a longer log that still lacks the bootstrap command. A
+     * second bootstrap command does nothing. */
     bool due = replica->bootstrap_due || replica->identity.bootstrap.ids[0] != 0;
     if (due && !fsm_bootstrapped(replica->adapter.fsm)) {
         struct buf bytes;
@@ -191,7 +194,8 @@ static void encode_bootstrap(const struct replica *replica, struct buf *out)
     command_encode(&bootstrap, out);
 }
 
-/* The table tells whether the cluster is born; who asked has nothing to add. */
+/* Ignores the result of the bootstrap command, because the table shows whether the cluster is
+ * bootstrapped. */
 static void on_bootstrap(struct replica_proposal *proposal, enum status status, struct slice result)
 {
     (void)proposal;
@@ -206,7 +210,7 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns)
     if (!replica_running(replica) || replica->raft.state != RAFT_LEADER ||
         replica->lead.term != replica->raft.current_term ||
         replica->standing != REPLICA_STANDING_CONSISTENT) {
-        return; /* without a stamp the clock stands still, and nobody lapses */
+        return; /* without stamps the clock stands still, so no lease expires */
     }
     if (!replica->lead.serving) {
         if (!replica->lead.barrier_sent) {
@@ -224,8 +228,8 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns)
     }
 }
 
-/* Whose deadline passed while earlier entries were under way is told so, once all is submitted
- * that can be: told earlier, it could ask again and again within one turn. */
+/* Submits every entry that is ready. Proposals whose deadline has passed fail only afterwards; if
+ * they failed earlier, their callers could retry again and again within one turn. */
 static void append_ready(struct replica *replica)
 {
     struct list expired;
@@ -272,9 +276,10 @@ uint64_t replica_entries_timer_ns(const struct replica *replica)
     return max_u64(min_u64(due_ns, lead->closed_ns + STAMP_INTERVAL_NS), lead->retry_ns);
 }
 
-/* An entry without commands is due when the clock has not been committed for a while though
- * something depends on it, and at once when something is to be removed. While an entry is in flight
- * its stamp serves. On full disks one is due to find out whether they still are. */
+/* Returns true if the leader should append an entry without commands. That is so when something
+ * depends on time and no stamp was committed for a while, and at once when something is due for
+ * removal. An entry in flight already carries a stamp. On full disks, such an entry tests whether
+ * they are still full. */
 static bool stamp_due(struct replica *replica, uint64_t now_ns)
 {
     const struct fsm *fsm = replica->adapter.fsm;
@@ -291,8 +296,8 @@ static bool stamp_due(struct replica *replica, uint64_t now_ns)
     return fsm_next_due_ms(fsm) <= cluster_clock_stamp(&replica->lead.clock, replica_now(replica));
 }
 
-/* Close the next entry and hand it to libraft. `now_ns` is the clock as it is, read when nothing
- * more can be added. On failure the entry's proposals have been completed. */
+/* Closes the next entry and submits it to libraft. The caller reads `now_ns` after the last command
+ * was added. On failure the entry's proposals have been completed. */
 static enum status append_entry(struct replica *replica, uint64_t now_ns, bool barrier)
 {
     struct replica_flight *flight = flight_take(replica);
@@ -306,7 +311,8 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
     buf_clear(&flight->results);
 
     struct batch_entry *entry = flight->entry;
-    /* Nobody can renew on full disks, so what goes there moves no clock either. */
+    /* Holders cannot renew while the disks are full, so an empty entry must not move the clock
+     * then. */
     bool still = barrier || (replica->disk_full && entry->command_count == 0);
     flight->stamp_ms = still ? fsm_clock_ms(replica->adapter.fsm)
                              : cluster_clock_stamp(&replica->lead.clock, now_ns);
@@ -337,7 +343,7 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
     if (status_raft_apply_refused(code)) {
         raft_free(buffer.base);
     } else {
-        /* libraft and its log have parted ways, and the buffer is gone. */
+        /* libraft's state no longer matches its log, and libraft has taken the buffer. */
         guard_fail(replica->guard, STATUS_INTERNAL, "libraft refused an entry half way");
         status = STATUS_LEADERSHIP_LOST;
     }
@@ -347,16 +353,17 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
     return status;
 }
 
-/* To a follower that it takes for silent libraft sends nothing within a heartbeat time-out of the
- * last message. The answer to an earlier entry ends that; where none is to come the new one would
- * wait for the next tick. */
+/* Returns true if all entries are committed. submit() then clears the heartbeat timeout, within
+ * which libraft sends nothing more to a follower that it considers silent. A reply to an earlier
+ * entry would end that pause, but with no reply due the new entry would wait for the next tick. */
 static bool nothing_under_way(struct replica *replica)
 {
     return replica->raft.commit_index == raft_last_index(&replica->raft);
 }
 
-/* libraft's own limit is off, or a new leader could not append libraft's barrier to full disks, and
- * would be half a leader for ever. It holds for what clients are waiting for. */
+/* Passes the entry to raft_apply() and returns libraft's code. libraft's free-space threshold is
+ * set only during this call, and not for a barrier or a probe of full disks. If it were always set,
+ * a new leader could not append libraft's own barrier to full disks, and would never serve. */
 static int submit(struct replica *replica, struct replica_flight *flight,
                   struct raft_buffer *buffer, uint64_t now_ns)
 {
@@ -405,8 +412,8 @@ static void on_entry_done(struct raft_apply *request, int code, void *result)
 {
     (void)result;
     struct replica_flight *flight = CONTAINER_OF(request, struct replica_flight, apply);
-    /* Applied by a node that failed in the very moment, or with results that are not to be
-     * believed: nobody knows. */
+    /* The outcome is unknown if the node failed while it applied the entry, or if its table can't
+     * be trusted. */
     bool done =
         code == 0 && flight->applied && flight->replica->standing == REPLICA_STANDING_CONSISTENT;
     if (done) {
@@ -417,8 +424,8 @@ static void on_entry_done(struct raft_apply *request, int code, void *result)
     flight_deliver(flight, done ? STATUS_OK : STATUS_LEADERSHIP_LOST);
 }
 
-/* Complete the flight's proposals. Everything of it is put in order first: they may propose again,
- * which may need the batch's memory but not this flight's. */
+/* Completes the flight's proposals. The batch entry is released first, because a callback may
+ * propose again and need that memory. The flight holds the results, so it is recycled last. */
 static void flight_deliver(struct replica_flight *flight, enum status status)
 {
     struct replica *replica = flight->replica;
@@ -490,10 +497,11 @@ static struct replica_proposal *proposal_at(struct list *link)
     return CONTAINER_OF(link, struct replica_proposal, link);
 }
 
-/* --- inside libraft: write down only */
+/* --- hooks that run inside libraft, and therefore only record what happened */
 
-/* Ours is an entry that this leader appended in its present term: a leader never overwrites its own
- * log, while an index alone may hold another leader's entry by now. */
+/* Returns true if this leader appended the entry at `index` in its current term, so that its
+ * proposals get the results. The term matters: a leader never overwrites its own log, but an index
+ * from an earlier term may now hold another leader's entry. */
 static bool on_begin(void *ctx, uint64_t index)
 {
     struct replica *replica = ctx;

@@ -1,15 +1,15 @@
-/* What the files of the replica share: one struct and who does what with it.
+/* What the files of the replica share: struct replica and their internal functions.
  *
  *   replica.c          life cycle
- *   replica_turn.c     the turn, view and numbers
+ *   replica_turn.c     the turn, view and statistics
  *   replica_entries.c  leadership: own-term barrier, entries, stamps, completions
  *   replica_reads.c    confirmation rounds and waiting for an index
  *   replica_members.c  members, the change under way, transfer of leadership
  *   replica_links.c    messages to and from peers, snapshots, fail-over
  *
- * Two borders run through all of them. Callbacks from inside libraft (`on_send`, the adapter's
- * hooks, step_cb) only write down; whatever calls libraft happens in the turn. And callbacks of the
- * owner are called with nothing half done: unlink, release, then call. */
+ * Two rules hold in all of them. Callbacks from inside libraft (`on_send`, the adapter's
+ * hooks, step_cb) only record what happened; whatever calls libraft happens in the turn. And
+ * callbacks of the owner are called with nothing half done: unlink, release, then call. */
 #ifndef RAFT_REPLICA_REPLICA_INTERNAL_H_
 #define RAFT_REPLICA_REPLICA_INTERNAL_H_
 
@@ -33,15 +33,17 @@ _Static_assert(MESSAGE_PEER_LEN_MAX <= REPLICA_MESSAGE_LEN_MAX, "the transport c
 _Static_assert(REPLICA_MEMBERS_MAX <= MESSAGE_MEMBERS_MAX, "a configuration can be sent");
 _Static_assert(REPLICA_MEMBERS_MAX <= READ_INDEX_VOTERS_MAX, "every voter can be asked");
 
-/* libraft's own settings that are not the user's: messages follow at once instead of
- * at the next tick, and a promotion that stalls is given up before the leader would step down. */
+/* Fixed settings of libraft. The short heartbeat timeout makes libraft send messages at once
+ * instead of at the next tick. The catch-up limit abandons a stalled promotion before the leader
+ * would step down. */
 #define REPLICA_HEARTBEAT_MS 5u
 #define REPLICA_CATCH_UP_MS  300u
 
-/* Members and strangers whose links are up: a joining node talks before it is a member. */
+/* The most peers that the replica tracks. It exceeds the member limit because a joining node has a
+ * link before it is a member. */
 #define REPLICA_PEERS_MAX (REPLICA_MEMBERS_MAX + 16u)
 
-/* An entry on its way through the log. */
+/* An entry that this leader has submitted to libraft and that has not completed yet. */
 struct replica_flight {
     struct list link;
     struct replica *replica;
@@ -51,35 +53,42 @@ struct replica_flight {
     uint64_t index;
     uint64_t stamp_ms;
     uint64_t appended_ns;
-    bool barrier; /* the first of its term */
+    bool barrier; /* True for the entry that a new leader must apply before it serves. */
     bool applied;
-    struct buf results; /* per command: length (u32), encoded result */
+    /* The results so far: for each command a 32-bit length, then the encoded result. */
+    struct buf results;
     uint32_t result_count;
 };
 
 struct replica_peer {
-    uint64_t id; /* 0: free */
+    uint64_t id; /* The peer's node id; never 0. */
     bool link_up;
-    bool snapshot_dropped; /* libraft gave us one that could not be started */
+    /* True if libraft asked to send this peer a snapshot and the transfer was not started. The next
+     * turn notifies the guard. */
+    bool snapshot_dropped;
     struct snapshot_sender sender;
     struct snapshot_receiver receiver;
 };
 
-/* What exists only while this node leads. */
+/* State that exists only while this node is the leader. */
 struct replica_lead {
-    uint64_t term; /* 0: does not lead, as far as the last turn noticed */
+    /* The term in which this node leads, as of the last turn; 0 if it does not lead. */
+    uint64_t term;
     bool barrier_sent;
     bool serving;
-    uint64_t retry_ns;          /* no stamp or barrier before: the last one was refused */
-    uint64_t full_try_ns;       /* no entry goes to full disks before */
-    uint64_t closed_ns;         /* when the last entry was closed */
-    struct cluster_clock clock; /* runs while serving */
+    /* After a refused entry, no stamp or barrier is submitted before this time. */
+    uint64_t retry_ns;
+    /* The earliest time for the next empty entry that tests whether the disks are still full. */
+    uint64_t full_try_ns;
+    uint64_t closed_ns; /* when the last entry was closed */
+    /* The cluster clock. It runs only while this leader is serving. */
+    struct cluster_clock clock;
 };
 
 struct replica_change {
     bool running;
     struct raft_change request;
-    bool done; /* `status` is how it ended; told in the next turn */
+    bool done; /* True once the change has ended with `status`. The next turn calls `cb`. */
     enum status status;
     replica_change_cb cb;
     void *ctx;
@@ -97,43 +106,55 @@ struct replica_transfer {
 
 struct replica {
     struct replica_config config;
-    bool snapshots_stretch; /* the owner has set no interval between snapshots */
+    /* True if the owner configured no snapshot interval, so the default may grow with the table. */
+    bool snapshots_stretch;
     struct replica_callbacks callbacks;
     enum replica_state state;
-    struct disk_identity identity; /* node_id 0: none */
-    char address[24];              /* the node id in decimal */
+    /* The stored identity; its node_id is 0 while the node belongs to no cluster. */
+    struct disk_identity identity;
+    char address[24]; /* the node id in decimal */
 
-    struct disk *disk; /* NULL with a backend of the simulator */
+    /* The data directory; NULL in a simulation and on a node that stores nothing. */
+    struct disk *disk;
     struct guard *guard;
     struct log_audit *audit; /* owned */
     struct raft raft;
-    struct raft_io no_disk; /* the backend, where there is no directory */
+    struct raft_io no_disk; /* The libraft backend of a replica without a data directory. */
     struct fsm_adapter adapter;
     bool disk_started;
-    bool bootstrap_due;         /* the log of this founder has no birth yet, or is a simulator's */
-    bool opening;               /* inside start(), or that failed: nothing is reported */
-    enum status opening_status; /* what the guard said meanwhile */
+    /* True if this node is an initial voter whose log may lack the bootstrap command. In a
+     * simulation, true for every initial voter. */
+    bool bootstrap_due;
+    /* True during start() and after a failed start. on_applied and the guard's failures are not
+     * passed to the owner then. */
+    bool opening;
+    /* The fatal error, if any, that the guard reported while `opening` was true. */
+    enum status opening_status;
     char opening_detail[256];
 
-    unsigned depth; /* callbacks of the owner under way, and turns */
+    /* The nesting depth of replica_enter(): how many turns and callbacks of the owner are
+     * running. */
+    unsigned depth;
     bool closing;
-    bool close_begun; /* raft_close was called */
+    bool close_begun; /* True once replica_close_begin() has run. */
     replica_close_cb close_cb;
     void *close_ctx;
 
-    uint64_t now_ns;    /* the largest time seen */
-    uint64_t ticked_ns; /* libraft's last tick */
+    uint64_t now_ns;    /* The latest clock reading. It never decreases. */
+    uint64_t ticked_ns; /* When libraft's tick last ran. */
     uint64_t watched_ns;
-    uint64_t stirred_ns; /* when the log or the term was last seen to grow */
+    /* When the last log index or the term was last seen to change; see replica_quiet(). */
+    uint64_t stirred_ns;
     raft_index stirred_index;
     raft_term stirred_term;
 
     enum replica_standing standing;
     struct replica_lead lead;
     struct batch batch;
-    struct list flights; /* in the order of their indexes */
+    struct list flights; /* The entries in flight (struct replica_flight), ordered by index. */
     struct list spare_flights;
-    struct replica_flight *applying; /* whose results are coming */
+    /* The flight whose entry is being applied and collects the results, or NULL. */
+    struct replica_flight *applying;
     struct buf scratch_entry;
     struct replica_proposal bootstrap;
     bool disk_full;
@@ -146,47 +167,55 @@ struct replica {
 
     struct replica_peer *peers[REPLICA_PEERS_MAX];
     unsigned peer_count;
-    uint64_t transfer_number; /* of the last snapshot that was sent */
-    uint64_t campaign_ns;     /* when to stand for election; 0: not */
-    uint64_t campaign_end_ns; /* no campaign is begun later */
-    raft_term campaign_term;  /* in which the leader was lost */
-    unsigned campaign_asked;  /* how often, in this one */
+    /* The number that identifies the last snapshot transfer that this node started. */
+    uint64_t transfer_number;
+    /* When this node next campaigns, after losing its link to the leader; 0 if it does not. */
+    uint64_t campaign_ns;
+    /* After this time a campaign no longer waits for this node's disk writes. */
+    uint64_t campaign_end_ns;
+    raft_term campaign_term; /* The term in which the link to the leader was lost. */
+    /* How often this node has asked for votes since it lost the leader. */
+    unsigned campaign_asked;
     struct buf scratch_message;
-    raft_index leader_commit_index; /* of the last AppendEntries that was not of an old term */
+    /* The leader's commit index, from the last AppendEntries that was not of an old term. */
+    raft_index leader_commit_index;
     uint64_t leader_received_ns;
 
     struct replica_snapshots *snapshots; /* owned */
 
-    struct replica_view reported; /* what on_view was last called for */
+    struct replica_view reported; /* The view for which on_view was last called. */
     uint64_t reported_configuration;
     struct replica_stats stats;
 };
 
 /* --- replica.c */
 
-/* Everything that waits ends before libraft closes; what is in flight ends inside raft_close. */
+/* Begins the close that replica_close() requested. Waiting operations fail first; entries in flight
+ * complete inside raft_close(). */
 void replica_close_begin(struct replica *replica);
 
-/* After a fail-stop: complete what is pending, for which nobody will answer. */
+/* Fails all pending operations after a fail-stop, when libraft will no longer call back for
+ * them. */
 void replica_abandon(struct replica *replica);
 
-/* How many entries stay in the log after a snapshot, for this mean length. */
+/* Returns how many entries the log keeps behind a snapshot, if entries average `entry_len`
+ * bytes. */
 unsigned replica_trailing_entries(const struct replica_config *config, uint64_t entry_len);
 
 /* --- replica_turn.c */
 
-/* The clock, never going back. */
+/* Reads the owner's clock and returns it in nanoseconds. The result never decreases. */
 uint64_t replica_now(struct replica *replica);
 
 /* True while libraft may be called. */
 bool replica_running(const struct replica *replica);
 
 /* True while this node leads and may add to the log: an entry of its own term is applied, and its
- * state is sound. */
+ * table is consistent. */
 bool replica_serving(const struct replica *replica);
 
-/* Around every call of the owner's code, and the turn: a close that is asked meanwhile begins when
- * the outermost one is left. */
+/* These bracket the turn and every call into the owner's code. If replica_close() is called in
+ * between, the close begins at the outermost replica_leave(). */
 void replica_enter(struct replica *replica);
 void replica_leave(struct replica *replica);
 
@@ -199,16 +228,18 @@ void replica_entries_init(struct replica *replica);
 void replica_entries_deinit(struct replica *replica);
 void replica_entries_hooks(struct replica *replica, struct fsm_adapter_hooks *out_hooks);
 
-/* What the birth of the cluster that this identity founds says. */
+/* Returns the bootstrap operation for the cluster identity and the bootstrap settings in
+ * `identity`. */
 struct op replica_bootstrap_op(const struct disk_identity *identity);
 
-/* Notice that leadership came or went. */
+/* Detects that this node has won or lost leadership, and resets the leader's state accordingly. */
 void replica_entries_role(struct replica *replica, uint64_t now_ns);
 void replica_entries_turn(struct replica *replica, uint64_t now_ns);
 uint64_t replica_entries_timer_ns(const struct replica *replica);
 
-/* Complete what waits to be submitted, and, when libraft can't do it any more, what is in
- * flight. */
+/* replica_entries_drop_waiting() fails the proposals that are not submitted yet with `status`.
+ * replica_entries_abandon() fails those and the ones in flight with LEADERSHIP_LOST, after a
+ * fail-stop. */
 void replica_entries_drop_waiting(struct replica *replica, enum status status);
 void replica_entries_abandon(struct replica *replica);
 

@@ -1,7 +1,7 @@
 /* Messages to and from peers, snapshots in pieces, and fail-over when the leader's link breaks.
  *
  * Bytes come from peers that the transport has authenticated; what they claim beyond that is
- * checked here: a vote is asked by the one who asks for it. */
+ * checked here: the candidate in a vote request must be its sender. */
 #include "raft/replica/replica_internal.h"
 
 #include <inttypes.h>
@@ -11,20 +11,21 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
-/* Bytes of entries in one message. libraft knows no such limit, and MESSAGE_ENTRIES_MAX of the
- * longest entries are more than a link should be kept busy with while heartbeats wait. */
+/* The most bytes of entries in one message. libraft has no such limit, and MESSAGE_ENTRIES_MAX of
+ * the longest entries would occupy a link for too long while heartbeats wait. */
 #define ENTRIES_LEN_MAX (256u * 1024u)
 
 _Static_assert(ENTRIES_LEN_MAX >= ENTRY_LEN_MAX, "one entry always fits");
 
-/* A voter that still writes entries to its disk does not stand for election and loses its turn; it
- * is asked again after this, at most for as long as an election takes by itself. */
+/* libraft does not let a voter campaign while it writes entries to its disk. The replica retries at
+ * this interval, for at most one election timeout, so that the voter does not lose its turn. */
 #define CAMPAIGN_RETRY_NS 2000000ull
 
-/* The others may notice the loss a little later than this node, and refuse until then: so it asks
- * again well within GUARD_CAMPAIGN_STEP_NS, after which the next in rank would ask, for as long as
- * the notices of one silence may lie apart. If the others have the shorter logs they can't win
- * themselves, and the next question would come with the timer. */
+/* A candidate repeats its vote request at this interval, at most CAMPAIGN_ASKED_MAX times, because
+ * other voters may notice the leader's loss a little later and refuse until then. The interval is
+ * well within GUARD_CAMPAIGN_STEP_NS, after which the next voter would campaign. Without the
+ * repeats, voters with shorter logs could not win, and the cluster would wait for the election
+ * timer. */
 #define CAMPAIGN_AGAIN_NS  5000000ull
 #define CAMPAIGN_ASKED_MAX 24u
 
@@ -61,7 +62,8 @@ void replica_link_up(struct replica *replica, uint64_t peer_id)
         return;
     }
     if (!peer->link_up && replica_running(replica)) {
-        guard_link_lost(replica->guard, peer_id); /* what was sent while there was none, too */
+        /* messages sent while the link was down are lost too */
+        guard_link_lost(replica->guard, peer_id);
     }
     peer->link_up = true;
 }
@@ -150,8 +152,8 @@ static struct replica_peer *peer_find(const struct replica *replica, uint64_t pe
     return NULL;
 }
 
-/* The peer's place, made when it has none yet; NULL when all places are taken by peers that are
- * there. */
+/* Returns the peer's slot, and creates it if needed. Returns NULL if `peer_id` is 0, or if all
+ * slots belong to peers that are connected or being sent a snapshot. */
 static struct replica_peer *peer_get(struct replica *replica, uint64_t peer_id)
 {
     struct replica_peer *peer = peer_find(replica, peer_id);
@@ -202,7 +204,7 @@ void replica_receive(struct replica *replica, uint64_t peer_id, struct slice byt
         replica->stats.messages_refused++;
         return;
     }
-    peer->link_up = true; /* a silent one speaks again */
+    peer->link_up = true; /* a silent link is active again */
     replica->stats.messages_received++;
     receive(replica, peer, &message, replica->now_ns);
 }
@@ -309,7 +311,8 @@ static void receive_ack(struct replica *replica, struct replica_peer *peer,
     }
 }
 
-/* Between two steps of libraft, so that the term is the one on disk. */
+/* Answers a leader's read confirmation request. It runs between two steps of libraft, so the term
+ * that it compares is the one on disk. */
 static void answer_confirm(struct replica *replica, uint64_t peer_id,
                            const struct message_confirm *confirm)
 {
@@ -327,7 +330,7 @@ static void answer_confirm(struct replica *replica, uint64_t peer_id,
 
 /* --- sending */
 
-/* Inside libraft. */
+/* The guard's on_send callback: sends one of libraft's messages. It runs inside libraft. */
 void replica_links_on_send(void *ctx, const struct raft_message *message)
 {
     struct replica *replica = ctx;
@@ -343,10 +346,10 @@ void replica_links_on_send(void *ctx, const struct raft_message *message)
     replica_links_send(replica, message->server_id, &out);
 }
 
-/* Cut into messages that follow each other. The rest may not be left for later: of a follower that
- * keeps up libraft believes that it has been sent everything (sendAppendEntries in its
- * replication.c), and the gap would be refused. Nor may a message leave when the one before it
- * could not. */
+/* Sends an AppendEntries as consecutive messages of at most ENTRIES_LEN_MAX bytes of entries. None
+ * may be left for later: libraft assumes that a follower which keeps up was sent everything
+ * (sendAppendEntries in its replication.c), and the follower would reject the gap. For the same
+ * reason, sending stops at the first message that fails. */
 static void send_entries(struct replica *replica, const struct raft_message *whole)
 {
     const struct raft_append_entries *all = &whole->append_entries;
@@ -401,12 +404,15 @@ static bool send_bytes(struct replica *replica, uint64_t peer_id, bool bulk, str
 
 /* --- snapshots */
 
-/* Inside libraft: taken over, sent from the turn. */
+/* Takes over the snapshot that libraft wants to send. This runs inside libraft, so the chunks are
+ * sent later, from the turn. */
 static void start_snapshot(struct replica *replica, const struct raft_message *message)
 {
     struct replica_peer *peer = peer_get(replica, message->server_id);
     if (peer == NULL) {
-        return; /* no place for it: the guard asks for no other snapshot to it, nor is it there */
+        /* No slot is free, so the peer is not connected. The guard asks for no further snapshot for
+         * it. */
+        return;
     }
     /* A state that may be wrong must not become another node's. */
     if (!peer->link_up || peer->sender.active || replica->standing != REPLICA_STANDING_CONSISTENT ||
@@ -467,9 +473,10 @@ static void leader_link_lost(struct replica *replica, uint64_t peer_id, uint64_t
     }
 }
 
-/* Two that ask at one time would grant each other a pre-vote, and then both would stand and neither
- * win: an election's time is lost. The lower id goes first and leaves the other's question
- * unanswered, if the other can vote for it, and as long as it goes on asking. */
+/* Returns true if this node should ignore another voter's pre-vote request, because it campaigns
+ * first. Two voters that ask at once would grant each other a pre-vote and split the vote, which
+ * costs an election timeout. So the lower id goes first, as long as it keeps asking and its log is
+ * recent enough for the other to vote for it. */
 static bool stands_before(const struct replica *replica, const struct raft_request_vote *asked)
 {
     bool asking = replica->campaign_ns != 0 && replica->campaign_asked > 0 &&
@@ -484,8 +491,9 @@ static void campaign_turn(struct replica *replica, uint64_t now_ns)
         return;
     }
     struct raft *raft = &replica->raft;
-    /* In a later term somebody else stands already, with this node's vote as a rule. Who asks then
-     * may be granted a pre-vote that was meant for the old term, and depose whom it has elected. */
+    /* In a later term another node is already a candidate, usually with this node's vote. If this
+     * node asked now, it could get a pre-vote meant for the old term and depose the leader that it
+     * has just elected. */
     if (!guard_campaign_open(replica->guard) || raft->current_term != replica->campaign_term) {
         replica->campaign_ns = 0;
         return;

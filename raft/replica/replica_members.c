@@ -1,10 +1,9 @@
-/* Members: who they are, the one change that runs, and the transfer of leadership.
+/* Lists the members, runs one membership change at a time, and transfers leadership.
  *
- * The owner decides, the rules say whether now (change_rules.h), this file asks libraft and waits.
- * Three ways in which
- * libraft may never call back for a change are closed here: a refused assignment (the guard's
- * cure L8), a catch-up that ended well and whose entry then found no room, and the loss of
- * leadership, of which libraft does tell. */
+ * The owner decides on a change, change_rules.h says whether it is safe now, and this file submits
+ * it to libraft and waits. Every change must complete, also in three special cases: a refused
+ * assignment (the guard's workaround L8), a successful catch-up whose entry then finds no disk
+ * space, and the loss of leadership, which libraft does report. */
 #include "raft/replica/replica_internal.h"
 
 #include <inttypes.h>
@@ -224,7 +223,8 @@ static const struct replica_member *find(const struct change_view *view, uint64_
     return NULL;
 }
 
-/* What libraft said to the change that was just asked of it. */
+/* Handles the `code` with which libraft accepted or refused a membership change, and returns it as
+ * a status. */
 static enum status begun(struct replica *replica, int code)
 {
     if (code != 0) {
@@ -243,8 +243,9 @@ static bool change_running(const struct replica *replica)
            raft->leader_state.promotee_id != 0;
 }
 
-/* The candidate had caught up, and its entry was refused for lack of space: libraft has forgotten
- * the promotion, keeps the request, and calls nobody. */
+/* Returns true if libraft has silently dropped a promotion. When the member has caught up but the
+ * entry is refused for lack of space, libraft forgets the promotion, keeps the request and never
+ * calls back. */
 static bool change_lost(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
@@ -275,8 +276,8 @@ static void finish_change(struct replica *replica)
 
 /* --- transfer */
 
-/* Of the other voters that are there the one with most of the log; 0: there is none. Libraft would
- * look at the log alone. */
+/* Returns the id of the reachable voter, other than this node, with the longest log; 0 if there is
+ * none. Libraft's own choice would ignore reachability. */
 static uint64_t best_transfer_target(const struct replica *replica)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
@@ -298,7 +299,8 @@ static void on_transfer(struct raft_transfer *request)
     transfer->done = true;
 }
 
-/* libraft calls back at success and at the time-out alike. */
+/* Completes the leadership transfer. libraft's callback does not distinguish success from a
+ * timeout, so the transfer counts as successful if this node now follows a leader. */
 static void finish_transfer(struct replica *replica)
 {
     struct replica_transfer transfer = replica->transfer;

@@ -7,7 +7,7 @@
 
 #include "fsm/base/check.h"
 
-/* A round without a majority for so many election time-outs has failed: libraft's own check makes
+/* A round without a majority for so many election timeouts has failed: libraft's own check makes
  * the leader step down in that time. */
 #define ROUND_ELECTIONS_MAX 2u
 
@@ -170,7 +170,8 @@ static void end_round(struct replica *replica)
     }
 }
 
-/* Kept in the order of indexes; they come nearly so. */
+/* Inserts the read into applied_waits, which is sorted by index. The search starts at the end,
+ * since reads arrive nearly in order. */
 static void wait_applied(struct replica *replica, struct replica_read *read)
 {
     struct list *before = replica->applied_waits.prev;

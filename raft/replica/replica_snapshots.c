@@ -1,10 +1,10 @@
-/* Libraft counts the threshold of a snapshot and the log that trails behind it in entries; both are
- * set anew in each turn.
+/* Libraft counts the snapshot threshold and the trailing log in entries; this file sets both again
+ * in each turn.
  *
  * Libraft takes no second snapshot at one index, and a leader that needs the lagging follower for
- * its quorum never gets to another. So the replacement of a damaged snapshot is stored past
- * libraft, which is only told that one is being taken. It copes with a file that is newer than it
- * believes (L5). */
+ * its quorum never reaches another index. So the replacement of a damaged snapshot bypasses
+ * libraft, which sees only that a snapshot is being taken. Libraft copes with a file that is newer
+ * than it believes (L5). */
 #include "raft/replica/replica_snapshots.h"
 
 #include <inttypes.h>
@@ -18,32 +18,35 @@
 #include "raft/replica/replica_internal.h"
 #include "raft/wrap/log_memory.h"
 
-#define ENTRIES_FOR_MEAN 32u /* before their mean length is believed */
+/* The mean entry length is updated only from at least this many entries. */
+#define ENTRIES_FOR_MEAN 32u
 #define SNAPSHOT_SHARES  16u
 
-/* Snapshots that only the length of the log asks for are so far apart, until it is so many times
- * as long. */
+/* For SNAPSHOT_PAUSE_NS after a snapshot, the byte threshold for the next one is multiplied by
+ * SNAPSHOT_PAUSE_FACTOR. */
 #define SNAPSHOT_PAUSE_NS     (10000ull * NS_PER_MS)
 #define SNAPSHOT_PAUSE_FACTOR 3u
 
-/* For each so many bytes of the last snapshot, `snapshot_entries` more lie before the next one, up
- * to so many times as many. Small entries would else have a large table written each second. */
+/* The entry threshold grows by `snapshot_entries` for each SNAPSHOT_STRETCH_LEN bytes of the last
+ * snapshot, up to SNAPSHOT_STRETCH_MAX times its value. Otherwise small entries would cause a large
+ * table to be written each second. */
 #define SNAPSHOT_STRETCH_LEN (16u * MIB)
 #define SNAPSHOT_STRETCH_MAX 4u
 
-/* The memory of a compacted log is kept so long for the next entries, which saves page faults.
- * Beside a large table there is more of it, and less room. */
+/* How long the memory of compacted entries is kept for new entries, which saves page faults. With a
+ * large table the time is shorter, since there is more such memory and less to spare. */
 #define LOG_RETAINED_NS       (60000ull * NS_PER_MS)
 #define LOG_RETAINED_NS_LARGE (2000ull * NS_PER_MS)
 
 /* What libraft's log in memory needs for an entry beside its bytes, roughly. */
 #define ENTRY_OVERHEAD_LEN 128u
 
-/* More entries than are appended between two turns. A follower that is no further behind has caught
- * up: the usual trailing is never shorter. */
+/* A follower that is fewer than this many entries behind has caught up, since the log always keeps
+ * that many behind a snapshot. It is also more than are appended between two turns. */
 #define RETENTION_SLACK_ENTRIES 256u
 
-/* A sender repeats a snapshot that was refused within seconds, if it still has to. */
+/* How long a rejected snapshot is reported as a problem. If the snapshot is still needed, its
+ * sender repeats it within seconds. */
 #define REJECTION_REMEMBERED_NS (60000ull * NS_PER_MS)
 
 #define PROBLEM_LEN 400u
@@ -51,9 +54,11 @@
 /* The log that is kept for one follower. */
 struct retention {
     uint64_t peer_id;
-    raft_index index;     /* of the snapshot, or of the last entry that it has since */
-    uint64_t start_len;   /* log_len() at the snapshot */
-    uint64_t progress_ns; /* when it last got further */
+    /* The log is kept from here on: the index of the snapshot sent, later the follower's match
+     * index. */
+    raft_index index;
+    uint64_t start_len;   /* The value of log_len() when the snapshot was taken. */
+    uint64_t progress_ns; /* When the follower last made progress. */
 };
 
 enum rewrite_state {
@@ -65,20 +70,22 @@ enum rewrite_state {
 struct replica_snapshots {
     struct replica *replica;
     uint64_t taken_seen;
-    uint64_t taken_ns;  /* when the last of them was seen */
-    uint64_t entry_len; /* mean */
+    uint64_t taken_ns;  /* When a turn last noticed that a new snapshot was taken. */
+    uint64_t entry_len; /* The mean length of recent entries, in bytes. */
 
     struct retention retentions[REPLICA_PEERS_MAX];
     unsigned retention_count;
 
     enum rewrite_state rewrite;
     struct raft_io_snapshot_put put;
-    struct raft_snapshot snapshot; /* while it is stored */
+    /* The replacement for a damaged snapshot, while it is being stored. */
+    struct raft_snapshot snapshot;
 
-    /* Each stands until its time; 0: never met. */
+    /* The description of each problem, and the time until which it is reported (0 if it is not). */
     char problems[REPLICA_PROBLEM_SNAPSHOT_FAILING][PROBLEM_LEN];
     uint64_t problems_until_ns[REPLICA_PROBLEM_SNAPSHOT_FAILING];
-    raft_index rejected_index; /* of the snapshot that was refused last */
+    /* The index of the last received snapshot that was rejected as damaged. */
+    raft_index rejected_index;
 };
 
 static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns);
@@ -160,7 +167,8 @@ void replica_snapshots_retain(struct replica_snapshots *snapshots, uint64_t peer
     if (retention == NULL) {
         retention = &snapshots->retentions[snapshots->retention_count++];
     } else if (retention->index < index) {
-        /* It may still be installing the earlier one, and then does without this one. */
+        /* The follower may still be installing the earlier snapshot, and then will not need this
+         * one. */
         retention->progress_ns = replica->now_ns;
         return;
     }
@@ -253,19 +261,19 @@ static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns)
     raft_set_snapshot_trailing(&replica->raft, (unsigned)min_u64(trailing, UINT_MAX - 1));
 }
 
-/* A snapshot slows the log of its node for a moment. Nodes that count alike would all take one at
- * the same entry, and every commit would wait: each has a share of the limit, from half to all of
- * it, by its id. */
+/* Returns this node's snapshot threshold: between half and all of `limit`, depending on its id. A
+ * snapshot briefly slows a node's log, so if all nodes took one at the same entry, every commit
+ * would wait. */
 static uint64_t snapshot_share(const struct replica *replica, uint64_t limit)
 {
     uint64_t part = replica->identity.node_id % SNAPSHOT_SHARES;
     return limit - limit / (2 * SNAPSHOT_SHARES) * part;
 }
 
-/* True when there are bytes enough for a snapshot. Its cost grows with the table, and under large
- * batches one would be due each second; then the log may become longer instead, where the disk has
- * room. Not much longer: a node that starts applies all of it in one turn, and must not be silent
- * for 300 ms meanwhile. */
+/* Returns true if enough bytes were applied for a snapshot. Its cost grows with the table, and
+ * under large batches one would be due each second; then the log may become longer instead, where
+ * the disk has room. Not much longer: a node that starts applies all of it in one turn, and must
+ * not be silent for 300 ms meanwhile. */
 static bool snapshot_full(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     const struct replica *replica = snapshots->replica;
@@ -282,14 +290,15 @@ static bool snapshot_full(struct replica_snapshots *snapshots, uint64_t now_ns)
 
 /* --- retention */
 
-/* The memory that all entries since the start would take. */
+/* Returns the bytes of memory that all entries applied since startup would take in libraft's
+ * log. */
 static uint64_t log_len(const struct replica *replica)
 {
     return replica->adapter.bytes_applied + replica->stats.entries_applied * ENTRY_OVERHEAD_LEN;
 }
 
-/* How many entries must trail behind a snapshot that is taken now; ends the retentions that are
- * over. */
+/* Returns how many entries a snapshot taken now must leave in the log for followers that are
+ * catching up. Also ends the retentions that are no longer needed. */
 static uint64_t retained_entries(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     uint64_t entries = 0;
@@ -361,7 +370,8 @@ static void note_damage(struct replica_snapshots *snapshots, const char *why)
                   "snapshot_damaged");
 }
 
-/* Under the conditions on which libraft takes one; else in a later turn. */
+/* Begins to store a new snapshot in place of a damaged one. It does nothing if libraft itself would
+ * not take a snapshot now; a later turn retries. */
 static void rewrite_begin(struct replica_snapshots *snapshots)
 {
     struct raft *raft = &snapshots->replica->raft;
@@ -399,7 +409,8 @@ static void on_rewritten(struct raft_io_snapshot_put *put, int status)
     snapshots->rewrite = status == 0 ? REWRITE_STATE_NONE : REWRITE_STATE_DUE;
 }
 
-/* Its text has been written. It is logged unless it stands already. */
+/* Reports `problem` for the next `for_ns`, and logs it unless it is already being reported. The
+ * caller has written its description to `problems`. */
 static void raise_problem(struct replica_snapshots *snapshots, enum replica_problem problem,
                           uint64_t for_ns, const char *event)
 {

@@ -1,5 +1,5 @@
-/* The replica's care of its snapshots: when one is due, how much log stays behind it, and that a
- * damaged one goes no further than the disk it is on.
+/* Decides when a snapshot is due and how much log stays behind it, and keeps a damaged snapshot
+ * from spreading to other nodes.
  *
  * Damage. A snapshot is verified after it is read for a peer, and again by the peer before it
  * replaces anything there. A node whose own snapshot is damaged or missing writes a new one from
@@ -21,39 +21,47 @@
 #define RETENTION_LEN_MAX  (256ull * 1024 * 1024)
 #define RETENTION_STALL_NS 30000000000ull
 
-/* For so long a damaged snapshot is a problem of this node's disk, although it was replaced. */
+/* How long a damaged snapshot is still reported as a problem of this node's disk, although it was
+ * replaced: one hour. */
 #define DAMAGE_REMEMBERED_NS 3600000000000ull
 
 struct replica_snapshots;
 
-/* Borrows `replica`. CHECKs for memory. */
+/* Creates the snapshot state for `replica`, which it borrows. Aborts if memory runs out. */
 struct replica_snapshots *replica_snapshots_create(struct replica *replica);
 
-/* After libraft has closed. */
+/* Frees the snapshot state. Libraft must be closed. */
 void replica_snapshots_destroy(struct replica_snapshots *snapshots);
 
-/* At the end of each turn of a running replica. */
+/* Updates libraft's snapshot thresholds, and replaces a damaged or missing snapshot. Call it at the
+ * end of each turn of a running replica. */
 void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns);
 
-/* Whether this snapshot, just read from the disk, can be sent. May be called inside libraft. */
+/* Returns true if this snapshot, just read from the disk, is intact and small enough to send. A
+ * damaged one is scheduled for replacement. May be called inside libraft. */
 bool replica_snapshots_verify_own(struct replica_snapshots *snapshots,
                                   const struct raft_install_snapshot *install);
 
-/* It is being sent to the peer: keep the log behind `index`. May be called inside libraft. */
+/* Keeps the log after `index` from being compacted, because the snapshot at `index` is being sent
+ * to the peer. May be called inside libraft. */
 void replica_snapshots_retain(struct replica_snapshots *snapshots, uint64_t peer_id,
                               raft_index index);
 
-/* The peer has acknowledged more of it. */
+/* Records that the peer has acknowledged more of a snapshot, so the leader keeps retaining the log
+ * for it. */
 void replica_snapshots_note_progress(struct replica_snapshots *snapshots, uint64_t peer_id);
 
-/* Whether this leader knows that its log continues the peer's, so that no snapshot is needed. */
+/* Returns true if this node leads and its log still covers the peer's match index, so the peer
+ * needs no snapshot. */
 bool replica_snapshots_needless(const struct replica_snapshots *snapshots, uint64_t peer_id);
 
-/* Whether a snapshot from that peer may replace the log and the table. */
+/* Verifies a snapshot received from a peer. Returns false, and reports a problem, if it is damaged
+ * and must not replace the log and the table. */
 bool replica_snapshots_verify_received(struct replica_snapshots *snapshots, uint64_t peer_id,
                                        const struct raft_install_snapshot *install);
 
-/* As replica_problem(). */
+/* Returns a sentence that describes `problem` if the replica has it now, otherwise NULL. It
+ * implements replica_problem() for all problems but REPLICA_PROBLEM_DISK_SLOW. */
 const char *replica_snapshots_problem(const struct replica_snapshots *snapshots,
                                       enum replica_problem problem);
 

@@ -1,9 +1,8 @@
-/* The turn: what the replica does at the end of each turn of the loop, in which order, and what can
- * be seen of it from outside.
+/* The replica's work at the end of each loop turn, and its view and statistics.
  *
- * First what libraft has completed, then who leads; then members, reads and entries, whose order
- * does not matter but that entries come last, so that whatever was asked in this turn leaves in it;
- * then messages. The guard ends the turn. */
+ * A turn first delivers libraft's completions and notices a change of leadership. It then handles
+ * members, reads and entries. Entries come last, so that every command proposed in this turn is
+ * submitted in it. Messages follow, and the guard ends the turn. */
 #include "raft/replica/replica_internal.h"
 
 #include <inttypes.h>
@@ -12,13 +11,15 @@
 
 #include "fsm/base/check.h"
 
-/* By this part of a tick a follower's may come earlier or later. */
+/* A follower's tick may run early or late by the tick period divided by this number. */
 #define TICK_SLACK_PART 4u
 
-/* While any lease lives the log grows four times a second. When it has not grown for so long nobody
- * waits for this cluster, and its leader speaks each fifth tick only. */
+/* The cluster counts as idle when the log has not grown for this long; while any lease exists, it
+ * grows four times a second. An idle leader sends heartbeats only every QUIET_TICKS ticks. */
 #define QUIET_AFTER_NS (1000ull * NS_PER_MS)
-#define QUIET_TICKS    5u /* or fewer, so that two of them are no election time-out */
+/* Ticks between an idle leader's heartbeats. Fewer are used if two such intervals would exceed the
+ * election timeout. */
+#define QUIET_TICKS 5u
 
 static void tick_turn(struct replica *replica, uint64_t now_ns);
 static raft_index last_index(const struct replica *replica);
@@ -50,8 +51,8 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
         log_audit_turn(replica->audit, now_ns);
     }
     if (replica_running(replica)) {
-        /* The entry that lingers brings the commit: followers apply while they wait for the disk.
-         */
+        /* A lingering entry will carry the commit index, and followers then apply while they wait
+         * for the disk. */
         if (!batch_lingers(&replica->batch, replica->now_ns)) {
             (void)guard_notify_commit(replica->guard);
         }
@@ -137,9 +138,10 @@ void replica_log(struct replica *replica, int level, const char *format, ...)
     replica->callbacks.on_log(replica->callbacks.ctx, level, text);
 }
 
-/* A leader's tick is on time: it sends the heartbeats, and judges who did not answer the last ones.
- * A follower only looks whether it has a leader still. It does that when the leader's heartbeat has
- * woken it anyway, and wakes by itself when none comes: an idle node costs what its wake-ups do. */
+/* Runs libraft's tick if it is due. A leader ticks on time, since it sends heartbeats and checks
+ * which followers answered the last ones. A follower only checks that it still has a leader. It
+ * ticks when a heartbeat has woken it anyway, and uses its timer only if none arrives, because
+ * wake-ups are the main cost of an idle node. */
 static void tick_turn(struct replica *replica, uint64_t now_ns)
 {
     note_stir(replica, now_ns);
@@ -152,7 +154,7 @@ static void tick_turn(struct replica *replica, uint64_t now_ns)
 
 static raft_index last_index(const struct replica *replica)
 {
-    /* Its prototype has forgotten a const. */
+    /* raft_last_index() only reads, but its parameter is not const. */
     return raft_last_index((struct raft *)(uintptr_t)&replica->raft);
 }
 
@@ -199,10 +201,10 @@ static uint64_t tick_slack_ns(const struct replica *replica)
     return follows ? tick_ns(replica) / TICK_SLACK_PART : 0;
 }
 
-/* Call back for what libraft has completed. raft_uv does it too, from handles of its own, but
- * before or after our turn as it happens; and a backend of the simulator does not. The function
- * that libraft has for it is hidden in its shared object, the queue is not: a ring of requests,
- * each with its links in `queue` and the kind of request in `type`. */
+/* Runs the callbacks of the requests that libraft has completed. raft_uv also does so from its own
+ * handles, but either before or after our turn, and a simulated backend never does. libraft's
+ * function for this is not exported, so this one walks the queue: a ring of requests, each with its
+ * links in `queue` and its kind in `type`. */
 static void fire_completed(struct replica *replica)
 {
     void **ring = replica->raft.legacy.requests;
@@ -346,7 +348,8 @@ struct table_copy *replica_copy_table(struct replica *replica)
     return table_copy_create(&replica->adapter.copies, replica->adapter.fsm, true);
 }
 
-/* Call on_view when something changed that others act upon; indexes move all the time. */
+/* Calls on_view if the view has changed in a way that the owner acts on. Log indexes do not count,
+ * since they change all the time. */
 static void view_turn(struct replica *replica)
 {
     struct replica_view view;

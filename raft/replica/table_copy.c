@@ -8,12 +8,15 @@
 #include "fsm/base/units.h"
 #include "fsm/snapshot.h"
 
-#define SLICE_LEN_DEFAULT ((size_t)32 * 1024) /* 400 leases */
+/* The default bytes per slice, about 400 leases. */
+#define SLICE_LEN_DEFAULT ((size_t)32 * 1024)
 #define SLICE_PERIOD_NS   NS_PER_MS
-#define SLICES_MAX        4u /* in one turn, to make up for its length */
+/* The most slices written in one turn to make up for a long turn. */
+#define SLICES_MAX 4u
 
-/* An urgent copy begins with slices four times as large, and they double each so often: on a busy
- * machine other callers wait longer rather than the backup failing at its deadline of 5 s. */
+/* An urgent copy begins with slices four times the normal size, which double every
+ * URGENT_DOUBLING_NS. On a busy machine it is better that other callers wait longer than that a
+ * backup misses its deadline of 5 s. */
 #define URGENT_SHIFT_MIN   2u
 #define URGENT_SHIFT_MAX   7u
 #define URGENT_DOUBLING_NS (700 * NS_PER_MS)
@@ -26,7 +29,7 @@ struct table_copy {
     struct snapshot_writer *writer; /* owned; NULL: the copy is complete */
     struct buf bytes;
     bool urgent;
-    uint64_t begun_ns; /* of its first turn; 0: it has had none */
+    uint64_t begun_ns; /* The time of the copy's first turn; 0 until then. */
 };
 
 static void copies_step(struct table_copies *copies, size_t len);

@@ -16,27 +16,30 @@
 struct table_copies {
     struct list writing;
     size_t slice_len;
-    uint64_t sliced_ns; /* when the last slice was written */
-    size_t applied_len; /* bytes of entries since then */
+    uint64_t sliced_ns; /* When the last slice of a copy was encoded. */
+    size_t applied_len; /* Bytes of entries applied since the last slice was encoded. */
 };
 
-/* `slice_len`: bytes of a slice; 0: the default. */
+/* Initialises an empty set of copies that encodes `slice_len` bytes per slice; 0 selects the
+ * default. */
 void table_copies_init(struct table_copies *copies, size_t slice_len);
 
-/* Of the table as it is now. A few slices are written at once, which completes a small one. One
- * that a caller awaits within a deadline is `urgent`, and gets larger slices. */
+/* Begins a snapshot of the table as it is now. A few slices are encoded at once, which completes a
+ * small table. Set `urgent` if a caller awaits the copy with a deadline; it then gets larger
+ * slices. */
 struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm,
                                      bool urgent);
 
-/* An entry of so many bytes was applied. */
+/* Records that an entry of `len` bytes was applied, so that the next slice is large enough to keep
+ * ahead of the changes. */
 void table_copies_note_entry(struct table_copies *copies, size_t len);
 
 void table_copies_turn(struct table_copies *copies, uint64_t now_ns);
 
-/* When the next slice is due; UINT64_MAX: none is. */
+/* Returns when the next slice is due, or UINT64_MAX if no copy is unfinished. */
 uint64_t table_copies_timer_ns(const struct table_copies *copies);
 
-/* Completes them all now: their table is about to be destroyed. */
+/* Finishes encoding all copies now. Call it before their table is destroyed. */
 void table_copies_complete(struct table_copies *copies);
 
 #endif
