@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "fsm/base/rng.h"
+#include "fsm/role.h"
 #include "node/net/transport.h"
 #include "tests/golden/golden.h"
 
