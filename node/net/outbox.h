@@ -12,7 +12,7 @@ struct outbox;
 struct outbox *outbox_create(const struct transport *transport);
 void outbox_destroy(struct outbox *outbox);
 
-/* A link came up or broke. Both may be repeated. */
+/* Record that the link to a peer came up or broke. Repeating either call is harmless. */
 void outbox_peer_up(struct outbox *outbox, uint64_t peer_id);
 void outbox_peer_down(struct outbox *outbox, uint64_t peer_id);
 bool outbox_is_linked(const struct outbox *outbox, uint64_t peer_id);
@@ -24,14 +24,17 @@ uint64_t outbox_peer(const struct outbox *outbox, uint32_t idx);
 /* Clears and returns the buffer for the next frame's payload. */
 struct buf *outbox_frame(struct outbox *outbox);
 
-/* Likewise a second buffer, for an API message that the next frame will contain. */
+/* Clears and returns a second buffer, for an API message that the next frame will contain. */
 struct buf *outbox_message(struct outbox *outbox);
 
 /* Sends the payload in the frame buffer. False: no link or a full queue; the frame is dropped. */
 bool outbox_send(struct outbox *outbox, uint64_t peer_id, enum frame_type type, bool bulk);
 
-/* The transport's `waits` and `one_way`. */
+/* Returns true while bytes from an earlier loop turn are still queued for the peer. */
 bool outbox_is_backlogged(const struct outbox *outbox, uint64_t peer_id);
+
+/* Returns true if the peer is linked, but this node has not yet reached it at its advertised
+ * address. */
 bool outbox_is_one_way(const struct outbox *outbox, uint64_t peer_id);
 
 #endif

@@ -1,27 +1,29 @@
-/* The connection below keeps nothing: TLS takes all its bytes at once, and what they say is kept
- * here. */
+/* The underlying connection buffers no input: TLS consumes all its bytes at once, and the decrypted
+ * bytes are kept here. */
 #include "node/net/link/channel.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
 
-#define KEEP_CAP     65536u     /* a buffer that is empty keeps at most this much memory */
-#define SEAL_LEN_MAX (1u << 20) /* in one go: half a millisecond */
+#define KEEP_CAP 65536u /* a buffer that is empty keeps at most this much memory */
+
+/* The most bytes that are encrypted in one step, which takes about half a millisecond. */
+#define SEAL_LEN_MAX (1u << 20)
 
 struct channel {
     struct conn *conn;
-    struct tls_session *session; /* NULL: in clear */
+    struct tls_session *session; /* NULL: plaintext */
     bool dialled;
     bool allows_clear;
     struct conn_callbacks callbacks;
     void *ctx;
     struct conn_pool *pool;
-    struct buf input;      /* in clear, left over by the owner */
-    struct buf output;     /* in clear */
-    size_t output_from;    /* what is before has been sealed */
+    struct buf input;      /* decrypted bytes that the owner has not consumed */
+    struct buf output;     /* bytes queued for encryption */
+    size_t output_from;    /* the bytes of `output` before this offset are already encrypted */
     struct buf ciphertext; /* on its way from the session to the connection */
-    enum status verdict;   /* of the session */
+    enum status verdict;   /* the TLS session's error, or STATUS_OK */
     bool ended;
 };
 
@@ -142,7 +144,8 @@ static void seal_output(struct channel *channel)
         buf_clear(&channel->output);
         shrink(&channel->output);
     } else if (channel->output_from >= channel->output.len / 2) {
-        /* Behind a slow link the queue may never be empty. Less than was sealed is moved. */
+        /* On a slow link the queue may never drain. Compacting now moves no more bytes than were
+         * encrypted. */
         buf_consume(&channel->output, channel->output_from);
         channel->output_from = 0;
     }
@@ -179,7 +182,7 @@ static void end(struct channel *channel, enum status status)
 {
     if (!channel->ended && !conn_closing(channel->conn)) {
         channel->ended = true;
-        /* Telling the other end may have failed meanwhile. */
+        /* The session's error takes precedence: sending the alert may have failed too. */
         channel->callbacks.on_end(channel->ctx,
                                   channel->verdict != STATUS_OK ? channel->verdict : status);
     }
@@ -210,7 +213,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     bool was_ready = tls_session_ready(channel->session);
     enum status status =
         tls_session_receive(channel->session, bytes, &channel->input, &channel->ciphertext);
-    if (status == STATUS_INCOMPATIBLE && channel->allows_clear) { /* then these are the first */
+    if (status == STATUS_INCOMPATIBLE && channel->allows_clear) { /* only on the first bytes */
         tls_session_destroy(channel->session);
         channel->session = NULL;
         return channel->callbacks.on_bytes(channel->ctx, bytes);
@@ -219,13 +222,13 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     channel->verdict = over ? STATUS_OK : status;
     give_on(channel, retained);
     if (channel->ciphertext.len > 0) {
-        send_ciphertext(channel); /* a greeting, or why not */
+        send_ciphertext(channel); /* handshake messages, or an alert */
         conn_flush(channel->conn);
     }
     if (status != STATUS_OK) {
         end(channel, STATUS_OK);
     } else if (!was_ready) {
-        channel_flush(channel); /* what has waited for the greetings */
+        channel_flush(channel); /* output that was waiting for the handshake */
     }
     return bytes.len;
 }

@@ -1,16 +1,16 @@
-/* A connection between two nodes, sealed by TLS (tls/session.h) or in clear: conn.h with that in
- * between, for the links.
+/* A connection between two nodes, over TLS (tls/session.h) or in plaintext. It wraps conn.h for the
+ * links.
  *
- * What is sent before the other end has proved who it is waits for that. All that a turn has sent
- * is sealed at once, in channel_flush(). What is received is given on as soon as it can be read,
- * and kept where the owner leaves it over; of a stranger nothing is given on, but for one that
- * showed no certificate and asks for one: its channel_peer_id() is 0.
+ * Output is held back until the other end is authenticated. All output of a loop turn is encrypted
+ * at once, in channel_flush(). Input is passed to the owner as soon as it is decrypted, and what
+ * the owner does not consume is kept. Nothing from an unauthenticated peer is passed on, except
+ * from a joining node, which presents no certificate and asks for one: its channel_peer_id() is 0.
  *
- * The callbacks are those of conn.h. Positions count the bytes on the wire. What is left over
- * counts for the pool, but a full one does not stop a member from sending more: the owner bounds
- * messages. A session that failed ends with STATUS_DENIED, STATUS_MALFORMED or STATUS_INCOMPATIBLE
- * (the other end speaks in clear), and channel_why() says why; but for the last, the other end has
- * been told. */
+ * The callbacks are those of conn.h. Positions count the bytes on the wire. Unconsumed input counts
+ * towards the pool's limit, but a full pool does not stop a member from sending more: the owner
+ * bounds the size of messages. A failed TLS session ends with STATUS_DENIED, STATUS_MALFORMED or
+ * STATUS_INCOMPATIBLE (the other end uses plaintext), and channel_why() gives the reason. In the
+ * first two cases the other end has been notified. */
 #ifndef NODE_NET_LINK_CHANNEL_H_
 #define NODE_NET_LINK_CHANNEL_H_
 
@@ -19,55 +19,65 @@
 
 struct channel;
 
-/* `tls` NULL: in clear. `dialled`: by this end. */
+/* Creates a channel that uses `tls`, or plaintext if that is NULL. `dialled` is true if this node
+ * opens the connection. */
 struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dialled,
                                const struct conn_callbacks *callbacks, void *ctx);
 
-/* Before channel_start(): let the other end speak in clear as well, as its first byte says. */
+/* Lets a TLS channel fall back to plaintext if the first byte received is not TLS. Call before
+ * channel_start(). */
 void channel_allow_clear(struct channel *channel);
 
-/* As tls_session_use_secret(), before channel_start(), and tls_session_proves_secret(). */
+/* Enables authentication by a shared secret; see tls_session_use_secret(). Call before
+ * channel_start(). */
 void channel_use_secret(struct channel *channel, const struct tls_secret *secret);
+
+/* Returns true if the other end has proved that it knows the shared secret. */
 bool channel_proves_secret(const struct channel *channel);
 
-/* As tls_session_claim(), tls_session_claimed() and tls_session_met_other_cluster(). In plaintext
- * the first does nothing and the others are false. */
+/* Send and read the claim that a cluster expects a member at the dialled address: wrappers of
+ * tls_session_claim(), tls_session_claimed() and tls_session_met_other_cluster(). In plaintext the
+ * first does nothing and the others return false. */
 void channel_claim(struct channel *channel, const uint8_t cluster_id[CLUSTER_ID_LEN]);
 bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUSTER_ID_LEN]);
 bool channel_met_other_cluster(const struct channel *channel);
 
-/* Whether what comes over it was sealed; known with the first bytes. */
+/* Returns true if the channel uses TLS. After channel_allow_clear() the result is final only once
+ * the first bytes have arrived. */
 bool channel_uses_tls(const struct channel *channel);
 
-/* For uv_accept, uv_tcp_connect and options of the socket. */
+/* Returns the libuv stream, for uv_accept(), uv_tcp_connect() and socket options. */
 struct uv_stream_s *channel_stream(struct channel *channel);
 
-/* The connection is made: greet, and read. May call on_written and on_end, as channel_flush() may.
- */
+/* Starts reading from the connected socket; the dialling end also begins the TLS handshake. May
+ * call on_written and on_end, as channel_flush() may. */
 void channel_start(struct channel *channel);
 
-/* Copies. Never refuses: the owner bounds channel_output_len. */
+/* Queues a copy of the bytes for channel_flush(). Never refuses, so the owner must keep
+ * channel_output_len() bounded. */
 void channel_send(struct channel *channel, struct slice bytes);
 void channel_flush(struct channel *channel);
 
-/* Bytes that the kernel has not taken. */
+/* Returns the number of queued bytes that the kernel has not accepted yet. */
 size_t channel_output_len(const struct channel *channel);
 
-/* True while a leftover is being written; channel_flush does nothing until it is out. */
+/* Returns true while output that the kernel did not accept at once is still being written. Until
+ * then channel_flush() does nothing. */
 bool channel_writing(const struct channel *channel);
 
-/* The node that the other end has proved to be, also when the session has failed since; 0: in
- * clear, or it has no certificate. */
+/* Returns the node id in the other end's verified certificate, even if the session has failed
+ * since. Returns 0 in plaintext, or if the other end has no certificate. */
 uint64_t channel_peer_id(const struct channel *channel);
 
-/* "" while nothing is wrong. */
+/* Returns the reason why the TLS session failed, or "" if it has not failed. */
 const char *channel_why(const struct channel *channel);
 
-/* After STATUS_INCOMPATIBLE: speak in clear from now on, to tell the other end why not.
- * on_end may come once more. */
+/* Switches to plaintext after the session ended with STATUS_INCOMPATIBLE, so that the owner can
+ * send a refusal that the other end can read. on_end may be called once more. */
 void channel_unseal(struct channel *channel);
 
-/* Any number of times. */
+/* Closes the connection; the channel frees itself and then calls on_closed. May be called more than
+ * once before that. */
 void channel_close(struct channel *channel);
 
 #endif

@@ -1,5 +1,5 @@
-/* How connections between nodes come about: where this node listens, whom it lets in, whom it dials
- * and when. What becomes of a link after that is link.c's. */
+/* Opens connections between nodes: listens, accepts, and dials peers and seeds when they are due.
+ * link.c manages a connection from then on. */
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -15,9 +15,9 @@
 #include "node/os/nonlocal_bind.h"
 
 #define WHY_LEN             256u
-#define DIAL_NS             (500 * NS_PER_MS)  /* to be connected */
-#define WELCOME_NS          (1000 * NS_PER_MS) /* from connected to UP, where we dialled */
-#define HELLO_NS            (5000 * NS_PER_MS) /* from accepted to UP */
+#define DIAL_NS             (500 * NS_PER_MS)  /* timeout of the TCP connect */
+#define WELCOME_NS          (1000 * NS_PER_MS) /* handshake timeout of a dialled connection */
+#define HELLO_NS            (5000 * NS_PER_MS) /* handshake timeout of an accepted connection */
 #define UNAUTHENTICATED_MAX 64u
 #define NOTSENT_LEN         (128u * 1024u)
 
@@ -89,7 +89,7 @@ enum status links_bind_server(struct links *links, const struct address *address
                            uv_strerror(st));
     }
     close_on_fork_add_handle((const uv_handle_t *)&links->server);
-    /* The port that the system chose, where any was fine. */
+    /* If port 0 was configured, advertise the port that the kernel chose. */
     struct address known;
     if (address_parse(slice_text(links->address), &known) == STATUS_OK && known.port == 0) {
         known.port = ntohs(address->v6 ? ((const struct sockaddr_in6 *)&name)->sin6_port
@@ -184,7 +184,8 @@ static void on_connection(uv_stream_t *server, int st)
     channel_start(link->channel);
 }
 
-/* The oldest had the longest time to say who it is: a peer needs one round trip. */
+/* Closes the oldest unauthenticated connection. It has had the most time for its handshake, and a
+ * real peer needs only one round trip. */
 static void drop_oldest_unauthenticated(struct links *links)
 {
     struct list *oldest = list_first(&links->unauthenticated);
@@ -192,7 +193,8 @@ static void drop_oldest_unauthenticated(struct links *links)
     link_close(CONTAINER_OF(oldest, struct link, unauthenticated_link), false);
 }
 
-/* Make room for one more connection; where there is none the owner is told. */
+/* Returns true if one more connection fits the limit, closing an unauthenticated one if necessary.
+ * Otherwise calls on_refused and returns false. */
 static bool find_descriptor(struct links *links, const char *address, bool dialled)
 {
     if (links->connection_count >= links->connections_max && links->unauthenticated_count > 0) {
@@ -251,7 +253,7 @@ void links_dial(struct links *links, struct link_target *target, uint64_t now_ns
         link_target_failed(target, true, &links->rng, now_ns);
         return;
     }
-    /* A probe speaks as the link does: a node in clear may be linked with one that is sealed. */
+    /* A probe uses TLS if the link does: a plaintext node may be linked with a TLS node. */
     bool uses_tls =
         links->uses_tls || (target->up != NULL && channel_uses_tls(target->up->channel));
     struct link *link = create_link(links, LINK_STATE_DIALLING, uses_tls ? links->tls : NULL);
@@ -299,16 +301,17 @@ static void on_connect(uv_connect_t *connect, int st)
     channel_start(link->channel);
 }
 
-/* Where that peer was there is another one now, or this node. A probe costs the other one nothing:
- * of two that tell one address it finds the one that is right. */
+/* Returns true if the target's address now belongs to another linked peer or to this node, so it
+ * must not be dialled. A linked target is still probed even if another peer has the same address: a
+ * probe does that peer no harm, and shows which of the two is really there. */
 static bool is_gone(const struct links *links, const struct link_target *target)
 {
     return (target->up == NULL && link_targets_taken(&links->targets, target)) ||
            (target->id != 0 && strcmp(target->text, links_address(links)) == 0);
 }
 
-/* It is held, is to speak with TLS and could not prove yet who it is, or can't say where it is
- * reached. */
+/* Returns true if this node must neither dial nor accept: the links are held, TLS is required but
+ * `tls` is NULL, or the node does not know its advertised address. */
 static bool mute(const struct links *links, const struct tls *tls)
 {
     return links->held || (links->uses_tls && tls == NULL) || links->address[0] == '\0';

@@ -1,14 +1,15 @@
-/* Who is at the other end: HELLO, WELCOME, REFUSED, and which of two connections of a pair stays.
+/* The link handshake: HELLO, WELCOME, REFUSED, and which of two connections of a pair stays.
  *
- * Both ends apply the same rule to the same facts, so they agree without asking: of two that the
- * same end dialled the newer stays; of two that both ends dialled the one of the lower id stays.
- * While the lower id's own HELLO is on its way it refuses the other's at once; that is the usual
- * case of two that dial each other, and no link that was up is lost by it. Whether another process
- * (instance) of the peer may take a link is link_twin.c's.
+ * Both ends apply the same rule to the same facts, so they agree without negotiating. Of two
+ * connections dialled by the same end, the newer stays; if each end dialled one, that of the lower
+ * id stays. While the lower id's own HELLO is in flight, it refuses the other's at once. That is
+ * the usual case when two nodes dial each other, and it costs no link that was up. link_twin.c
+ * decides whether another process (instance) of the peer may take over a link.
  *
- * A probe greets as a node that looks for a cluster: it is told who is there, and no more comes of
- * it. So does whoever tries an address that a name led to: it may be another one of a peer that is
- * linked, and the newer connection would take the place of a good one. */
+ * A probe sends a HELLO without a cluster identity, like a node that looks for a cluster: the other
+ * end identifies itself, and no link results. The first dial to an address resolved from a name
+ * does the same. That may be a second address of a linked peer, and the newer connection would
+ * replace a working link. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,7 +21,8 @@
 #define PEER_REQUIRES_TLS   "the peer requires TLS, but this node uses plaintext (--no-tls)"
 #define PEER_USES_PLAINTEXT "the peer uses plaintext (--no-tls), but this node requires TLS"
 
-/* A node with TLS looks at the first byte: it must see that this refusal is none. */
+/* A TLS node recognises TLS by the first byte, so this plaintext refusal must not begin like
+ * TLS. */
 _Static_assert((4 + 1 + 2 + sizeof PEER_USES_PLAINTEXT - 1) % 256 != LINK_TLS_FIRST,
                "a frame begins so");
 
@@ -112,7 +114,7 @@ void link_on_handshake_frame(struct link *link, const struct link_frame *frame)
     }
 }
 
-/* One question of a stranger without a certificate, or one answer to ours. */
+/* Handles the single JOIN of a peer without a certificate, or the JOIN_REPLY to our own JOIN. */
 static void take_join(struct link *link, const struct link_frame *frame)
 {
     struct links *links = link->links;
@@ -169,7 +171,7 @@ void link_end(struct link *link, enum status status)
         link_close(link, true);
         report_refusal(link, text, why);
     } else if (status == STATUS_INCOMPATIBLE) {
-        /* Most likely no node at all; a node tells its people what it hears. */
+        /* Probably not a node, so report nothing here. A node reports the refusal itself. */
         channel_unseal(link->channel);
         link_refuse(link, LINK_REFUSAL_TLS, PEER_REQUIRES_TLS);
     } else {
@@ -264,7 +266,7 @@ static void take_welcome(struct link *link, const struct link_hello *hello)
     if (!advertised && dialled != NULL) {
         address = dialled->address;
     }
-    /* One that we know may have moved, and was found by a seed. */
+    /* A known peer may have moved, and been found through a seed. */
     if (target != NULL ? advertised : dialled != NULL) {
         target =
             link_targets_put(&links->targets, hello->node_id, &address, loop_now_ns(links->loop));
@@ -282,7 +284,8 @@ static void take_welcome(struct link *link, const struct link_hello *hello)
     }
 }
 
-/* The link that there is stays as it is. */
+/* Handles the WELCOME that answers a probe: records whether the linked peer was found at its
+ * advertised address. The existing link is not affected. */
 static void take_proof(struct link *link, const struct link_hello *hello)
 {
     struct link_target *target = link->target;
@@ -295,8 +298,9 @@ static void take_proof(struct link *link, const struct link_hello *hello)
     }
 }
 
-/* Greet it as a member, unless there is a link to it. Also an old copy of a peer is greeted, which
- * has to hear of another generation. */
+/* Handles the WELCOME from an address that was resolved from a name. Unless that node is already
+ * linked, schedules a second dial with a full HELLO. An old copy of a linked peer is dialled too,
+ * because it must learn that the generation has changed. */
 static void take_name(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
@@ -337,8 +341,8 @@ static void take_refused(struct link *link, struct slice payload)
     }
 }
 
-/* This node is in no cluster and has found one. Its owner takes the identity over; the link is
- * dialled anew as a member. */
+/* Handles a WELCOME while this node is in no cluster. The owner adopts the cluster's identity in
+ * on_cluster_met, and the seed is then dialled again. */
 static void meet_cluster(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
@@ -361,12 +365,13 @@ static void meet_cluster(struct link *link, const struct link_hello *hello)
     links->callbacks.on_cluster_met(links->callbacks.ctx, &hello->identity, hello->node_id, text);
 }
 
-/* May we talk to each other at all? If not, the other end has been told, or will be. */
+/* Returns true if the hello's certificate, protocol version, node id and cluster allow the
+ * handshake to continue. Otherwise the connection has been answered or closed. */
 static bool validate_hello(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
     char why[WHY_LEN];
-    /* First: a stranger hears nothing of us. */
+    /* This check comes first, so that an unauthenticated peer learns nothing about us. */
     if (!link_proves_id(link, hello->node_id)) {
         (void)snprintf(why, sizeof why,
                        "node %016" PRIx64 " presented the certificate of node %016" PRIx64,
@@ -437,9 +442,9 @@ static bool validate_cluster(struct link *link, const struct link_hello *hello)
     return true;
 }
 
-/* One cluster, two generations. No link comes of it, but each end has to learn of the other's: that
- * of the older one, or both if they are equally old, must not go on. So the end that was dialled
- * does not refuse, which would name nothing; it answers. */
+/* Handles a hello from another generation of our cluster. No link results, but each end must learn
+ * the other's generation: the older one must not continue, and neither may if the numbers are
+ * equal. So the accepting end sends a WELCOME, since a refusal carries no identity. */
 static void meet_generation(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
@@ -456,7 +461,8 @@ static void meet_generation(struct link *link, const struct link_hello *hello)
     }
 }
 
-/* Our WELCOME names the cluster and its generation, and that is all there will be. */
+/* Sends a WELCOME, which names this node, its cluster and the generation, then closes the
+ * connection without a link. */
 static void show_ourselves(struct link *link)
 {
     send_hello(link, FRAME_TYPE_WELCOME);
@@ -476,7 +482,8 @@ static void say_clusters(const struct link *link, const struct link_hello *hello
                    hello->node_id, theirs, self->node_id, ours);
 }
 
-/* See to every other connection of the pair; false when this one has to go, and is going. */
+/* Closes the other connections to this peer so that `link` can come up, and returns true. Returns
+ * false if `link` itself has been refused or closed instead. */
 static bool make_room(struct link *link, const struct link_hello *hello, struct link_target *target)
 {
     struct links *links = link->links;
@@ -495,7 +502,7 @@ static bool make_room(struct link *link, const struct link_hello *hello, struct 
             link_close(others[i], false);
         }
     }
-    /* on_down may have had any consequence. */
+    /* The owner's on_down may have closed this link or removed the peer. */
     if (link->state == LINK_STATE_CLOSED || links->closing ||
         link_targets_find(&links->targets, hello->node_id) != target) {
         link_close(link, false);
@@ -504,7 +511,7 @@ static bool make_room(struct link *link, const struct link_hello *hello, struct 
     return true;
 }
 
-/* Does the other connection stay, so that `link` has to go? */
+/* Returns true if `other`, a connection to the same peer, is kept and `link` must be refused. */
 static bool stays(const struct link *link, const struct link *other, uint64_t peer_id,
                   uint64_t peer_instance)
 {
@@ -519,7 +526,7 @@ static bool stays(const struct link *link, const struct link *other, uint64_t pe
         return other->dialled == ours_stays;
     }
     /* Our HELLO is on its way. Of two that we dialled (a seed that is a known peer) the other end
-     * keeps the one that greeted later, which is the one that still waits for its WELCOME. */
+     * keeps the one whose HELLO came later, which is the one that still waits for its WELCOME. */
     return link->dialled || ours_stays;
 }
 
@@ -569,7 +576,8 @@ static void send_hello(struct link *link, enum frame_type type)
     link_mark_dirty(link);
 }
 
-/* Whom a probe found in the place of a peer is no news: the peer shows as one-way. */
+/* Records a refusal and passes it to on_refused. A failed probe is not reported, because the peer
+ * already shows as one-way. */
 static void report_refusal(struct link *link, const char *address, const char *why)
 {
     struct links *links = link->links;
@@ -578,7 +586,7 @@ static void report_refusal(struct link *link, const char *address, const char *w
     }
     links->stats.refused++;
     for (unsigned i = 0; link->dialled && i < links->targets.peer_count; i++) {
-        struct link_target *target = links->targets.peers[i]; /* the link has lost its own */
+        struct link_target *target = links->targets.peers[i]; /* link->target is NULL by now */
         if (address_equal(&target->address, &link->address)) {
             target->refused_ns = loop_now_ns(links->loop);
             (void)snprintf(target->refusal, sizeof target->refusal, "%s", why);

@@ -13,13 +13,13 @@ struct inquiry {
     struct conn_pool pool;
     struct channel *channel;
     uv_connect_t connect;
-    void (*on_reply)(void *ctx, enum status status, struct slice reply); /* NULL: it is over */
+    void (*on_reply)(void *ctx, enum status status, struct slice reply); /* NULL once finished */
     void *ctx;
     struct loop *loop;
     struct address address;
     struct tls_secret secret;
     struct buf question;
-    struct inquiry *retry; /* owned; NULL: none was made */
+    struct inquiry *retry; /* the second attempt, with the decoded key, or NULL; owned */
 };
 
 static void on_connect(uv_connect_t *connect, int st);

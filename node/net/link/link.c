@@ -1,4 +1,5 @@
-/* The life of one link, and what the other files of this folder all need. It calls none of them. */
+/* The life cycle of one link, and helpers for the other files of this directory. This file calls
+ * none of them. */
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
@@ -63,7 +64,7 @@ void link_detach(struct link *link, bool refused)
     uint64_t now_ns = loop_now_ns(links->loop);
     if (target->dial == link) {
         target->dial = NULL;
-        if (address_equal(&link->address, &target->address)) { /* it says nothing about a new one */
+        if (address_equal(&link->address, &target->address)) { /* else the peer has moved */
             link_target_failed(target, refused, &links->rng, now_ns);
         }
     } else if (target->up == link) {
@@ -90,7 +91,8 @@ void link_free(struct link *link)
     }
 }
 
-/* At once, or its peer would take the first long pause for silence. */
+/* If this node is resting, makes the link send a REST frame at the end of this turn. Otherwise the
+ * peer would report the first long pause as silence. */
 void link_send_rest(struct link *link)
 {
     if (link->links->rests && link->state == LINK_STATE_UP) {
@@ -164,7 +166,7 @@ void link_refuse(struct link *link, enum link_refusal code, const char *why)
     link_leave(link);
 }
 
-/* It has its answer: close it once that is written. */
+/* Closes the connection once its queued reply is written, or after LEAVING_NS. */
 void link_leave(struct link *link)
 {
     struct links *links = link->links;
@@ -174,7 +176,7 @@ void link_leave(struct link *link)
     link_mark_dirty(link);
 }
 
-/* In clear everybody is believed. */
+/* A plaintext connection has no certificate, so any node id is believed. */
 bool link_proves_id(const struct link *link, uint64_t id)
 {
     bool proves = link->links->uses_tls || channel_uses_tls(link->channel);

@@ -13,11 +13,12 @@
 #define MAGIC_LEN     4u
 #define SMALL_LEN_MAX 4096u
 
-/* A command is at most an entry; a batch that is forwarded whole may be some of them. */
+/* The maximum payload in bytes of a FORWARD frame. A command fits one log entry, but a batch that
+ * is forwarded whole may need several. */
 #define FORWARD_LEN_MAX       (1024u * 1024u)
 #define FORWARD_REPLY_LEN_MAX (UNCONFIRMED_LEN_MAX + SMALL_LEN_MAX)
 #define PEERS_LEN_MAX         (256u * 1024u)
-#define GOSSIP_LEN_MAX        (257u * 1024u) /* a table of 256 KiB and what comes before it */
+#define GOSSIP_LEN_MAX        (257u * 1024u) /* a member table of 256 KiB and its header */
 #define TRUST_LEN_MAX         (80u * 1024u)  /* credentials, a certificate, and little else */
 
 _Static_assert(FORWARD_LEN_MAX > ENTRY_LEN_MAX, "what fits an entry can be forwarded");
@@ -234,7 +235,8 @@ bool link_identity_none(const struct cluster_identity *identity)
     return link_identity_equal(identity, &none);
 }
 
-/* Anything that is not printable, or longer than may be, counts as missing. */
+/* Reads a string of `len` bytes into `out_text`. Fails the cursor if the string is longer than
+ * `len_max` or is not printable ASCII. */
 static void take_printable(struct byte_cursor *cursor, size_t len, char *out_text, size_t len_max)
 {
     const uint8_t *bytes = cursor_bytes(cursor, len).base;

@@ -1,4 +1,4 @@
-/* Frames of the peer links <-> structs: the header of every frame, and the link's own frames. Pure.
+/* Encodes and decodes the header of every peer frame, and the link's own frames. Does no I/O.
  *
  *   header   u32 length of the payload, u8 type, u8 flags (0), u16 reserved (0)
  *   HELLO, WELCOME
@@ -15,8 +15,8 @@
  *   JOIN, JOIN_REPLY
  *            see peer_frame.h
  *
- * All numbers are little-endian. Bytes behind the last field of HELLO, WELCOME, REFUSED and TWIN
- * are ignored, so that a later version may add some and still be told apart by its version numbers.
+ * All numbers are little-endian. Bytes after the last field of HELLO, WELCOME, REFUSED and TWIN are
+ * ignored, so that a later version may add some and still be told apart by its version numbers.
  * Decoding trusts nothing. */
 #ifndef NODE_NET_LINK_LINK_FRAME_H_
 #define NODE_NET_LINK_LINK_FRAME_H_
@@ -25,10 +25,13 @@
 #include "fsm/types.h"
 #include "node/net/transport.h"
 
-#define LINK_FRAME_HEADER_LEN      8u
-#define LINK_FRAME_VERSION_MIN     1u
-#define LINK_FRAME_VERSION_MAX     1u
-#define LINK_FRAME_HELLO_LEN_MAX   1024u /* a stranger may send no more than one of these */
+#define LINK_FRAME_HEADER_LEN  8u
+#define LINK_FRAME_VERSION_MIN 1u
+#define LINK_FRAME_VERSION_MAX 1u
+
+/* The maximum payload in bytes of a handshake frame, and so the most that an unauthenticated peer
+ * can make this node buffer. */
+#define LINK_FRAME_HELLO_LEN_MAX   1024u
 #define LINK_FRAME_ADDRESS_LEN_MAX 63u
 #define LINK_FRAME_WHY_LEN_MAX     400u
 
@@ -43,77 +46,87 @@ struct link_frame {
     struct slice payload; /* borrowed from the input */
 };
 
-/* The longest payload of that type; 0 for types that may have none and for unknown ones. */
+/* Returns the maximum payload length in bytes for a frame type; 0 for types without a payload and
+ * for unknown types. */
 size_t link_frame_len_max(enum frame_type type);
 
-/* True for the types that the owner of the links gets to see. */
+/* Returns true if frames of this type go to the owner's on_frame callback, and false if the link
+ * handles them itself. */
 bool link_frame_for_owner(enum frame_type type);
 
-/* Look at the front of the stream; *out_frame and *out_len (header included) where WHOLE. A length
- * beyond the type's maximum is refused as soon as the header is there. */
+/* Parses the first frame in `bytes`. Returns WHOLE and sets *out_frame and *out_len (header
+ * included) if it is complete, MORE if bytes are missing, or REFUSED for an invalid header. A
+ * length above the type's maximum is refused as soon as the header has arrived. */
 enum link_frame_verdict link_frame_scan(struct slice bytes, struct link_frame *out_frame,
                                         size_t *out_len);
 
-/* Append a header; the payload follows. */
+/* Appends a frame header to `out`; the caller sends the payload after it. */
 void link_frame_head(enum frame_type type, size_t payload_len, struct buf *out);
 
 struct link_hello {
     uint16_t version_min;
     uint16_t version_max;
     struct cluster_identity identity; /* all zero: in no cluster yet */
-    uint64_t node_id;                 /* 0: none yet */
-    uint64_t instance;                /* random, drawn at each start */
+    uint64_t node_id;                 /* the sender's node id; 0 if it has none yet */
+    uint64_t instance;                /* a random id of the sender's process, new at each start */
     char address[LINK_FRAME_ADDRESS_LEN_MAX + 1];
     bool has_uptime;
-    uint64_t uptime_ns; /* 0 where there is none */
-    bool claims;        /* only with an uptime */
+    uint64_t uptime_ns; /* how long the sender has run; 0 unless has_uptime */
+    /* The sender's cluster expects a member at the dialled address. Requires has_uptime. */
+    bool claims;
 };
 
 /* Append a whole frame; `type` is HELLO or WELCOME. */
 void link_frame_write_hello(enum frame_type type, const struct link_hello *hello, struct buf *out);
 
-/* STATUS_MALFORMED. The address is printable ASCII, nothing else is promised of it. */
+/* Decodes the payload of a HELLO or WELCOME, or returns STATUS_MALFORMED. The address is checked
+ * only for being printable ASCII. */
 NODISCARD enum status link_frame_read_hello(struct slice payload, struct link_hello *out_hello);
 
-/* Why a greeting was refused. The values are part of the peer protocol. */
+/* Why a handshake was refused. The values are part of the peer protocol. */
 enum link_refusal {
     LINK_REFUSAL_VERSION = 1,
-    LINK_REFUSAL_CLUSTER = 2,       /* another one; of another generation of ours: WELCOME */
-    LINK_REFUSAL_UNINITIALISED = 3, /* the refuser is in no cluster yet */
-    LINK_REFUSAL_DUPLICATE = 4,     /* another connection of the pair stays */
-    LINK_REFUSAL_SELF = 5,          /* both ends are the same node */
+    /* The nodes belong to different clusters. Another generation of the same cluster gets a WELCOME
+     * instead. */
+    LINK_REFUSAL_CLUSTER = 2,
+    LINK_REFUSAL_UNINITIALISED = 3, /* the refusing node is in no cluster yet */
+    LINK_REFUSAL_DUPLICATE = 4,     /* the two nodes keep another connection instead */
+    LINK_REFUSAL_SELF = 5,          /* the node id is already in use, or a node dialled itself */
     LINK_REFUSAL_MALFORMED = 6,
     LINK_REFUSAL_BUSY = 7, /* no room for another peer */
-    LINK_REFUSAL_TLS = 8,  /* one of the two speaks with TLS, the other one without */
-    LINK_REFUSAL_TWIN = 9, /* an older process of the refused node lives: stop */
+    LINK_REFUSAL_TLS = 8,  /* one node uses TLS and the other plaintext */
+    LINK_REFUSAL_TWIN = 9, /* an older process has the refused node's id, so it must stop */
 };
 
 struct link_refused {
-    enum link_refusal code;               /* may be a number of a later version */
-    char why[LINK_FRAME_WHY_LEN_MAX + 1]; /* printable ASCII */
+    enum link_refusal code;               /* may be an unknown code from a later version */
+    char why[LINK_FRAME_WHY_LEN_MAX + 1]; /* the reason, in printable ASCII */
 };
 
 void link_frame_refuse(enum link_refusal code, const char *why, struct buf *out);
 NODISCARD enum status link_frame_read_refused(struct slice payload,
                                               struct link_refused *out_refused);
 
-/* The values are part of the peer protocol; a kind of a later version is ignored. */
+/* The kinds of TWIN frame, which detect two processes with one node id. The values are part of the
+ * peer protocol; an unknown kind is ignored. */
 enum link_twin_kind {
-    LINK_TWIN_CHALLENGE = 1, /* answer, to show that you live */
+    LINK_TWIN_CHALLENGE = 1, /* asks the receiver to respond, which proves that it is running */
     LINK_TWIN_RESPONSE = 2,
-    LINK_TWIN_NOTICE = 3, /* a second process of that node was seen, with that address */
+    LINK_TWIN_NOTICE = 3, /* a second process with `node_id` was seen at `address` */
 };
 
 struct link_twin_frame {
     enum link_twin_kind kind;
     uint64_t node_id;
-    char address[LINK_FRAME_ADDRESS_LEN_MAX + 1]; /* printable ASCII */
+    /* The second process's address, in printable ASCII. Empty except in a notice. */
+    char address[LINK_FRAME_ADDRESS_LEN_MAX + 1];
 };
 
 void link_frame_twin(const struct link_twin_frame *frame, struct buf *out);
 NODISCARD enum status link_frame_read_twin(struct slice payload, struct link_twin_frame *out_frame);
 
-/* A cluster's identity for people: 32 hexadecimal digits, '.', generation, '.', 16 digits. */
+/* The buffer size for a printed cluster identity: the id in 32 hexadecimal digits, '.', the
+ * generation, '.', and the generation's random part in 16 digits. */
 #define LINK_IDENTITY_TEXT_LEN 96u
 void link_identity_text(const struct cluster_identity *identity,
                         char out_text[LINK_IDENTITY_TEXT_LEN]);

@@ -1,13 +1,13 @@
-/* Frames in and out of one link.
+/* Sends and receives the frames of one link.
  *
- * Out: frames that are not bulk are copied behind each other at once. Bulk frames wait in a list
- * and are given to the connection only while less than BULK_SLICE of it waits there, so that
- * whatever comes later is behind one slice and one frame at most. TCP_NOTSENT_LOWAT
- * (dial.c) keeps the kernel's own queue as short.
+ * Ordinary frames are appended to the connection's output at once. Bulk frames wait in a list and
+ * move to the connection only while it holds less than BULK_SLICE bytes, so a later frame waits
+ * behind at most one slice and one frame. TCP_NOTSENT_LOWAT (dial.c) keeps the kernel's own queue
+ * similarly short.
  *
- * Whatever is sent says that we live; a ping is for want of anything else. Pings have no timer,
- * since a wake-up costs more than all that an idle node does in it: they go out with the end of a
- * turn, of which the loop has one each 75 ms at least, or 300 ms where the node rests. */
+ * Every frame shows that this node is alive, so a ping is sent only when nothing else was. Pings
+ * have no timer, since a wake-up costs more than all that an idle node does in it. They go out at
+ * the end of a loop turn, which happens at least every 75 ms, or 300 ms while the node rests. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,10 +16,15 @@
 #include "fsm/base/units.h"
 #include "node/net/link/link_internal.h"
 
-#define BULK_SLICE   (64u * 1024u)
-#define BULK_TURN    (1024u * 1024u)   /* of one link in one turn */
-#define PING_NS      (60 * NS_PER_MS)  /* a leader and its followers speak each 50 ms anyway */
-#define REST_PING_NS (200 * NS_PER_MS) /* and in a quiet cluster each 250 ms */
+#define BULK_SLICE (64u * 1024u)
+#define BULK_TURN  (1024u * 1024u) /* bulk bytes that one link may send in one loop turn */
+
+/* A link is pinged after this long without output. A leader and its followers exchange messages
+ * every 50 ms anyway. */
+#define PING_NS (60 * NS_PER_MS)
+
+/* The ping interval while this node rests. A quiet cluster exchanges messages every 250 ms. */
+#define REST_PING_NS (200 * NS_PER_MS)
 
 static size_t on_bytes(void *ctx, struct slice bytes);
 static void on_written(void *ctx, uint64_t position);
@@ -129,7 +134,8 @@ static size_t move_bulk(struct link *link)
     return moved;
 }
 
-/* False when it has time. While something waits to be written a ping would come too late anyway. */
+/* Pings the peer if a ping is due, and returns false if none is due yet. The ping is skipped while
+ * other output is queued, since it would only arrive after that. */
 static bool ping(struct link *link, uint64_t now_ns)
 {
     if (now_ns - link->sent_ns < ping_ns(link->links)) {
@@ -201,13 +207,14 @@ static size_t on_bytes(void *ctx, struct slice bytes)
         take_frame(link, &frame);
     }
     if (rested && !link->rests) {
-        links_wake(links, link->received_ns); /* its silence is told earlier now */
+        links_wake(links, link->received_ns); /* the shorter silence timeout applies again */
     }
     return used;
 }
 
-/* Before a link is UP only greetings are read, which are small: a stranger can't make us keep more
- * than one of them. */
+/* Returns true if the peer may send the frame that begins `bytes`. Before the link is UP only
+ * handshake frames are allowed. They are small, and an unauthenticated peer cannot make this node
+ * buffer more than one. */
 static bool may_send(const struct link *link, struct slice bytes)
 {
     if (link->state == LINK_STATE_UP || bytes.len < LINK_FRAME_HEADER_LEN) {
@@ -229,7 +236,7 @@ static void take_frame(struct link *link, const struct link_frame *frame)
     } else if (frame->type == FRAME_TYPE_TWIN) {
         link_take_twin_frame(link, frame->payload);
     } else if (frame->type != FRAME_TYPE_PING && frame->type != FRAME_TYPE_REST) {
-        links->stats.malformed++; /* a second greeting: who it is may not change */
+        links->stats.malformed++; /* a second hello: the peer's identity may not change */
         link_close(link, true);
     }
 }

@@ -1,19 +1,22 @@
-/* Twins on the links (twin.h has the rule). A twin is noticed in two ways.
+/* Detects twins, two processes with one node id, on the links (twin.h has the rule). There are two
+ * ways.
  *
- * By a peer that is linked with one process and greeted by the other: link_admits().
+ * A peer is linked with one process and receives a hello from the other: link_admits().
  *
- * By the twin itself: a copied directory names the address of its original, and the twin probe asks
- * who is there. An answer with our own node id comes from a process that lives while we do. Only
- * the end that dialled concludes that it has to stop, since a HELLO may be a dead process's.
+ * The twin finds out itself: a copied data directory records the address of its original, and the
+ * twin probe asks which node is there. An answer with our own node id comes from a process that is
+ * running now. Only the end that dialled concludes that it has to stop, since a HELLO may come from
+ * a process that has since died.
  *
- * The node that notices tells its peers, so that `doctor` reports it on each of them. */
+ * The node that notices a twin notifies its peers, so that `doctor` reports it on each of them. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "node/net/link/link_internal.h"
 
-/* Links that a twin had taken are back within this time. */
+/* For this long after a twin is noticed, new links are sent the notice too. Links that the twin had
+ * taken over are back within this time. */
 #define NOTICE_NS (5 * NS_PER_S)
 
 static struct twin_process process_of(const struct link_hello *hello);
@@ -95,7 +98,7 @@ bool link_take_twin_refusal(struct link *link, const struct link_refused *refuse
     } else if (refused->code == LINK_REFUSAL_SELF && trusted) {
         yield_to_probed(links); /* an earlier release says no more, and does not stop itself */
     } else {
-        links->twin_probe.wanted = false; /* the address is somebody else's now */
+        links->twin_probe.wanted = false; /* the address belongs to another node now */
     }
     return true;
 }

@@ -1,10 +1,10 @@
-/* Life of the links of a node: whom they are to reach, time, closing. How connections come about is
- * dial.c's, who is at the other end handshake.c's, bytes are link_io.c's, and the books of
- * whom to reach targets.c's.
+/* The links of a node: their configuration, peers and seeds, timer and shutdown. dial.c opens
+ * connections, handshake.c identifies the other end, link_io.c moves frames, and targets.c tracks
+ * the addresses to dial.
  *
- * One timer runs `step`: silence, deadlines of greetings, dials that are due. Timers run after the
- * input of a turn, so what waited in the sockets during a stall of ours counts before anybody is
- * judged silent; and after a stall each link gets its time anew. */
+ * One timer handles silence, handshake deadlines and the dials that are due. Timers run after the
+ * input of a turn, so bytes that waited in the sockets while this node stalled are read before any
+ * peer is declared silent. After a stall, each link's silence is counted from zero again. */
 #include "node/net/link/links.h"
 
 #include <stdlib.h>
@@ -18,11 +18,14 @@
 #include "node/os/close_on_fork.h"
 
 #define SILENT_NS      (300 * NS_PER_MS)
-#define REST_SILENT_NS (600 * NS_PER_MS) /* of a peer that rests */
-#define STALL_NS       (200 * NS_PER_MS) /* a turn that comes later was kept from running */
-#define REST_STALL_NS  (450 * NS_PER_MS) /* while this node rests */
+#define REST_SILENT_NS (600 * NS_PER_MS) /* a resting peer is reported silent after this long */
+#define STALL_NS       (200 * NS_PER_MS) /* a longer gap between turns means this node stalled */
 
-/* One message per link may be incomplete; this is far beyond what a cluster's links keep. */
+/* The gap between loop turns that counts as a stall while this node rests. */
+#define REST_STALL_NS (450 * NS_PER_MS)
+
+/* The limit in bytes on buffered input over all links. Each link holds at most one incomplete
+ * message, so a real cluster stays far below it. */
 #define INPUT_LEN_MAX (256u * 1024u * 1024u)
 
 static bool is_one_way(void *ctx, uint64_t peer_id);
@@ -256,7 +259,8 @@ bool links_peer_one_way(const struct links *links, uint64_t peer_id)
     return target != NULL && target->up != NULL && !target->reached && target->failures > 0;
 }
 
-/* Also before the first try has ended. */
+/* Returns true if the peer is linked but was not yet reached at its advertised address. Unlike
+ * links_peer_one_way(), this is also true before the first probe has ended. */
 static bool is_one_way(void *ctx, uint64_t peer_id)
 {
     const struct links *links = ctx;
@@ -394,7 +398,8 @@ static void step_link(struct link *link, uint64_t now_ns)
     }
 }
 
-/* After a stall of ours nobody was silent. */
+/* Records that the loop is running. If this node has stalled, restarts every link's silence timer,
+ * because the gap was not the peers' fault. */
 static void see_turn(struct links *links, uint64_t now_ns)
 {
     uint64_t stall_ns = links->rests ? REST_STALL_NS : STALL_NS;

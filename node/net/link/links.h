@@ -1,28 +1,31 @@
 /* Peer links: one connection per pair of nodes, typed frames, bounded queues.
  *
- * A link is up once both ends have said who they are (HELLO, WELCOME) and agree on protocol version
- * and cluster; a node of another cluster is refused with both ids, one of another generation learns
- * of ours and no more, one that is not initialised may come only as a joiner. Either end may dial;
- * of two connections between one pair the one dialled by the lower id stays. TCP_NODELAY,
- * keepalive, TCP_USER_TIMEOUT. Who has nothing else to say pings, each 60 to 135 ms: silence of
- * 300 ms is told (on_silent), silence of 2 s breaks the link; it is dialled anew within 1 s, with
- * back-off up to 1 s. A node that rests speaks each 200 to 500 ms, and says so with the last that
- * it sends: after that its silence is told at 600 ms.
+ * A link is up once both ends have identified themselves (HELLO, WELCOME) and agree on the protocol
+ * version and the cluster. A node of another cluster is refused with both cluster ids. A node of
+ * another generation, or one that is in no cluster yet, learns our identity and gets no link.
+ * Either end may dial; of two connections between one pair, the one dialled by the lower id stays.
+ * Sockets use TCP_NODELAY, keepalive and TCP_USER_TIMEOUT.
  *
- * A link that the peer has dialled shows nothing about the address that the peer tells, and a wrong
- * one would come to light when the link breaks. So it is tried at once, by connections that ask
- * who is there and are closed (hazard M7).
+ * A node with nothing else to send pings every 60 to 135 ms. Silence of 300 ms is reported
+ * (on_silent), and silence of 2 s breaks the link. A broken link is dialled again within 1 s, with
+ * back-off up to 1 s. A resting (idle) node sends only every 200 to 500 ms, and announces that by
+ * ending what it sends with a REST frame; its silence is then reported after 600 ms.
  *
- * A link is never given up for another process of the same node that started later: that one waits
- * until the link has broken, or is told to stop (twin.h).
+ * A link that the peer dialled does not show that the peer's advertised address is right, and a
+ * wrong one would be noticed only when the link breaks. So this node checks the address at once
+ * with probes: connections that ask which node is there and are then closed.
  *
- * Sealed links speak TLS (tls/session.h): a peer is then who its certificate says, and a greeting
- * that claims anything else is refused. A node in clear that could prove who it is takes both, so
- * that a cluster can leave that behind node by node; it dials in clear. Of a sealed node and
- * another one in clear each hears from the other that they don't fit.
+ * A link is never given up for a process with the same node id that started later. That process
+ * waits until the link has broken, or is told to stop (twin.h).
  *
- * Implements node/net/transport.h. Everything a stranger can send before HELLO is checked is
- * bounded to a few KiB, and counted; 64 of them may be there at one time, each for 5 s. */
+ * With TLS (tls/session.h) a peer is the node that its certificate names, and a hello that claims
+ * another id is refused. A plaintext node that has a certificate accepts both TLS and plaintext, so
+ * that a cluster can switch to TLS node by node; it still dials in plaintext. When a TLS node meets
+ * a plaintext node, each tells the other about the mismatch.
+ *
+ * Implements node/net/transport.h. What an unauthenticated peer can send before its HELLO is
+ * validated is bounded to a few KiB, and counted. At most 64 such connections are open at a time,
+ * each for 5 s. */
 #ifndef NODE_NET_LINK_LINKS_H_
 #define NODE_NET_LINK_LINKS_H_
 
@@ -38,136 +41,155 @@ struct links;
 struct tls;
 struct tls_secret;
 
-/* Who this node says it is. */
+/* The identity that this node presents in its handshakes. */
 struct link_self {
-    uint64_t node_id;                   /* 0: none yet (a joiner that does not know itself) */
-    struct cluster_identity identity;   /* all zero: none yet */
-    char address[LINK_ADDRESS_LEN_MAX]; /* host:port where others reach it */
+    uint64_t node_id;                   /* 0 while a joining node has no id yet */
+    struct cluster_identity identity;   /* all zero while this node is in no cluster */
+    char address[LINK_ADDRESS_LEN_MAX]; /* host:port where other nodes reach this one */
 };
 
 struct link_callbacks {
     void *ctx;
     void (*on_up)(void *ctx, uint64_t peer_id);
     void (*on_down)(void *ctx, uint64_t peer_id);
-    void (*on_silent)(void *ctx, uint64_t peer_id);  /* 300 ms; once per silence */
-    void (*on_resumed)(void *ctx, uint64_t peer_id); /* speaks again after on_silent */
+    /* Nothing has arrived from the peer for 300 ms (600 ms if it rests). Called once per
+     * silence. */
+    void (*on_silent)(void *ctx, uint64_t peer_id);
+    /* The peer has sent something again after on_silent. */
+    void (*on_resumed)(void *ctx, uint64_t peer_id);
     void (*on_frame)(void *ctx, uint64_t peer_id, enum frame_type type, struct slice payload);
 
-    /* A node that belongs to no cluster meets one (it dialled a seed): the seed's identity, id and
-     * address. The owner takes the identity over (links_set_self) and the link is dialled anew. */
+    /* This node belongs to no cluster, and a seed has answered with its cluster's identity, its
+     * node id and its address. The owner adopts the identity (links_set_self), and the seed is
+     * dialled again. */
     void (*on_cluster_met)(void *ctx, const struct cluster_identity *identity, uint64_t peer_id,
                            const char *address);
 
-    /* A stranger with a join token asks for a certificate, in the payload of a JOIN. To be answered
-     * by links_answer(), now or later; `joiner` is its number. */
+    /* A joining node, which has no certificate yet, has sent a JOIN frame with this payload. The
+     * owner replies with links_answer(), now or later; `joiner` identifies the connection. */
     void (*on_join)(void *ctx, uint64_t joiner, struct slice payload);
 
-    /* The seed at that address has answered what links_ask_to_join() asks. */
+    /* The seed at `address` has replied to the request of links_ask_to_join() with this JOIN_REPLY
+     * payload. */
     void (*on_joined)(void *ctx, const char *address, struct slice payload);
 
-    /* There is a node of this very cluster and of another generation: higher, lower, or as high
-     * with another random part. No link comes of it. The owner of the older one takes the other
-     * over (links_set_self) or stops, behind the end of this turn, so that the other learns of
-     * ours. */
+    /* The handshake has found a node with our cluster id but another generation: higher, lower, or
+     * equal with another random part. No link results. The owner of the older node adopts the other
+     * identity (links_set_self) or stops. It does so only after this loop turn, so that our own
+     * identity is still sent to the other node. */
     void (*on_generation)(void *ctx, const struct cluster_identity *identity);
 
-    /* A peer (or a seed at that address) refused us, or was refused by us: a sentence. `dialled`:
-     * where this node would go; else somebody has come to it, who may be anybody. */
+    /* A peer or seed at `address` refused this node, or was refused by it; `why` is a sentence.
+     * `dialled` is true for an outgoing connection, and false for an incoming one, which may come
+     * from any host. */
     void (*on_refused)(void *ctx, const char *address, const char *why, bool dialled);
 
-    /* Two processes run with that node id, perhaps ours: this node has noticed, or a peer has.
-     * `address` is that of the one without a link, or "". Repeats for as long as it lasts. */
+    /* Two processes run with `node_id`, which may be our own; this node or a peer has noticed it.
+     * `address` is that of the process without a link, or "". Called repeatedly while both run. */
     void (*on_twin)(void *ctx, uint64_t node_id, const char *address);
 
-    /* This process is the later of two with one node id: the owner stops at the end of this turn.
-     * `address` is that of the last links_probe_twin(), or ""; `why` is a sentence. */
+    /* Another process with our node id started earlier, so the owner must stop this one at the end
+     * of the loop turn. `address` is that of the last links_probe_twin(), or ""; `why` is a
+     * sentence. */
     void (*on_yield)(void *ctx, const char *address, const char *why);
 
-    /* True if a dial to that peer (0: to a seed) is to tell whoever answers that this cluster
-     * expects a member there. The claim travels before any authentication. May be NULL. */
+    /* Returns true if a dial to that peer (0: to a seed) should carry a claim: a notice to the node
+     * that answers that this cluster expects a member at its address. The claim is sent before any
+     * authentication. May be NULL. */
     bool (*claims_peer)(void *ctx, uint64_t peer_id);
 
-    /* A caller at that host, which may be "", has made such a claim. Nothing proves it. May be
-     * NULL. */
+    /* An incoming connection from `host` (which may be "") claims that the cluster `cluster_id`
+     * expects a member at this node's address. The claim is not authenticated. May be NULL. */
     void (*on_claimed)(void *ctx, const uint8_t cluster_id[CLUSTER_ID_LEN], const char *host);
 
-    /* A dial with a claim was answered for another cluster. Nothing proves that either. Needed
-     * only with claims_peer. */
+    /* This node dialled `address` with a claim (see claims_peer), and a node of another cluster
+     * answered. The answer is not authenticated. Required only if claims_peer is set. */
     void (*on_other_cluster)(void *ctx, const char *address);
 };
 
 struct link_config {
     const char *listen;    /* host:port; port 0: any, see links_address */
-    const char *advertise; /* NULL: the address listened on */
-    bool moves;            /* links_move() will say where others reach us, not `advertise` */
-    bool uses_tls;         /* speak TLS, once there is links_set_tls() */
-    bool insecure_network; /* allow addresses that are not loopback in clear */
+    const char *advertise; /* host:port that peers should dial; NULL: the listen address */
+    /* If true, `advertise` is ignored, and links_move() supplies the advertised address. */
+    bool moves;
+    bool uses_tls;         /* require TLS; links_set_tls() supplies the credentials */
+    bool insecure_network; /* allow plaintext on addresses other than loopback */
 
-    /* Connections at one time; 0: no bound. Strangers give way, the oldest first. One more
-     * descriptor is needed for a moment, to turn somebody away. */
+    /* The maximum number of open connections; 0: no limit. At the limit, unauthenticated
+     * connections are closed to make room, oldest first. Rejecting a connection briefly needs one
+     * more file descriptor. */
     uint32_t connections_max;
 };
 
-/* Bind, listen. STATUS_INVALID for an address that may not be used, STATUS_IO. */
+/* Creates the links and listens on config->listen. Fails with STATUS_INVALID for an address that
+ * may not be used, STATUS_IN_USE if the port is taken, or STATUS_IO; `out_why` then has the
+ * reason. */
 NODISCARD enum status links_open(struct loop *loop, const struct link_config *config,
                                  const struct link_callbacks *callbacks, char *out_why,
                                  struct links **out_links);
 
-/* Who we are from now on; existing links that spoke for another identity, or told another address,
- * are closed. */
+/* Sets this node's id, cluster identity and advertised address. If any of them changes, the
+ * existing connections are closed and the peers are dialled again. */
 void links_set_self(struct links *links, const struct link_self *self);
 
-/* What sealed links prove themselves with, and whom they believe, from now on; takes it. Links that
- * are up stay so. Before the first one a sealed node dials nobody, and hears only claims. */
+/* Sets the certificate and trusted CAs for new connections, and takes ownership of `tls`. Links
+ * that are up stay up. Until the first call, a node that requires TLS dials no peer and admits
+ * none, but still reports incoming claims (on_claimed). */
 void links_set_tls(struct links *links, struct tls *tls);
 
-/* Sealed links also hear strangers that have this secret (inquiry.h), even before links_set_tls().
- * What they ask comes to on_join. Once; copies it. */
+/* Also accepts TLS connections that authenticate with this shared secret instead of a certificate
+ * (inquiry.h), even before links_set_tls(). Their requests go to on_join. Copies the secret; call
+ * it at most once. */
 void links_set_secret(struct links *links, const struct tls_secret *secret);
 
-/* Whether that stranger of on_join has proved that it has the secret. */
+/* Returns true if the connection `joiner`, as passed to on_join, has proved that it knows the
+ * secret of links_set_secret(). */
 bool links_joiner_has_secret(const struct links *links, uint64_t joiner);
 
-/* Seeds are not greeted but asked for a certificate, with this payload of a JOIN, until this node
- * belongs to a cluster. Copies it. */
+/* Until this node belongs to a cluster, sends seeds a JOIN frame with this payload, which requests
+ * a certificate, instead of a HELLO. Copies the payload. */
 void links_ask_to_join(struct links *links, struct slice payload);
 
-/* Answer a stranger with the payload of a JOIN_REPLY; nothing happens if it is gone. */
+/* Sends a JOIN_REPLY with this payload to the joining node `joiner` of on_join. Does nothing if its
+ * connection has closed. */
 void links_answer(struct links *links, uint64_t joiner, struct slice payload);
 
-/* Where we are reached (IP:PORT, the port filled in); "" as long as that is not known, when nobody
- * is dialled or heard. */
+/* Returns this node's advertised address as IP:PORT, with the actual port. Returns "" while the
+ * address is unknown; the node then neither dials nor accepts peers. */
 const char *links_address(const struct links *links);
 
-/* We are reached there from now on; links_set_self() has the others told. False: no address that
- * may be used. */
+/* Changes this node's advertised address. Peers learn of it once the caller also calls
+ * links_set_self(). Returns false if the address may not be used. */
 NODISCARD bool links_move(struct links *links, const char *address);
 
-/* Know (or correct) a peer's address and keep a link to it. */
+/* Adds a peer, or updates its address, and keeps a link to it from now on. */
 void links_add_peer(struct links *links, uint64_t peer_id, const char *address);
 void links_remove_peer(struct links *links, uint64_t peer_id);
 
-/* Dial an address whose node id is not known yet (a seed), until its id is. */
+/* Adds a seed: an address whose node id is not known yet. It is dialled until a handshake gives the
+ * id. */
 void links_add_seed(struct links *links, const char *address);
 
-/* The same, but once: for an address that may be another one the next time. False: it may not be
+/* Like links_add_seed(), but forgets the address if the dial fails. Meant for an address resolved
+ * from a name, which may resolve differently next time. Returns false if the address may not be
  * used. */
 bool links_try_seed(struct links *links, const char *address);
 void links_clear_seeds(struct links *links);
 
-/* Ask who is at that address, now and then ever less often, until another node answers there: a
- * process with our own id leads to on_yield at the later of the two. After links_set_self(). An
- * address that may not be used is ignored. */
+/* Probes `address` for a twin (another process with our node id), at growing intervals, until a
+ * different node answers there. If a twin answers, the process that started later gets on_yield.
+ * Call after links_set_self(). An address that may not be used is ignored. */
 void links_probe_twin(struct links *links, const char *address);
 
-/* The first of these probes has ended, or there is none. */
+/* Returns true once the first probe of links_probe_twin() has ended, or if no probe is wanted. */
 bool links_twin_probed(const struct links *links);
 
-/* While held, only the twin probe is dialled and nobody is heard. The uptime that greetings tell
- * counts from the end of the hold. Before the first link. */
+/* Holds or releases the links. While they are held, this node dials only the twin probe and closes
+ * incoming connections. The uptime in its hellos counts from the release. Call before the first
+ * link comes up. */
 void links_hold(struct links *links, bool held);
 
-/* NULL when unknown. */
+/* Returns the peer's address, or NULL if the peer is unknown. */
 const char *links_peer_address(const struct links *links, uint64_t peer_id);
 bool links_peer_up(const struct links *links, uint64_t peer_id);
 
@@ -175,25 +197,28 @@ bool links_peer_up(const struct links *links, uint64_t peer_id);
  * last link did not fall silent first, as it does behind a firewall that rejects packets. */
 bool links_peer_stopped(const struct links *links, uint64_t peer_id);
 
-/* Why either end refuses the dials to that peer, or NULL if it has a link or none was refused
- * lately. Borrowed until the loop runs again. */
+/* Returns the reason why a recent dial to that peer was refused, by either end. Returns NULL if the
+ * peer is linked or no dial was refused lately. The string is valid until the loop runs again. */
 const char *links_peer_refusal(const struct links *links, uint64_t peer_id);
 
-/* True while there is a link to the peer and it is not found where it says it is. */
+/* Returns true if the peer is linked, but this node has tried and failed to reach it at its
+ * advertised address. */
 bool links_peer_one_way(const struct links *links, uint64_t peer_id);
 
-/* True while there is a link on which the peer has proved who it is, and nobody else reads. */
+/* Returns true if the link to the peer is up and uses TLS, so it is authenticated and encrypted. */
 bool links_peer_uses_tls(const struct links *links, uint64_t peer_id);
 
-/* All peers whose address is known; returns how many were written. */
+/* Writes the ids of up to `count_max` known peers, linked or not, and returns how many it wrote. */
 unsigned links_peers(const struct links *links, uint64_t *out_ids, unsigned count_max);
 
 struct transport links_transport(struct links *links);
 
-/* Write what this turn has queued, once at the end of every loop turn. */
+/* Writes the frames queued during this loop turn, and any pings that are due. Call once at the end
+ * of every turn. */
 void links_flush(struct links *links);
 
-/* While nobody waits for this node; loop_rest() goes with it. */
+/* Turns resting on or off. A resting node pings less often, which suits a node that no request is
+ * waiting for. Use together with loop_rest(). */
 void links_rest(struct links *links, bool rests);
 
 struct link_stats {
@@ -202,7 +227,7 @@ struct link_stats {
     uint64_t dialled;
     uint64_t refused;
     uint64_t malformed;
-    uint64_t dropped; /* frames, for a full queue or no link */
+    uint64_t dropped; /* frames dropped because the queue was full or there was no link */
     uint64_t bytes_sent;
     uint64_t bytes_received;
 };

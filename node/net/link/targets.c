@@ -1,5 +1,5 @@
-/* A sorted array of pointers: a node has few peers, and the pointers stay good while others come
- * and go. */
+/* A sorted array of pointers: a node has few peers, and the pointers stay valid while other peers
+ * are added and removed. */
 #include "node/net/link/targets.h"
 
 #include <stdlib.h>
@@ -138,7 +138,7 @@ void link_target_failed(struct link_target *target, bool refused, struct rng *rn
     target->failures++;
 }
 
-/* Where the id is, or would be. */
+/* Returns the index of the peer with this id, or the index at which to insert it. */
 static unsigned place_of(const struct link_targets *targets, uint64_t id)
 {
     unsigned low = 0;

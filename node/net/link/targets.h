@@ -1,5 +1,5 @@
-/* Whom the links of a node want to reach: peers by id, seeds by address, and when to dial each.
- * Pure bookkeeping; the connections themselves are node/net/link/dial.c's. */
+/* The targets that a node dials: peers by id, seeds by address, and when each is due. This is
+ * bookkeeping only; node/net/link/dial.c makes the connections. */
 #ifndef NODE_NET_LINK_TARGETS_H_
 #define NODE_NET_LINK_TARGETS_H_
 
@@ -13,10 +13,11 @@
 #define LINK_REFUSAL_LEN 256u
 #define LINK_TARGETS_MAX 1024u
 
-/* A link that can't be had is dialled again after 25..50 ms, doubling up to 200..400 ms; so with a
- * dial's own 500 ms it is there within a second of whatever was in its way. Who was refused waits
- * longer: that takes a person. So does a peer that is linked and not found where it says it is: its
- * waits go on doubling, up to 15..30 s, for as long as the link lasts. */
+/* Back-off between dials. A failed dial is repeated after 25..50 ms, doubling up to 200..400 ms;
+ * with the 500 ms timeout of a dial, a link is back within a second after the network recovers.
+ * After a refusal the wait is longer, because the cause usually needs an operator. For a linked
+ * peer that is unreachable at its advertised address, the wait between probes keeps doubling, up to
+ * 15..30 s, for as long as the link lasts. */
 #define LINK_RETRY_MS_FIRST   50u
 #define LINK_RETRY_MS_MAX     400u
 #define LINK_RETRY_MS_REFUSED 1000u
@@ -27,22 +28,27 @@ struct link;
 struct link_target {
     uint64_t id; /* 0: a seed, whose id is not known */
     struct address address;
-    char text[ADDRESS_TEXT_LEN]; /* of the address */
+    char text[ADDRESS_TEXT_LEN]; /* `address` as a string */
     uint64_t dial_at_ns;
-    unsigned failures; /* since it was last up, or found */
-    bool reached;      /* a connection that we made has found it there; until its link breaks */
-    bool once;         /* a seed that is forgotten when it fails: a name led there, just then */
-    bool wanted;       /* one of these, which was asked who it is: no link leads there yet */
-    bool fell_silent;  /* its last link ended in silence, not by a close */
-    uint64_t port_closed_ns; /* when its host last refused a connection; 0: not since a link */
-    uint64_t refused_ns;     /* when a dial last ended in a refusal, for the reason below */
+    unsigned failures; /* failures since the link last came up or a dial found the peer */
+    /* A dial from this node has found the peer at `address`. Cleared when the link breaks. */
+    bool reached;
+    /* This seed was resolved from a name, and is forgotten when a dial to it fails. */
+    bool once;
+    /* For a `once` seed: a first connection found a node there that is not linked yet, so the next
+     * dial asks for a link. For the twin probe: probing is active. */
+    bool wanted;
+    bool fell_silent; /* its last link ended in silence, not by a close */
+    /* When the target's host last refused a TCP connection; 0 if it has not since the last link. */
+    uint64_t port_closed_ns;
+    uint64_t refused_ns; /* when a handshake was last refused; `refusal` has the reason */
     char refusal[LINK_REFUSAL_LEN];
-    struct link *dial; /* borrowed; NULL: none in progress */
-    struct link *up;   /* borrowed; NULL: not up */
+    struct link *dial; /* the outgoing connection in progress, or NULL; borrowed */
+    struct link *up;   /* the link that is up, or NULL; borrowed */
 };
 
 struct link_targets {
-    struct link_target *peers[LINK_TARGETS_MAX]; /* by rising id */
+    struct link_target *peers[LINK_TARGETS_MAX]; /* sorted by ascending node id */
     unsigned peer_count;
     struct link_target *seeds[LINK_SEEDS_MAX];
     unsigned seed_count;
@@ -53,29 +59,32 @@ void link_targets_deinit(struct link_targets *targets);
 
 struct link_target *link_targets_find(const struct link_targets *targets, uint64_t id);
 
-/* The peer of that id, made or corrected; NULL when there is no room. Dialled at once where the
- * address is new. */
+/* Adds the peer, or updates its address, and returns it; NULL if the table is full. A new or
+ * changed address is due for a dial at once. */
 struct link_target *link_targets_put(struct link_targets *targets, uint64_t id,
                                      const struct address *address, uint64_t now_ns);
 
-/* Nothing happens to a seed that is known, that is a peer's address, or that finds no room. */
+/* Adds a seed, unless the address is already a seed's or a peer's, or the table is full. A `once`
+ * seed is forgotten after a failed dial. */
 void link_targets_put_seed(struct link_targets *targets, const struct address *address, bool once,
                            uint64_t now_ns);
 
-/* Forget the seeds that were to be dialled once, failed, and could be dialled again by now. */
+/* Removes the `once` seeds whose dial has failed and whose back-off has passed. */
 void link_targets_forget_tried(struct link_targets *targets, uint64_t now_ns);
 
-/* Forget it; the caller has seen to its links. */
+/* Removes and frees the target. The caller must have detached its connections. */
 void link_targets_drop(struct link_targets *targets, struct link_target *target);
 
-/* Another peer is linked with and lives at that address: a machine that lost its disk has joined
- * anew. Dialling there would cost that link. */
+/* Returns true if another peer with the same address as `target` is linked, as when a machine lost
+ * its disk and joined again with a new id. Dialling the address would break that peer's link. */
 bool link_targets_taken(const struct link_targets *targets, const struct link_target *target);
 
-/* A connection that we made to that address has found the peer, which may have moved since. */
+/* Records that a dial to `at` found the peer. Does nothing if the peer's address has changed
+ * since. */
 void link_target_found(struct link_target *target, const struct address *at);
 
-/* After a failure: count it and say when to dial again. */
+/* Counts a failure and schedules the target's next dial with back-off, which is longer if
+ * `refused`. */
 void link_target_failed(struct link_target *target, bool refused, struct rng *rng, uint64_t now_ns);
 
 #endif

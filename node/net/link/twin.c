@@ -1,8 +1,10 @@
-/* An uptime is stale by the time that its greeting took, so each start is placed too late rather
- * than too early: the side on which a proof of overlap stays one. */
+/* An uptime is stale by the transit time of its hello, so each start is estimated too late rather
+ * than too early. That is the safe side: it cannot produce a false proof that two processes ran at
+ * the same time. */
 #include "node/net/link/twin.h"
 
-/* The newcomer's clock may run faster than ours; an eighth is more than any working clock does. */
+/* The new process's uptime is reduced by 1/DRIFT_PART, because its clock may run faster than ours.
+ * No working clock drifts by an eighth. */
 #define DRIFT_PART 8u
 
 static bool started_first(const struct twin_incumbent *incumbent,
