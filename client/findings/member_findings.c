@@ -15,6 +15,9 @@
     "compare the hosts' dates. If that does not help, replace the refused node: see "              \
     "replacing-a-node.md."
 
+#define ADVICE_MOVED                                                                               \
+    "If the voters run at new addresses, restart this node with --join and one of those. "
+
 /* Without gossip from the member, what answers may also be another node at its address. */
 #define ADVICE_ANSWERS "A process answers and refuses: first fix the cause that it states."
 
@@ -44,7 +47,8 @@ static const struct outage {
     {"commit_stalled", "no_writes", false,
      "The cluster has a leader, but it cannot commit, or only slowly. No lease changes hands "
      "meanwhile.",
-     "Run `tenure doctor` on each voter and look for full, slow or hanging disks."},
+     "Run `tenure doctor` on each voter and look for full, slow or hanging disks, or a second "
+     "cluster."},
     {"electing", "no_writes", true,
      "A majority of the voters is running, but none of them leads. No lease is granted or renewed "
      "until a leader is elected.",
@@ -53,14 +57,15 @@ static const struct outage {
     {"no_quorum", "no_writes", true,
      "The cluster has no quorum: too many voters are down. No lease is granted or renewed until a "
      "majority is back.",
-     "Start the voters that are down; no node can be added or removed meanwhile. Only if you have "
-     "confirmed on their hosts that most voters' disks are lost, see backup.md, \"Recover from a "
-     "lost quorum\"."},
+     "Start the voters that are down; no node can be added or removed meanwhile. " ADVICE_MOVED
+     "Only if you have confirmed on their hosts that most voters' disks are lost, see backup.md, "
+     "\"Recover from a lost quorum\"."},
     {"unknown", "no_writes", true,
      "This node hears no leader, and cannot tell whether it is cut off or most voters are down. "
      "The others may be serving.",
      "Do not recover or delete anything yet. Run `tenure doctor` on the hosts of the other voters: "
-     "if one of them has a leader, repair the network. See troubleshooting.md, \"No leader\"."},
+     "if one of them has a leader, repair the network. " ADVICE_MOVED
+     "See troubleshooting.md, \"No leader\"."},
     {"local", "no_writes", false, "Writes through this node are likely to fail.",
      "See the reason and the other findings, and run `tenure doctor` on another node."},
 };
@@ -155,7 +160,8 @@ void member_findings_report(struct findings_report *report)
 
 bool member_findings_replace_warning(const struct tenure_reply *status, const char *name)
 {
-    return strcmp(name, "log_incomplete") == 0 && is_election_blocked(status);
+    return (strcmp(name, "log_incomplete") == 0 && is_election_blocked(status)) ||
+           (strcmp(name, "certificate_refused") == 0 && has_text(status, "warning_two_clusters"));
 }
 
 /* NULL while writes work. A release without `diagnosis` says only whether it has a leader. */
@@ -181,10 +187,15 @@ static bool is_outage_explained(const struct tenure_reply *status, const struct 
     if (strcmp(outage->diagnosis, "behind") == 0) {
         return disk_full || has_text(status, "warning_disk_slow");
     }
+    if (strcmp(outage->diagnosis, "unknown") == 0) {
+        return has_text(status, "warning_certificate_refused") &&
+               !has_text(status, "names_voters_down") && !has_text(status, "names_udp_only");
+    }
     bool no_cluster =
         findings_field(status, "cluster_id") != NULL && !has_text(status, "cluster_id");
     return strcmp(outage->diagnosis, "local") == 0 &&
-           (disk_full || no_cluster || findings_is_no(status, "digest_equal"));
+           (disk_full || no_cluster || has_text(status, "warning_two_clusters") ||
+            findings_is_no(status, "digest_equal"));
 }
 
 static void report_outage(struct findings_report *report, const struct outage *outage)
@@ -262,7 +273,7 @@ static void report_blocked_election(struct findings_report *report)
                  "`tenure cluster recover --yes-i-know --data DIR`, and start it. "
                  "(4) There, run `tenure cluster invite --uses %" PRIu64 "`. "
                  "(5) Empty the data directory of each other node, and start it with `--join "
-                 "TOKEN`, or as usual if it has --bootstrap-expect.",
+                 "TOKEN`, or as usual if its --bootstrap-expect list names the recovered node.",
                  down, down, down, findings_number(report->status, "members") - 1);
     findings_add(report, &(struct finding){"log_incomplete", true, what.text, advice.text, NULL});
 }

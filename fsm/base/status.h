@@ -46,7 +46,8 @@ enum api_error {
     X(CLOSING, NOT_DONE, UNAVAILABLE, "shutting down")                                             \
     X(BUSY, NOT_DONE, UNAVAILABLE, "busy with another change")                                     \
     X(UNINITIALISED, NOT_DONE, UNAVAILABLE, "this node belongs to no cluster yet")                 \
-    X(QUARANTINED, NOT_DONE, UNAVAILABLE, "this node's state differs from that of other voters")   \
+    X(QUARANTINED, NOT_DONE, UNAVAILABLE,                                                          \
+      "this node's state differs from that of other voters, or a second cluster answers")          \
     X(NOT_CONNECTED, NOT_DONE, UNAVAILABLE, "not connected")                                       \
     X(NODE_ENDED, NOT_DONE, UNAVAILABLE, "the node in this process has ended")                     \
     X(NODE_FAILED, NOT_DONE, UNAVAILABLE,                                                          \

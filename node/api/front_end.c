@@ -20,6 +20,10 @@ enum status front_end_submit(const struct front_end *front_end, enum caller_kind
     if (st != STATUS_OK || (front_end->intercept != NULL && front_end->intercept(call))) {
         return st;
     }
-    return call->deadline_ns <= now_ns ? STATUS_DEADLINE
-                                       : dispatch_submit(front_end->dispatch, call, now_ns);
+    st = call->deadline_ns <= now_ns ? STATUS_DEADLINE
+                                     : dispatch_submit(front_end->dispatch, call, now_ns);
+    if (status_api_error(st) == API_ERROR_UNAVAILABLE && caller != CALLER_HTTP) {
+        dispatch_count_unavailable(front_end->dispatch);
+    }
+    return st;
 }

@@ -96,6 +96,7 @@ void dispatch_set_format(struct dispatch *dispatch, uint32_t format)
 void dispatch_set_fence(struct dispatch *dispatch, enum status fence)
 {
     proposer_set_fence(dispatch->proposer, fence);
+    health_monitor_set_fenced(dispatch->monitor, fence == STATUS_QUARANTINED);
 }
 
 enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
@@ -133,6 +134,11 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
         dispatch->stats.calls++;
     }
     return st;
+}
+
+void dispatch_count_unavailable(struct dispatch *dispatch)
+{
+    dispatch->stats.calls_unavailable++;
 }
 
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,
@@ -429,7 +435,7 @@ uint64_t dispatch_transfer_target(struct dispatch *dispatch)
 
 unsigned dispatch_voters_up(struct dispatch *dispatch)
 {
-    return autopilot_voters_up(dispatch->autopilot);
+    return health_monitor_voters_up(dispatch->monitor);
 }
 
 const struct digest_vote *dispatch_digest_vote(const struct dispatch *dispatch)
@@ -444,7 +450,7 @@ void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_
     *out_stats = dispatch->stats;
     out_stats->calls_waiting = router.waiting;
     out_stats->calls_unknown = router.unknown;
-    out_stats->calls_unavailable = router.unavailable;
+    out_stats->calls_unavailable += router.unavailable;
     out_stats->resubmissions = router.resubmissions;
     out_stats->settles = router.settles;
     out_stats->settling = router.settling;

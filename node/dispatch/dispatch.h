@@ -50,6 +50,9 @@ void dispatch_set_fence(struct dispatch *dispatch, enum status fence);
 NODISCARD enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call,
                                       uint64_t now_ns);
 
+/* Counts a call that a front end answered as UNAVAILABLE without the dispatcher having taken it. */
+void dispatch_count_unavailable(struct dispatch *dispatch);
+
 /* After on_done: the reply was wholly written to the caller, or never will be. */
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,
                         uint64_t now_ns);

@@ -151,21 +151,6 @@ void autopilot_members(struct autopilot *autopilot,
     see_design(autopilot, out_view);
 }
 
-unsigned autopilot_voters_up(struct autopilot *autopilot)
-{
-    if (!view_replica(autopilot->view)->serving) {
-        return 0;
-    }
-    struct roles_member members[CONFIGURED_MEMBERS_MAX];
-    struct roles_view view;
-    autopilot_members(autopilot, members, &view);
-    unsigned voters_up = 0;
-    for (unsigned i = 0; i < view.count; i++) {
-        voters_up += members[i].role == ROLE_VOTER && roles_keeps_up(&members[i]) ? 1 : 0;
-    }
-    return voters_up;
-}
-
 /* In its own place, or in the first that is free or over: there is one for each member. */
 void autopilot_demote(struct autopilot *autopilot, uint64_t id)
 {

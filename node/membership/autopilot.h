@@ -29,9 +29,6 @@ void autopilot_members(struct autopilot *autopilot,
                        struct roles_member out_members[CONFIGURED_MEMBERS_MAX],
                        struct roles_view *out_view);
 
-/* The number of voters that keep up; 0 unless this node leads and serves. */
-unsigned autopilot_voters_up(struct autopilot *autopilot);
-
 /* Treats the member as unfit to vote for one second. Repeat it until the member is demoted. */
 void autopilot_demote(struct autopilot *autopilot, uint64_t id);
 

@@ -15,12 +15,14 @@ struct health_monitor {
     struct view *view;
     struct autopilot *autopilot;
     struct health *health; /* owned */
+    bool fenced;
 };
 
 static void add_connectivity(const struct health_monitor *monitor, struct frame_health *report);
 static uint16_t own_conditions(const struct health_monitor *monitor,
                                const struct replica_view *replica);
-static uint8_t count_voters_missing(const struct roles_view *view, bool disk_slow);
+static unsigned count_voters_up(const struct health_monitor *monitor, const struct roles_view *view,
+                                bool disk_slow, unsigned *out_voters);
 static void send_report(const struct health_monitor *monitor, uint64_t peer_id,
                         struct frame_health report);
 
@@ -79,8 +81,10 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
         struct roles_member members[CONFIGURED_MEMBERS_MAX];
         struct roles_view view;
         autopilot_members(monitor->autopilot, members, &view);
-        own.stalled = leadership_commit_stalled(view_leadership(monitor->view));
-        own.voters_missing = count_voters_missing(&view, replica.disk_slow);
+        own.stalled = monitor->fenced || leadership_commit_stalled(view_leadership(monitor->view));
+        unsigned voters = 0;
+        unsigned voters_up = count_voters_up(monitor, &view, replica.disk_slow, &voters);
+        own.voters_missing = (uint8_t)(voters - voters_up);
         own.voters_wanted = (uint8_t)view.voters_wanted;
         uint64_t better_id =
             health_better_leader(monitor->health, &view, replica.term, replica.disk_slow);
@@ -124,9 +128,23 @@ void health_monitor_summary(const struct health_monitor *monitor,
     }
 }
 
-unsigned health_monitor_voters_up(unsigned keeping_up, unsigned voters, bool disk_slow)
+void health_monitor_set_fenced(struct health_monitor *monitor, bool fenced)
 {
-    return disk_slow && keeping_up > voters / 2 + 1 ? keeping_up - 1 : keeping_up;
+    monitor->fenced = fenced;
+}
+
+unsigned health_monitor_voters_up(struct health_monitor *monitor)
+{
+    if (!view_replica(monitor->view)->serving) {
+        return 0;
+    }
+    struct replica_view replica;
+    replica_view(monitor->replica, &replica);
+    struct roles_member members[CONFIGURED_MEMBERS_MAX];
+    struct roles_view view;
+    autopilot_members(monitor->autopilot, members, &view);
+    unsigned voters = 0;
+    return count_voters_up(monitor, &view, replica.disk_slow, &voters);
 }
 
 uint64_t health_monitor_transfer_target(struct health_monitor *monitor)
@@ -176,17 +194,26 @@ static uint16_t own_conditions(const struct health_monitor *monitor,
                       (behind ? FRAME_CONDITION_BEHIND : 0));
 }
 
-static uint8_t count_voters_missing(const struct roles_view *view, bool disk_slow)
+/* `disk_slow` is this node's own condition; the other voters report theirs. */
+static unsigned count_voters_up(const struct health_monitor *monitor, const struct roles_view *view,
+                                bool disk_slow, unsigned *out_voters)
 {
     unsigned voters = 0;
     unsigned keeping_up = 0;
+    unsigned fast = 0;
     for (unsigned i = 0; i < view->count; i++) {
-        if (view->members[i].role == ROLE_VOTER) {
-            voters++;
-            keeping_up += roles_keeps_up(&view->members[i]) ? 1 : 0;
+        const struct roles_member *member = &view->members[i];
+        voters += member->role == ROLE_VOTER ? 1 : 0;
+        if (member->role == ROLE_VOTER && roles_keeps_up(member)) {
+            bool slow = member->id == view->self_id ? disk_slow
+                                                    : health_peer_has(monitor->health, member->id,
+                                                                      FRAME_CONDITION_DISK_SLOW);
+            keeping_up++;
+            fast += slow ? 0 : 1;
         }
     }
-    return (uint8_t)(voters - health_monitor_voters_up(keeping_up, voters, disk_slow));
+    *out_voters = voters;
+    return (unsigned)max_u64(fast, min_u64(keeping_up, voters / 2 + 1));
 }
 
 /* Sends both forms of the report, since the peer may know only the short one. */

@@ -41,9 +41,12 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit);
 void health_monitor_summary(const struct health_monitor *monitor,
                             struct dispatch_health *out_health);
 
-/* How many voters a leader counts as up, of which `keeping_up` store entries in time. Its own slow
+/* While it is fenced, a leader reports to its peers that it cannot commit. */
+void health_monitor_set_fenced(struct health_monitor *monitor, bool fenced);
+
+/* How many voters store entries in time; 0 unless this node leads and serves. A voter with a slow
  * disk is no redundancy, but counts while the majority needs it. */
-unsigned health_monitor_voters_up(unsigned keeping_up, unsigned voters, bool disk_slow);
+unsigned health_monitor_voters_up(struct health_monitor *monitor);
 
 /* Of the voters that are fit to lead, the one with the longest log. 0: there is none, or this node
  * does not serve. */

@@ -51,9 +51,10 @@
 
 #define KNOCK_MS 1000
 #define WHY_NOT_LOST                                                                               \
-    "%u of %u voters are running, so the quorum is not lost: start this node and it will rejoin "  \
-    "them. If `tenure doctor` reports log_incomplete and no leader, stop them first, as it says. " \
-    "If they are down and something else answers at their addresses, use --force"
+    "%u of %u voters are running besides this one. If they have their data, the quorum is not "    \
+    "lost: start this node and it will rejoin them. If they were emptied, or `tenure doctor` "     \
+    "reports log_incomplete and no leader, stop them first. If they are down and something else "  \
+    "answers at their addresses, use --force"
 #define MARK_STAYS "the file `superseded` can't be removed from the directory"
 #define WHY_GOES_ON                                                                                \
     "the cluster continues as generation %" PRIu64                                                 \

@@ -386,8 +386,7 @@ static void take_census(const struct status_sources *sources, const struct repli
     out_census->voters_up = (unsigned)min_u64(out_census->voters_up, reported_up);
     unsigned voters_up = dispatch_voters_up(sources->context->dispatch);
     if (voters_up > 0) {
-        out_census->voters_up =
-            health_monitor_voters_up(voters_up, out_census->voters, view->disk_slow);
+        out_census->voters_up = voters_up;
     }
     out_census->voters_wanted = !announced || out_census->count == 0 ? voters_designed(sources)
                                 : health.voters_wanted > 0           ? health.voters_wanted
@@ -444,7 +443,7 @@ static void add_health(const struct status_sources *sources, const struct replic
     fields_add_text(out, "role", role);
     fields_add_bool(out, "ephemeral", sources->context->config.ephemeral);
     fields_add_text(out, "state", state_name(sources, view));
-    if (known.leader_id == 0) {
+    if (known.leader_id == 0 || (view->leader_id == 0 && health.leader_id == 0)) {
         fields_add_text(out, "leader_id", "");
     } else {
         fields_add_id(out, "leader_id", known.leader_id);

@@ -153,10 +153,10 @@ static void collect_members(const struct status_sources *sources, struct member_
     if (discovery_gossip(sources->cluster->discovery) == NULL) {
         return;
     }
-    struct dispatch_view known;
-    dispatch_view(sources->context->dispatch, &known);
+    struct dispatch_health health;
+    dispatch_health(sources->context->dispatch, &health);
     out_list->leader_id =
-        out_list->view.leader_id != 0 ? out_list->view.leader_id : known.leader_id;
+        out_list->view.leader_id != 0 ? out_list->view.leader_id : health.leader_id;
     struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
     struct members_view view;
     discovery_members(sources->cluster->discovery, configuration, &view);

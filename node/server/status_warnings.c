@@ -56,10 +56,11 @@ static const struct warning warnings[] = {
             "choose one. Stop the nodes of the other, empty their data directories, and let them "
             "join the one that stays. See troubleshooting.md, \"Two clusters\"."),
     WARNING("bootstrap_waiting", detect_bootstrap_waiting,
-            "Start every node of --join, each with the same list and the same secret. If they had "
-            "a cluster and most of its disks are lost, recover it on a node that has its data. If "
-            "a cluster calls this node, start it with that cluster's join token in place of "
-            "--bootstrap-expect: see replacing-a-node.md."),
+            "Start every node of --join, each with the same list and the same secret. If a cluster "
+            "calls this node, start it with that cluster's join token in place of "
+            "--bootstrap-expect: see replacing-a-node.md. If most of your cluster's disks are "
+            "lost, first stop this node, which could otherwise form a second cluster. Then recover "
+            "on a node that has its data: see backup.md."),
     WARNING("certificate_refused", detect_certificate_refused,
             "That node is reachable. Check the date on both hosts. If the cluster was rebuilt, or "
             "removed this node, join with a new token and an empty data directory; an ephemeral "

@@ -5,6 +5,7 @@ import shlex
 import shutil
 import socket
 import subprocess
+import time
 
 from clocks import give_clocks
 from credentials_file import credentials_of, replace_credential
@@ -120,6 +121,11 @@ def case_slow_leader(_rounds):
             wait_for_problems(cluster, slow, ("disk_slow", name_of(slow), slow.data))
             for node in others:
                 wait_for_problems(cluster, node, ("disk_slow", name_of(slow)))
+            for _ in range(30):  # between two writes the slow follower has caught up
+                status = cluster.leader().status()
+                check("names_disk_slow" not in status or status["redundancy_left"] == 0,
+                      f"a slow follower counts as redundancy: {status}")
+                time.sleep(0.05)
         os.unlink(switch)
         for node in cluster.nodes:
             wait_for_problems(cluster, node)

@@ -140,6 +140,10 @@ def case_redis_health(rounds):
                 check_failures(wire, 60)
                 took_s = time.monotonic() - began_s
                 check_time(took_s < 3.0, f"the pipeline failed after {took_s:.1f} s")
+            metrics = cluster.cli_json(leader, "metrics")[1]
+            failed = metrics["tenure_calls_unavailable_total"] + metrics[
+                "tenure_calls_unknown_total"]
+            check(failed >= 60, f"{failed} of 60 failures are counted")
             await_roles([leader], replica)
             for node in followers:
                 node.resume()

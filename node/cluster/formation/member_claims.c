@@ -25,6 +25,7 @@ struct member_claims {
 };
 
 static bool keeps_log(enum role role);
+static bool is_rebuilding(const struct context *context, unsigned voters);
 static void note_conflict(struct member_claims *claims);
 
 struct member_claims *member_claims_create(struct context *context, struct roster *roster)
@@ -49,8 +50,10 @@ bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id)
     unsigned count = context->replica != NULL ? roster_configuration(claims->roster, members) : 0;
     bool may_claim = false;
     bool expected = false;
+    unsigned voters = 0;
     for (unsigned i = 0; i < count; i++) {
         uint64_t id = members[i].id;
+        voters += members[i].role == ROLE_VOTER ? 1 : 0;
         if (id == context->view.node_id) {
             may_claim = keeps_log(members[i].role);
         } else if (peer_id != 0) {
@@ -60,7 +63,17 @@ bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id)
                 expected || (keeps_log(members[i].role) && !links_peer_up(context->links, id));
         }
     }
-    return may_claim && expected;
+    bool lasting_peer = peer_id != 0 && !node_id_is_ephemeral(peer_id);
+    return may_claim && (expected || (lasting_peer && is_rebuilding(context, voters)));
+}
+
+/* True from a recovery until the cluster has its voters again. The peers that it still dials then
+ * include the members that it left behind, whose hosts are about to start with empty disks. */
+static bool is_rebuilding(const struct context *context, unsigned voters)
+{
+    const struct fsm *fsm = replica_fsm(context->replica);
+    return context->view.identity.generation > 1 && fsm != NULL && fsm_bootstrapped(fsm) &&
+           voters < fsm_settings(fsm)->voters_wanted;
 }
 
 static bool keeps_log(enum role role)
