@@ -15,20 +15,23 @@
 
 #include "fsm/base/units.h"
 
-#define LAG_BEHIND_NS    (1000u * NS_PER_MS) /* two election timeouts */
+/* A log position that needs this long to reach its target is behind: two election timeouts. */
+#define LAG_BEHIND_NS (1000u * NS_PER_MS)
+
 #define LAG_RECOVERED_NS (500u * NS_PER_MS)
 
 struct lag {
-    uint64_t mark_index; /* the target as noted; 0: the position is at the target */
+    uint64_t mark_index; /* the target index as last noted; 0: the position has caught up */
     uint64_t mark_ns;
-    uint64_t took_ns; /* to reach the mark before this one */
+    uint64_t took_ns; /* how long the position took to reach the previous mark_index */
     bool behind;
 };
 
-/* Call it several times within LAG_RECOVERED_NS. The target may go back: a log is truncated. */
+/* Updates the measurement with the current target and the position (`index`) that follows it. Call
+ * it several times per LAG_RECOVERED_NS. The target may decrease, as when a log is truncated. */
 void lag_update(struct lag *lag, uint64_t target_index, uint64_t index, uint64_t now_ns);
 
-/* How long the position trails its target; 0 at the target. */
+/* Returns by how much time the log position trails its target, or 0 if it has caught up. */
 uint64_t lag_ns(const struct lag *lag, uint64_t now_ns);
 
 #endif

@@ -1,14 +1,14 @@
-/* What a node believes about who leads, and whether it is ready.
+/* Tracks which node leads, as far as this node knows, and whether this node is ready.
  *
- * Two sources: the node's own replica, for a member with a log, and LEADER frames, which a leader
- * sends of itself. The higher term counts; of one term the leader is one node, so that they cannot
- * contradict each other. All of it is a hint: whoever acts on it is refused by a leader that it was
- * not meant for.
+ * There are two sources: the local replica, on a member with a log, and the LEADER frames with
+ * which a leader announces itself. The source with the higher term wins. A term has only one
+ * leader, so the sources cannot contradict each other. The result is only a hint: a node refuses a
+ * request that was meant for another leader or term.
  *
- * Ready means caught up now. A follower with a log has reached a read point of the present leader
- * since it last lost that leader, still gets its heartbeats, and does not lag (lag.h) behind the
- * commit index in them. A leader commits what it appends. A node without a log has heard of a
- * leader within LEADERSHIP_RECEIVED_NS. Pure. */
+ * Ready means caught up now. A follower with a log is ready if it has reached a read point of the
+ * current leader since it last lost that leader, still receives its heartbeats, and does not lag
+ * (lag.h) behind their commit index. A leader is ready if it commits what it appends. A node
+ * without a log is ready if it has heard from a leader within LEADERSHIP_RECEIVED_NS. Pure. */
 #ifndef NODE_ROUTER_LEADERSHIP_H_
 #define NODE_ROUTER_LEADERSHIP_H_
 
@@ -20,28 +20,30 @@
 
 #define LEADERSHIP_RECEIVED_NS (1000u * NS_PER_MS)
 
-/* What the replica says of itself. */
+/* The state of the local replica, as far as it matters for routing. */
 struct leadership_replica {
     uint64_t node_id;
-    bool running;   /* it may be asked anything at all */
-    bool has_table; /* voter or standby: entries are applied here */
+    bool running;   /* the replica is in REPLICA_STATE_RUNNING and can take requests */
+    bool has_table; /* this node is a voter or standby, and applies entries to its own table */
     bool leader;
-    bool serving; /* leads, and an entry of its own term is applied */
+    bool serving; /* this node leads and has applied an entry of its own term */
     uint64_t term;
-    uint64_t leader_id; /* 0: unknown */
+    uint64_t leader_id; /* the leader that the replica knows; 0: none */
 };
 
-/* How far the replica is; this changes in every turn. */
+/* The local replica's progress through the log. The caller updates it in every loop turn. */
 struct leadership_progress {
-    uint64_t target_index; /* a leader: its last index; others: the leader's commit index */
-    uint64_t index;        /* applied; on a follower also on its disk */
-    bool leader_silent;    /* its heartbeats have stopped, though the link may be up */
-    bool append_refused;   /* a leader: too few voters have room for an entry */
+    /* The index to catch up with: on the leader its last log index, elsewhere the leader's commit
+     * index. */
+    uint64_t target_index;
+    uint64_t index;      /* the last index applied; on a follower, applied and also on disk */
+    bool leader_silent;  /* the leader's heartbeats have stopped, though its link may be up */
+    bool append_refused; /* on the leader: too few voters have room for another entry */
 };
 
-/* Where requests go. */
+/* Where this node sends requests: nowhere yet, to its own replica, or to a peer that leads. */
 enum route_kind {
-    ROUTE_KIND_NONE, /* no leader is known, or it does not serve yet */
+    ROUTE_KIND_NONE, /* no leader is known, or this node leads but does not serve yet */
     ROUTE_KIND_SELF,
     ROUTE_KIND_PEER,
 };
@@ -50,29 +52,29 @@ struct route {
     enum route_kind kind;
     uint64_t peer_id;
     uint64_t term;
-    bool has_table; /* reads may be answered from the table here */
+    bool has_table; /* this node may answer reads from its own table */
     uint64_t node_id;
 };
 
-/* A LEADER frame. */
+/* The contents of a received LEADER frame, in which a peer names the leader that it knows. */
 struct leadership_news {
-    uint64_t peer_id; /* who says it */
+    uint64_t peer_id; /* the sender of the frame */
     uint64_t term;
-    uint64_t leader_id; /* 0: it knows none */
+    uint64_t leader_id; /* the leader that the sender names; 0: it knows none */
     bool serving;
 };
 
 struct leadership {
     struct leadership_replica replica;
-    uint64_t received_term; /* of the last LEADER frame that was worth it */
-    uint64_t received_id;   /* 0: none, or its link broke */
+    uint64_t received_term; /* the term of the last LEADER frame that was accepted */
+    uint64_t received_id;   /* the leader named in that frame; 0: none, or its link broke */
     bool received_serving;
     uint64_t received_ns;
-    uint64_t reached_term; /* a read point of this term's leader was reached here */
+    uint64_t reached_term; /* the latest term in which leadership_reached() was called; 0: none */
     uint64_t reached_ns;
     struct leadership_progress progress;
     struct lag lag;
-    bool paused; /* the process stood still, and has reached no read point since */
+    bool paused; /* the process was stalled, and has not reached a read point since */
 };
 
 void leadership_init(struct leadership *leadership);
@@ -83,37 +85,43 @@ void leadership_set_replica(struct leadership *leadership,
 void leadership_set_progress(struct leadership *leadership,
                              const struct leadership_progress *progress, uint64_t now_ns);
 
-/* The process did not run for so long: after LAG_BEHIND_NS what it knows is out of date. */
+/* Reports that the process did not run for `pause_ns`. After a pause of LAG_BEHIND_NS or more its
+ * knowledge is out of date, so a node with a log is not ready until it reaches a read point. */
 void leadership_paused(struct leadership *leadership, uint64_t pause_ns);
 
-/* A LEADER frame of that peer. What it says of a third node is believed only where nothing better
- * is known. */
+/* Records a LEADER frame. A frame in which the sender names another node as leader is accepted only
+ * if no leader of that term or a later one is known from a frame. */
 void leadership_receive(struct leadership *leadership, const struct leadership_news *news,
                         uint64_t now_ns);
 void leadership_peer_down(struct leadership *leadership, uint64_t peer_id);
 
-/* The leader answered: a read point was reached here (a member), or a reply came (others). */
+/* Records that the leader of `term` has answered this node: a node with a table reached a read
+ * point, or a node without one received the reply to a query. */
 void leadership_reached(struct leadership *leadership, uint64_t term, uint64_t now_ns);
 
 struct route leadership_route(const struct leadership *leadership);
 
-/* Who leads, as far as is known; 0: unknown. */
+/* Returns the id of the leader as far as this node knows, or 0 if it knows none. Also stores the
+ * term, and whether that leader serves. */
 uint64_t leadership_leader(const struct leadership *leadership, uint64_t *out_term,
                            bool *out_serving);
 
-/* The same, but 0 also for a leader that has fallen silent: only voters forget theirs. */
+/* Returns the leader's id, or 0 if none is known or the leader has fallen silent. This differs from
+ * leadership_leader() because only voters forget a silent leader by themselves. */
 uint64_t leadership_live_leader(const struct leadership *leadership, uint64_t now_ns);
 
-/* This node leads, and its entries are refused or wait too long for their commit. */
+/* Returns true if this node leads and its entries are refused or take too long to commit. */
 bool leadership_commit_stalled(const struct leadership *leadership);
 
 bool leadership_ready(const struct leadership *leadership, uint64_t now_ns,
                       uint64_t *out_checked_ns);
 
-/* When a node without a log stops being ready unless it hears of its leader; UINT64_MAX: not. */
+/* Returns the time at which a node without a log stops being ready unless it hears from its leader
+ * again. Returns UINT64_MAX if no such time is pending. */
 uint64_t leadership_ready_until_ns(const struct leadership *leadership, uint64_t now_ns);
 
-/* True while only a read point can tell whether this node is ready. */
+/* Returns true if this node has to obtain a read point from the leader before it can be ready: it
+ * has reached none in this term, or none since its process was stalled. */
 bool leadership_wants_probe(const struct leadership *leadership);
 
 #endif

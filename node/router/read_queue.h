@@ -1,5 +1,7 @@
-/* Reads that wait: for a read point, for the table to reach it, for a due lease to go, or for the
- * leader's answer.
+/* The queue of pending reads. A linearizable read needs a read point: a log index, confirmed by the
+ * leader, that the local table must reach before the read is answered. A read waits for that point,
+ * for the table to reach it, for the removal of a due lease (one whose TTL has run out), or for the
+ * leader's reply.
  *
  *                         ┌─ leader here: ASKED_HERE ──────────────┐
  *   wanting ─► a round ───┤                                        ├─► answering ─► answered
@@ -8,68 +10,77 @@
  *      ├─ a node without a table: QUERY ─► the leader's reply
  *      └─ refused, lost, another leader: after a short pause
  *
- * One round serves every read that was there when it began; a node asks its leader for one point at
- * a time. A read that came from a peer is answered here or refused: nothing is passed on twice.
- * Reads change nothing, so that each step may be repeated at will. Pure: the caller carries out the
- * effects and knows the table. */
+ * A round obtains one read point for all reads that were waiting when it began. A follower asks its
+ * leader for one point at a time. A read from a peer is answered here or refused, never forwarded a
+ * second time. Reads change nothing, so every step can be repeated safely. Pure: the caller carries
+ * out the effects and reads the table. */
 #ifndef NODE_ROUTER_READ_QUEUE_H_
 #define NODE_ROUTER_READ_QUEUE_H_
 
 #include "node/router/leadership.h"
 #include "node/router/request.h"
 
-#define READ_QUEUE_ROUNDS_MAX  16u
-#define READ_QUEUE_QUERIES_MAX 256u               /* of a node without a table, at its leader */
-#define READ_QUEUE_DUE_NS      (500u * NS_PER_MS) /* a read waits so long for a due lease to go */
+#define READ_QUEUE_ROUNDS_MAX 16u
 
-/* An unanswered question is taken for lost after 250 ms, then 500 ms, 1, 2, 4 s: each has a ticket
- * of its own, and of a leader that is farther away no answer would ever count. One that is answered
- * says how long the next may take: twice as long, within the same bounds. Another leader or link
- * ends what was learned. */
+/* Most reads that a node without a table has in flight at its leader. */
+#define READ_QUEUE_QUERIES_MAX 256u
+
+/* How long a read waits for the log entry that removes a lease whose TTL has run out. */
+#define READ_QUEUE_DUE_NS (500u * NS_PER_MS)
+
+/* Bounds of the timeout for a READ_POINT or QUERY sent to the leader. The timeout starts at 250 ms
+ * and doubles with each loss, up to 4 s. It has to grow because a retry has a new ticket, so a
+ * distant leader's late answers would never count. After an answer the timeout is twice the time
+ * that it took, within these bounds. A new leader or a broken link resets it. */
 #define READ_QUEUE_SILENCE_NS_MIN (250u * NS_PER_MS)
 #define READ_QUEUE_SILENCE_NS_MAX (4000u * NS_PER_MS)
 
 enum read_round_state {
     READ_ROUND_STATE_FREE,
-    READ_ROUND_STATE_ASKED_HERE, /* the replica here finds a point and applies up to it */
+    /* The local replica, which leads, is obtaining a read point and applying up to it. */
+    READ_ROUND_STATE_ASKED_HERE,
     READ_ROUND_STATE_ASKED_PEER,
-    READ_ROUND_STATE_POINT_KNOWN, /* the leader gave one; the replica here is to be told */
+    READ_ROUND_STATE_POINT_KNOWN, /* the leader sent a read point; a WAIT effect is due */
     READ_ROUND_STATE_WAITING,
-    READ_ROUND_STATE_UNWANTED, /* nobody waits any more; the replica here is to be told */
+    READ_ROUND_STATE_UNWANTED, /* all of the round's reads are gone; a CANCEL effect is due */
 };
 
+/* One round: a batch of reads that share a read point. */
 struct read_batch {
     enum read_round_state state;
     uint64_t ticket;
     uint64_t term;
     uint64_t peer_id;
-    uint64_t asked_ns;   /* ASKED_PEER */
-    uint64_t silence_ns; /* taken for lost so long after that */
+    uint64_t asked_ns;   /* when the leader was asked for the read point */
+    uint64_t silence_ns; /* the request to the leader counts as lost this long after asked_ns */
     uint64_t index;
     uint64_t clock_ms;
     struct list requests;
-    bool probe; /* also asked for to learn whether this node is up to date */
+    bool probe; /* the round also checks whether this node is caught up, even without reads */
 };
 
 enum read_effect_kind {
-    READ_EFFECT_KIND_ASK_HERE, /* replica_read_start for the round */
-    READ_EFFECT_KIND_ASK_PEER, /* READ_POINT to the peer */
-    READ_EFFECT_KIND_WAIT,     /* replica_read_wait for the round's index */
-    READ_EFFECT_KIND_CANCEL,   /* replica_read_cancel */
-    READ_EFFECT_KIND_QUERY,    /* QUERY to the peer */
-    READ_EFFECT_KIND_ANSWER,   /* read the table, or call read_queue_due */
-    READ_EFFECT_KIND_FAIL,     /* answer the request with its last_status */
+    READ_EFFECT_KIND_ASK_HERE, /* call replica_read_start() for `round` */
+    READ_EFFECT_KIND_ASK_PEER, /* send a READ_POINT frame to `peer_id`, the leader */
+    READ_EFFECT_KIND_WAIT,     /* call replica_read_wait() until `index` is applied */
+    READ_EFFECT_KIND_CANCEL,   /* call replica_read_cancel() for `round` */
+    READ_EFFECT_KIND_QUERY,    /* send `request` to `peer_id`, the leader, in a QUERY frame */
+    READ_EFFECT_KIND_ANSWER,   /* answer `request` from the table, or call read_queue_due() */
+    READ_EFFECT_KIND_FAIL,     /* fail `request` with its last_status */
 };
 
 struct read_effect {
     enum read_effect_kind kind;
-    uint32_t round; /* 0..READ_QUEUE_ROUNDS_MAX - 1 */
+    uint32_t round; /* index of the round, 0..READ_QUEUE_ROUNDS_MAX - 1 */
     uint64_t peer_id;
     uint64_t ticket;
     uint64_t term;
     uint64_t index;
-    struct request *request; /* QUERY, ANSWER, FAIL; ANSWER and FAIL give it back */
-    bool final;              /* ANSWER: also where a due lease would show */
+    /* The read, for QUERY, ANSWER and FAIL. With ANSWER and FAIL it has left the queue. */
+    struct request *request;
+    /* For ANSWER: the read has waited long enough, so answer it even if it shows a lease whose TTL
+     * has run out. */
+    bool final;
 };
 
 struct read_queue {
@@ -84,53 +95,57 @@ struct read_queue {
     uint64_t ticket_last;
     uint64_t retry_at_ns;
     uint64_t pause_ns;
-    uint64_t silence_ns; /* for the next question */
+    uint64_t silence_ns; /* timeout for the next READ_POINT or QUERY sent to the leader */
     bool probe;
-    bool resting; /* reads that may be answered wait for read_queue_rest to be taken back */
+    bool resting; /* ANSWER effects are suspended, see read_queue_rest() */
 };
 
 void read_queue_init(struct read_queue *reads, uint64_t seed);
 void read_queue_set_route(struct read_queue *reads, const struct route *route);
 
-/* The request must be in no list; its state is READING from now on. */
+/* Adds a read to the queue and sets its state to READING. The request must not be in any list. */
 void read_queue_add(struct read_queue *reads, struct request *request);
 
-/* Forget it, wherever it is (READING only). */
+/* Removes a read from the queue, whatever it is waiting for. Its state must be READING. */
 void read_queue_remove(struct read_queue *reads, struct request *request);
 
-/* A point is wanted even if nobody reads: is this node up to date? */
+/* Requests a read point even if no read needs one, to check whether this node is caught up. */
 void read_queue_want_probe(struct read_queue *reads);
 
-/* No ANSWER while true: the table was read for long enough in this turn. All else goes on. */
+/* Suspends ANSWER effects while `resting` is true; other effects continue. The caller sets it when
+ * reading the table has used up its time in this loop turn. */
 void read_queue_rest(struct read_queue *reads, bool resting);
 
-/* True when a read only waits for that. */
+/* Returns true if a read is ready to be answered, but is delayed by read_queue_rest(). */
 bool read_queue_has_waited(const struct read_queue *reads);
 
 bool read_queue_next_effect(struct read_queue *reads, uint64_t now_ns,
                             struct read_effect *out_effect);
 
-/* The replica's completion for a round: OK once its point is applied here. Returns the term of the
- * leader that gave the point; 0 when none was reached. */
+/* Reports that the local replica has completed a round; OK means that the table has reached the
+ * round's read point. Returns the term of the leader that gave the point, or 0 if the round failed
+ * or is no longer needed. */
 uint64_t read_queue_reached(struct read_queue *reads, uint32_t round, enum status status,
                             uint64_t clock_ms, uint64_t now_ns);
 
-/* A READ_POINT_REPLY, or why the frame was not sent. */
+/* The leader's READ_POINT_REPLY, or the error that kept the READ_POINT frame from being sent. */
 struct read_queue_point_reply {
     uint64_t ticket;
     enum status status;
-    uint64_t index; /* OK only */
+    uint64_t index; /* the read point's log index; valid only if `status` is OK */
     uint64_t clock_ms;
 };
 void read_queue_point(struct read_queue *reads, const struct read_queue_point_reply *reply,
                       uint64_t now_ns);
 
-/* A QUERY_REPLY came: the request that it is for, which is given back; NULL when nobody waits for
- * it. With a status that is not OK the request stays here to ask again, and the result is NULL. */
+/* Handles a QUERY_REPLY: removes the read with that ticket from the queue and returns it. Returns
+ * NULL if no read has the ticket, or if `status` is a transient failure (class NOT_DONE or MAYBE);
+ * in that case the read stays queued and is sent again. */
 struct request *read_queue_query_answered(struct read_queue *reads, uint64_t ticket,
                                           enum status status, uint64_t now_ns);
 
-/* The answer would show a lease that is due: look again when something was applied. */
+/* Puts a read back because its answer would show a lease whose TTL has run out. The read is tried
+ * again after the next applied entry, and waits at most READ_QUEUE_DUE_NS in total. */
 void read_queue_due(struct read_queue *reads, struct request *request, uint64_t now_ns);
 void read_queue_applied(struct read_queue *reads);
 

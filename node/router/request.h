@@ -8,11 +8,11 @@
  *              │ a read               │
  *              └──► READING ──────────┘
  *
- * A write is cut into parts of at most ENTRY_LEN_TARGET bytes, each a command with a number of its
- * own. A key named twice is done once and answered twice; where the two differ in guard or metadata
- * the first one counts. Results come back in any order and are merged in the order of the request.
- * A part that failed shows as UNKNOWN or UNAVAILABLE in place of its keys' outcomes, unless all
- * parts failed alike or only one key was asked for: then the whole reply is that error.
+ * A write is split into parts of at most ENTRY_LEN_TARGET bytes. Each part is one command with its
+ * own number. A key that is named twice is executed once and answered twice; if the two differ in
+ * guard or metadata, the first counts. Results arrive in any order and are merged in the order of
+ * the request. The keys of a failed part get the outcome UNKNOWN or UNAVAILABLE. If all parts
+ * failed with the same error, or the request has only one key, the whole reply is that error.
  *
  * This file knows nothing of numbers, leaders or time; the router moves requests from state to
  * state. Pure. */
@@ -25,10 +25,12 @@
 #include "fsm/result.h"
 #include "fsm/types.h"
 
-#define REQUEST_BYTES_INLINE 448u /* a result of one key with the longest owner fits */
+/* Bytes of result stored inside struct request: enough for one key with the longest owner. */
+#define REQUEST_BYTES_INLINE 448u
 
-/* Applying costs by the key, not by the byte, and others wait behind the parts that are under way:
- * with so many keys in each these take a replica less than a millisecond together. */
+/* Most keys in a part when a request is split finely. Applying a part takes time per key, not per
+ * byte, and other requests wait behind the parts in flight. At this size a replica applies all of
+ * those in less than a millisecond. */
 #define REQUEST_FINE_KEYS_MAX 256u
 
 enum request_state {
@@ -41,50 +43,58 @@ enum request_state {
     REQUEST_STATE_DELIVERING,
 };
 
-struct job;     /* the router's: the number of a part */
-struct waiter;  /* likewise, of a request that has wait_ms */
-struct refusal; /* the last one of such a request */
+struct job;     /* the router's state for one numbered part */
+struct waiter;  /* the wait of a request that has wait_ms (waiters.h) */
+struct refusal; /* a copy of the last refusal that a waiting request got */
 
 struct request_part {
-    uint32_t first; /* in the joined keys */
+    uint32_t first; /* index of the part's first key in request.keys */
     uint32_t count;
-    struct job *job; /* borrowed; NULL while unnumbered and after its number is done with */
+    /* borrowed; NULL before the part is numbered and after its number is released */
+    struct job *job;
     bool done;
-    bool granted;       /* some key was granted that its owner did not hold before */
-    enum status status; /* of a part that is done */
-    uint8_t *bytes;     /* owned, or inline: the result that outcomes point into */
+    bool granted;       /* the part granted a key that the owner did not hold before */
+    enum status status; /* how the part ended; valid once `done` is set */
+    /* The encoded result, which the part's outcomes point into. Owned, unless it is
+     * request.bytes_one. */
+    uint8_t *bytes;
 };
 
 struct request {
-    struct list link;       /* in the router's list of its state, or of a read round */
-    struct heap_node timer; /* its deadline */
+    struct list link;       /* in the router's list for `state`, or in the list of a read round */
+    struct heap_node timer; /* in the router's heap of deadlines */
     uint64_t timer_order;
     uint64_t deadline_ns;
     enum request_state state;
-    const struct proto_request *asked; /* borrowed; NULL once answered or abandoned */
-    void *owner;                       /* whoever handed it in: the router does not look at it */
+    const struct proto_request *asked; /* the client's request; borrowed */
+    void *owner;                       /* the submitter's context; opaque to the router */
     bool read;
-    bool no_hop; /* came from a peer: answer it here or not at all */
-    bool fine;   /* set before it begins: a part has at most REQUEST_FINE_KEYS_MAX keys */
-    bool slow;   /* the part that was answered last took long */
+    bool no_hop; /* a read from a peer: this node answers or fails it, and never forwards it */
+    /* Split into parts of at most REQUEST_FINE_KEYS_MAX keys. Set it before request_begin(). */
+    bool fine;
+    bool slow; /* the most recently answered part took ROUTER_SLOW_NS or longer */
 
-    /* Keys as submitted to the state machine: the request's own where none repeats. */
+    /* The distinct keys to submit to the state machine: the client's own array if no key repeats,
+     * otherwise `joined`. */
     const struct key_item *keys;
     uint32_t key_count;
-    struct key_item *joined; /* owned, or NULL */
-    uint32_t *joined_of;     /* owned, or NULL: for each asked key its place in `joined` */
+    struct key_item *joined; /* owned: the keys without duplicates; NULL if none repeats */
+    /* owned: index in `joined` of each requested key; NULL if none repeats */
+    uint32_t *joined_of;
 
-    struct request_part *parts; /* owned, or inline */
+    struct request_part *parts; /* owned, or points to `part_one` */
     uint32_t part_count;
     uint32_t parts_done;
-    uint32_t parts_sending;  /* parts that are with a leader or waiting for one */
-    uint32_t part_next;      /* the first one that was never made ready */
-    uint64_t result_len_max; /* of all parts together */
+    uint32_t parts_sending;  /* parts released for sending and not yet answered */
+    uint32_t part_next;      /* index of the next part to release for sending */
+    uint64_t result_len_max; /* upper bound on the encoded results of all parts, in bytes */
 
-    struct keyed_outcome *outcomes; /* owned, or inline: one per joined key */
-    struct keyed_outcome *expanded; /* owned, or NULL: one per asked key, for the reply */
-    struct departure *departures;   /* owned, or NULL */
-    struct proto_reply merged;      /* what the parts said beside outcomes */
+    /* one per entry of `keys`; owned, or points to `outcome_one` */
+    struct keyed_outcome *outcomes;
+    /* Owned: the reply's outcomes, one per requested key, if keys repeat. Otherwise NULL. */
+    struct keyed_outcome *expanded;
+    struct departure *departures; /* owned, or NULL */
+    struct proto_reply merged; /* the reply's fields other than outcomes, merged from all parts */
     struct violation violation;
 
     struct request_part part_one;
@@ -92,46 +102,53 @@ struct request {
     uint8_t bytes_one[REQUEST_BYTES_INLINE];
     bool bytes_one_used;
 
-    struct waiter *waiter;   /* borrowed; NULL: it does not wait */
-    struct refusal *refusal; /* owned; NULL: there was none, or it does not wait */
-    uint64_t waited_ms;      /* of the submission whose answer is the reply */
+    struct waiter *waiter;   /* borrowed; NULL unless the request has wait_ms */
+    struct refusal *refusal; /* owned: the last refusal while waiting; NULL if there was none */
+    /* Time from the request's arrival until the submission that produced the reply was first
+     * sent. */
+    uint64_t waited_ms;
 
-    /* Reads. */
-    uint64_t read_clock_ms;  /* of its read point */
-    uint64_t due_until_ns;   /* it waits for a due lease until then; 0: not yet */
-    uint64_t query_ticket;   /* a node without a log asks the leader for the whole read */
-    uint64_t query_ns;       /* when it did */
-    uint64_t query_wait_ns;  /* and how long before it asks again */
-    enum status last_status; /* why it is not answered yet; OK: nothing refused it */
+    /* The remaining fields are used by reads only. */
+    uint64_t read_clock_ms; /* the cluster clock at the read point; 0 for a stale read */
+    /* When the read stops waiting for the removal of a lease whose TTL has run out; 0: it has not
+     * had to wait. */
+    uint64_t due_until_ns;
+    uint64_t query_ticket;   /* ticket of the QUERY that sent this read to the leader; 0: none */
+    uint64_t query_ns;       /* when that QUERY was sent */
+    uint64_t query_wait_ns;  /* how long to wait for the QUERY's reply before resending */
+    enum status last_status; /* why the read is still unanswered; OK: no reason is recorded */
 };
 
 void request_init(struct request *request);
 
-/* Frees what it owns and forgets everything; may be begun anew. */
+/* Frees the memory that the request owns and resets it, so that request_begin() can reuse it. */
 void request_clear(struct request *request);
 
-/* Take a request over: join repeats, cut parts. TOO_LARGE when its outcomes can't fit what an
- * origin may have unconfirmed; then the request is clear again. */
+/* Sets the request up for `asked`: removes duplicate keys and splits a write into parts. Returns
+ * TOO_LARGE, and clears the request, if its results could never fit into an origin's window of
+ * unconfirmed numbers. */
 NODISCARD enum status request_begin(struct request *request, const struct proto_request *asked,
                                     uint64_t deadline_ns);
 
-/* The operation of one part; borrows from what was asked. */
+/* Returns the operation for part `idx`. It points into the client's request. */
 struct op request_part_op(const struct request *request, uint32_t idx);
 
-/* The state machine's answer for a part. Copies the bytes. OK: the part is done, also where the
- * result says INVALID, LIMIT or DENIED. Else the part is as it was: VOID, FORGOTTEN, ORIGIN_UNKNOWN
- * as the result says, MALFORMED for bytes that are no result of this part. */
+/* Records the state machine's encoded result for part `idx`, copying the bytes. Returns OK if the
+ * part is now done, which includes results that say INVALID, LIMIT or DENIED. Otherwise the part
+ * stays pending, and the return value is the result's status (such as VOID, FORGOTTEN or
+ * ORIGIN_UNKNOWN), or MALFORMED if the bytes are not a result for this part. */
 NODISCARD enum status request_part_answer(struct request *request, uint32_t idx,
                                           struct result_decoder *decoder, struct slice bytes);
 
-/* The part ended without an answer. */
+/* Marks part `idx` as done with the error `status`, without a result from the state machine. */
 void request_part_fail(struct request *request, uint32_t idx, enum status status);
 
-/* A request with wait_ms is to be submitted again: its only part was answered with a refusal, which
- * is kept. */
+/* Saves the refusal that the single part of a request with wait_ms got, and resets that part so
+ * that it can be submitted again. */
 void request_keep_refusal(struct request *request);
 
-/* The only part, which is not done, ends with the refusal that was kept. */
+/* Completes the single, pending part of a waiting request with the refusal that
+ * request_keep_refusal() saved. */
 void request_part_refuse(struct request *request);
 
 static inline bool request_complete(const struct request *request)
@@ -139,10 +156,11 @@ static inline bool request_complete(const struct request *request)
     return request->parts_done == request->part_count;
 }
 
-/* Merge what the parts said. Valid until request_clear. */
+/* Builds the reply from the results of all parts, which must be done. The reply is valid until
+ * request_clear(). */
 void request_reply(struct request *request, struct proto_reply *out_reply);
 
-/* A reply that is this error and nothing else. */
+/* Builds a reply to the request that carries only the error `status`. */
 void request_error_reply(const struct request *request, enum status status,
                          struct proto_reply *out_reply);
 

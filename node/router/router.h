@@ -1,35 +1,38 @@
-/* The router: what happens to each request, decided in one place and carried out elsewhere.
+/* The router decides what happens to each client request; node/dispatch carries the decisions out.
  *
- * Pure: events go in (a request, an answer, another leader, time), effects come out one after the
- * other (router_next_effect). It has no clock, no socket and no table. node/dispatch/dispatch
- * drives it.
+ * The router is pure: it has no clock, no socket and no lease table. Events go in (a request, an
+ * answer, a new leader, the time), and router_next_effect() returns the resulting effects one at a
+ * time.
  *
- * It numbers what this node submits, (origin, sequence), and keeps the promises of "exactly once,
- * and nothing late" (docs/protocol.md):
+ * A write is split into parts (request.h), and each part gets a number: (origin, sequence). The
+ * origin identifies this router to the state machine. To settle a number is to commit an entry that
+ * voids it, or takes back its new grants. To confirm a number is to let the state machine drop its
+ * stored result. These rules implement "exactly once, and nothing late" (docs/protocol.md):
  *
- *   - The origin is drawn by an entry of its own before anything else; nothing is submitted until
- *     its answer is here. When the state machine has forgotten the origin a new one is drawn: a
- *     part that was sent once goes again under it, one that was sent more often is UNKNOWN.
- *   - A request is numbered when all of its parts fit what an origin may have unconfirmed; until
- *     then it waits, unsent, in order of arrival. So no two large requests can block each other.
- *     Small ones pass a large one that does not fit yet, but take nothing of what it will need: it
- *     is numbered as soon as all is confirmed that was numbered when its turn had come.
- *   - Each sending of a part has a fate of its own. "Not done" is said of one sending; as long as
- *     one of them may have been done the part stays so, until the state machine answers for its
- *     number.
- *   - At its deadline a request is answered. What the replica here was given and has not submitted
- *     yet is taken back then, and was certainly not done. A part of which some sending may have
- *     been done is UNKNOWN, and its number is settled: no deadline, sent again until answered.
- *     Meanwhile whatever the owner asks and every read of the keys is held back. A grant whose
- *     reply reached nobody is settled likewise.
- *   - A number is confirmed when its reply was wholly written, when it is settled, or when it is
- *     certain that no sending of it was or will be done. So is that of a refusal which is waited
- *     out: the request is submitted again under a new one.
+ *   - The router first obtains an origin with an OPEN_ORIGIN entry, and submits no part until that
+ *     is answered. If the state machine has forgotten the origin, the router opens a new one. A
+ *     part that certainly was not executed is sent again under it; any other part ends UNKNOWN.
+ *   - A request is numbered only when all of its parts fit into the window of unconfirmed numbers
+ *     (window.h), so two large requests cannot block each other. Until then it waits, unsent, in
+ *     order of arrival. Small requests may overtake a large one that does not fit yet, but only
+ *     into room that it will not need: it is numbered as soon as the numbers that were outstanding
+ *     when its turn came are confirmed.
+ *   - Each attempt to send a part has its own outcome, and a refusal applies to that attempt only.
+ *     While any attempt may have been executed, the part counts as possibly executed, until the
+ *     state machine answers for its number.
+ *   - A request is answered at its deadline. A proposal that the local replica has not yet
+ *     submitted is withdrawn then, and certainly was not executed. A part that may have been
+ *     executed ends UNKNOWN and its number is settled: the settle has no deadline and is resent
+ *     until it is answered. Meanwhile the router holds back that owner's writes and all reads of
+ *     those keys. A grant whose reply did not reach the client is settled in the same way.
+ *   - A number is confirmed when its reply was completely written, when it is settled, or when it
+ *     is certain that no attempt was or will be executed. The number of a refused request that goes
+ *     on waiting (waiters.h) is confirmed too, and the request is resubmitted under a new one.
  *
- * Life of a number (struct job):
+ * States of a number (struct job):
  *
  *   READY ──► SENT ──► ANSWERED ──► confirmed
- *     ▲        │ │         └─ a grant nobody heard of ─┐
+ *     ▲        │ │         └─ grant not delivered ─────┐
  *     └ PAUSED ┘ └─ deadline, may have been done ──► settling (READY, SENT, PAUSED) ──► confirmed
  */
 #ifndef NODE_ROUTER_ROUTER_H_
@@ -41,21 +44,28 @@
 #include "node/router/request.h"
 #include "node/router/waiters.h"
 
-#define ROUTER_WAITING_MAX       16384u /* requests that are not numbered yet, and reads */
-#define ROUTER_PARTS_SENDING_MAX 4u     /* of one request, so that large ones let others through */
+/* Most requests that may wait at once: writes that have no number yet, and unanswered reads. */
+#define ROUTER_WAITING_MAX 16384u
 
-/* Of a renewal that is not cut finely. It costs a replica a fraction of what grants do, so its
- * parts go together and share their writes to the disk. But only once a full part was answered
- * within ROUTER_SLOW_NS: on a narrow link the last ones would be taken for lost. */
+/* Most parts of one request in flight at once, so that a large request does not starve others. */
+#define ROUTER_PARTS_SENDING_MAX 4u
+
+/* Most parts in flight for a renewal that is split into full-size parts. A renewal costs a replica
+ * a fraction of what grants do, so its parts are sent together and share disk writes. This limit
+ * applies only after a full part was answered within ROUTER_SLOW_NS: on a link with little
+ * bandwidth the last parts would time out. */
 #define ROUTER_RENEWAL_PARTS_SENDING_MAX 16u
 
-/* Where a commit takes this long, small parts spare others little and cost their own request its
- * deadline: then about as many keys go at a time as with full ones. */
+/* A part that takes this long to be answered counts as slow. With slow commits, small parts gain
+ * other requests little and make their own request miss its deadline. So a request split into small
+ * parts may then have ROUTER_SLOW_PARTS_SENDING_MAX in flight, about as many keys as with full
+ * parts. */
 #define ROUTER_SLOW_NS                (20 * NS_PER_MS)
 #define ROUTER_SLOW_PARTS_SENDING_MAX 20u
 
-/* Sending again. A refused sending waits from 5 ms up to 100 ms; an unanswered forward is taken for
- * lost after 500 ms, then 1, 2, 4 s. Another leader ends both at once. */
+/* Back-off for resending. After a refusal the router pauses for 5 ms, doubling up to 100 ms
+ * (PAUSE). A forward without an answer counts as lost after 500 ms, then 1, 2 and 4 s (SILENCE). A
+ * change of leader ends both waits at once. */
 #define ROUTER_PAUSE_NS_MIN   (5u * NS_PER_MS)
 #define ROUTER_PAUSE_NS_MAX   (100u * NS_PER_MS)
 #define ROUTER_SILENCE_NS_MIN (500u * NS_PER_MS)
@@ -63,111 +73,123 @@
 
 struct router;
 
-/* Names one sending: comes back with its answer. */
+/* Identifies one attempt to send a command. The caller passes it back to router_answered(). */
 struct router_ticket {
     uint64_t id;
     uint32_t attempt;
 };
 
 enum router_effect_kind {
-    ROUTER_EFFECT_KIND_PROPOSE, /* to the replica here */
-    ROUTER_EFFECT_KIND_FORWARD, /* to the leader of `term` */
-    ROUTER_EFFECT_KIND_REPLY,   /* carry it to the caller, then router_delivered */
-    ROUTER_EFFECT_KIND_READ,    /* see struct read_effect; router_read_done gives a reply */
+    ROUTER_EFFECT_KIND_PROPOSE, /* propose `command` to the local replica */
+    ROUTER_EFFECT_KIND_FORWARD, /* send `command` to `peer_id`, the leader of `term` */
+    ROUTER_EFFECT_KIND_REPLY,   /* send `reply` to the client, then call router_delivered() */
+    ROUTER_EFFECT_KIND_READ,    /* carry out the step in `read` (struct read_effect) */
 };
 
 struct router_effect {
     enum router_effect_kind kind;
 
-    /* PROPOSE, FORWARD: not after the deadline; UINT64_MAX: none. Borrows until the next call. */
+    /* For PROPOSE and FORWARD. The command must not be submitted after `deadline_ns` (UINT64_MAX:
+     * no deadline). The memory that it points to is valid until the next call of the router. */
     struct router_ticket ticket;
     struct command command;
     uint64_t peer_id;
     uint64_t term;
     uint64_t deadline_ns;
 
-    /* REPLY: borrows until router_delivered. */
+    /* For REPLY: the answered request and its reply. Both are valid until router_delivered(). */
     struct request *request;
     struct proto_reply reply;
 
     struct read_effect read;
 };
 
-/* Take back what PROPOSE gave to the replica here. True: it was not submitted, never will be, and
- * is not answered any more. Called inside the router's own calls; it must not call the router. */
+/* Withdraws a proposal that a PROPOSE effect gave to the local replica. Returns true if it was not
+ * submitted to the log, never will be, and will get no answer. The router calls this from inside
+ * its own functions, so the callback must not call the router. */
 typedef bool (*router_withdraw_cb)(void *ctx, void *proposal);
 
 struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *ctx);
 
-/* Whatever is still there is forgotten without a word. */
+/* Frees the router. Pending requests are dropped without a reply. */
 void router_destroy(struct router *router);
 
-/* Take a request. OVERLOADED, TOO_LARGE, CLOSING: refused, and nothing is kept. `owner` is found
- * again in *out_request. */
+/* Accepts a client request and stores its handle in *out_request. `owner` is the caller's context,
+ * kept in the handle's `owner` field. Returns OVERLOADED, TOO_LARGE or CLOSING if the request is
+ * refused; the router then keeps nothing of it. */
 NODISCARD enum status router_submit(struct router *router, const struct proto_request *asked,
                                     uint64_t deadline_ns, void *owner,
                                     struct request **out_request);
 
-/* For router_submit of a peer's read: answer it here as the leader or fail it. */
+/* Like router_submit(), for a read that a peer sent. This node answers it as the leader or fails
+ * it, and never forwards it. Returns INVALID if the request is not a read. */
 NODISCARD enum status router_submit_query(struct router *router, const struct proto_request *asked,
                                           uint64_t deadline_ns, void *owner,
                                           struct request **out_request);
 
-/* Right after router_submit of a request that has wait_ms, which came in at `now_ns`: the clock as
- * it is then, not as it was when the turn began, since its caller may count a lease from there. */
+/* Starts the wait of a request that has wait_ms. Call it right after router_submit(). `now_ns` must
+ * be the actual time of arrival, not the start of the loop turn, because the client may count its
+ * lease's TTL from that time plus the reported wait. */
 void router_await(struct router *router, struct request *request, uint64_t now_ns);
 
-/* After REPLY: wholly written, or not. The request is gone. */
+/* Reports, after a REPLY effect, whether the reply was completely written to the client (`wholly`).
+ * If not, new grants in it are settled. Frees the request. */
 void router_delivered(struct router *router, struct request *request, bool wholly, uint64_t now_ns);
 
-/* Before REPLY was taken: nobody wants the answer any more. The request is gone. */
+/* Cancels a request whose client is gone, before its REPLY effect was taken. Frees the request. */
 void router_abandon(struct router *router, struct request *request, uint64_t now_ns);
 
 void router_set_route(struct router *router, const struct route *route, uint64_t now_ns);
 
-/* The replica here accepted what PROPOSE gave it. `proposal` is what `withdraw` is called with, at
- * most until this sending is answered. */
+/* Reports that the local replica accepted the command of a PROPOSE effect. The router may pass
+ * `proposal` to the withdraw callback until this attempt is answered. */
 void router_proposed(struct router *router, struct router_ticket ticket, void *proposal);
 
-/* The fate of one sending: OK with an encoded struct result, or why not. */
+/* Reports the outcome of the attempt that `ticket` names: OK with an encoded struct result in
+ * `result`, or the status that says why it failed. */
 void router_answered(struct router *router, struct router_ticket ticket, enum status status,
                      struct slice result, uint64_t now_ns);
 
-/* Nothing that was sent to this peer and not answered will be answered. */
+/* Reports that the link to a peer broke, so that forwards and reads sent to it get no answer. */
 void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns);
 
-/* Reads: events as in read_queue.h. */
+/* Returns the router's queue of pending reads. The caller reports read events directly to it. */
 struct read_queue *router_reads(struct router *router);
 
-/* Waiting: events as in waiters.h, of what was applied here. */
+/* Returns the router's waiting requests (waiters.h). The caller reports applied changes directly to
+ * them. */
 struct waiters *router_waiters(struct router *router);
 
-/* The reply to a read whose ANSWER or FAIL effect was taken; it becomes a REPLY effect at once, and
- * the caller carries the reply itself: `request` is then waiting for router_delivered. */
+/* Marks a read as answered, after the caller took its ANSWER effect or received the leader's reply
+ * to it. No REPLY effect follows: the caller sends the reply itself, and then calls
+ * router_delivered(). */
 void router_read_done(struct router *router, struct request *request);
 
-/* True: no FORWARD, since it would wait on its way out while its time runs. What waits here instead
- * was certainly not done at its deadline. */
+/* While `hold` is true the router emits no FORWARD effects. Use it when the link to the leader is
+ * backlogged: a command that reaches its deadline inside the router certainly was not executed,
+ * while one that waits in the link's queue would end UNKNOWN. */
 void router_hold_forwards(struct router *router, bool hold);
 
-/* True: what is submitted from now on is cut into small parts (request.h). A write of many keys
- * takes longer then, and others wait less behind it. */
+/* While `finely` is true, new writes are split into parts of at most REQUEST_FINE_KEYS_MAX keys. A
+ * write of many keys then takes longer, but delays other requests less. */
 void router_cut_finely(struct router *router, bool finely);
 
-/* Timers that are due. */
+/* Expires requests whose deadline has passed, and runs the retry timers that are due. */
 void router_tick(struct router *router, uint64_t now_ns);
 uint64_t router_next_timer_ns(const struct router *router);
 
-/* False: nothing to do now. */
+/* Stores the next effect for the caller to carry out. Returns false if there is none now. */
 bool router_next_effect(struct router *router, uint64_t now_ns, struct router_effect *out_effect);
 
-/* No new requests any more (CLOSING). */
+/* Starts the shutdown: new requests are refused with CLOSING, and requests with wait_ms stop
+ * waiting. */
 void router_close(struct router *router);
 
-/* Answer all that waits: UNKNOWN where it may have been done, else CLOSING. Settling ends. */
+/* Ends the shutdown by answering every pending request: UNKNOWN if it may have been executed,
+ * otherwise CLOSING. Pending settles are abandoned. */
 void router_end(struct router *router, uint64_t now_ns);
 
-/* True when no request and no settle is left. */
+/* Returns true if no request is pending and no number is being settled. */
 bool router_idle(const struct router *router);
 
 struct router_stats {
@@ -177,10 +199,10 @@ struct router_stats {
     uint64_t resubmissions;
     uint64_t settles;
     uint64_t origins;
-    uint64_t waiting;     /* gauge: not numbered yet, and reads */
-    uint64_t live;        /* gauge: requests in all */
-    uint64_t settling;    /* gauge */
-    uint64_t unconfirmed; /* gauge: numbers above the mark */
+    uint64_t waiting;     /* gauge: writes that have no number yet, and unanswered reads */
+    uint64_t live;        /* gauge: requests accepted and not yet delivered */
+    uint64_t settling;    /* gauge: numbers being settled */
+    uint64_t unconfirmed; /* gauge: numbers above the window's confirmed mark */
 };
 void router_stats(const struct router *router, struct router_stats *out_stats);
 

@@ -1,45 +1,45 @@
-/* Who waits for which key, and whose turn it is.
+/* Tracks the requests that wait for a key, and decides which of them to resubmit next.
  *
  * A `take` or `claim` with wait_ms is submitted when it arrives, like any other. When it is refused
  * it waits here, and is submitted again, under a new number, when its key has changed or the grace
  * that the refusal named has ended. Rules:
  *
- *   - Only a refusal is waited for (HELD, TEARDOWN, GRACE, MISMATCH). Anything else is the answer;
- *     a submission without an answer is repeated by the router under its own number.
- *   - A key that has changed is asked for by one waiter at a time, in order of arrival, and only by
- *     one who can have it: not by a claim while another owner holds the key, nor by a take while it
- *     is being torn down. So a release costs one submission for each node, however many wait.
- *   - Every refusal has a place in the log. A change behind that place wakes the waiter, also where
- *     the change was applied here before the refusal arrived; one that the refusal has seen does
- *     not.
- *   - When wait_ms ends the last refusal is the answer, unless a submission was sent and is not
- *     answered: then its outcome is. A node that closes ends the wait before.
+ *   - A request waits only after a refusal (HELD, TEARDOWN, GRACE, MISMATCH). Any other outcome is
+ *     its answer. The router resends an unanswered submission under the same number.
+ *   - After a key has changed, its waiters are resubmitted one at a time, in order of arrival, and
+ *     only if they could get it: not a claim while another owner holds the key, nor a take while it
+ *     is being torn down. So a release costs one submission per node, however many requests wait.
+ *   - Every refusal has a position in the log. Only a change after that position wakes the waiter,
+ *     even if this node applied the change before the refusal arrived.
+ *   - When wait_ms ends, the last refusal is the answer. If a submission is in flight then, its
+ *     outcome is the answer instead. A closing node ends all waits early.
  *
- * Order holds among those who were refused. The first submission of a newcomer waits for nobody,
- * since only a refusal of its own can be its answer; so it may win a key of which this node has not
- * heard yet that it is free.
+ * The order applies only among refused requests. A new request is submitted at once, because it
+ * needs a refusal of its own to answer with. So it may win a key before this node learns that the
+ * key is free.
  *
- * One key only: of several, some would be granted and run out while the caller, who does not know
- * yet, waits for the others; and two callers could wait for each other. Whoever reads requests
- * refuses wait_ms with more than one key as INVALID.
+ * A waiting request has exactly one key. With several, some would be granted and expire while the
+ * client, unaware of them, waits for the rest; and two clients could wait for each other. Request
+ * validation refuses wait_ms with more than one key as INVALID.
  *
  * How the router uses it:
  *
  *   a request with wait_ms arrives      waiters_add
- *   its number is sent to somebody      waiter_sent
- *   none of that was or will be done    waiters_not_sent
+ *   its submission is sent              waiter_sent
+ *   it certainly was not executed       waiters_not_sent
  *   the state machine has answered      waiters_answered; true: confirm the number and leave the
  *                                       request alone until waiters_next names it
- *   it is answered, or nobody wants it  waiters_remove
+ *   it is answered or abandoned         waiters_remove
  *   an entry was applied here           waiters_changed
  *   a snapshot was installed            waiters_changed_all
- *   after any of these, and in time     waiters_next until there is nothing to do
+ *   after any of these, and on a timer  waiters_next until there is nothing to do
  *
- * A node without a table has its leader send it the changes. While it hears of none its waiters
- * rest; when a stream of changes begins, waiters_changed_all with the index before its first entry
- * makes up for what was missed.
+ * A node without a table gets the changes from its leader. While it gets none, no change wakes its
+ * waiters. When a stream of changes begins, waiters_changed_all() with the index before the
+ * stream's first entry makes up for the missed ones.
  *
- * Every event costs O(log n) of all who wait; only waiters_changed_all looks at each. Pure. */
+ * Every event costs O(log n) in the number of waiters, except waiters_changed_all(), which visits
+ * each. Pure. */
 #ifndef NODE_ROUTER_WAITERS_H_
 #define NODE_ROUTER_WAITERS_H_
 
@@ -47,72 +47,78 @@
 #include "fsm/changes.h"
 #include "fsm/types.h"
 
-#define WAITERS_MAX 16384u /* as many as the router has requests that are not numbered */
+#define WAITERS_MAX 16384u /* most waiting requests; equal to ROUTER_WAITING_MAX */
 
-/* Submitted again at one time. A new state wakes all keys at once, and renewals must find room
- * among the UNCONFIRMED_MAX numbers of this node. */
+/* Most resubmissions in flight at once. Installing a snapshot wakes the waiters of all keys, and
+ * renewals must still find room among this node's UNCONFIRMED_MAX numbers. */
 #define WAITERS_ASKING_MAX 256u
 
 struct waiters;
-struct waiter; /* one request; owned by the waiters */
+struct waiter; /* one waiting request; owned by struct waiters */
 
 struct waiters *waiters_create(void);
 
-/* Whoever still waits is forgotten. */
+/* Frees all waiters, without answering their requests. */
 void waiters_destroy(struct waiters *waiters);
 
-/* A take or claim of one key has arrived and is being submitted; it waits until `until_ns`, which
- * is not later than its deadline. Copies the names. `request` comes back from waiters_next. NULL:
- * there are WAITERS_MAX (the request is OVERLOADED). */
+/* Registers a take or claim of one key that has just arrived and is being submitted. It waits until
+ * `until_ns`, which must not be after its deadline. Copies the names in `op`; waiters_next() hands
+ * `request` back. Returns NULL if WAITERS_MAX requests are waiting already. */
 NODISCARD struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_t now_ns,
                                      uint64_t until_ns, void *request);
 
-/* Its present submission leaves this node, or goes to the replica here. Repeats need not be told:
- * the first one counts. */
+/* Records that the waiter's current submission was sent to the leader or the local replica. Only
+ * the first call for a submission counts, so resends need not be reported. */
 void waiter_sent(struct waiter *waiter, uint64_t now_ns);
 
-/* It is certain that no sending of its present submission was or will be done: as if there had been
- * none. */
+/* Undoes waiter_sent(), once it is certain that no attempt of the waiter's current submission was
+ * or will be executed. */
 void waiters_not_sent(struct waiters *waiters, struct waiter *waiter);
 
-/* The state machine has answered its submission. True: it was refused and waits on. False: this is
- * the answer to the request, and only waiter_waited_ms and waiters_remove may follow. */
+/* Records the state machine's answer to the waiter's submission. Returns true if the request was
+ * refused and goes on waiting. Returns false if this is its final answer; then only
+ * waiter_waited_ms() and waiters_remove() may be called on the waiter. */
 NODISCARD bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
                                 const struct keyed_outcome *answer, uint64_t now_ns);
 
-/* How long after its arrival the last submission was first sent, fraction cut: the holder counts
- * the TTL from when it sent the request plus this. */
+/* Returns the time from the request's arrival until its last submission was first sent, rounded
+ * down. The client counts the TTL from when it sent the request plus this time. */
 uint64_t waiter_waited_ms(const struct waiter *waiter);
 
-/* True when it was refused before. If its present submission ends without having been done, that
- * refusal is the answer, not the error. */
+/* Returns true if the request was refused at least once. If its current submission then fails
+ * without being executed, the client gets that refusal instead of the error. */
 bool waiter_refused(const struct waiter *waiter);
 
-/* The request was answered or its connection is gone, in whatever state it is. */
+/* Frees a waiter in any state. Call it when its request was answered or its connection is gone. */
 void waiters_remove(struct waiters *waiters, struct waiter *waiter);
 
-/* An entry was applied. */
+/* Wakes the waiters of the keys that an applied log entry has changed. */
 void waiters_changed(struct waiters *waiters, const struct changes *changes);
 
-/* Any key may have changed in any entry up to this one. */
+/* Wakes all waiters, because any key may have changed up to log index `index`, as after installing
+ * a snapshot. */
 void waiters_changed_all(struct waiters *waiters, uint64_t index);
 
 enum waiters_step {
-    WAITERS_STEP_NONE,   /* until the next event or waiters_next_timer_ns */
-    WAITERS_STEP_SUBMIT, /* submit it again under a new number */
-    WAITERS_STEP_ANSWER, /* its wait is over, or the node closes; take back what was not sent */
+    WAITERS_STEP_NONE,   /* nothing to do until the next event or waiters_next_timer_ns() */
+    WAITERS_STEP_SUBMIT, /* submit the request again under a new number */
+    /* Answer the request now, and drop its unsent submission: its wait is over or the node is
+     * closing. */
+    WAITERS_STEP_ANSWER,
 };
 
-/* *out_request is written unless it is NONE. After ANSWER only waiters_remove may follow. */
+/* Returns what the router has to do next and, unless that is NONE, stores the request concerned in
+ * *out_request. After ANSWER, only waiters_remove() may be called on that request's waiter. */
 enum waiters_step waiters_next(struct waiters *waiters, uint64_t now_ns, void **out_request);
 uint64_t waiters_next_timer_ns(const struct waiters *waiters);
 
-/* The node closes: nobody waits any more, and waiters_next answers those who do. */
+/* Ends all waits because the node is closing. waiters_next() then returns ANSWER for the requests
+ * that were waiting. */
 void waiters_close(struct waiters *waiters);
 
 struct waiters_stats {
-    uint64_t waiting;     /* gauge: requests with wait_ms, also while they are submitted */
-    uint64_t submissions; /* again, after a refusal */
+    uint64_t waiting;     /* gauge: requests with wait_ms, including those in flight */
+    uint64_t submissions; /* resubmissions after a refusal */
     uint64_t in_vain;     /* waits that ended with a refusal */
 };
 void waiters_stats(const struct waiters *waiters, struct waiters_stats *out_stats);

@@ -1,23 +1,24 @@
-/* Streams of changes for those who watch, and the history that lets them go on after a break.
+/* Decides which lease changes each watch stream gets, and keeps the history that lets a client
+ * resume after a disconnect.
  *
- * The node remembers its last WATCHERS_HISTORY_MAX changes, whole entries of the log at a time, in
- * one history for all. A watcher is a filter and a place in that history; what it has not been
- * given yet costs no memory of its own. Rules:
+ * The node keeps its last WATCHERS_HISTORY_MAX changes, in whole log entries, in one history that
+ * all watchers share. A watcher is only a filter and a position in that history, so its undelivered
+ * changes cost no extra memory. Rules:
  *
  *   - A watcher is given every change that fits its filter, in the order of the log, at least once.
  *     A part holds changes of one or more entries; a long entry may go over several parts.
- *   - Each part says from which entry to resume when it was the last one that arrived: resuming
- *     sends that entry whole, so that nothing is missing, whatever of it was sent before. Whoever
- *     has not dealt with all of a part resumes from the first change that is left. After a `list`
- *     that was true at index i one watches from i + 1.
- *   - A position of another cluster or generation, or older than what is remembered, is answered
- *     LIST_AGAIN. So is everybody when a snapshot has replaced the state.
- *   - A reader is a connection with its watchers. While it leaves more unread than
- *     WATCHERS_BACKLOG_LEN_MAX it is given nothing more. If it then takes nothing for
- *     WATCHERS_TIMEOUT_NS it is SLOW, and its connection ends. If it reads, but the history has
- *     gone on without it, it has to list again.
- *   - Who sees no change for long is told how far the log is, so that its position is remembered
- *     when it comes back.
+ *   - Each part names the entry to resume from if it is the last part that arrives. Resuming sends
+ *     that entry in full, so nothing is missed even if some of it was sent before. A client that
+ *     has not processed a whole part resumes from the first unprocessed change. After a `list` at
+ *     index i, a client watches from i + 1.
+ *   - A position from another cluster or generation, or older than the history, is answered with
+ *     LIST_AGAIN. So is every watcher when a snapshot has replaced the state.
+ *   - A reader is a connection with its watchers. While it has more than WATCHERS_BACKLOG_LEN_MAX
+ *     bytes unread, it gets no more parts. If it then reads nothing for WATCHERS_TIMEOUT_NS, it is
+ *     SLOW and its connection ends. If it reads, but its position has dropped out of the history,
+ *     it has to list again.
+ *   - A watcher whose filter matches nothing for a long time gets an empty part with the current
+ *     position, so that the position it would resume from stays within the history.
  *
  * How it is used:
  *
@@ -27,13 +28,13 @@
  *   a connection asks to watch                          watchers_add
  *   it ends one watch, or is gone                       watchers_remove, watchers_leave
  *   a part was put into its output; that was written    watchers_sent, watchers_written
- *   at the end of the turn, and in time                 watchers_next until NONE, or for as long
+ *   at the end of the turn, and on a timer              watchers_next until NONE, or for as long
  *                                                       as a turn may take
  *
- * A node without a table is a watcher of everything at its leader, and feeds what it is given to
- * its own waiters and watchers: an entry is complete when the part resumes behind it. Where the
- * leader says LIST_AGAIN it watches from now on, and begins before the index that the first part
- * names. After a change of leader it resumes at the new one.
+ * A node without a table watches everything at its leader, and feeds those changes to its own
+ * waiters and watchers. An entry is complete when a part's resume position lies after it. If the
+ * leader says LIST_AGAIN, the node watches from the present, and restarts its history just before
+ * the index that the first part names. After a change of leader it resumes at the new one.
  *
  * Each change is compared with each filter once, when a turn ends and not when it is applied.
  * Pure. */
@@ -44,112 +45,131 @@
 #include "fsm/changes.h"
 #include "fsm/types.h"
 
-#define WATCHERS_HISTORY_MAX 65536u /* changes */
+#define WATCHERS_HISTORY_MAX 65536u /* most changes kept in the history */
 
-/* Bytes of the history. Names of 380 bytes a change leave room for all of them; where they are
- * longer fewer are remembered. */
+/* Most bytes that the history may take. WATCHERS_HISTORY_MAX changes fit if the names in each take
+ * up to 380 bytes; with longer names the history holds fewer changes. */
 #define WATCHERS_HISTORY_LEN_MAX (32u * 1024u * 1024u)
 
-#define WATCHERS_MAX             1024u           /* of a node */
-#define WATCHERS_BACKLOG_LEN_MAX (1024u * 1024u) /* bytes, of a reader */
-#define WATCHERS_TIMEOUT_NS      (1000u * NS_PER_MS)
-#define WATCHERS_PART_MAX        256u /* changes; with the longest names 300 KB */
+#define WATCHERS_MAX 1024u /* most watch streams on one node */
+
+/* A connection with more unread bytes than this gets no more changes until it reads. */
+#define WATCHERS_BACKLOG_LEN_MAX (1024u * 1024u)
+
+#define WATCHERS_TIMEOUT_NS (1000u * NS_PER_MS)
+
+/* Most changes in one part (one message of a stream): 300 KB with the longest names. */
+#define WATCHERS_PART_MAX 256u
 
 struct watchers;
-struct watcher; /* one stream; owned by the watchers */
+struct watcher; /* one watch stream; owned by struct watchers */
 
-/* Embedded in whatever stands for a connection. */
+/* The watch state of one connection: its streams and its unread output. The caller embeds it in its
+ * struct for the connection. */
 struct watch_reader {
     struct list watchers;
-    struct list full;    /* among those that are given nothing until they read */
-    uint64_t full_ns;    /* since when, or when it last took something */
-    uint64_t unread_len; /* bytes that were sent and are not written */
+    struct list full;    /* link in the list of readers that exceed WATCHERS_BACKLOG_LEN_MAX */
+    uint64_t full_ns;    /* when the backlog exceeded the limit, or the reader last read since */
+    uint64_t unread_len; /* bytes queued for the connection and not yet written to it */
     bool slow;
 };
 
-/* An entry of the log. */
+/* A position from which a watch can resume: a log index in one generation of one cluster. */
 struct watch_position {
     struct cluster_identity cluster;
     uint64_t index;
 };
 
-/* In the bytes of `from` and `resume`; false: these are none. */
+/* Size in bytes of an encoded position, as in the protocol's `from` and `resume` fields. */
 #define WATCH_POSITION_LEN (CLUSTER_ID_LEN + 24u)
 void watch_position_write(const struct watch_position *position,
                           uint8_t out_bytes[WATCH_POSITION_LEN]);
+
+/* Decodes a position that watch_position_write() encoded. Returns false if the length is wrong. */
 NODISCARD bool watch_position_read(struct slice bytes, struct watch_position *out_position);
 
-/* Of one cluster and one generation of it. */
+/* Returns true if both identities name the same cluster and the same generation of it. */
 bool watch_cluster_equal(const struct cluster_identity *a, const struct cluster_identity *b);
 
 struct watch {
-    struct slice ns;     /* absent: all */
-    struct slice prefix; /* of keys; absent: all */
-    struct slice owner;  /* who gains or loses a lease by the change; absent: all */
-    const struct watch_position
-        *from;    /* its entry is the first; NULL: the next one to be applied */
-    bool peer;    /* a node without a table; each has one stream, whoever else watches */
-    void *stream; /* comes back with everything that is for it */
+    struct slice ns;     /* report only this namespace; absent: all namespaces */
+    struct slice prefix; /* report only keys with this prefix; absent: all keys */
+    /* report only leases that this owner gains or loses; absent: all owners */
+    struct slice owner;
+    /* The first log entry to report; NULL: start with the next entry that is applied. */
+    const struct watch_position *from;
+    /* The watcher is a node without a table. Each such node gets its one stream even beyond
+     * WATCHERS_MAX. */
+    bool peer;
+    void *stream; /* the caller's handle, returned in each watch_part of this stream */
 };
 
 struct watchers *watchers_create(void);
 
-/* Every reader has left. */
+/* Frees the history. watchers_leave() must have been called for every reader. */
 void watchers_destroy(struct watchers *watchers);
 
-/* The state is that after this entry, and nothing is known of how it came about. */
+/* Restarts the history, empty, at the state after log entry `index` of `cluster`. Existing watchers
+ * get LIST_AGAIN. */
 void watchers_begin(struct watchers *watchers, const struct cluster_identity *cluster,
                     uint64_t index);
 
-/* The entry was applied; indexes grow. Copies the changes, of which there may be none. */
+/* Adds a copy of the changes of an applied log entry to the history; there may be none. `index`
+ * must be larger than in the previous call. */
 void watchers_applied(struct watchers *watchers, uint64_t index, const struct changes *changes);
 
 void watch_reader_init(struct watch_reader *reader);
 
-/* Copies the names. Its first part does not wait for a change: it may be empty. NULL: there are
- * WATCHERS_MAX, and it is no peer. */
+/* Adds a watch stream to a reader, copying the filter's names. The stream gets a first part at
+ * once, which may be empty. Returns NULL if there are WATCHERS_MAX watchers already, unless
+ * `watch->peer` is set. */
 NODISCARD struct watcher *watchers_add(struct watchers *watchers, struct watch_reader *reader,
                                        const struct watch *watch);
 void watchers_remove(struct watchers *watchers, struct watcher *watcher);
 
-/* The connection is gone, and all of its watchers with it. */
+/* Removes a reader and frees all of its watchers. Call it when the connection is gone. */
 void watchers_leave(struct watchers *watchers, struct watch_reader *reader);
 
-/* So many bytes were queued for the reader, or have left this process; 0: some did, and how many is
- * told later. */
+/* Records that `len` bytes were queued for the reader's connection. */
 void watchers_sent(struct watchers *watchers, struct watch_reader *reader, size_t len,
                    uint64_t now_ns);
+
+/* Records that `len` queued bytes were written to the reader's connection. A `len` of 0 reports
+ * progress whose size a later call will give; it only restarts the reader's timeout. */
 void watchers_written(struct watchers *watchers, struct watch_reader *reader, size_t len,
                       uint64_t now_ns);
 
 enum watch_step {
-    WATCH_STEP_NONE,       /* until the next event or watchers_next_timer_ns */
-    WATCH_STEP_PART,       /* send it, and tell watchers_sent before the next step */
-    WATCH_STEP_LIST_AGAIN, /* send that; the watcher is gone */
-    WATCH_STEP_SLOW,       /* end the connection, then watchers_leave */
-    WATCH_STEP_REST,       /* nothing to send yet; others may have their turn before it goes on */
+    WATCH_STEP_NONE,       /* nothing to do until the next event or watchers_next_timer_ns() */
+    WATCH_STEP_PART,       /* send the part, and call watchers_sent() before the next step */
+    WATCH_STEP_LIST_AGAIN, /* tell the client to list again; its watcher was freed */
+    WATCH_STEP_SLOW, /* the reader timed out: close its connection and call watchers_leave() */
+    /* The step used up its work limit and found nothing to send. The caller may do other work
+     * before it calls again. */
+    WATCH_STEP_REST,
 };
 
 struct watch_part {
     struct watch_reader *reader;
-    void *stream;                   /* PART, LIST_AGAIN */
-    struct watch_position position; /* PART: resume from here */
-    const struct change *changes;   /* PART: valid until the next call */
+    void *stream; /* for PART and LIST_AGAIN: the `stream` given to watchers_add() */
+    struct watch_position position; /* for PART: where the client resumes after this part */
+    const struct change *changes;   /* for PART: valid until the next call of this module */
     uint32_t change_count;
 };
 
-/* *out_part is written unless it is NONE or REST. */
+/* Returns what the caller has to do next for the watch streams. Fills *out_part for the steps PART,
+ * LIST_AGAIN and SLOW. */
 enum watch_step watchers_next(struct watchers *watchers, uint64_t now_ns,
                               struct watch_part *out_part);
 uint64_t watchers_next_timer_ns(const struct watchers *watchers);
 
 struct watchers_stats {
-    uint64_t watchers;    /* gauge */
-    uint64_t history;     /* gauge: changes that are remembered */
-    uint64_t history_len; /* gauge: their bytes */
-    uint64_t changes;     /* given, over all watchers */
+    uint64_t watchers;    /* gauge: open watch streams */
+    uint64_t history;     /* gauge: changes in the history */
+    uint64_t history_len; /* gauge: bytes that the history takes */
+    uint64_t changes;     /* changes delivered, summed over all watchers */
     uint64_t lists_again;
-    uint64_t slow; /* readers */
+    uint64_t slow; /* readers that timed out because they did not read */
 };
 void watchers_stats(const struct watchers *watchers, struct watchers_stats *out_stats);
 

@@ -1,9 +1,10 @@
-/* The numbers of one origin that are not confirmed yet, and its confirmed mark.
+/* The window of one origin: the sequence numbers whose results the state machine still stores.
  *
- * A node numbers what it submits from 1. The state machine keeps the outcome of every number above
- * the mark, so the window counts all of them, also those that are confirmed while a lower one is
- * not: at most UNCONFIRMED_MAX numbers and UNCONFIRMED_LEN_MAX bytes of largest outcomes. The mark
- * is the largest number up to which all are confirmed; it only grows. Pure. */
+ * A node numbers its commands from 1, and confirms a number when it no longer needs the result. The
+ * mark is the largest number up to which all are confirmed; it only grows. The state machine keeps
+ * the result of every number above the mark, so the window counts all of them, even confirmed ones.
+ * It holds at most UNCONFIRMED_MAX numbers, whose results can take at most UNCONFIRMED_LEN_MAX
+ * bytes. Pure. */
 #ifndef NODE_ROUTER_WINDOW_H_
 #define NODE_ROUTER_WINDOW_H_
 
@@ -11,24 +12,26 @@
 
 struct window {
     uint64_t mark; /* every number up to this one is confirmed */
-    uint64_t last; /* the last number given; mark <= last <= mark + UNCONFIRMED_MAX */
-    uint64_t len;  /* bytes of largest outcomes of mark + 1 .. last */
+    uint64_t last; /* the last number assigned; mark <= last <= mark + UNCONFIRMED_MAX */
+    uint64_t len;  /* sum of the maximum result sizes of mark + 1 .. last, in bytes */
     struct {
         uint32_t len;
         bool confirmed;
-    } numbers[UNCONFIRMED_MAX]; /* a ring by number */
+    } numbers[UNCONFIRMED_MAX]; /* ring, indexed by number % UNCONFIRMED_MAX */
 };
 
 void window_init(struct window *window);
 
-/* True when `count` more numbers with `len` bytes of outcomes in all fit. */
+/* Returns true if the window has room for `count` more numbers whose results take up to `len` bytes
+ * in total. */
 bool window_fits(const struct window *window, uint64_t count, uint64_t len);
 
-/* The next number, for a command whose result has at most `len` bytes. It must fit (CHECK). */
+/* Assigns and returns the next sequence number, for a command whose result takes at most `len`
+ * bytes. The caller must have checked window_fits(). */
 uint64_t window_take(struct window *window, uint64_t len);
 
-/* The number is confirmed: its reply was wholly written, it is settled, or it was never sent. Each
- * number above the mark once (CHECK). */
+/* Marks a number as confirmed, and advances the mark if possible. Call it once per number, when its
+ * reply was completely written, it is settled, or it certainly was not executed. */
 void window_confirm(struct window *window, uint64_t number);
 
 #endif
