@@ -1,23 +1,23 @@
-/* The guard: how.
+/* The guard's life cycle, failure handling, turns and disk watchdog.
  *
- * A struct raft_io of our own is what libraft gets; each of its functions does its part and calls
- * the backend's. The backend keeps its own struct raft_io, because raft_uv finds its memory through
- * it and writes its capacity into it. Three things must be carried over between the two:
+ * libraft gets the guard's struct raft_io, whose functions do their part and then call the
+ * backend's. The backend keeps its own struct raft_io, because raft_uv finds its memory through it
+ * and writes its capacity into it. Three fields must be carried over between the two:
  *
- *   - `data`: raft_uv calls back with its own raft_io and fires libraft's completed requests
- *     through its `data`. We set it to libraft's object in init() and to NULL when the guard fails,
- *     which also silences raft_uv.
+ *   - `data`: raft_uv calls back with its own raft_io, and completes libraft's requests through its
+ *     `data`. init() sets it to libraft's object. A failure sets it to NULL, which also silences
+ *     raft_uv.
  *   - `capacity`: libraft reads it right after it has asked for the time (legacyHandleEvent), so
  *     time() copies it.
- *   - `errmsg`: copied where an error is passed on.
+ *   - `errmsg`: copied whenever an error is passed on.
  *
- * Every request of libraft that the backend completes later has a wrapper of ours in a list. After
- * a failure the backend's completions are parked there and libraft hears nothing of them; only
- * close() cancels them, which happens in a simulation alone.
+ * The guard wraps every request that the backend completes later, and keeps the wrappers in lists.
+ * After a failure, completions are parked there and not passed to libraft. Only close() cancels
+ * them, and only a simulation closes a failed guard.
  *
- * Here are start and end, failure, turns and the watchdog. Term, vote and entries are written in
- * guard_log.c, snapshots written and read in guard_snapshots.c; messages go out in guard_send.c and
- * come in in guard_receive.c; membership and a lost leader are in guard_election.c. */
+ * guard_log.c writes the term, the vote and entries; guard_snapshots.c writes and reads snapshots;
+ * guard_send.c and guard_receive.c filter messages; guard_election.c handles membership and
+ * failover. */
 #include "raft/guard/guard_internal.h"
 
 #include <stdio.h>
@@ -28,7 +28,9 @@
 #include "fsm/base/units.h"
 #include "raft/guard/status_map.h"
 
-#define WATCH_STEP_NS_MAX 200000000u /* a longer pause between two looks was a stall of ours */
+/* The most time that one call of guard_watch() counts against the disk. A longer gap between calls
+ * means that this process stalled. */
+#define WATCH_STEP_NS_MAX 200000000u
 
 void *guard_alloc(size_t len)
 {
@@ -52,7 +54,7 @@ void guard_fail(struct guard *guard, enum status status, const char *detail)
                             detail != NULL ? detail : status_text(status));
 }
 
-/* A call or completion of the backend ended with `code`. */
+/* The message names `what` failed, and includes libraft's and the backend's error strings. */
 void guard_fail_io(struct guard *guard, int code, const char *what)
 {
     char detail[RAFT_ERRMSG_BUF_SIZE + 128];
@@ -64,7 +66,8 @@ void guard_fail_io(struct guard *guard, int code, const char *what)
 
 /* --- start and end ---------------------------------------------------------------------------- */
 
-/* Pass an error of the backend on, with its text. */
+/* Returns the backend's result `code`. On an error, also copies the backend's error message to
+ * where libraft reads it. */
 static int guard_pass(struct guard *guard, int code)
 {
     if (code != 0) {
@@ -101,7 +104,8 @@ static int guard_io_load(struct raft_io *io, raft_term *term, raft_id *voted_for
     return 0;
 }
 
-/* The backend's timer; it knows its own raft_io only, and `data` leads to libraft and to us. */
+/* The callback of the backend's timer. It gets only the backend's raft_io, whose `data` leads to
+ * libraft and from there to the guard. */
 static void on_backend_tick(struct raft_io *backend)
 {
     struct raft *raft = backend->data;
@@ -110,7 +114,8 @@ static void on_backend_tick(struct raft_io *backend)
     }
 }
 
-/* A backend that receives messages by itself: none of ours does. */
+/* The receive callback for a backend with its own network transport. None of Tenure's backends has
+ * one. */
 static void on_backend_recv(struct raft_io *backend, struct raft_message *message)
 {
     struct raft *raft = backend->data;
@@ -125,7 +130,8 @@ static int guard_io_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb ti
                           raft_io_recv_cb recv)
 {
     struct guard *guard = guard_of(io);
-    unsigned period_ms = guard->options.owner_ticks ? 0 : msecs; /* 0: not again */
+    /* 0: the timer does not repeat */
+    unsigned period_ms = guard->options.owner_ticks ? 0 : msecs;
     int code = guard->backend->start(guard->backend, period_ms, on_backend_tick, on_backend_recv);
     if (code != 0) {
         return guard_pass(guard, code);
@@ -160,7 +166,8 @@ static int guard_io_random(struct raft_io *io, int min, int max)
     return guard->backend->random(guard->backend, min, max);
 }
 
-/* What the backend completed after the failure, and libraft has not heard of. */
+/* Completes the parked appends and snapshot writes with RAFT_CANCELED. The guard withheld them from
+ * libraft after it failed. */
 static void guard_cancel_parked(struct guard *guard)
 {
     struct list *link;
@@ -180,8 +187,8 @@ static void guard_cancel_parked(struct guard *guard)
     }
 }
 
-/* The backend has completed everything of its own; a snapshot that was being read has led to a send
- * that is still with us. */
+/* Finishes the close after the backend has completed all its requests. A snapshot read that
+ * completed meanwhile may have queued a send, which is cancelled here. */
 static void on_backend_closed(struct raft_io *backend)
 {
     struct raft *raft = backend->data;
@@ -196,7 +203,7 @@ static void guard_io_close(struct raft_io *io, raft_io_close_cb cb)
     struct guard *guard = guard_of(io);
     guard->closing = true;
     guard->close_cb = cb;
-    guard->backend->data = io->data; /* a failed guard had cut it */
+    guard->backend->data = io->data; /* guard_fail() may have cleared it */
     struct list *link;
     while ((link = list_pop(&guard->gets)) != NULL) {
         guard_get_answer_empty(guard, CONTAINER_OF(link, struct guard_get, link));
@@ -227,7 +234,9 @@ void guard_end_turn(struct guard *guard)
     if (guard->failed || guard->closing) {
         return;
     }
-    (void)guard_durable_index(guard); /* between steps; inside one it could count too much */
+    /* Update the durable index here, between libraft's steps; inside a step it could come out too
+     * high. */
+    (void)guard_durable_index(guard);
     guard_flush_sends(guard, 0);
     guard_serve_gets(guard);
     guard_serve_puts(guard);
@@ -254,7 +263,7 @@ void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write)
     guard_fail(guard, STATUS_IO, detail);
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- life cycle ------------------------------------------------------------------------------- */
 
 void guard_options_init(struct guard_options *options)
 {

@@ -1,67 +1,25 @@
-/* Our raft_io in front of the disk's raft_io: what stands between libraft and the world.
+/* The guard: a raft_io that sits between libraft and both the disk backend and the network.
  *
  * libraft 0.22.1 has defects that crash a node, corrupt its heap or make replicas diverge, and its
- * error returns are dropped by its own callbacks. All of libraft's input and output passes through
- * here, so that they can be cured in one place, each by a few lines that a test proves needed:
+ * own callbacks drop its error returns. All of libraft's input and output passes through the guard,
+ * so the workarounds are in one place. Each takes a few lines, and a test shows that it is needed.
+ * enum guard_workaround lists them, under the names that docs/libraft.md uses.
  *
- *   L1  the commit index may go back                 receive: leader_commit is raised to ours
- *   L2  a configuration that is not the first new
- *       entry of a message is filed at a wrong index receive: the message is cut before each
- *   L3  InstallSnapshot while a snapshot is taken    receive: dropped
- *   L4  InstallSnapshot is sent again and again      receive: dropped while one is installed,
- *                                                    and no rejection counts while one is sent;
- *                                                    send: one per peer, with pauses
- *   L5  a snapshot newer than announced is sent with
- *       the announced term                           send: the term of what was loaded
- *   L6  the retry of a failed write starts the wrong
- *       timer                                        watchdog; the disk retries later than it
- *   L7  an append or snapshot that failed leaves
- *       libraft misnumbered or stuck                 never told: the guard fails
- *   L8  a refused raft_assign leaves its request
- *       behind                                       guard_assign() takes it back
- *   L10 a late rejection puts a follower's next
- *       index below what it has; libraft then sends
- *       it no entry for ever                         receive: dropped, or its hint raised
- *   stale  what comes from an older term is
- *       answered with bytes of the stack, which may
- *       say that entries are safe that are not       send: nothing is claimed
- *   between  a snapshot taken between two
- *       configurations that one step applies has
- *       the older: whoever installs it believes it  put: refused, libraft takes another at once
- *   votes  a new voter that has not heard of its
- *       promotion refuses to vote, and without its
- *       vote nobody can tell it: no leader for ever  receive: it votes like a voter
- *   terms  a voter that is alone leads again in
- *       the term in which it led before it
- *       died: what it had sent and not written is
- *       followed by something else in its place     guard_lead(): it leads in a new term
- *   removed  who is no voter any more and has not heard
- *       of it may still have its leader's word that
- *       it may disturb one: a living leader falls    receive: dropped
- *   results  a late answer to a pre-vote is taken
- *       for a real one, by a flag in a union that
- *       holds something else: a living leader falls  receive: for candidates only
- *   repeats  who has not answered for a tick is sent
- *       all that is under way again with each
- *       entry that is proposed                       send: what it was sent is left out
- *   regression  a follower that has lost entries
- *       is counted as having them, and is never
- *       sent them again                              receive: the leader forgets its progress
+ * Fail-stop. When writing the term, the vote, entries or a snapshot fails, when truncating fails,
+ * and when the disk hangs, the guard *fails*: it calls on_fatal once, and then neither calls
+ * libraft nor sends anything. The failing call itself returns success to libraft, because an error
+ * would make libraft free memory twice (L9); nothing that libraft believes afterwards leaves the
+ * node. The owner of a failed guard must not call libraft again, not even raft_close(): an embedded
+ * node keeps the memory, and a daemon exits.
  *
- * Fail-stop. On an error of term, vote, append, truncate or snapshot, and when the disk hangs, the
- * guard *fails*: it calls on_fatal once and from then on neither calls libraft nor lets anything
- * out. Inside the very call it answers libraft "fine", because an error return would make libraft
- * free memory twice (L9); nothing that libraft believes then leaves the node. Whoever owns a failed
- * guard must not call libraft any more, not even raft_close(): an embedded node keeps the memory,
- * a daemon ends.
+ * The owner's fsm may give libraft a snapshot whose only buffer is NULL, and fill the buffer in
+ * later. The guard passes the snapshot to the backend at the end of the turn in which it was
+ * filled.
  *
- * The owner's fsm may give libraft a snapshot whose one buffer is NULL, and fill that in later. It
- * goes to the backend at the end of the turn in which it was.
- *
- * Rules for the owner: one thread; libraft and the guard are entered from outside libraft only
- * (never from fsm callbacks, on_send or on_fatal); raft_init() gets guard_io(); the owner of a
- * simulated backend fires libraft's completed requests after each event, raft_uv does it itself.
- * Time is what the backend's raft_io says, except for guard_watch(). */
+ * Rules for the owner: use one thread. Call libraft and the guard only from outside libraft, never
+ * from fsm callbacks, on_send or on_fatal. Pass guard_io() to raft_init(). With a simulated
+ * backend, run the callbacks of libraft's completed requests after each event; raft_uv does that
+ * itself. Time comes from the backend's raft_io, except in guard_watch(). */
 #ifndef RAFT_GUARD_GUARD_H_
 #define RAFT_GUARD_GUARD_H_
 
@@ -75,180 +33,256 @@
 
 _Static_assert(RAFT_VERSION_NUMBER == 2201, "the cures were written and tested for libraft 0.22.1");
 
-/* The cures, as bits. All of them, always; tests take one away to show what it is for. */
+/* One bit for each workaround of a libraft defect (docs/libraft.md). The product enables all of
+ * them; a test clears one to show the defect. */
 enum guard_workaround {
+    /* An old message can lower libraft's commit index. The guard prevents that by setting the
+     * received leader_commit to our own commit index. */
     GUARD_WORKAROUND_L1 = 1 << 0,
+    /* libraft records a configuration at the wrong index unless it is a message's first new entry.
+     * The guard splits a received message before each configuration. */
     GUARD_WORKAROUND_L2 = 1 << 1,
+    /* libraft crashes on an InstallSnapshot that arrives while it takes a snapshot. The guard drops
+     * the message. */
     GUARD_WORKAROUND_L3 = 1 << 2,
+    /* libraft sends InstallSnapshot again and again. The guard sends one per peer at a time, with
+     * pauses, ignores the peer's rejections meanwhile, and drops one that arrives during an
+     * install. */
     GUARD_WORKAROUND_L4 = 1 << 3,
+    /* libraft sends a snapshot that is newer than it expected with the older snapshot's term. The
+     * guard substitutes the term of the snapshot that was loaded. */
     GUARD_WORKAROUND_L5 = 1 << 4,
+    /* libraft's retry of a failed write starts the wrong timer and crashes. The disk module delays
+     * the retry, so that the guard's watchdog stops the node first. */
     GUARD_WORKAROUND_L6 = 1 << 5,
+    /* A failed append or snapshot leaves libraft misnumbered or stuck. The guard stops the node
+     * instead of reporting the error to libraft. */
     GUARD_WORKAROUND_L7 = 1 << 6,
+    /* A refused raft_assign() leaves its request registered. guard_assign() unregisters it. */
     GUARD_WORKAROUND_L8 = 1 << 7,
+    /* A new voter that has not learned of its promotion refuses to vote, and if its vote is needed
+     * no leader is ever elected. The guard lets every member vote. */
     GUARD_WORKAROUND_VOTES = 1 << 8,
+    /* libraft can take a late pre-vote result for a real one, which deposes a healthy leader. The
+     * guard delivers vote results only to a candidate. */
     GUARD_WORKAROUND_RESULTS = 1 << 9,
+    /* When one step applies two configurations, libraft may take a snapshot that covers both but
+     * holds the older one. The guard refuses to store it, and libraft takes another. */
     GUARD_WORKAROUND_BETWEEN = 1 << 10,
+    /* A late rejection can put a follower's next index below what it has, after which libraft sends
+     * it no entries. The guard drops the rejection or raises its hint. */
     GUARD_WORKAROUND_L10 = 1 << 11,
+    /* libraft answers a message of an older term with uninitialised bytes, which may read as an
+     * acknowledgement. The guard clears them. */
     GUARD_WORKAROUND_STALE = 1 << 12,
+    /* After a restart a sole voter leads in its old term again, so an entry that it sent but never
+     * wrote can be replaced by another of the same index and term. guard_lead() starts a new
+     * term. */
     GUARD_WORKAROUND_TERMS = 1 << 13,
+    /* libraft refuses a pre-vote of an old term without revealing its own term, so the candidate
+     * never catches up. The guard puts the voter's term into the refusal. */
     GUARD_WORKAROUND_HIDDEN = 1 << 14,
+    /* A former voter that does not know of its demotion can depose a healthy leader with the vote
+     * request of an earlier leadership transfer. The guard drops the request. */
     GUARD_WORKAROUND_REMOVED = 1 << 15,
+    /* With each proposal, libraft resends all entries in flight to a follower that was silent for a
+     * tick. The guard omits those that were already sent. */
     GUARD_WORKAROUND_REPEATS = 1 << 16,
+    /* libraft counts a follower that has lost entries as having them, and never resends them. The
+     * guard resets the leader's progress for that follower. */
     GUARD_WORKAROUND_REGRESSION = 1 << 17,
     GUARD_WORKAROUNDS_ALL = (1 << 18) - 1,
 };
 
-#define GUARD_DISK_STALL_NS_MAX 2000000000ull /* a write that hangs longer ends the node */
-#define GUARD_SNAPSHOT_PAUSE_MS 1000u         /* between two snapshots to one peer */
-#define GUARD_CAMPAIGN_STEP_NS  20000000ull   /* between two voters that stand for election */
-#define GUARD_RELUCTANT_ROUNDS  4u            /* elections that others may win first */
-#define GUARD_SILENT_TICKS      10u           /* who is silent for so long is sent entries again */
+/* By default the node stops if one disk write takes longer than this. */
+#define GUARD_DISK_STALL_NS_MAX 2000000000ull
+/* The default pause between two snapshots sent to the same peer. */
+#define GUARD_SNAPSHOT_PAUSE_MS 1000u
+/* After the leader is lost, voters campaign in the order of their ids, this far apart. */
+#define GUARD_CAMPAIGN_STEP_NS 20000000ull
+/* How many election timeouts a reluctant node lets pass, so that another node can win, before it
+ * campaigns itself. */
+#define GUARD_RELUCTANT_ROUNDS 4u
+/* A follower that has not answered for this many ticks is sent its unacknowledged entries again. */
+#define GUARD_SILENT_TICKS 10u
 
 struct guard_options {
-    /* Libraft wants `message` sent to the peer message->server_id. Called inside libraft; copy
-     * what is needed. What can't be sent is dropped, libraft will ask again. Of an InstallSnapshot
-     * the owner must say guard_snapshot_done() when it was sent or given up. */
+    /* Sends `message` to the peer message->server_id. It is called inside libraft and must copy
+     * what it needs. It may drop a message, since libraft will send again. For an InstallSnapshot,
+     * the owner must call guard_snapshot_done() when the transfer has completed or was
+     * abandoned. */
     void (*on_send)(void *ctx, const struct raft_message *message);
-    /* The node must stop: see above. Called once, possibly inside libraft, which must not be
-     * called from here or later. `detail` is one line, valid during the call. */
+    /* Called once when the guard fails and the node must stop, possibly inside libraft. Libraft
+     * must not be called from the callback or afterwards. `detail` is one line, valid during the
+     * call. */
     void (*on_fatal)(void *ctx, enum status status, const char *detail);
-    /* This leader's follower had acknowledged the log up to `had`, and now it ends at `has` or
-     * before. Not called inside libraft. May be NULL. */
+    /* Called on the leader when a follower has lost entries: `peer` had acknowledged the log up to
+     * `had`, but its log now ends at `has` or earlier. It is not called inside libraft. May be
+     * NULL. */
     void (*on_regression)(void *ctx, raft_id peer, raft_index had, raft_index has);
-    /* From guard_fail_contradicted(), before on_fatal. May be NULL. */
+    /* Called before on_fatal when the node stops because the leader's log contradicts entries that
+     * are committed here. May be NULL. */
     void (*on_contradicted)(void *ctx);
     void *ctx;
-    /* An earlier process knew the log on this disk as committed up to here. */
+    /* The index up to which this node's log was known to be committed before the restart. */
     raft_index committed_index;
-    /* The owner calls guard_tick() by itself; else the backend's timer does. */
+    /* If true, the owner calls guard_tick(); otherwise the backend's timer does. */
     bool owner_ticks;
     uint64_t disk_stall_ns_max;
     unsigned snapshot_pause_ms;
-    unsigned workarounds; /* for tests only; everybody else leaves GUARD_WORKAROUNDS_ALL */
+    /* The enabled bits of enum guard_workaround. Only tests change it from
+     * GUARD_WORKAROUNDS_ALL. */
+    unsigned workarounds;
 };
 
-/* What passed through, for metrics and tests. */
+/* Counts how often the guard intervened, for metrics and tests. */
 struct guard_stats {
-    uint64_t commits_held;      /* L1 */
-    uint64_t messages_split;    /* L2: messages that were cut */
-    uint64_t snapshots_refused; /* L3, L4: received and dropped */
-    uint64_t snapshots_spared;  /* L4: not sent */
-    uint64_t terms_corrected;   /* L5 */
-    uint64_t snapshots_delayed; /* taken between two configurations, and again */
-    uint64_t snapshots_unread;  /* our own snapshot could not be read for a peer */
-    uint64_t rejections_late;   /* L10 */
-    uint64_t results_dropped;   /* answers to a campaign that was over */
-    uint64_t votes_opened;      /* requests for a vote that libraft would have refused unread */
-    uint64_t votes_ignored;     /* requests of those who are no voters any more */
-    uint64_t terms_sent;        /* to who asked for a vote in an older term */
-    uint64_t commits_notified;  /* turns in which followers were told of a commit at once */
+    /* Received messages that were corrected so as not to lower the commit index (L1). */
+    uint64_t commits_held;
+    /* Received AppendEntries that were split before a configuration entry (L2). */
+    uint64_t messages_split;
+    /* Received snapshots that were dropped while one was being taken or installed (L3, L4). */
+    uint64_t snapshots_refused;
+    /* Snapshots that were not sent because the peer was just being sent one, or had just been
+     * (L4). */
+    uint64_t snapshots_spared;
+    uint64_t terms_corrected; /* Outgoing snapshots whose last term was corrected (L5). */
+    /* Snapshots that were not stored because they held an outdated configuration; libraft takes
+     * them again. */
+    uint64_t snapshots_delayed;
+    /* Times that libraft wanted to send a snapshot and was given an empty one, as after a failed
+     * read. */
+    uint64_t snapshots_unread;
+    /* Late AppendEntries rejections that were dropped or corrected (L10). */
+    uint64_t rejections_late;
+    /* Vote results that were dropped because this node was no longer a candidate. */
+    uint64_t results_dropped;
+    /* Vote requests that this node considered although it does not know itself as a voter. */
+    uint64_t votes_opened;
+    /* Vote requests that were dropped because the sender is not a voter and has a shorter log. */
+    uint64_t votes_ignored;
+    /* Pre-vote refusals into which the guard put this node's higher term. */
+    uint64_t terms_sent;
+    /* Turns in which the leader sent followers an empty AppendEntries to announce a commit. */
+    uint64_t commits_notified;
 };
 
 struct guard;
 
-/* Everything but the callbacks. */
+/* Sets `options` to the defaults. The caller must still set the callbacks. */
 void guard_options_init(struct guard_options *options);
 
-/* Borrows `backend`, whose functions it calls and whose `data` it sets. CHECKs for memory. */
+/* Creates a guard in front of `backend`. The guard borrows the backend, calls its functions and
+ * sets its `data`. Aborts if memory runs out. */
 struct guard *guard_create(struct raft_io *backend, const struct guard_options *options);
 
-/* After raft_close()'s callback, or when raft_init() failed. Never of a failed guard. */
+/* Frees the guard, after raft_close() has called back or raft_init() has failed. A guard that
+ * failed while running must not be destroyed. */
 void guard_destroy(struct guard *guard);
 
-/* What raft_init() gets. Valid until guard_destroy(). */
+/* Returns the raft_io to pass to raft_init(). It is valid until guard_destroy(). */
 struct raft_io *guard_io(struct guard *guard);
 
 bool guard_failed(const struct guard *guard);
 const struct guard_stats *guard_stats(const struct guard *guard);
 
-/* Stop the node for a reason that the owner saw: restore or apply failed, an unexpected error of
- * raft_apply(), the disk said so. on_fatal is called unless the guard failed before. `detail` may
- * be NULL. */
+/* Stops the node for an error that the owner detected, such as a failed restore or apply, an
+ * unexpected error from raft_apply(), or a disk failure. Calls on_fatal unless the guard has
+ * already failed. `detail` may be NULL. */
 void guard_fail(struct guard *guard, enum status status, const char *detail);
 
-/* guard_fail() with STATUS_CORRUPT: a leader's log lacks entries that are committed here. */
+/* Stops the node with STATUS_CORRUPT because a leader's log lacks entries that are committed
+ * here. */
 void guard_fail_contradicted(struct guard *guard);
 
-/* A message from the network. Takes its content (entries and their batch, snapshot data and
- * configuration, all from raft_malloc), whatever becomes of it; server_id and server_address are
- * borrowed. False when it was dropped. */
+/* Passes a message from the network to libraft. Returns false if the guard dropped it. Either way
+ * the guard takes ownership of its content (entries and their batch, or snapshot data and
+ * configuration, all from raft_malloc). server_address is only borrowed. */
 bool guard_receive(struct guard *guard, struct raft_message *message);
 
-/* Free the content of a message that guard_receive() will not get. */
+/* Frees the content of a received message that will not be passed to guard_receive(). */
 void guard_message_clear(struct raft_message *message);
 
-/* The InstallSnapshot to this peer was sent, or given up. */
+/* Notifies the guard that the snapshot transfer to `peer` has completed or was abandoned. After a
+ * pause the peer may be sent another. */
 void guard_snapshot_done(struct guard *guard, raft_id peer);
 
-/* Inside on_send of an InstallSnapshot: its data is the owner's from now on, to be freed with
- * raft_free. Copying it would stall the loop. */
+/* Takes ownership of the data of the InstallSnapshot being sent, since copying it would stall the
+ * loop. Call it only inside on_send, and free the data with raft_free(). */
 void guard_keep_snapshot_data(struct guard *guard);
 
-/* At the end of each loop turn, after the turn's proposals: completes sends towards libraft and
- * asks the backend for the next snapshot that is wanted. */
+/* Completes libraft's send requests, and starts any snapshot read or write that is waiting. Call it
+ * at the end of each loop turn, after the turn's proposals. */
 void guard_end_turn(struct guard *guard);
 
-/* At the end of a turn, before guard_end_turn(): if this leader's commit index has advanced and
- * no entry carried it to everybody, followers get an empty AppendEntries now instead of at the next
- * tick. True if so. */
+/* If this leader's commit index has advanced, sends an empty AppendEntries to each follower that
+ * does not know yet, instead of waiting for the next tick. Returns true if it sent any. Call it at
+ * the end of a turn, before guard_end_turn(). */
 bool guard_notify_commit(struct guard *guard);
 
-/* This node leads since a moment ago: to be called before it proposes anything. */
+/* Call this when the node has become leader, before it proposes anything. If it is the only voter,
+ * the guard moves it to a new term. */
 void guard_lead(struct guard *guard);
 
 /* Run libraft's tick now, as its timer would. */
 void guard_tick(struct guard *guard);
 
-/* Disk watchdog, at every tick. `oldest_write` tells the oldest write that was handed to the disk
- * and has not come back, by a number that is never used again; 0 for none. The guard fails when one
- * write stays the oldest for disk_stall_ns_max. Only time in which this function was called
- * regularly counts, so a stopped process is no hanging disk. */
+/* The disk watchdog; call it at every tick. `oldest_write` identifies the oldest unfinished disk
+ * write by a number that is never reused, or is 0 if there is none. The guard fails if the same
+ * write stays the oldest for disk_stall_ns_max. Only time with regular calls counts, so a paused
+ * process is not mistaken for a hung disk. */
 void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write);
 
-/* Entries that libraft handed over and the disk has not persisted yet. */
+/* Returns how many entries libraft has appended that are not on disk yet. */
 size_t guard_pending_entries(const struct guard *guard);
-size_t guard_pending_len(const struct guard *guard); /* their bytes */
+/* Returns the size in bytes of the appended entries that are not on disk yet. */
+size_t guard_pending_len(const struct guard *guard);
 
-/* The highest index that is on this node's disk and committed: never goes back and never lies in
- * a part of the log that may be truncated. */
+/* Returns the highest index that is both committed and on this node's disk. It never decreases, and
+ * is never in a part of the log that may be truncated. */
 raft_index guard_durable_index(struct guard *guard);
 
-/* The highest index that this node knows as committed, also from before its start. */
+/* Returns the highest index that this node knows to be committed, including what it knew before its
+ * restart. */
 raft_index guard_committed_index(const struct guard *guard);
 
-/* Of the entry at `index`: its term, and its fingerprint (log_history.h). 0: not known. */
+/* These return the term and the fingerprint (log_history.h) of the entry at `index`, or 0 if it is
+ * not known. */
 raft_term guard_entry_term(const struct guard *guard, raft_index index);
 uint32_t guard_fingerprint(const struct guard *guard, raft_index index);
 
-/* raft_assign() with L8's cure: on failure `request` is forgotten and may be freed. */
+/* Calls raft_assign() and returns its code. Unlike libraft alone, it unregisters `request` on
+ * failure (L8), so the caller may free it. */
 NODISCARD int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, int role,
                            raft_change_cb cb);
 
-/* The link to `peer` broke or fell silent. If that is the leader this node follows, the hint is
- * forgotten at once, so that others' pre-votes are granted. True if it is a voter: then the owner
- * calls guard_campaign() after *out_delay_ns. False (nothing to do) in every other case, so also
- * for the second link that breaks before a new leader is known. */
+/* Notifies the guard that the link to `peer` broke or went silent. If `peer` is this node's leader,
+ * the node forgets it at once, so that it grants other nodes' pre-votes. Returns true if, in
+ * addition, this node is a voter; the owner then calls guard_campaign() after *out_delay_ns.
+ * Returns false in all other cases, including a second broken link before a new leader is known. */
 bool guard_leader_link_lost(struct guard *guard, raft_id peer, uint64_t *out_delay_ns);
 
-/* What was on its way to `peer` is lost, with the link that carried it. */
+/* Notifies the guard that the link to `peer` broke, so entries already sent may be lost and must
+ * not be omitted as repeats. */
 void guard_link_lost(struct guard *guard, raft_id peer);
 
-/* Stand for election now (pre-vote first), if still a voting follower without a leader; ask again,
- * if still in the pre-vote, which raises no term. */
+/* Starts an election now, beginning with a pre-vote, if this node is a voting follower without a
+ * leader. If it is already in a pre-vote, it repeats the requests, which raises no term. */
 void guard_campaign(struct guard *guard);
 
-/* Whether guard_campaign() would do so. */
+/* Returns true if guard_campaign() would start or repeat a pre-vote now. */
 bool guard_campaign_open(const struct guard *guard);
 
-/* A reluctant node lets others lead: it does not stand for election when it could, nor when its
- * leader asks it to, until its timer has run out GUARD_RELUCTANT_ROUNDS times with no leader in
- * sight. It votes like everybody. */
+/* Sets whether this node is reluctant to lead. A reluctant node ignores leadership transfers, and
+ * does not campaign until its election timer has expired GUARD_RELUCTANT_ROUNDS times without a
+ * leader. It still votes normally. */
 void guard_set_reluctant(struct guard *guard, bool reluctant);
 
-/* Of the last entry that is on disk here; 0: there is none. */
+/* Returns the term of the last entry on this node's disk, or 0 if there is none. */
 raft_term guard_log_term(const struct guard *guard);
 
-/* Whether who has a log that ends with this entry may vote for this node. */
+/* Returns true if this node's stored log is at least as up to date as a log that ends at `term` and
+ * `index`, so that a node with that log may vote for this one. */
 bool guard_log_reaches(const struct guard *guard, raft_term term, raft_index index);
 
 #endif

@@ -1,5 +1,5 @@
-/* The guard, membership and fail-over: L8, a new term for who leads without an election, voters
- * that stand one after the other when their leader is gone, and one that would rather not. */
+/* The guard's part in membership and failover: the workaround for raft_assign() (L8), a new term
+ * for a sole voter, staggered campaigns after the leader is lost, and reluctant nodes. */
 #include "raft/guard/guard_internal.h"
 
 int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, int role,
@@ -17,9 +17,11 @@ int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, i
     return code;
 }
 
-/* Standbys may have an entry of this term that was sent before it was on the leader's own disk. Had
- * another one its place and its term, they would keep theirs, and differ for ever. The vote goes
- * along: somebody whom this voter was just making one could ask for it in that very term. */
+/* A sole voter leads without an election, and thus in its old term. Standbys may hold an entry of
+ * that term that was sent before it reached the leader's own disk. If the leader wrote another
+ * entry with the same index and term, they would keep theirs and diverge permanently. The leader
+ * also votes for itself in the new term, because a node that it was just promoting could ask for
+ * that vote. */
 void guard_lead(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);
@@ -40,7 +42,7 @@ void guard_lead(struct guard *guard)
     raft->voted_for = raft->id;
 }
 
-/* This node as it knows itself in its configuration: a voter? */
+/* Returns true if this node is a voter in the latest configuration that it knows. */
 static bool guard_votes(const struct raft *raft)
 {
     const struct raft_server *self = guard_self(raft);
@@ -56,7 +58,8 @@ bool guard_leader_link_lost(struct guard *guard, raft_id peer, uint64_t *out_del
     }
     raft->follower_state.current_leader.id = 0;
     if (!guard_votes(raft)) {
-        return false; /* it forgets too: its vote may be asked for all the same */
+        /* A non-voter forgets the leader too, since its vote may still be requested. */
+        return false;
     }
     uint64_t rank = 0;
     for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
@@ -69,7 +72,8 @@ bool guard_leader_link_lost(struct guard *guard, raft_id peer, uint64_t *out_del
     return true;
 }
 
-/* How long libraft waits for a leader, or for votes. */
+/* Returns libraft's current randomized election timeout in milliseconds, for a follower or a
+ * candidate. */
 static unsigned guard_election_timeout(const struct raft *raft)
 {
     return raft->state == RAFT_FOLLOWER ? raft->follower_state.randomized_election_timeout
@@ -119,8 +123,8 @@ void guard_set_reluctant(struct guard *guard, bool reluctant)
     guard->rounds_missed = 0;
 }
 
-/* The timer begins anew instead of running out. Whoever it would have made a candidate forgets its
- * leader by that, and so does this node: others may need its vote. */
+/* Restarts the election timer instead of letting it expire. An expired timer would also make a
+ * follower forget its leader, so this does the same: other nodes may need this node's vote. */
 void guard_put_off_election(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);

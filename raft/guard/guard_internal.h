@@ -1,4 +1,4 @@
-/* What the files of the guard share. */
+/* The structs and functions that the guard's source files share. */
 #ifndef RAFT_GUARD_GUARD_INTERNAL_H_
 #define RAFT_GUARD_GUARD_INTERNAL_H_
 
@@ -6,54 +6,68 @@
 #include "raft/guard/guard.h"
 #include "raft/guard/log_history.h"
 
-#define GUARD_PEERS_MAX 128u /* twice the members that a cluster may have */
+/* How many peers the guard tracks: twice the most members that a cluster may have. */
+#define GUARD_PEERS_MAX 128u
 
-/* An append on its way to the disk. */
+/* Wraps one of libraft's append requests while the backend writes the entries. */
 struct guard_append {
     struct list link;
-    struct raft_io_append inner; /* what the backend sees */
+    /* The request that the guard passes to the backend; `outer` is libraft's. */
+    struct raft_io_append inner;
     struct raft_io_append *outer;
     struct guard *guard;
-    raft_index last_index; /* of its entries; lowered when they are truncated meanwhile */
+    /* The index of the last entry of this append. It is lowered if the log is truncated
+     * meanwhile. */
+    raft_index last_index;
     unsigned count;
     size_t len;
-    bool parked; /* came back after the guard failed */
+    /* True if the guard has failed and withholds this append's completion from libraft. */
+    bool parked;
 };
 
-/* A snapshot on its way to the disk. */
+/* Wraps one of libraft's requests to store a snapshot. */
 struct guard_put {
     struct list link;
     struct raft_io_snapshot_put inner;
     struct raft_io_snapshot_put *outer;
     struct guard *guard;
-    raft_index install_index; /* of a snapshot that replaces the log; 0: one of our own state */
-    const struct raft_snapshot *snapshot; /* libraft's */
+    /* The index of a received snapshot, which replaces the log; 0 for a snapshot of this node's own
+     * state. */
+    raft_index install_index;
+    const struct raft_snapshot *snapshot; /* The snapshot to store, borrowed from libraft. */
     unsigned trailing;
-    bool held; /* parked until the owner has encoded it */
+    bool held; /* True while the write waits for the owner to finish encoding the snapshot. */
     bool parked;
 };
 
-/* A snapshot on its way from the disk to a peer. */
+/* Wraps one of libraft's requests to read the stored snapshot, which it wants to send to a peer. */
 struct guard_get {
     struct list link;
     struct raft_io_snapshot_get inner;
     struct raft_io_snapshot_get *outer;
     struct guard *guard;
-    raft_index wanted_index; /* of the snapshot that libraft believes to send */
+    /* The index of the snapshot that libraft expects to read. The stored one may be newer by
+     * then. */
+    raft_index wanted_index;
 };
 
 struct guard_peer {
-    raft_id id; /* 0: free */
+    raft_id id; /* The peer's node id; 0 if the slot is free. */
     bool snapshot_in_flight;
     raft_time snapshot_not_before;
-    raft_index snapshot_index; /* that libraft believes to have sent it last; 0: not known */
-    /* The last AppendEntries sent to it, as one that has nothing to add: without its entries, and
-     * what was the last of them is what it follows. */
+    /* The index of the snapshot that libraft believes it last sent to this peer; 0 if unknown. */
+    raft_index snapshot_index;
+    /* The last AppendEntries sent to this peer, turned into an empty follow-up: it has no entries,
+     * and prev_log_index and prev_log_term name the last entry sent. */
     struct raft_append_entries sent;
-    uint64_t repeat_tick;      /* from this tick on it may get again what it was sent */
-    raft_index repeated_index; /* it had been sent so much when it last got some again */
-    bool link_new;             /* it has acknowledged nothing since its link was lost */
-    uint64_t suspected_tick;   /* from then on a log that ends too early is believed; 0: none */
+    /* From this tick on, entries that the peer was already sent may be sent again. */
+    uint64_t repeat_tick;
+    /* The last index that the peer had been sent when entries were last resent to it. */
+    raft_index repeated_index;
+    bool link_new; /* True if the peer has acknowledged nothing since its link last broke. */
+    /* From this tick on, a rejection below the peer's match index counts as lost entries rather
+     * than as a late message; 0 if there was no such rejection. */
+    uint64_t suspected_tick;
 };
 
 struct guard {
@@ -63,43 +77,49 @@ struct guard {
     struct guard_stats stats;
     bool failed;
     bool closing;
-    raft_io_tick_cb tick; /* NULL until libraft has started */
+    raft_io_tick_cb tick; /* libraft's tick callback; NULL until libraft has started. */
     raft_io_recv_cb recv;
     raft_io_close_cb close_cb;
 
-    struct raft_io_send **sends; /* done, libraft to be told at the end of the turn */
+    /* Send requests that were handled. Their callbacks run at the end of the turn. */
+    struct raft_io_send **sends;
     size_t send_count;
     size_t send_cap;
 
-    struct list appends; /* in order of submission */
+    struct list appends; /* Unfinished appends (struct guard_append), in order of submission. */
     size_t pending_entries;
     size_t pending_len;
-    raft_index next_index;      /* of the next entry to be appended */
-    raft_index persisted_index; /* on disk without a gap */
+    raft_index next_index;      /* The index that the next appended entry will get. */
+    raft_index persisted_index; /* The log is on disk, without a gap, up to this index. */
     raft_index durable_index;
     struct log_history *history; /* owned */
 
     struct list puts;
-    struct raft_buffer *sent_data; /* during on_send of a snapshot: libraft's, which it frees */
-    struct list gets;              /* not handed to the backend yet */
+    /* While on_send handles a snapshot, points to the data buffer that libraft will free; otherwise
+     * NULL. */
+    struct raft_buffer *sent_data;
+    /* Snapshot reads (struct guard_get) that were not passed to the backend yet. */
+    struct list gets;
     size_t get_count;
     struct guard_get *get_running;
-    bool get_parked; /* get_running came back after the guard failed */
+    bool get_parked; /* True if the read in get_running completed after the guard failed. */
     raft_time get_not_before;
 
-    uint64_t ticks; /* of libraft, since the start */
+    uint64_t ticks; /* How many of libraft's ticks have run since the start. */
 
-    /* While libraft handles a message of an older term. */
+    /* True while libraft handles a message of an older term. */
     bool stale;
 
-    /* While libraft handles a message that only moves the commit index. */
+    /* True while libraft handles an AppendEntries that only advances the commit index. */
     bool commit_notice;
-    raft_time answered_ms; /* when the last AppendEntries result left */
+    raft_time answered_ms; /* When this node last sent an AppendEntries result. */
 
-    /* While libraft handles a rejection: what it sends then was asked for. */
+    /* True while libraft handles a follower's rejection. Entries that it sends then are needed, and
+     * are not omitted as repeats. */
     bool rejected;
 
-    /* While libraft turns a loaded snapshot into a message. */
+    /* True while libraft turns a loaded snapshot into a message. The next fields describe that
+     * snapshot. */
     bool loaded;
     bool loaded_nothing;
     raft_index loaded_wanted_index;
@@ -107,7 +127,8 @@ struct guard {
     raft_term loaded_term;
 
     bool reluctant;
-    unsigned rounds_missed; /* elections in a row that it left to others, without a leader */
+    /* How many election timeouts in a row this reluctant node has let pass without a leader. */
+    unsigned rounds_missed;
 
     raft_index commit_notified;
     uint64_t watched_write;
@@ -115,7 +136,7 @@ struct guard {
     uint64_t watch_last_ns;
 
     struct guard_peer peers[GUARD_PEERS_MAX];
-    size_t peer_next; /* slot to give away when all are taken */
+    size_t peer_next; /* The slot of `peers` to reuse next when all are taken. */
 };
 
 static inline struct guard *guard_of(const struct raft_io *io)
@@ -133,7 +154,8 @@ static inline bool guard_has_workaround(const struct guard *guard, enum guard_wo
     return (guard->options.workarounds & (unsigned)workaround) != 0;
 }
 
-/* Libraft may be entered: it has started, is not closing, and the guard has not failed. */
+/* Returns true if libraft may be called: it has started, is not closing, and the guard has not
+ * failed. */
 static inline bool guard_runs(const struct guard *guard)
 {
     return guard->tick != NULL && !guard->failed && !guard->closing;
@@ -141,10 +163,11 @@ static inline bool guard_runs(const struct guard *guard)
 
 /* --- guard.c */
 
-/* Zeroed; CHECKs for memory. */
+/* Allocates `len` zeroed bytes. Aborts if memory runs out. */
 void *guard_alloc(size_t len);
 
-/* A call or completion of the backend ended with `code`: stop the node. */
+/* Stops the node because the backend operation described by `what` failed with libraft's error
+ * `code`. */
 void guard_fail_io(struct guard *guard, int code, const char *what);
 
 /* --- guard_log.c: functions of the raft_io */
@@ -155,7 +178,8 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
                     const struct raft_entry entries[], unsigned n, raft_io_append_cb cb);
 int guard_io_truncate(struct raft_io *io, raft_index index);
 
-/* Entries from `index` on are dropped, also those on their way to the disk. */
+/* Updates the guard's bookkeeping for a log that loses its entries from `index` on, including those
+ * still being written. */
 void guard_forget_entries(struct guard *guard, raft_index index);
 
 /* --- guard_snapshots.c: functions of the raft_io */
@@ -165,13 +189,14 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
 int guard_io_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *req,
                           raft_io_snapshot_get_cb cb);
 
-/* Hand the backend a snapshot that was held, if it is complete by now. */
+/* Starts the write of a snapshot that was held back for encoding, if it is now complete. */
 void guard_serve_puts(struct guard *guard);
 
-/* Give libraft a snapshot of nothing, whose message is dropped. Frees `get`. */
+/* Completes a snapshot read with an empty snapshot, in place of an error. The guard drops the
+ * message that libraft makes of it. Frees `get`. */
 void guard_get_answer_empty(struct guard *guard, struct guard_get *get);
 
-/* Ask the backend for the next snapshot that is wanted. */
+/* Starts the next waiting snapshot read, unless one is running or reads are paused. */
 void guard_serve_gets(struct guard *guard);
 
 /* --- guard_send.c: a function of the raft_io */
@@ -179,29 +204,31 @@ void guard_serve_gets(struct guard *guard);
 int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raft_message *message,
                   raft_io_send_cb cb);
 
-/* Tell libraft of all that was sent. */
+/* Completes all of libraft's queued send requests with `status`. */
 void guard_flush_sends(struct guard *guard, int status);
 
-/* What is remembered of a peer; a new slot if there is none. */
+/* Returns the guard's state for the peer `id`, in a new or reused slot if it had none. */
 struct guard_peer *guard_peer(struct guard *guard, raft_id id);
 
 /* --- guard_election.c */
 
-/* Before a tick: a reluctant node's time has not come. */
+/* Called before each tick. Postpones a reluctant node's election by restarting its timer, at most
+ * GUARD_RELUCTANT_ROUNDS times in a row. */
 void guard_put_off_election(struct guard *guard);
 
 /* --- guard_progress.c */
 
-/* Before libraft sees this answer: if the peer has lost entries, the leader begins anew with it. */
+/* Inspects an AppendEntries result before libraft does. If it shows that the peer has lost
+ * acknowledged entries, resets the leader's progress for that peer. */
 void guard_note_regression(struct guard *guard, raft_id peer_id,
                            const struct raft_append_entries_result *result);
 
 /* --- guard_receive.c */
 
-/* Term of our entry at `index`; 0: not in our log. */
+/* Returns the term of this node's entry at `index`, or 0 if it is not in the log. */
 raft_term guard_term_at(const struct raft_trail *trail, raft_index index);
 
-/* This node's place in the configuration that it knows; NULL: it is not in there. */
+/* Returns this node's record in its current configuration, or NULL if it is not a member. */
 struct raft_server *guard_self(const struct raft *raft);
 
 #endif

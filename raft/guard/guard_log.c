@@ -1,4 +1,5 @@
-/* The guard, term, vote and log: what is written, how far it is on disk, and L7 of entries. */
+/* The guard's writes of term, vote and entries. It tracks how much of the log is on disk, and stops
+ * the node when a write fails (L7). */
 #include "raft/guard/guard_internal.h"
 
 #include <stdio.h>
@@ -89,7 +90,8 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
     return 0;
 }
 
-/* Entries from `index` on are dropped, also those on their way to the disk. */
+/* Appends in progress are shortened too, so that their completion does not count removed entries as
+ * stored. */
 void guard_forget_entries(struct guard *guard, raft_index index)
 {
     struct list *link;
@@ -108,13 +110,14 @@ void guard_forget_entries(struct guard *guard, raft_index index)
     log_history_append(guard->history, index, NULL, 0);
 }
 
-/* Libraft calls this before every append, mostly for nothing. */
+/* Truncates the log from `index` on. Libraft calls this before every append, mostly with nothing to
+ * remove. */
 int guard_io_truncate(struct raft_io *io, raft_index index)
 {
     struct guard *guard = guard_of(io);
     if (index < guard->next_index) {
-        /* As known before this step: its commit index may already count the entries that are about
-         * to replace what is persisted. */
+        /* This is the durable index from before this step. libraft's commit index may already count
+         * the entries that are about to replace the stored ones. */
         if (index <= guard->durable_index) {
             guard_fail_contradicted(guard);
         }
@@ -188,8 +191,8 @@ size_t guard_pending_len(const struct guard *guard)
     return guard->pending_len;
 }
 
-/* Not inside a step of libraft: there the commit index may already count entries that are about to
- * replace what is persisted. */
+/* Must not be called inside a step of libraft, where the commit index may already count entries
+ * that are about to replace stored ones. */
 raft_index guard_durable_index(struct guard *guard)
 {
     const struct raft *raft = guard_raft(guard);

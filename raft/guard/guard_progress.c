@@ -1,20 +1,22 @@
-/* The guard, a follower whose log has gone back: "regression".
+/* The "regression" workaround, for a follower whose log has shrunk.
  *
- * Libraft never lowers a match index, since in Raft a follower keeps what it has acknowledged. One
- * that was put back to an older copy, or has cut a damaged log, rejects everything at that index
- * for as long as the term lasts, and is still counted as having it. Here the leader forgets what it
- * knew of that follower, as a new leader would. That is safe at any time: the commit index stays,
- * and the next acknowledgement sets the match index again. */
+ * Libraft never lowers a match index, since in Raft a follower keeps what it has acknowledged. A
+ * follower that was rolled back to an older copy, or has truncated a damaged log, rejects
+ * everything at that index for the rest of the term, and is still counted as having it. Here the
+ * leader forgets what it knew of that follower, as a new leader would. That is safe at any time:
+ * the commit index stays, and the next acknowledgement sets the match index again. */
 #include "raft/guard/guard_internal.h"
 
 #include "fsm/base/units.h"
 
 #define PROGRESS_PROBE 0u
 
-/* Rejections that were merely overtaken (L10) come together; so many ticks later it is no such. */
+/* Rejections that are merely late (L10) arrive close together. One that still arrives this many
+ * ticks after the first means that the follower has lost entries. */
 #define LATE_TICKS_MAX 2u
 
-/* What a leader keeps for each member of its configuration; private to libraft (progress.h). */
+/* A copy of libraft's private struct (progress.h) in which a leader tracks replication to one
+ * member. */
 struct raft_progress {
     unsigned short state;
     unsigned short catch_up;
@@ -38,7 +40,9 @@ static struct raft_progress *guard_progress_of(const struct raft *raft, raft_id 
     return NULL;
 }
 
-/* Nothing overtakes the first answer on a new link, and a process that starts has one. */
+/* Returns true if a rejection below the match index means lost entries rather than a late message.
+ * That is so if rejections persist for LATE_TICKS_MAX ticks, or on a new link, where no message can
+ * be late. A restarted follower always has a new link. */
 static bool guard_loss_is_real(const struct guard *guard, struct guard_peer *peer)
 {
     if (peer->suspected_tick == 0) {

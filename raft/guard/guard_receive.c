@@ -1,5 +1,5 @@
-/* The guard, messages that come in: L1 to L4, L9, L10, "votes", "removed" and "results", and what
- * ends the silence of "repeats". */
+/* The guard's filter for received messages: the workarounds L1 to L4, L9, L10, "votes", "removed"
+ * and "results". It also notes the answers that "repeats" depends on. */
 #include "raft/guard/guard_internal.h"
 
 #include <string.h>
@@ -23,8 +23,8 @@ void guard_message_clear(struct raft_message *message)
     }
 }
 
-/* Term of our entry at `index` as libraft's trail has it; 0: none. A record stands for a run of
- * entries of one term and carries the index of the last one. */
+/* Each record of libraft's trail stands for a run of entries of one term, and holds the index of
+ * the run's last entry. */
 raft_term guard_term_at(const struct raft_trail *trail, raft_index index)
 {
     if (index > trail->offset) {
@@ -37,8 +37,9 @@ raft_term guard_term_at(const struct raft_trail *trail, raft_index index)
     return index == trail->snapshot.index ? trail->snapshot.term : 0;
 }
 
-/* Whether a log that has an entry of `term` at `index` can't hold all that is committed here. Terms
- * never go down along a log, so the last committed entry speaks for the indexes that we lack. */
+/* Returns true if a log with an entry of `term` at `index` cannot contain all entries that are
+ * committed here. Terms never decrease along a log, so the last committed term bounds the terms at
+ * indexes that this node lacks. */
 static bool guard_denies_entry(const struct guard *guard, raft_index index, raft_term term)
 {
     raft_index committed = guard_committed_index(guard);
@@ -50,9 +51,9 @@ static bool guard_denies_entry(const struct guard *guard, raft_index index, raft
     return ours != 0 ? term != ours : last != 0 && term > last;
 }
 
-/* Whether a committed entry of ours is denied: the work of broken disks or hands, never of Raft.
- * Libraft notices what it has seen committed since its start, but its error return frees the
- * entries twice (L9). */
+/* Returns true if the message contradicts an entry that is committed here. Only lost data or a
+ * manual rollback causes that, never Raft. Libraft detects it for entries committed since its
+ * start, but its error path frees the entries twice (L9). */
 static bool guard_denies_committed(const struct guard *guard,
                                    const struct raft_append_entries *append)
 {
@@ -68,7 +69,8 @@ static bool guard_denies_committed(const struct guard *guard,
     return denies;
 }
 
-/* Hand libraft one AppendEntries, with L1's cure. */
+/* Passes one AppendEntries to libraft, corrected so that it cannot lower the commit index (L1). If
+ * it contradicts committed entries, stops the node instead and returns false. */
 static bool guard_deliver_append(struct guard *guard, struct raft_message *message)
 {
     struct raft *raft = guard_raft(guard);
@@ -93,7 +95,8 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
     return true;
 }
 
-/* L3, L4, and the answer to an older term. */
+/* Passes an InstallSnapshot to libraft. Returns false, and drops it, if a snapshot is being taken
+ * (L3) or installed (L4), or if it contradicts committed entries, which stops the node. */
 static bool guard_receive_snapshot(struct guard *guard, struct raft_message *message)
 {
     const struct raft *raft = guard_raft(guard);
@@ -116,8 +119,8 @@ static bool guard_receive_snapshot(struct guard *guard, struct raft_message *mes
     return true;
 }
 
-/* The entries [from, to) of a message as one of their own, in memory of their own. False: no
- * memory. */
+/* Copies the entries [from, to) of an AppendEntries into a new message, `out_part`, with its own
+ * memory. Returns false if memory runs out. */
 static bool guard_cut(const struct raft_message *message, unsigned from, unsigned to,
                       struct raft_message *out_part)
 {
@@ -153,7 +156,8 @@ static bool guard_cut(const struct raft_message *message, unsigned from, unsigne
     return true;
 }
 
-/* End of the run of entries that starts at `from`: the next configuration, or the end. */
+/* Returns the position of the first configuration entry after position `from`, or the number of
+ * entries if there is none. */
 static unsigned guard_run_end(const struct raft_append_entries *append, unsigned from)
 {
     unsigned to = from + 1;
@@ -163,8 +167,9 @@ static unsigned guard_run_end(const struct raft_append_entries *append, unsigned
     return to;
 }
 
-/* L2: each configuration starts a message. Parts that can't be delivered are lost as on a network
- * that loses messages; the leader sends again. */
+/* Delivers an AppendEntries, split so that each configuration entry starts a message (L2). Returns
+ * true if any part was delivered. The leader resends undelivered parts, as after a loss on the
+ * network. */
 static bool guard_receive_append(struct guard *guard, struct raft_message *message)
 {
     struct raft_append_entries *append = &message->append_entries;
@@ -188,13 +193,14 @@ static bool guard_receive_append(struct guard *guard, struct raft_message *messa
     return delivered;
 }
 
-/* L4: whoever waits for a snapshot rejects all that follows it. Libraft gives that snapshot up then
- * and wants another, which is read from the disk for nothing while the first is on its way. So the
- * peer is merely heard: it has what it is known to have.
+/* Adjusts a rejection from a peer that needs a snapshot (L4). Such a peer rejects all that follows
+ * the snapshot. Libraft would then abandon the snapshot and read another from the disk while the
+ * first is still being sent. So during a transfer, the rejection becomes an acknowledgement of what
+ * the peer is known to have.
  *
- * When the snapshot was given up, the rejection must count. But heartbeats follow the newest
- * snapshot, and libraft believes only a rejection of the one that it has sent: with a newer one
- * since, it would wait for half a minute. */
+ * Once the transfer was abandoned, the rejection must count. But heartbeats refer to the newest
+ * snapshot, and libraft accepts only a rejection of the one that it sent. So the rejected index is
+ * changed to that one; otherwise libraft would wait for half a minute. */
 static void guard_calm_rejection(struct guard *guard, raft_id peer_id,
                                  struct raft_append_entries_result *result)
 {
@@ -214,14 +220,15 @@ static void guard_calm_rejection(struct guard *guard, raft_id peer_id,
         if (result->last_log_index >= result->rejected) {
             result->last_log_index = result->rejected - 1; /* libraft asserts it */
         }
-        peer->snapshot_index = 0; /* once: it may have got over that snapshot by itself */
+        /* Only once, since libraft may have moved past that snapshot by itself. */
+        peer->snapshot_index = 0;
     }
 }
 
-/* L10; true: drop it. Unless the follower has lost entries (guard_progress.c), a rejection at or
- * below its match index is a late one. Libraft believes it while it probes, and puts
- * the next index at or below the match index. The number of entries under way, their difference
- * less one, wraps, counts as too many, and no entry is sent until the log is compacted. */
+/* Returns true if a rejection is late and must be dropped (L10). Unless the follower has lost
+ * entries (guard_progress.c), a rejection at or below its match index is late. While probing,
+ * libraft would believe it and set the next index at or below the match index. Its count of entries
+ * in flight would then underflow, and it would send no entry until the log is compacted. */
 static bool guard_rejection_is_late(struct guard *guard, raft_id peer,
                                     struct raft_append_entries_result *result)
 {
@@ -243,9 +250,10 @@ static bool guard_rejection_is_late(struct guard *guard, raft_id peer,
     return false;
 }
 
-/* A peer that answers is not silent: if it lacks something, it says so, and gets it from the next
- * tick on. Libraft itself answers only the rejection of what it believes to have sent last. What
- * was sent before the peer last got entries again may still be rejected: those are on their way. */
+/* Uses a peer's answer to decide when entries may be resent to it. An acknowledgement postpones
+ * that. A rejection allows it from the next tick, since libraft itself reacts only to the rejection
+ * of what it believes it sent last. Rejections of messages from before the last resend are ignored,
+ * because those entries are on their way. */
 static void guard_note_answer(struct guard *guard, raft_id peer_id,
                               const struct raft_append_entries_result *result)
 {
@@ -278,7 +286,7 @@ static bool guard_receive_result(struct guard *guard, struct raft_message *messa
     return true;
 }
 
-/* This node's place in the configuration that it knows; NULL: it is not in there. */
+/* The result points into libraft's configuration. */
 struct raft_server *guard_self(const struct raft *raft)
 {
     for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
@@ -289,10 +297,10 @@ struct raft_server *guard_self(const struct raft *raft)
     return NULL;
 }
 
-/* Whether the asker had a vote once and has none now (hazard M6). It may as well have got one of
- * which this node has not heard: then the entry that says so makes its log the longer one. With the
- * shorter one it can't win, here or anywhere that counts, so nothing is lost with its question but
- * the term, by which a leader would fall. */
+/* Returns true if a vote request should be dropped because the candidate is not a voter here and
+ * has a shorter log. A candidate whose promotion this node has missed would have the longer log.
+ * One with a shorter log cannot win, so its request could only raise the term and depose a
+ * leader. */
 static bool guard_vote_is_gone(const struct guard *guard, const struct raft_request_vote *asked)
 {
     const struct raft *raft = guard_raft(guard);
@@ -306,10 +314,10 @@ static bool guard_vote_is_gone(const struct guard *guard, const struct raft_requ
            guard_log_reaches(guard, asked->last_log_term, asked->last_log_index + 1);
 }
 
-/* Whether an entry that is not known to be committed leaves the candidate the only voter. If it has
- * sent that entry and lost it in a crash, it needs this node's vote, with the shorter log, and this
- * node no longer campaigns. Its log is good enough: with two voters or one, whatever was committed
- * is on its disk. */
+/* Returns true if a configuration that is not known to be committed makes the candidate the only
+ * voter. If the candidate sent that entry and lost it in a crash, it needs this node's vote despite
+ * its shorter log, and this node no longer campaigns. The vote is safe: with one or two voters,
+ * every committed entry is on the candidate's disk. */
 static bool guard_has_left_alone(const struct guard *guard, raft_id candidate_id)
 {
     const struct raft *raft = guard_raft(guard);
@@ -322,12 +330,12 @@ static bool guard_has_left_alone(const struct guard *guard, raft_id candidate_id
     return raft->configuration_uncommitted_index > guard_committed_index(guard);
 }
 
-/* A vote is counted by the candidate's configuration alone, so that giving one is always safe for
- * who keeps to one vote a term and compares the logs; what this node believes of its own role has
- * no part in it (Ongaro's dissertation, 4.1: servers use requests without consulting their own
- * configuration). Libraft refuses if it does not know itself as a voter. Where the entry of the
- * promotion got no further than the leader, and the leader lost its office, that refusal is final:
- * the candidate needs this vote, and this node can learn that it has one only from a leader. */
+/* Delivers a vote request, and lets this node vote even if it does not know itself as a voter. Only
+ * the candidate's configuration decides which votes count, so voting is safe for any node that
+ * votes once per term and compares logs (Ongaro's dissertation, 4.1: servers process requests
+ * without consulting their own configuration). Libraft would refuse. If the promotion never reached
+ * this node before the leader lost leadership, that refusal would be permanent: the candidate needs
+ * this vote, and this node can learn of its promotion only from a leader. */
 static void guard_receive_vote(struct guard *guard, struct raft_message *message)
 {
     struct raft *raft = guard_raft(guard);
@@ -337,7 +345,8 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
         guard->recv(&guard->io, message);
         return;
     }
-    /* Only a voter's timer clears the hint, and a leader that asks for votes leads no more. */
+    /* Only a voter's timer clears the known leader, and a leader that asks for votes no longer
+     * leads. */
     if (raft->state == RAFT_FOLLOWER && message->request_vote.term > raft->current_term &&
         raft->follower_state.current_leader.id == message->server_id) {
         raft->follower_state.current_leader.id = 0;
@@ -354,8 +363,9 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
     guard->stats.votes_opened++;
 }
 
-/* Voters that have forgotten their votes can elect a second leader in one term. Libraft would
- * follow it without stepping down. The one that has no majority steps down by itself. */
+/* Returns true if this node leads and the message comes from another leader of the same term, which
+ * voters that have lost their votes can elect. Libraft would follow that leader without stepping
+ * down, so the message is dropped. The leader without a majority steps down by itself. */
 static bool guard_meets_rival(const struct guard *guard, const struct raft_message *message)
 {
     const struct raft *raft = guard_raft(guard);
@@ -381,7 +391,7 @@ bool guard_receive(struct guard *guard, struct raft_message *message)
         return guard_receive_result(guard, message);
     }
     if (message->type == RAFT_TIMEOUT_NOW && guard->reluctant) {
-        return false; /* the leader gives the transfer up after an election time-out */
+        return false; /* the leader abandons the transfer after an election timeout */
     }
     if (message->type == RAFT_REQUEST_VOTE) {
         if (guard_vote_is_gone(guard, &message->request_vote)) {
@@ -391,10 +401,10 @@ bool guard_receive(struct guard *guard, struct raft_message *message)
         guard_receive_vote(guard, message);
         return true;
     }
-    /* Before it looks whether it is a candidate, libraft reads the candidate's flag "in pre-vote",
-     * where a follower has the address of its leader. Taken for false, the answer to a pre-vote,
-     * which carries the next term, raises the term: the leader is deposed by a node that had found
-     * it. Nothing else comes of an answer that is late. */
+    /* Libraft reads a candidate's "in pre-vote" flag before it checks that it is a candidate. On a
+     * follower that memory holds the leader's address. If the flag reads as false, a late pre-vote
+     * result, which carries the next term, raises the term and deposes a healthy leader. A late
+     * result has no other effect, so it can be dropped. */
     if (message->type == RAFT_REQUEST_VOTE_RESULT &&
         guard_has_workaround(guard, GUARD_WORKAROUND_RESULTS) &&
         guard_raft(guard)->state != RAFT_CANDIDATE) {

@@ -1,4 +1,5 @@
-/* The guard, messages that go out: L4, L5, "stale", "hidden" and "repeats". */
+/* The guard's filter for outgoing messages: the workarounds L4, L5, "stale", "hidden" and
+ * "repeats". */
 #include "raft/guard/guard_internal.h"
 
 #include <stdlib.h>
@@ -6,13 +7,16 @@
 
 #include "fsm/base/alloc.h"
 
-#define ANSWER_FRESH_MS 5u /* far less than a tick, after which a follower counts as silent */
+/* A follower does not answer a commit notice within this time of its last answer. It is far less
+ * than a tick, after which the leader would consider the follower silent. */
+#define ANSWER_FRESH_MS 5u
 
 void guard_link_lost(struct guard *guard, raft_id peer_id)
 {
     for (size_t idx = 0; idx < GUARD_PEERS_MAX; idx++) {
         if (guard->peers[idx].id == peer_id) {
-            guard->peers[idx].sent.term = 0; /* of no leader */
+            /* no leader has term 0, so nothing counts as sent */
+            guard->peers[idx].sent.term = 0;
             guard->peers[idx].link_new = true;
         }
     }
@@ -38,7 +42,8 @@ struct guard_peer *guard_peer(struct guard *guard, raft_id id)
     return unused;
 }
 
-/* L4 and L5; false: not to be sent. */
+/* Returns true if an InstallSnapshot may be sent, and corrects its term (L5). Returns false if the
+ * snapshot could not be read, or if the peer is being sent one or just was (L4). */
 static bool guard_admit_snapshot(struct guard *guard, struct raft_message *message)
 {
     struct raft_install_snapshot *install = &message->install_snapshot;
@@ -66,10 +71,10 @@ static bool guard_admit_snapshot(struct guard *guard, struct raft_message *messa
     return true;
 }
 
-/* Libraft answers a pre-vote in the term that it was asked for, also where it refuses since its own
- * term is higher. Whoever asked never learns of that term and goes on asking in the old one; if its
- * log is the only one that is good enough, nobody is elected any more. False: nothing to correct.
- */
+/* Puts this node's term into a pre-vote refusal, and returns true if it changed the message.
+ * Libraft answers in the candidate's term even when it refuses because its own is higher. The
+ * candidate would never learn of that term, and if only its log is good enough, no leader would
+ * ever be elected. */
 static bool guard_send_term(struct guard *guard, struct raft_message *message)
 {
     struct raft_request_vote_result *result = &message->request_vote_result;
@@ -83,12 +88,12 @@ static bool guard_send_term(struct guard *guard, struct raft_message *message)
     return true;
 }
 
-/* "Repeats". Whoever has not answered for a tick is probed: libraft forgets what it has sent, and
- * sends all of it again each time that an entry is proposed (progressShouldReplicate in its
- * progress.c), if its heartbeat time-out, which is short for other reasons, has passed. A slow link
- * is filled by that, and what is new waits behind the copies. Here they are cut off. The message
- * still follows what was sent before, so that whoever lacks some of that rejects it. Entries go
- * again when a rejection asks for them, and now and then to who says nothing at all. */
+/* Removes from an AppendEntries the entries that the peer was already sent ("repeats"). Libraft
+ * probes a follower that has not answered for a tick: with each proposal it resends everything
+ * (progressShouldReplicate in its progress.c), once the heartbeat timeout has passed, which is
+ * short for other reasons. The copies fill a slow link and delay new entries. The shortened message
+ * still follows on from what was sent, so a peer that lacks some of that rejects it. Entries are
+ * resent after a rejection, and every GUARD_SILENT_TICKS ticks to a peer that does not answer. */
 static void guard_spare_entries(struct guard *guard, struct raft_message *message)
 {
     struct guard_peer *peer = guard_peer(guard, message->server_id);
@@ -116,7 +121,7 @@ static void guard_note_sent(struct guard *guard, const struct raft_message *mess
     struct guard_peer *peer = guard_peer(guard, message->server_id);
     struct raft_append_entries *sent = &peer->sent;
     if (sent->term != message->append_entries.term) {
-        peer->repeated_index = 0; /* of another log, or never sent */
+        peer->repeated_index = 0; /* it refers to another term's log, or nothing was sent */
         peer->snapshot_index = sent->term == 0 ? peer->snapshot_index : 0;
     }
     *sent = message->append_entries;
@@ -128,8 +133,9 @@ static void guard_note_sent(struct guard *guard, const struct raft_message *mess
     sent->n_entries = 0;
 }
 
-/* The guard says it itself. A tick with a heartbeat time-out of 0 would make libraft say it, but
- * also send a follower that lags or can't be reached all that it lacks, again with each commit. */
+/* The guard builds the messages itself. A tick with a heartbeat timeout of 0 would make libraft
+ * send them, but with each commit it would also resend everything that a lagging or unreachable
+ * follower lacks. */
 bool guard_notify_commit(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);
@@ -164,8 +170,9 @@ bool guard_notify_commit(struct guard *guard)
     return notified;
 }
 
-/* Accepting a commit notice tells the leader only that we live, and would wake it for that after
- * each entry. What we store is acknowledged when the write ends. */
+/* Returns true if this answer to a commit notice can be omitted, because the leader got another
+ * answer just now. It would only show that this node is alive, and wake the leader after each
+ * entry. Stored entries are acknowledged when their write completes. */
 static bool guard_answer_is_needless(struct guard *guard, const struct raft_message *message)
 {
     raft_time now = guard->backend->time(guard->backend);
@@ -215,8 +222,9 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
     }
     if (message->type == RAFT_APPEND_ENTRIES_RESULT && guard->stale &&
         guard_has_workaround(guard, GUARD_WORKAROUND_STALE)) {
-        /* It is about the term alone. What libraft never set may read as a success up to some
-         * index, and if the receiver leads again, in the answer's term, it would believe that. */
+        /* This answer only reports the term. Libraft leaves a field uninitialised, which may read
+         * as an acknowledgement. The receiver would believe it if it leads again in the answer's
+         * term. */
         struct raft_message cleared = *message;
         cleared.append_entries_result.rejected = 0;
         cleared.append_entries_result.last_log_index = 0;
@@ -241,7 +249,8 @@ void guard_flush_sends(struct guard *guard, int status)
     guard->send_count = 0;
 }
 
-/* The message is part of libraft's request, which frees what it finds there when it completes. */
+/* The message is part of libraft's send request, which frees the data when it completes. Clearing
+ * the pointer prevents that. */
 void guard_keep_snapshot_data(struct guard *guard)
 {
     CHECK(guard->sent_data != NULL);

@@ -1,10 +1,12 @@
-/* The guard, snapshots to the disk and from it: L7 of snapshots, "between", and the reading half of
- * L4 and L5. */
+/* The guard's snapshot writes and reads: the workarounds L7 and "between" for writes, and the parts
+ * of L4 and L5 that concern reads. */
 #include "raft/guard/guard_internal.h"
 
 #include <stdlib.h>
 
-#define GUARD_GETS_MAX 8u /* snapshots wanted by libraft at once; more go unread */
+/* The most snapshot reads that may wait. Older requests beyond that get an empty snapshot, which is
+ * not sent. */
+#define GUARD_GETS_MAX 8u
 
 static void on_put_done(struct raft_io_snapshot_put *inner, int status)
 {
@@ -25,14 +27,16 @@ static void on_put_done(struct raft_io_snapshot_put *inner, int status)
     }
     list_remove(&put->link);
     free(put);
-    /* Libraft that closes never restores what it installed, and frees only what was cancelled. */
+    /* While closing, libraft does not restore an installed snapshot, and frees it only if the write
+     * was cancelled. */
     outer->cb(outer, guard->closing ? RAFT_CANCELED : status);
 }
 
-/* Applying a configuration is one more event for libraft, handled behind the step that applied the
- * entry, and after each event it may take a snapshot. When one step applies two configurations, as
- * after a restart, the snapshot behind the first event covers both entries and still has the
- * configuration from before. Whoever installs it believes in that one, until there is another. */
+/* Returns true if the snapshot covers a configuration entry but holds an older configuration.
+ * Libraft applies a configuration in a separate event after the step that applied the entry, and
+ * may take a snapshot after any event. When one step applies two configurations, as after a
+ * restart, a snapshot after the first event covers both entries but lacks the second configuration.
+ * A node that installed it would use the old one until the next change. */
 static bool guard_snapshot_is_between(const struct guard *guard,
                                       const struct raft_snapshot *snapshot)
 {
@@ -63,7 +67,7 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
     struct guard *guard = guard_of(io);
     if (trailing > 0 && guard_snapshot_is_between(guard, snapshot)) {
         guard->stats.snapshots_delayed++;
-        return RAFT_BUSY; /* libraft drops it, and takes another behind its next event */
+        return RAFT_BUSY; /* libraft drops it, and takes another after its next event */
     }
     struct guard_put *put = guard_alloc(sizeof(*put));
     req->cb = cb;
@@ -73,7 +77,7 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
     put->snapshot = snapshot;
     put->trailing = trailing;
     if (trailing == 0) {
-        /* An installation: the log is replaced. What was on its way no longer counts. */
+        /* A received snapshot replaces the log, so appends in progress no longer count. */
         put->install_index = snapshot->index;
         guard_forget_entries(guard, 1);
         guard->next_index = snapshot->index + 1;
@@ -88,7 +92,7 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
     return 0;
 }
 
-/* Libraft stores one at a time. */
+/* Libraft stores one snapshot at a time, so only the first request can be waiting. */
 void guard_serve_puts(struct guard *guard)
 {
     struct list *link = list_first(&guard->puts);
@@ -100,7 +104,8 @@ void guard_serve_puts(struct guard *guard)
     }
 }
 
-/* Hand libraft a snapshot; it makes a message of it and calls our send at once. */
+/* Completes a snapshot read and frees `get`. Libraft builds an InstallSnapshot and sends it within
+ * this call; if `nothing` is true, the guard drops that message. */
 static void guard_get_answer(struct guard *guard, struct guard_get *get,
                              struct raft_snapshot *snapshot, bool nothing)
 {
@@ -115,8 +120,8 @@ static void guard_get_answer(struct guard *guard, struct guard_get *get,
     guard->loaded = false;
 }
 
-/* An error would make libraft free memory that it never set (L5's second half). So it gets a
- * snapshot of nothing, and the message that it makes of that is dropped. */
+/* An error would make libraft free memory that it never initialised (L5), so it gets an empty
+ * snapshot instead. */
 void guard_get_answer_empty(struct guard *guard, struct guard_get *get)
 {
     struct raft_snapshot *snapshot = raft_calloc(1, sizeof(*snapshot));
@@ -155,7 +160,7 @@ static void on_get_done(struct raft_io_snapshot_get *inner, struct raft_snapshot
     }
     guard->get_running = NULL;
     if (status != 0) {
-        raft_free(snapshot); /* the struct alone: what it holds was never set */
+        raft_free(snapshot); /* only the struct, whose fields were never set */
         guard->get_not_before =
             guard->backend->time(guard->backend) + guard->options.snapshot_pause_ms;
         guard_get_answer_empty(guard, get);
@@ -164,8 +169,8 @@ static void on_get_done(struct raft_io_snapshot_get *inner, struct raft_snapshot
     guard_get_answer(guard, get, snapshot, false);
 }
 
-/* Not here but at the end of the turn is the backend asked: libraft asks again and again (L4), and
- * each time the whole snapshot would be read. */
+/* Queues a request to read the snapshot. The read starts only at the end of the turn, because
+ * libraft asks again and again (L4) and each request would read the whole snapshot. */
 int guard_io_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *req,
                           raft_io_snapshot_get_cb cb)
 {

@@ -1,4 +1,4 @@
-/* A ring by index.
+/* The fingerprints are kept in a ring, by log index.
  *
  * A fingerprint covers what identifies the write: the term, the length, and of a command entry the
  * header with its stamp of the cluster's clock. It leaves out the commands and their checksum. A
@@ -13,12 +13,13 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
-/* Of an entry's bytes: behind magic and checksum, up to the end of the header (command_codec.c). */
+/* A fingerprint covers this byte range of an entry: from after the magic and the checksum to the
+ * end of the header (command_codec.c). */
 #define COVERED_FROM 8u
 #define COVERED_TO   24u
 
 struct log_history {
-    raft_index first; /* those from here and below `next` are known */
+    raft_index first; /* Fingerprints are known for the indexes in [first, next). */
     raft_index next;
     uint32_t fingerprints[LOG_HISTORY_ENTRIES];
 };

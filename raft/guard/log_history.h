@@ -1,31 +1,34 @@
-/* Fingerprints of the last entries of the log, kept in memory beyond its compaction.
+/* Fingerprints of the most recent log entries, kept in memory even after the log is compacted.
  *
- * Raft takes two entries with one index and one term for the same. That holds only while no
- * majority forgets: voters that were put back to older copies elect a leader in a term that was
- * used before, and write other entries under the old numbers. A fingerprint tells those apart.
+ * Raft assumes that two entries with the same index and term are identical. That holds only while
+ * no majority loses data: voters that were rolled back to older copies can elect a leader in a term
+ * that was used before, and write other entries under the old indexes. A fingerprint tells such
+ * entries apart.
  *
- * Pure. Fed by the guard. */
+ * The module does no I/O. The guard feeds it. */
 #ifndef RAFT_GUARD_LOG_HISTORY_H_
 #define RAFT_GUARD_LOG_HISTORY_H_
 
 #include <raft.h>
 #include <stdint.h>
 
-/* Four times what the log holds by default, for 256 KiB. */
+/* How many fingerprints are kept: four times the entries that the log holds by default. They take
+ * 256 KiB. */
 #define LOG_HISTORY_ENTRIES 65536u
 
 struct log_history;
 
-/* CHECKs for memory. */
+/* Creates an empty history. Aborts if memory runs out. */
 struct log_history *log_history_create(void);
 void log_history_destroy(struct log_history *history);
 
-/* The log now ends with these entries, of which the first has `index`. What was at or behind that
- * index is forgotten, and so is everything else if they leave a gap. */
+/* Records that the log now ends with these entries, the first of which has `index`. Fingerprints
+ * from `index` on are replaced. If the entries leave a gap, all earlier fingerprints are forgotten
+ * too. */
 void log_history_append(struct log_history *history, raft_index index,
                         const struct raft_entry *entries, size_t count);
 
-/* 0: not known. */
+/* Returns the fingerprint of the entry at `index`, or 0 if it is not known. */
 uint32_t log_history_fingerprint(const struct log_history *history, raft_index index);
 
 #endif

@@ -1,4 +1,4 @@
-/* A table of libraft's codes; the sentences behind the choices are in the header. */
+/* Maps libraft's error codes to statuses; status_map.h gives the reasons. */
 #include "raft/guard/status_map.h"
 
 #include <raft.h>

@@ -1,4 +1,4 @@
-/* Libraft's codes as our statuses: the one place that knows both. */
+/* Translates libraft's error codes into Tenure's statuses. */
 #ifndef RAFT_GUARD_STATUS_MAP_H_
 #define RAFT_GUARD_STATUS_MAP_H_
 
@@ -6,13 +6,13 @@
 
 #include "fsm/base/status.h"
 
-/* 0 is STATUS_OK. What libraft never answers where we look is STATUS_INTERNAL. The class of the
- * result is true of raft_apply(), raft_barrier() and their callbacks: LEADERSHIPLOST and CANCELED
- * are MAYBE, NOTLEADER and NOSPACE are NOT_DONE. */
+/* Returns the status for a libraft result code: STATUS_OK for 0, and STATUS_INTERNAL for codes that
+ * Tenure does not expect. The status's class is correct for raft_apply(), raft_barrier() and their
+ * callbacks: LEADERSHIPLOST and CANCELED map to MAYBE, and NOTLEADER and NOSPACE to NOT_DONE. */
 enum status status_from_raft(int code);
 
-/* Whether raft_apply() may answer so without anything being broken; every other error of it means
- * that libraft and its log have parted ways, and the node must stop. */
+/* Returns true if `code` from raft_apply() is an ordinary refusal. Any other error means that
+ * libraft's state no longer matches its log, and the node must stop. */
 bool status_raft_apply_refused(int code);
 
 #endif

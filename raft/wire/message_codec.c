@@ -9,22 +9,25 @@
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
 
-#define HEADER_LEN            8u /* format, kind, version, flags, checksum */
-#define CHECKSUM_AT           4u
-#define ENTRY_HEADER_LEN      16u
-#define CONFIGURATION_FORMAT  1u /* libraft's ENCODING_FORMAT */
+/* The size of a message's header: format, kind, version, flags and checksum. */
+#define HEADER_LEN       8u
+#define CHECKSUM_AT      4u
+#define ENTRY_HEADER_LEN 16u
+/* The first byte of an encoded configuration, libraft's ENCODING_FORMAT. */
+#define CONFIGURATION_FORMAT  1u
 #define CONFIGURATION_LEN_MAX (64u * 1024u)
 
-/* No log gets there; a larger number is a mistake, and adding counts to it can't overflow. */
+/* The largest log index or term that a message may carry. No real log gets this far, and adding a
+ * count to it can't overflow. */
 #define INDEX_MAX (UINT64_MAX / 4)
 
-#define FLAG_DISRUPT_LEADER 1u /* request vote */
-#define FLAG_PRE_VOTE       2u /* request vote and its result */
-#define FLAG_GRANTED        4u /* request vote result */
-#define FLAG_OK             1u /* read confirm result */
-#define FLAG_REFUSED        1u /* snapshot ack */
-#define FLAG_VOTER          1u /* log report */
-#define FLAG_REGRESSED      2u /* log report */
+#define FLAG_DISRUPT_LEADER 1u /* in a vote request: a leadership transfer */
+#define FLAG_PRE_VOTE       2u /* in a vote request or result: a pre-vote */
+#define FLAG_GRANTED        4u /* in a vote result: the vote is granted */
+#define FLAG_OK             1u /* in a read confirmation result: the term is still current */
+#define FLAG_REFUSED        1u /* in a snapshot ack: the receiver refuses the transfer */
+#define FLAG_VOTER          1u /* in a log report: the sender is a voter */
+#define FLAG_REGRESSED      2u /* in a log report: the receiver has lost entries */
 
 struct header {
     uint8_t format;
@@ -235,7 +238,8 @@ bool message_configuration_valid(struct slice bytes)
 
 /* --- reading */
 
-/* Everything was there, and nothing is left over. */
+/* Returns true if decoding consumed the message exactly: no field was cut short and no bytes
+ * remain. */
 static bool read_whole(const struct byte_cursor *cursor)
 {
     return !cursor->failed && cursor->rest.len == 0;
@@ -252,7 +256,8 @@ static void put_header(struct buf *out, enum message_kind kind, uint8_t version,
     buf_append_u32(out, 0); /* the checksum, filled in at the end */
 }
 
-/* Of everything but itself: what arrives damaged would be stored on a majority of disks. */
+/* Returns the CRC-32C of a message without its checksum field. Without this check, an entry damaged
+ * in transit could be stored on a majority of disks. */
 static uint32_t checksum(const uint8_t *bytes, size_t len)
 {
     CHECK(len >= HEADER_LEN);
@@ -430,8 +435,8 @@ static enum status decode_append_entries(const struct header *header, struct byt
     return decode_entries(cursor, out);
 }
 
-/* The headers of all entries come first, so that the length of the batch is known, and compared
- * with what is there, before memory is asked for it. */
+/* Decodes the entries of an AppendEntries. All entry headers come first, so the total length is
+ * checked against the message before memory is allocated. */
 static enum status decode_entries(struct byte_cursor *cursor, struct raft_append_entries *args)
 {
     unsigned count = args->n_entries;
@@ -647,8 +652,8 @@ static enum status decode_log_report(const struct header *header, struct byte_cu
     return valid ? STATUS_OK : STATUS_MALFORMED;
 }
 
-/* A place in a log as libraft takes it for granted: a term where there is an index, no term where
- * there is none, and no term later than the sender's. */
+/* Returns true if a log position is one that libraft can handle: `index` and `index_term` are both
+ * 0 or both non-zero, and `index_term` is not later than the sender's `term`. */
 static bool position_valid(raft_index index, raft_term index_term, raft_term term)
 {
     return term != 0 && term <= INDEX_MAX && index <= INDEX_MAX && index_term <= term &&

@@ -1,18 +1,17 @@
-/* What two replicas say to each other <-> bytes.
+/* Encodes and decodes the messages that replicas exchange.
  *
- * Six kinds are libraft's own messages, the others are ours: confirmation rounds of reads, the
- * pieces of a snapshot, and the audit of logs.
- * Layout, all numbers little-endian: format version (1 byte), kind (1 byte),
- * libraft's version of the message (1 byte), flags (1 byte), CRC-32C of all the rest (4 bytes),
- * then the fields of the kind in the order of their declaration. docs/protocol.md lists them;
- * golden bytes pin them.
+ * Six kinds are libraft's own messages. The others are Tenure's: confirmation rounds for reads,
+ * snapshot chunks, and the log audit. The layout, with all numbers little-endian, is: format
+ * version (1 byte), kind (1 byte), libraft's version of the message (1 byte), flags (1 byte),
+ * CRC-32C of all the rest (4 bytes), then the fields of the kind in the order of their declaration.
+ * docs/protocol.md lists them, and golden bytes in the tests pin them.
  *
- * A decoder meets bytes of another process, so that nothing is trusted: every length and count is
- * compared with what is there before it is used, and whatever libraft would take on trust (it
- * follows the lengths inside a configuration entry without a look at the end) is checked here. The
- * sender is not in the bytes: the link has authenticated it.
+ * The decoder reads bytes from another process and trusts nothing. It compares every length and
+ * count with the remaining bytes before use, and checks what libraft would not (libraft follows the
+ * lengths inside a configuration entry without checking for its end). A message does not name its
+ * sender, because the link has authenticated it.
  *
- * Pure. Driven by raft/replica/replica. */
+ * The module does no I/O. The replica drives it. */
 #ifndef RAFT_WIRE_MESSAGE_CODEC_H_
 #define RAFT_WIRE_MESSAGE_CODEC_H_
 
@@ -23,17 +22,19 @@
 
 #define MESSAGE_FORMAT_VERSION 1u
 
-/* Entries in one message. libraft sends a follower as many as may be unacknowledged by it, and is
- * told this number for that. */
+/* The most entries in one AppendEntries. It is also libraft's limit on unacknowledged entries per
+ * follower, which bounds what libraft sends at once. */
 #define MESSAGE_ENTRIES_MAX 64u
 
-/* Members of a configuration; a bootstrapped one must fit one block of 4 KiB. */
+/* The most members in a configuration. The configuration written at bootstrap must fit one block of
+ * 4 KiB. */
 #define MESSAGE_MEMBERS_MAX 64u
 
 #define MESSAGE_SNAPSHOT_LEN_MAX (1024ull * 1024 * 1024)
 #define MESSAGE_CHUNK_LEN_MAX    (64u * 1024u)
 
-/* No message is longer: a full one of entries, and room for its headers. */
+/* The longest possible message in bytes: an AppendEntries full of the longest entries, with its
+ * headers. */
 #define MESSAGE_PEER_LEN_MAX (MESSAGE_ENTRIES_MAX * (ENTRY_LEN_MAX + 16u) + 64u)
 
 enum message_kind {
@@ -51,26 +52,30 @@ enum message_kind {
     MESSAGE_KIND_LOG_REPORT = 21,
 };
 
-/* "Is it still so that nobody has a later term than mine?" and the answer. */
+/* A leader's request that a voter confirm it is still in `term`, made before a linearizable read,
+ * and the voter's answer. `nonce` identifies the round. */
 struct message_confirm {
     uint64_t term;
     uint64_t nonce;
-    bool ok; /* results only */
+    bool ok; /* In a result, true if the voter's current term is `term`. Unused in a request. */
 };
 
 struct message_chunk {
-    uint64_t transfer; /* number of the transfer that it belongs to */
+    uint64_t transfer; /* The number of the snapshot transfer that this chunk belongs to. */
     uint64_t offset;
-    struct slice bytes; /* borrows from the decoded bytes */
+    /* The chunk's data. After decoding, it points into the received message. */
+    struct slice bytes;
 };
 
 struct message_ack {
     uint64_t transfer;
-    uint64_t received; /* bytes in order from the beginning */
-    bool refused;      /* the receiver can't take it; stop */
+    /* How many bytes of the snapshot the receiver has, from the beginning and without a gap. */
+    uint64_t received;
+    bool refused; /* True if the receiver cannot take the snapshot, so the sender must stop. */
 };
 
-/* "In this term I know the log as committed up to that index. What do you have?" (log_audit.h) */
+/* Asks a peer for a log report (log_audit.h). The sender is in `term`, and knows the log to be
+ * committed up to `index`. */
 struct message_log_query {
     uint64_t term;
     uint64_t index;
@@ -79,20 +84,26 @@ struct message_log_query {
 #define MESSAGE_FINGERPRINTS 8u
 
 struct message_log_report {
-    uint64_t last_term; /* where the sender's log ends */
+    /* The term of the last entry in the sender's log; last_index is that entry's index. */
+    uint64_t last_term;
     uint64_t last_index;
-    uint64_t index; /* up to which both logs have to be equal; at most that of the query */
-    uint32_t fingerprints[MESSAGE_FINGERPRINTS]; /* from `index` downwards; 0: not known */
-    bool voter;                                  /* the sender knows itself as one */
-    bool regressed; /* unasked, from a leader: the receiver has lost what it acknowledged */
+    /* The two logs must be equal up to this index. It is at most the index in the query. */
+    uint64_t index;
+    /* The fingerprints of the sender's entries at `index`, `index` - 1 and so on; 0 where not
+     * known. */
+    uint32_t fingerprints[MESSAGE_FINGERPRINTS];
+    bool voter; /* True if the sender is a voter in its own configuration. */
+    /* True in a report that a leader sends unasked, to say that the receiver has lost acknowledged
+     * entries. */
+    bool regressed;
 };
 
 struct message {
     enum message_kind kind;
-    uint64_t transfer; /* SNAPSHOT_BEGIN: its number */
+    uint64_t transfer; /* For SNAPSHOT_BEGIN, the number that identifies the transfer. */
     union {
-        /* Kinds 1 to 6. Of SNAPSHOT_BEGIN, install_snapshot.data has the announced length and no
-         * base. server_id and server_address are not part of the bytes. */
+        /* libraft's own messages, kinds 1 to 6. For SNAPSHOT_BEGIN, install_snapshot.data has the
+         * announced length and a NULL base. server_id and server_address are not encoded. */
         struct raft_message raft;
         struct message_confirm confirm;
         struct message_chunk chunk;
@@ -102,23 +113,25 @@ struct message {
     };
 };
 
-/* Append the bytes of one message. Of AppendEntries there must be at most MESSAGE_ENTRIES_MAX
- * entries (CHECK). */
+/* Appends the encoding of one message to `out`. CHECKs that an AppendEntries has at most
+ * MESSAGE_ENTRIES_MAX entries. */
 void message_encode(const struct message *message, struct buf *out);
 
-/* The kind that carries a message of libraft. */
+/* Returns the message kind under which one of libraft's messages is sent. */
 enum message_kind message_kind_of(const struct raft_message *message);
 
-/* Exactly one message in `bytes`. STATUS_OK; STATUS_INCOMPATIBLE for another format version;
- * STATUS_MALFORMED; STATUS_NO_MEMORY. On OK the memory inside *out_message is from raft_malloc, one
- * batch for all entries, as libraft wants to own it; give it to libraft or to message_release. */
+/* Decodes `bytes`, which must hold exactly one message. Returns STATUS_INCOMPATIBLE for another
+ * format version, STATUS_MALFORMED or STATUS_NO_MEMORY. On STATUS_OK the memory in *out_message is
+ * from raft_malloc, with one batch for all entries, as libraft requires. Pass the message to
+ * libraft or to message_release(). */
 NODISCARD enum status message_decode(struct slice bytes, struct message *out_message);
 
-/* Free what decoding allocated. */
+/* Frees the memory that message_decode() allocated for `message`. */
 void message_release(struct message *message);
 
-/* True for the bytes of a configuration that libraft can decode: every length inside, ids unique
- * and not 0, each address the id in decimal, roles that exist. */
+/* Returns true if `bytes` is an encoded configuration that libraft can safely decode: all lengths
+ * are in bounds, the ids are unique and not 0, each address is the id in decimal, and the roles
+ * exist. */
 bool message_configuration_valid(struct slice bytes);
 
 #endif

@@ -1,6 +1,6 @@
-/* The receiver counts bytes in order and nothing else; the sender keeps two marks. Memory for the
- * whole snapshot is reserved when the first chunk comes: it costs address space until bytes are
- * there, and the announced length is checked before. */
+/* The receiver only counts the bytes received in order; the sender tracks the bytes sent and
+ * acknowledged. The receiver allocates memory for the whole snapshot when the first chunk arrives.
+ * That costs only address space until it is filled, and the announced length was checked before. */
 #include "raft/wire/snapshot_transfer.h"
 
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-/* BEGIN carries a configuration: at most this many bytes. */
+/* The longest encoded BEGIN message, which includes a configuration. */
 #define BEGIN_LEN_MAX (128u * 1024u)
 
 static bool gone_back(const struct snapshot_sender *sender);
@@ -96,7 +96,7 @@ enum snapshot_progress snapshot_sender_ack(struct snapshot_sender *sender,
     }
     sender->acked = (size_t)ack->received;
     if (sender->sent < sender->acked) {
-        sender->sent = sender->acked; /* it was on its way when we went back */
+        sender->sent = sender->acked; /* the chunk was in flight when the sender rewound */
     }
     sender->progress_ns = now_ns;
     sender->moved_ns = now_ns;
@@ -125,7 +125,7 @@ uint64_t snapshot_sender_timer_ns(const struct snapshot_sender *sender)
     return sender->active ? sender->moved_ns + sender->retry_ns : UINT64_MAX;
 }
 
-/* Since there was news. */
+/* Returns true if the sender has rewound to resend, and nothing new was acknowledged since. */
 static bool gone_back(const struct snapshot_sender *sender)
 {
     return sender->moved_ns > sender->progress_ns;

@@ -1,20 +1,20 @@
-/* A snapshot on its way to a peer, in pieces.
+/* Transfers a snapshot to a peer in chunks.
  *
  * libraft hands over an InstallSnapshot as one message of up to a gigabyte. Sent as one frame it
- * would keep heartbeats from the link until it is through, and cost the leader its office. So it is
- * cut into chunks that travel behind everything else; only a few are under way at a time, and the
- * receiver says how far it has got:
+ * would keep heartbeats from the link until it is through, and the leader would be deposed. So it
+ * is cut into chunks that travel behind everything else; only a few are under way at a time, and
+ * the receiver says how far it has got:
  *
  *   sender:    BEGIN(n), CHUNK(n, 0), CHUNK(n, 64 KiB), ...    receiver: ACK(n, bytes in order)
  *
- * Frames may be lost, doubled or late. A chunk that is not the next one is answered with where the
- * receiver stands; a sender that hears nothing new for a while goes back to there, and gives up
- * when that does not help: libraft asks again for a snapshot that did not arrive. A transfer ends
- * with the link that it ran over.
+ * Frames may be lost, doubled or late. A chunk that is not the next one is answered with the
+ * receiver's offset; a sender that sees no progress for a while rewinds to that offset, and gives
+ * up when that does not help: libraft asks again for a snapshot that did not arrive. A transfer
+ * ends with the link that it ran over.
  *
- * On a slow or far link silence does not mean loss. What is sent again delays what is new there,
- * and that silence calls for more of the same. So who has gone back sends one chunk until there is
- * news, and each time the wait is twice as long, for the rest of the transfer.
+ * On a slow or far link silence does not mean loss. Resent chunks delay new ones, which would cause
+ * more resends. So after a rewind the sender sends only one chunk until something new is
+ * acknowledged, and each rewind doubles the wait, for the rest of the transfer.
  *
  * Pure. Driven by raft/replica/replica, which carries the messages and owns one of each per peer.
  */
@@ -26,8 +26,9 @@
 /* Bytes that may be sent and not acknowledged: enough for 100 MB/s at 2 ms. */
 #define SNAPSHOT_WINDOW_LEN (4u * MESSAGE_CHUNK_LEN_MAX)
 
-/* Nothing new for so long: go back to what was acknowledged, or give up. On a link that loses every
- * fifth frame the latter must not happen, so there is time for nine tries. */
+/* Without a new acknowledgement, the sender rewinds after a wait that doubles from RETRY_NS_MIN to
+ * RETRY_NS_MAX, and gives up after GIVE_UP_NS. That allows nine tries, enough for a link that loses
+ * every fifth frame. */
 #define SNAPSHOT_RETRY_NS_MIN 300000000ull
 #define SNAPSHOT_RETRY_NS_MAX 1200000000ull
 #define SNAPSHOT_GIVE_UP_NS   10000000000ull
@@ -38,42 +39,49 @@ struct snapshot_sender {
     bool active;
     uint64_t transfer;
     struct buf begin; /* the encoded BEGIN message */
-    uint8_t *data;    /* owned */
+    uint8_t *data;    /* The snapshot's bytes, owned by the sender. */
     size_t len;
     bool begun; /* BEGIN was handed to the link */
     size_t sent;
     size_t acked;
-    uint64_t progress_ns; /* when something new was acknowledged */
-    uint64_t moved_ns;    /* likewise, or gone back */
-    uint64_t retry_ns;    /* from then until it goes back */
+    uint64_t progress_ns; /* When the receiver last acknowledged new bytes. */
+    /* When the receiver last acknowledged new bytes or the sender last rewound. */
+    uint64_t moved_ns;
+    /* How long after moved_ns the sender rewinds to the acknowledged offset. */
+    uint64_t retry_ns;
 };
 
 void snapshot_sender_init(struct snapshot_sender *sender);
 
-/* Start to send this InstallSnapshot. Takes its data, which is from raft_malloc; the rest is
- * copied. The sender must not be active (CHECK). */
+/* Starts to send this InstallSnapshot. The sender takes ownership of its data, which must be from
+ * raft_malloc, and copies the rest. CHECKs that no transfer is active. */
 void snapshot_sender_start(struct snapshot_sender *sender, uint64_t transfer,
                            const struct raft_install_snapshot *args, uint64_t now_ns);
 void snapshot_sender_stop(struct snapshot_sender *sender);
 
-/* The next message to hand to the link, or false when there is none at the moment. Then say
- * snapshot_sender_sent(), or, when the link did not take it, nothing: it will come again. */
+/* Stores the next chunk to send in *out_message, or returns false if there is none now. Call
+ * snapshot_sender_sent() if the link accepts the chunk; otherwise the next call returns it
+ * again. */
 bool snapshot_sender_next(const struct snapshot_sender *sender, struct message *out_message);
 void snapshot_sender_sent(struct snapshot_sender *sender);
 
 enum snapshot_progress {
     SNAPSHOT_PROGRESS_GOING,
-    SNAPSHOT_PROGRESS_DONE,  /* everything arrived; stop it */
-    SNAPSHOT_PROGRESS_ENDED, /* refused, or nothing new for too long; stop it */
+    /* The receiver has the whole snapshot. The caller stops the sender. */
+    SNAPSHOT_PROGRESS_DONE,
+    /* The transfer was refused or stalled for too long. The caller stops the sender. */
+    SNAPSHOT_PROGRESS_ENDED,
 };
 
 enum snapshot_progress snapshot_sender_ack(struct snapshot_sender *sender,
                                            const struct message_ack *ack, uint64_t now_ns);
 
-/* Time has passed: goes back or gives up. */
+/* Handles timeouts: rewinds to the acknowledged offset if the receiver has been silent, or returns
+ * ENDED if it has been for too long. */
 enum snapshot_progress snapshot_sender_tick(struct snapshot_sender *sender, uint64_t now_ns);
 
-/* When snapshot_sender_tick() wants to be called; UINT64_MAX: not active. */
+/* Returns when snapshot_sender_tick() must be called next, or UINT64_MAX if no transfer is
+ * active. */
 uint64_t snapshot_sender_timer_ns(const struct snapshot_sender *sender);
 
 /* --- Receiver */
@@ -81,21 +89,24 @@ uint64_t snapshot_sender_timer_ns(const struct snapshot_sender *sender);
 struct snapshot_receiver {
     bool active;
     uint64_t transfer;
-    uint64_t last_done; /* the transfer that was completed last: its late chunks are answered so */
+    /* The number of the last completed transfer. Its late chunks are acknowledged as complete. */
+    uint64_t last_done;
     size_t last_done_len;
-    struct message message; /* the BEGIN; its data grows until it is whole */
+    struct message message; /* The BEGIN message. Its data buffer is filled as chunks arrive. */
     size_t received;
 };
 
 void snapshot_receiver_init(struct snapshot_receiver *receiver);
 void snapshot_receiver_stop(struct snapshot_receiver *receiver);
 
-/* A BEGIN, whose content it takes. A new number replaces a transfer under way. */
+/* Handles a BEGIN message and takes ownership of its content. A new transfer number replaces a
+ * transfer in progress. The caller sends *out_ack. */
 void snapshot_receiver_begin(struct snapshot_receiver *receiver, struct message *message,
                              struct message_ack *out_ack);
 
-/* A chunk. True when the snapshot is whole: *out_message is the InstallSnapshot, for libraft or
- * message_release(). *out_send_ack says whether *out_ack is to be sent. */
+/* Handles a chunk. Returns true if the snapshot is now complete; *out_message is then the
+ * InstallSnapshot, which the caller passes to libraft or message_release(). The caller sends
+ * *out_ack if *out_send_ack is true. */
 bool snapshot_receiver_chunk(struct snapshot_receiver *receiver, const struct message_chunk *chunk,
                              struct message *out_message, struct message_ack *out_ack,
                              bool *out_send_ack);
