@@ -25,8 +25,8 @@ def send(*message):
     sys.stdout.flush()
 
 
-async def stall():
-    await asyncio.sleep(random.uniform(0, 0.1) if random.random() < 0.3 else 0)
+async def stall(longest_s=0.1):
+    await asyncio.sleep(random.uniform(0, longest_s) if random.random() < 0.3 else 0)
 
 
 class SlowClient(aio.Client):
@@ -39,7 +39,7 @@ class SlowClient(aio.Client):
         async for lease in super().leases(**options):
             if SABOTAGE != "turn_lease":
                 yield lease
-        await stall()
+        await stall(0.5)  # long enough for a whole acquire, which only the marker keeps out
 
 
 class SlowKeeper(aio.Keeper):
