@@ -1,4 +1,4 @@
-/* See the header. */
+/* The anchor's secret key is an HMAC-SHA-256 of a fixed label, keyed with the CA's private key. */
 #include "node/net/tls/anchor.h"
 
 #include <openssl/err.h>

@@ -1,21 +1,25 @@
-/* The anchor: a key pair by which a joining node knows its cluster, whichever CA signs by then.
+/* The anchor: a key pair by which a joining node recognises its cluster, even after the CA has been
+ * rotated.
  *
- * A token for ephemeral nodes holds the public key. Those who have the CA's key also have the
- * secret one, and answer a node that asks for it with their own certificate signed by the anchor.
- * So neither the token nor a snapshot lets anybody pass for the cluster.
+ * A join token for ephemeral nodes holds the public key. The members that have the CA's key also
+ * have the anchor's secret key, and on request present their own certificate signed by the anchor.
+ * So neither the token nor a snapshot is enough to impersonate the cluster.
  *
- * Keys are Ed25519. The secret is derived from a CA's key, which cannot be found from it. */
+ * Keys are Ed25519. The secret key is derived from a CA's key, which cannot be recovered from
+ * it. */
 #ifndef NODE_NET_TLS_ANCHOR_H_
 #define NODE_NET_TLS_ANCHOR_H_
 
 #include "node/net/tls/certificate.h"
 
-#define ANCHOR_LEN 32u /* of either key */
+#define ANCHOR_LEN 32u /* bytes in the anchor's public key, and in its secret key */
 
-/* From the first key of a PEM text. False: there is none. */
+/* Derives the anchor's secret key from the first private key in the PEM string `ca_key`. Returns
+ * false if the string has no key. */
 NODISCARD bool anchor_derive(struct slice ca_key, uint8_t out_secret[ANCHOR_LEN]);
 
-/* False: OpenSSL's configuration has no Ed25519. */
+/* Computes the anchor's public key from its secret key. Returns false if OpenSSL's configuration
+ * has no Ed25519. */
 NODISCARD bool anchor_public_key(const uint8_t secret[ANCHOR_LEN], uint8_t out_key[ANCHOR_LEN]);
 
 #endif

@@ -1,5 +1,5 @@
-/* OpenSSL fails here for want of memory or of random bytes only, but for what it is given to read:
- * the first ends the process, the second is an answer. */
+/* Apart from bad input, OpenSSL fails here only for lack of memory or of random bytes. Such a
+ * failure ends the process (CHECK); bad input is returned as an error. */
 #include "node/net/tls/certificate.h"
 
 #include <inttypes.h>
@@ -18,9 +18,10 @@
 
 #define NAME_LEN          58u /* tenure://, 32 digits, a slash, 16 digits */
 #define SERIAL_LEN        16u
-#define SECURITY_BITS_MIN 112 /* of a key that is signed: RSA 2048 and above */
+#define SECURITY_BITS_MIN 112 /* the minimum strength of a key to be certified: RSA 2048 */
 
-#define CA_TITLE     "Tenure cluster " /* and the cluster's id: the name of a generated CA */
+/* The common name of a generated CA is this prefix followed by the cluster's id. */
+#define CA_TITLE     "Tenure cluster "
 #define CA_TITLE_LEN (sizeof CA_TITLE - 1 + (size_t)2 * CLUSTER_ID_LEN)
 
 void certificate_say(struct certificate_why *out_why, const char *text)
@@ -28,9 +29,9 @@ void certificate_say(struct certificate_why *out_why, const char *text)
     (void)snprintf(out_why->text, sizeof out_why->text, "%s", text);
 }
 
-/* --- texts ------------------------------------------------------------------------------------ */
+/* --- PEM strings ------------------------------------------------------------------------------ */
 
-/* The text of an object that was written to `bio`, which is freed. */
+/* Appends the contents of the memory BIO to `out`, and frees the BIO. */
 static void append_text(BIO *bio, struct buf *out)
 {
     char *text = NULL;
@@ -47,7 +48,8 @@ static BIO *new_text(void)
     return bio;
 }
 
-/* A reader over the text, and how far it got. */
+/* Returns a BIO that reads `text`. close_text() frees it and advances the slice past what was
+ * read. */
 static BIO *open_text(struct slice text)
 {
     CHECK(text.len <= INT32_MAX);
@@ -66,7 +68,7 @@ static void close_text(BIO *bio, struct slice *text)
     ERR_clear_error();
 }
 
-/* A key under a password can't be asked for here. */
+/* A passphrase callback that always fails, so that OpenSSL never prompts for an encrypted key. */
 static int no_password(char *out, int len, int writing, void *ctx)
 {
     (void)out;
@@ -119,7 +121,8 @@ static void write_name(const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t node_i
     CHECK(len == NAME_LEN);
 }
 
-/* Only what write_name() would have written: nothing is said twice in two ways. */
+/* Parses tenure://CLUSTER/NODE into `out_about`. Returns true only for the exact form that
+ * write_name() produces, so that no identity has two spellings. */
 static bool read_name(struct slice text, struct certificate_about *out_about)
 {
     char name[NAME_LEN + 1];
@@ -143,7 +146,8 @@ static bool read_name(struct slice text, struct certificate_about *out_about)
     return memcmp(name, again, NAME_LEN) == 0 && out_about->node_id != 0;
 }
 
-/* Exactly one name of the kind that we know. */
+/* Reads the cluster and node ids from the subject's alternative names. Returns true if there is
+ * exactly one URI and it is a valid node name. */
 static bool read_names(X509 *certificate, struct certificate_about *out_about)
 {
     GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
@@ -209,7 +213,8 @@ void certificate_hash(X509 *certificate, uint8_t out_hash[CERTIFICATE_FINGERPRIN
 
 /* --- making ----------------------------------------------------------------------------------- */
 
-/* Keys of some kinds bring their own, or allow one only. False: a key that can't sign. */
+/* Picks the key's default digest for signing, since some key types allow only one or need none.
+ * Returns false if the key cannot sign. */
 static bool choose_digest(EVP_PKEY *key, const EVP_MD **out_digest)
 {
     char name[64] = "";
@@ -238,7 +243,7 @@ static void add_extension(X509 *certificate, X509 *signer, int kind, const char 
     X509_EXTENSION_free(extension);
 }
 
-/* Everything but extensions and signature. */
+/* Creates a certificate with every field set except the extensions and the signature. */
 static X509 *new_certificate(EVP_PKEY *public_key, const char *title, const X509_NAME *signer,
                              uint64_t from_s, uint64_t until_s)
 {
@@ -267,7 +272,8 @@ static void add_name(X509 *certificate, const char *text)
     GENERAL_NAMES_free(names);
 }
 
-/* Sign it, append its text and free it. STATUS_MALFORMED: the key can't sign. */
+/* Signs the certificate, appends it in PEM and frees it. Returns STATUS_MALFORMED if the key cannot
+ * sign. */
 static enum status finish_certificate(X509 *certificate, EVP_PKEY *key, struct buf *out)
 {
     const EVP_MD *digest = NULL;
@@ -335,7 +341,8 @@ enum status certificate_request(struct slice key, struct buf *out_request)
     return good ? STATUS_OK : STATUS_MALFORMED;
 }
 
-/* A signer as read: the pair fits, and may sign. */
+/* Parses the CA's key and certificate, and checks that they match, may sign and have not expired.
+ * Otherwise returns STATUS_CORRUPT with the reason. */
 static enum status read_signer(const struct certificate_signer *signer, EVP_PKEY **out_key,
                                X509 **out_certificate, struct certificate_about *out_about,
                                struct certificate_why *out_why)
@@ -363,7 +370,8 @@ static enum status read_signer(const struct certificate_signer *signer, EVP_PKEY
     return why == NULL ? STATUS_OK : STATUS_CORRUPT;
 }
 
-/* The public key of a request whose sender has the private one; NULL with a reason. */
+/* Returns the request's public key if it is strong enough and the request is signed with the
+ * matching private key. Otherwise returns NULL, with the reason in *out_why. */
 static EVP_PKEY *key_of_request(X509_REQ *request, struct certificate_why *out_why)
 {
     EVP_PKEY *key = request != NULL ? X509_REQ_get0_pubkey(request) : NULL;

@@ -1,4 +1,4 @@
-/* What the files that know OpenSSL share: its objects out of our texts. Nobody else includes it. */
+/* Helpers that work on OpenSSL's objects. Private to node/net/tls. */
 #ifndef NODE_NET_TLS_CERTIFICATE_INTERNAL_H_
 #define NODE_NET_TLS_CERTIFICATE_INTERNAL_H_
 
@@ -7,19 +7,21 @@
 
 #include "node/net/tls/certificate.h"
 
-/* The next key or certificate of a text, which moves behind it; NULL: there is none. To be freed.
- */
+/* Parse the next private key or certificate in a PEM string, and advance `*text` past it. Return
+ * NULL if there is none. The caller frees the result. */
 EVP_PKEY *certificate_take_key(struct slice *text);
 X509 *certificate_take(struct slice *text);
 
 void certificate_say(struct certificate_why *out_why, const char *text);
 
-/* As certificate_read. */
+/* Like certificate_read(), for a parsed certificate. Returns false if it is neither a CA's nor a
+ * node's. */
 bool certificate_describe(X509 *certificate, struct certificate_about *out_about);
 
 void certificate_hash(X509 *certificate, uint8_t out_hash[CERTIFICATE_FINGERPRINT_LEN]);
 
-/* anchor.c: a copy of the certificate that the anchor has signed, to be freed; NULL: it can't. */
+/* Returns a copy of the certificate, signed with the anchor's secret key (anchor.h), or NULL if
+ * signing fails. The caller frees the copy. */
 X509 *anchor_sign(const uint8_t *secret, X509 *certificate);
 bool anchor_has_signed(const uint8_t *public_key, X509 *certificate);
 

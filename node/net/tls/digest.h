@@ -7,7 +7,8 @@
 #define DIGEST_SHA1_HEX_LEN   40u
 #define DIGEST_SHA256_HEX_LEN 64u
 
-/* Only where a protocol names things by it: collisions can be made. */
+/* Computes SHA-1 in hexadecimal. Use it only where a protocol requires it, since collisions can be
+ * constructed. */
 void digest_sha1_hex(struct slice bytes, char out_hex[DIGEST_SHA1_HEX_LEN]);
 
 void digest_sha256_hex(struct slice bytes, char out_hex[DIGEST_SHA256_HEX_LEN]);

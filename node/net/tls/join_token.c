@@ -12,7 +12,7 @@
 
 #define PREFIX    "tenure-join-"
 #define VERSION   "1-"
-#define EPHEMERAL "e" /* before the version */
+#define EPHEMERAL "e" /* precedes the version in a token for ephemeral nodes */
 #define FIXED_LEN (CLUSTER_ID_LEN + CERTIFICATE_FINGERPRINT_LEN + JOIN_TOKEN_SECRET_LEN)
 #define CRC_LEN   4u
 #define BASE64    sodium_base64_VARIANT_URLSAFE_NO_PADDING

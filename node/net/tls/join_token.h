@@ -2,17 +2,18 @@
  *
  *     tenure-join-1-TEXT
  *
- * TEXT is base64url (RFC 4648, section 5) without padding, of
+ * TEXT is unpadded base64url (RFC 4648, section 5) of these fields, with lengths in bytes:
  *
- *     cluster id 16, fingerprint of its authority 32, secret 16, addresses of members (printable
+ *     cluster id 16, fingerprint of its CA 32, secret 16, addresses of members (printable
  *     ASCII), CRC-32C of all that 4
  *
- * Whoever has it may become a member until it has expired or is used up: it is a secret like a
- * password. The cluster keeps only the hash of its secret part, and when it ends. Since the
- * newcomer knows the authority by the token, nobody on the way can pass for the cluster.
+ * Any holder of the token can join until it expires or is used up, so it is as sensitive as a
+ * password. The cluster stores only the hash of its secret part, and its expiry. The token
+ * identifies the CA to the joining node, so an attacker on the network cannot impersonate the
+ * cluster.
  *
  * A token for ephemeral nodes begins with tenure-join-e1- and has the anchor's public key
- * (anchor.h) in the place of the fingerprint, so that it outlives the authority. */
+ * (anchor.h) instead of the fingerprint, so that it survives a CA rotation. */
 #ifndef NODE_NET_TLS_JOIN_TOKEN_H_
 #define NODE_NET_TLS_JOIN_TOKEN_H_
 
@@ -26,22 +27,26 @@
 struct join_token {
     bool ephemeral;
     uint8_t cluster_id[CLUSTER_ID_LEN];
-    uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN]; /* or the anchor */
+    /* The CA certificate's fingerprint or, if `ephemeral`, the anchor's public key. */
+    uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
     uint8_t secret[JOIN_TOKEN_SECRET_LEN];
-    char addresses[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1]; /* of members, as `--join` takes them */
+    /* Members' addresses, in the form of `--join`. */
+    char addresses[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1];
 };
 
-/* Append the text. */
+/* Appends the token in its printable form, tenure-join-... */
 void join_token_write(const struct join_token *token, struct buf *out);
 
-/* Blanks and line ends around it do not count. STATUS_MALFORMED, STATUS_INCOMPATIBLE (of a later
- * version), each with *out_why, which tells nothing of the secret. */
+/* Parses a join token, ignoring whitespace around it. Returns STATUS_MALFORMED, or
+ * STATUS_INCOMPATIBLE for a later version, each with a reason in *out_why that reveals nothing of
+ * the secret. */
 NODISCARD enum status join_token_read(struct slice text, struct join_token *out_token,
                                       struct certificate_why *out_why);
 
 void join_token_draw_secret(uint8_t out_secret[JOIN_TOKEN_SECRET_LEN]);
 
-/* SHA-256: the secret has 128 random bits, so that no slower hash is needed. */
+/* Hashes a token's secret with SHA-256. The secret has 128 random bits, so no slower hash is
+ * needed. */
 void join_token_hash(const uint8_t secret[JOIN_TOKEN_SECRET_LEN],
                      uint8_t out_hash[JOIN_TOKEN_HASH_LEN]);
 

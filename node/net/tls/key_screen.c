@@ -1,5 +1,5 @@
-/* Each tag has to be the one byte that DER has for it, and each length definite: OpenSSL takes
- * other spellings too, and must not find another key than the one that was looked at here. */
+/* Each tag must be the single byte that DER prescribes, and each length definite. OpenSSL accepts
+ * other encodings too, and must not find a different key from the one screened here. */
 #include "node/net/tls/key_screen.h"
 
 #define TAG_INTEGER    0x02u
@@ -8,17 +8,21 @@
 #define TAG_OBJECT     0x06u
 #define TAG_SEQUENCE   0x30u
 #define TAG_VERSION    0xa0u
-#define LENGTH_LONG    0x80u /* the other bits count the bytes of the length; none: indefinite */
 
-/* Sequences between the first number and the key. */
+/* Marks a DER length in long form. The low bits give the number of length bytes; 0 means
+ * indefinite. */
+#define LENGTH_LONG 0x80u
+
+/* The number of DER sequences between the first integer and the public key. */
 #define BEFORE_KEY_CERTIFICATE 4u /* signature, issuer, validity, subject */
 #define BEFORE_KEY_REQUEST     1u /* subject */
 
-/* The kinds of keys whose parameters are a sequence and no curve (RFC 3279, RFC 4055). */
+/* The OIDs of the key types whose parameters are a sequence but not a curve (RFC 3279, RFC
+ * 4055). */
 static const uint8_t kind_dsa[] = {0x2a, 0x86, 0x48, 0xce, 0x38, 0x04, 0x01};
 static const uint8_t kind_rsa_pss[] = {0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x0a};
 
-/* No unused bits, then the form of the point. */
+/* How the BIT STRING of an uncompressed point begins: no unused bits, then the form byte 4. */
 static const uint8_t uncompressed[] = {0x00, 0x04};
 
 static bool screen_signed(struct slice der, unsigned before_key);
@@ -49,7 +53,8 @@ bool key_screen_request(struct slice der)
     return screen_signed(der, BEFORE_KEY_REQUEST);
 }
 
-/* Certificates (RFC 5280, section 4.1) and requests begin alike. */
+/* Finds the public key in a certificate (RFC 5280, section 4.1) or a signing request, which begin
+ * alike, and returns true if the key is cheap to parse. */
 static bool screen_signed(struct slice der, unsigned before_key)
 {
     struct slice whole;
@@ -66,7 +71,8 @@ static bool screen_signed(struct slice der, unsigned before_key)
     return found && screen_key(field);
 }
 
-/* A SubjectPublicKeyInfo, by the shape of its parameters: more than one kind of key has a curve. */
+/* Returns true if a SubjectPublicKeyInfo is cheap to parse. It goes by the shape of the parameters,
+ * because more than one key type has a curve. */
 static bool screen_key(struct slice info)
 {
     struct slice algorithm;
@@ -88,7 +94,8 @@ static bool screen_key(struct slice info)
            slice_equal(kind, slice_from(kind_rsa_pss, sizeof kind_rsa_pss));
 }
 
-/* The next element, if it has that tag and is whole; else *rest stays as it is. */
+/* Consumes the next DER element and returns true if it has this tag and is complete. Otherwise
+ * leaves *rest unchanged. */
 static bool take_element(struct slice *rest, uint8_t tag, struct slice *out_content)
 {
     if (rest->len < 2 || rest->base[0] != tag) {
@@ -105,7 +112,8 @@ static bool take_element(struct slice *rest, uint8_t tag, struct slice *out_cont
     return true;
 }
 
-/* Bytes behind their length, which is big-endian and `width` bytes long. */
+/* Consumes a big-endian length of `width` bytes and that many bytes after it. Returns false if
+ * *rest is too short. */
 static bool take_counted(struct slice *rest, size_t width, struct slice *out_content)
 {
     if (rest->len < width) {

@@ -1,4 +1,5 @@
-/* First each algorithm by a call that may fail, then the node's own code, which trusts them. */
+/* Tests each algorithm with a call that may fail, then runs the node's own code, which assumes that
+ * they work. */
 #include "node/net/tls/self_test.h"
 
 #include <openssl/conf.h>
@@ -11,7 +12,7 @@
 #include "node/net/tls/certificate_internal.h"
 #include "node/net/tls/session.h"
 
-/* Any time will do, since it is used for making and for checking alike. */
+/* An arbitrary Unix time, used both to create the test certificates and to validate them. */
 #define NOW_S 1800000000u
 
 static const char *find_missing_algorithm(void);
@@ -83,7 +84,8 @@ static bool can_store_key(EVP_PKEY *key)
     return stored;
 }
 
-/* One key serves the CA and its node. */
+/* Creates a CA and a node certificate from one key, and if `sessions` runs a handshake with them.
+ * Returns true if all of that works. */
 static bool try_certificates(bool sessions, struct certificate_why *out_why)
 {
     struct buf key;

@@ -16,14 +16,14 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
-/* A memory BIO keeps the size of the most that it ever held. */
+/* Data passes through OpenSSL in pieces of this many bytes, because a memory BIO never shrinks. */
 #define PIECE_LEN 4096u
 
 struct server_tls {
     SSL_CTX *context;
     const char *certificate_path;
     const char *key_path;
-    uint64_t stamp; /* of both files, when they were read last */
+    uint64_t stamp; /* a hash of both files' metadata when they were last read */
 };
 
 struct server_tls_session {
@@ -177,7 +177,7 @@ static SSL_CTX *load_context(const struct server_tls *tls, char *out_why)
     return context;
 }
 
-/* A pipe would block the loop. */
+/* Returns true if `path` is a readable regular file. Reading a pipe would block the loop. */
 static bool is_readable(const char *path, char *out_why)
 {
     struct stat about;
@@ -193,7 +193,7 @@ static bool refuse_file(const char *path, const char *why, char *out_why)
     return false;
 }
 
-/* Without it OpenSSL asks at the terminal. */
+/* Refuses to supply a passphrase. Without this callback OpenSSL would prompt at the terminal. */
 static int on_passphrase(char *out, int len, int writes, void *ctx)
 {
     (void)writes;
@@ -202,7 +202,8 @@ static int on_passphrase(char *out, int len, int writes, void *ctx)
     return -1;
 }
 
-/* Follows links: Kubernetes renews a secret by turning one to a new file. */
+/* Returns a hash of the inode, size and change time of the certificate and key files. Follows
+ * symbolic links, because Kubernetes renews a secret by pointing one at a new file. */
 static uint64_t stamp_files(const struct server_tls *tls)
 {
     const char *paths[] = {tls->certificate_path, tls->key_path};
@@ -217,7 +218,8 @@ static uint64_t stamp_files(const struct server_tls *tls)
     return stamp;
 }
 
-/* Returns the SSL_ERROR_* at which it stopped. */
+/* Appends all available plaintext to `out_plain`. Returns the SSL_ERROR_* code that ended the
+ * reading. */
 static int read_plain(SSL *ssl, struct buf *out_plain)
 {
     for (;;) {

@@ -19,14 +19,22 @@
 #include "node/net/tls/key_screen.h"
 
 #define RECORD_LEN_MAX 16384u
-#define HEAD_LEN       9u /* of a record and of the message in it, up to the message's length */
-#define RANDOM_AT      6u /* in a ServerHello */
-#define ALERT_FROM     SSL_AD_REASON_OFFSET /* reasons from here on were said by the other end */
 
-#define SECURITY_LEVEL_MAX 3 /* 128 bits, which P-256, X25519 and AES-128 have */
-#define HANDSHAKE_LEN_MAX  (4u * TLS_UNAUTHENTICATED_LEN_MAX) /* more than one end says at once */
+/* The bytes of a TLS record header plus the header of the handshake message in it. */
+#define HEAD_LEN  9u
+#define RANDOM_AT 6u /* the offset of the random field in a ServerHello */
 
-#define SECRET_NAME  "tenure bootstrap 1" /* the key's identity, which travels in clear */
+/* OpenSSL's reason codes from this value on are alerts that the peer sent. */
+#define ALERT_FROM SSL_AD_REASON_OFFSET
+
+/* The highest OpenSSL security level that nodes can meet: 128 bits, as in P-256, X25519 and
+ * AES-128. */
+#define SECURITY_LEVEL_MAX 3
+
+/* The buffer size for tls_try_handshake(): more than either end sends in one flight. */
+#define HANDSHAKE_LEN_MAX (4u * TLS_UNAUTHENTICATED_LEN_MAX)
+
+#define SECRET_NAME  "tenure bootstrap 1" /* the pre-shared key's identity, sent in plaintext */
 #define DECODED_NAME "tenure bootstrap 2" /* the identity of the secret's decoded key */
 
 #define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
@@ -34,7 +42,8 @@
 /* The server name by which a joining node asks for a certificate that the anchor has signed. */
 #define ANCHOR_NAME "anchor.tenure.invalid"
 
-/* The server name of a claim is the cluster's id in hexadecimal, and then this. */
+/* A claim (tls_session_claim()) is a server name: the cluster's id in hexadecimal, followed by this
+ * suffix. */
 #define CLAIM_SUFFIX ".member.tenure.invalid"
 #define CLAIM_ID_LEN (2 * (size_t)CLUSTER_ID_LEN)
 
@@ -50,28 +59,30 @@ struct tls {
     uint64_t (*now_s)(void *ctx);
     bool (*is_member)(void *ctx, uint64_t node_id);
     void *now_ctx;
-    unsigned users; /* its owner, and each session */
+    unsigned users; /* reference count: the owner, and each session */
 };
 
 struct tls_session {
     struct tls *tls;
     SSL *ssl;
     enum status status;
-    struct slice input; /* borrowed during a call */
-    struct buf *output; /* likewise */
+    struct slice input; /* received bytes for OpenSSL; borrowed during a call */
+    struct buf *output; /* where OpenSSL writes bytes to send; borrowed during a call */
     uint8_t head[HEAD_LEN];
-    size_t received_len; /* before it is ready */
+    size_t received_len; /* bytes received before the handshake was complete */
     bool ready;
-    bool unwanted; /* a message came, or was asked for, that no node sends */
+    /* A key update, session ticket or handshake retry occurred. Nodes never use these, so the
+     * session ends. */
+    bool unwanted;
     uint64_t peer_id;
     struct certificate_why why;
     struct tls_secret secret;
-    bool secret_offered; /* by either end */
+    bool secret_offered; /* a shared secret was offered in this handshake, by either end */
     bool met_other_cluster;
 };
 
-/* What a ServerHello that asks for another greeting has in the place of random bytes, the first of
- * them (RFC 8446, section 4.1.3). */
+/* The first bytes of the fixed `random` value that marks a ServerHello as a HelloRetryRequest (RFC
+ * 8446, section 4.1.3). */
 static const uint8_t retry_random[] = {0xcf, 0x21, 0xad, 0x74, 0xe5, 0x9a, 0x61, 0x11};
 
 /* --- the stream under OpenSSL ----------------------------------------------------------------- */
@@ -116,10 +127,10 @@ static BIO_METHOD *new_stream_method(void)
     return method;
 }
 
-/* --- judging ---------------------------------------------------------------------------------- */
+/* --- validating certificates ------------------------------------------------------------------ */
 
-/* Of the certificates that were sent, the one whose fingerprint we were told, as the only one to be
- * trusted. */
+/* Verifies the peer's chain, trusting only the certificate in it that matches the join token's
+ * fingerprint. */
 static int verify_by_fingerprint(const struct tls *tls, X509_STORE_CTX *store)
 {
     STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(store);
@@ -138,7 +149,8 @@ static int verify_by_fingerprint(const struct tls *tls, X509_STORE_CTX *store)
     return good;
 }
 
-/* Dates would add nothing: a node that has the anchor's signature also has its key. */
+/* Accepts a certificate that the anchor has signed. Dates would add nothing: a node that has the
+ * anchor's signature also has its key. */
 static int verify_by_anchor(const struct tls *tls, X509_STORE_CTX *store)
 {
     if (anchor_has_signed(tls->anchor, X509_STORE_CTX_get0_cert(store))) {
@@ -156,7 +168,8 @@ static int on_choose_certificate(SSL *ssl, void *ctx)
     return asked ? SSL_use_certificate(ssl, tls->anchored) : 1;
 }
 
-/* Without a certificate or such a callback, OpenSSL gives up before it has read the server name. */
+/* A server name callback that does nothing. Without it or a certificate, OpenSSL gives up before it
+ * has read the server name. */
 static int on_server_name(SSL *ssl, int *out_alert, void *ctx) /* NOLINT: OpenSSL's prototype */
 {
     (void)ssl;
@@ -180,7 +193,9 @@ static int on_verify_step(int good, X509_STORE_CTX *store)
     return good;
 }
 
-/* `node_id` is what the certificate claims, or 0; the signatures are checked afterwards. */
+/* Sets the time against which the chain's dates are checked, or turns that check off for a member
+ * or when the time is unknown. `node_id` is what the certificate claims, or 0; the signatures are
+ * checked afterwards. */
 static void set_time(const struct tls *tls, X509_STORE_CTX *store, uint64_t node_id)
 {
     X509_STORE_CTX_set_verify_cb(store, on_verify_step);
@@ -196,7 +211,8 @@ static void set_time(const struct tls *tls, X509_STORE_CTX *store, uint64_t node
     }
 }
 
-/* Names both clusters. What it says of itself is not proved. */
+/* Sets the failure reason for a certificate of another cluster, naming both clusters. The peer's
+ * cluster id is not verified. */
 static void say_foreign(struct tls_session *session, const struct certificate_about *about)
 {
     char ids[2][2 * CLUSTER_ID_LEN + 1];
@@ -207,7 +223,7 @@ static void say_foreign(struct tls_session *session, const struct certificate_ab
                    ids[1]);
 }
 
-/* OpenSSL has a word for each way in which a chain ends at nobody whom we trust. */
+/* Returns true if `error` is one of OpenSSL's codes for a chain that leads to no trusted CA. */
 static bool ends_at_nobody(int error)
 {
     return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
@@ -216,7 +232,8 @@ static bool ends_at_nobody(int error)
            error == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN;
 }
 
-/* People need a word that says what to do. */
+/* Returns the message for a verification error. For an untrusted CA it tells the operator what to
+ * do. */
 static const char *refusal_of(const struct tls *tls, int error)
 {
     if (!ends_at_nobody(error)) {
@@ -232,9 +249,9 @@ static const char *refusal_of(const struct tls *tls, int error)
                                   "must join again with a new token and an empty directory";
 }
 
-/* At the first question about a certificate OpenSSL copies its issuer's name for each CRL
- * distribution point that is named relative to it: hundreds of times hundreds of parts. Authorities
- * should not use that form (RFC 5280, section 4.2.1.13). */
+/* Returns true if a certificate has a CRL distribution point with a relative name. On first use of
+ * a certificate, OpenSSL copies the issuer's name for each such point, which takes quadratic time.
+ * CAs should not use that form (RFC 5280, section 4.2.1.13). */
 static bool has_relative_points(STACK_OF(X509) * sent)
 {
     bool found = false;
@@ -251,7 +268,8 @@ static bool has_relative_points(STACK_OF(X509) * sent)
     return found;
 }
 
-/* The chain, as OpenSSL does it, and then what it knows nothing of: which cluster, which node. */
+/* Verifies the peer's chain with OpenSSL, then checks that its certificate names a node of this
+ * cluster. Returns 1 to accept it. */
 static int verify(X509_STORE_CTX *store, void *ctx)
 {
     const struct tls *tls = ctx;
@@ -269,7 +287,7 @@ static int verify(X509_STORE_CTX *store, void *ctx)
                : tls->has_fingerprint ? verify_by_fingerprint(tls, store)
                                       : X509_verify_cert(store);
     bool foreign = node && memcmp(about.cluster_id, tls->cluster_id, CLUSTER_ID_LEN) != 0;
-    if (foreign) { /* says more than that its authority is unknown */
+    if (foreign) { /* more useful than reporting an unknown CA */
         say_foreign(session, &about);
         session->met_other_cluster = true;
     } else if (good != 1) {
@@ -286,9 +304,10 @@ static int verify(X509_STORE_CTX *store, void *ctx)
     return 0;
 }
 
-/* Between decrypting certificates and parsing them OpenSSL calls nobody who may say no. It only
- * shows the message, in the buffer that it goes on to read: so one that must not be parsed is
- * spoiled there, and fails at its first length. Should a release show a copy instead,
+/* Keeps OpenSSL from parsing a Certificate message that fails key_screen_chain(). OpenSSL has no
+ * callback that can reject the message between decrypting and parsing it, but it does show the
+ * buffer that it is about to parse. So the message is overwritten there, and parsing fails at the
+ * first length field. If a release of OpenSSL shows a copy instead,
  * test_tls_session__costly_keys_are_never_read_X7 fails. */
 static void screen_certificates(struct tls_session *session, struct slice body)
 {
@@ -302,8 +321,9 @@ static void screen_certificates(struct tls_session *session, struct slice body)
     }
 }
 
-/* Our nodes agree on a key with the first two greetings and keep it: whoever wants more than that
- * only wants to keep us busy. */
+/* OpenSSL's message callback: screens certificates, and flags key updates, tickets and handshake
+ * retries. Nodes agree on a key in the first two messages and keep it, so a peer that asks for more
+ * is only wasting our time. */
 static void on_tls_message(int sent, int version, int type, const void *bytes, size_t len, SSL *ssl,
                            void *ctx)
 {
@@ -328,7 +348,8 @@ static void on_tls_message(int sent, int version, int type, const void *bytes, s
 
 /* --- what sessions share ---------------------------------------------------------------------- */
 
-/* NULL, or what OpenSSL's configuration does not allow. */
+/* Configures the context for TLS 1.3 between nodes. Returns NULL on success, or a message that says
+ * what OpenSSL's configuration forbids. */
 static const char *set_up_context(SSL_CTX *context)
 {
     if (context == NULL) {
@@ -354,7 +375,7 @@ static const char *set_up_context(SSL_CTX *context)
     (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
     (void)SSL_CTX_set_max_cert_list(context, TLS_UNAUTHENTICATED_LEN_MAX);
     SSL_CTX_set_msg_callback(context, on_tls_message);
-    /* An authority that was itself signed by somebody may be the one that counts. */
+    /* The trusted CA may be an intermediate one. */
     CHECK(X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN) == 1);
     return NULL;
 }
@@ -380,7 +401,7 @@ static struct tls *new_tls(const struct tls_options *options)
     return tls;
 }
 
-/* All certificates of a text; NULL: there is none, or one of them can't be read. */
+/* Parses all certificates in a PEM string. Returns NULL if there is none or one is unreadable. */
 static STACK_OF(X509) * take_all(struct slice text)
 {
     static const char begin[] = "-----BEGIN CERTIFICATE-----";
@@ -407,7 +428,8 @@ static STACK_OF(X509) * take_all(struct slice text)
     return all;
 }
 
-/* Why others who trust the same authorities will not believe us, whatever the time is; or NULL. */
+/* Verifies this node's own chain against its trusted CAs, ignoring dates. Returns NULL if it
+ * passes, or the reason why peers would reject it. */
 static const char *verify_own(SSL_CTX *context, STACK_OF(X509) * own)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
@@ -433,7 +455,8 @@ static const char *verify_own(SSL_CTX *context, STACK_OF(X509) * own)
     }
 }
 
-/* Show these behind our own: a newcomer knows one of them by its fingerprint only. */
+/* Adds the certificates from index `from` on to the chain that this node presents, because a
+ * joining node knows the CA only by its fingerprint. Returns false if OpenSSL rejects one. */
 static bool show(SSL_CTX *context, STACK_OF(X509) * certificates, int from)
 {
     for (int idx = from; idx < sk_X509_num(certificates); idx++) {
@@ -665,7 +688,7 @@ void tls_session_use_secret(struct tls_session *session, const struct tls_secret
 {
     session->secret = *secret;
     if (SSL_is_server(session->ssl) == 1) {
-        /* Without one, an end that asks for certificates resumes nothing. */
+        /* A server that requests certificates resumes no session without an id context. */
         CHECK(SSL_set_session_id_context(session->ssl, (const uint8_t *)SECRET_NAME,
                                          sizeof SECRET_NAME - 1) == 1);
         SSL_set_psk_find_session_callback(session->ssl, on_secret_offered);
@@ -713,7 +736,8 @@ static void refuse_handshake(struct tls_session *session, enum status status, co
     certificate_say(&session->why, why);
 }
 
-/* Why OpenSSL gave up; what the verifier said of a certificate counts more. */
+/* Sets the session's status and reason from the result `code` of an OpenSSL call. A reason that
+ * certificate validation has already set takes precedence. */
 static void conclude(struct tls_session *session, int code)
 {
     int kind = SSL_get_error(session->ssl, code);
@@ -746,7 +770,8 @@ void tls_session_begin(struct tls_session *session, struct buf *out)
     session->output = NULL;
 }
 
-/* Look at what a stranger sends before OpenSSL makes room for it. */
+/* Checks the size limits on an unauthenticated peer's bytes before OpenSSL allocates memory for
+ * them. Returns NULL, or the reason to refuse the peer. */
 static const char *mistrust(struct tls_session *session, struct slice bytes)
 {
     size_t before = session->received_len;
@@ -765,7 +790,7 @@ static const char *mistrust(struct tls_session *session, struct slice bytes)
                : NULL;
 }
 
-/* All that can be read of the input. */
+/* Passes session->input to OpenSSL, and appends all the plaintext that it yields to `out_plain`. */
 static void read_input(struct tls_session *session, struct buf *out_plain)
 {
     int code = 1;
@@ -786,7 +811,7 @@ static void read_input(struct tls_session *session, struct buf *out_plain)
     if (!session->unwanted) {
         conclude(session, code);
     }
-    /* The second is the beginning of a message that is unwanted. */
+    /* A handshake that is no longer finished means that an unwanted message has begun. */
     if (session->unwanted || (session->status == STATUS_OK && session->ready &&
                               SSL_is_init_finished(session->ssl) != 1)) {
         refuse_handshake(session, STATUS_MALFORMED,
@@ -818,7 +843,7 @@ enum status tls_session_receive(struct tls_session *session, struct slice bytes,
         bytes = slice_from(bytes.base + session->input.len, bytes.len - session->input.len);
         read_input(session, out_plain);
     }
-    /* A node without a certificate has nothing to say to one that wants to see it. */
+    /* A server with no certificate sends nothing back, unless a shared secret was offered. */
     bool mute = SSL_is_server(session->ssl) == 1 && SSL_get_certificate(session->ssl) == NULL &&
                 !session->secret_offered;
     if (session->unwanted || mute) {
