@@ -1,7 +1,8 @@
-/* What one applied entry changed: the raw material of watch streams and of waiting.
+/* The list of lease changes that one applied log entry caused. Watch streams and waiting requests
+ * are driven by it.
  *
- * The state machine fills one of these anew for every entry; whoever wants to keep a change copies
- * it before the next apply. Order is the order in which things happened inside the entry. */
+ * The state machine refills the list for every entry, so a caller that wants to keep a change must
+ * copy it before the next fsm_apply. Changes are listed in the order in which they happened. */
 #ifndef FSM_CHANGES_H_
 #define FSM_CHANGES_H_
 
@@ -13,12 +14,12 @@ struct changes *changes_create(void);
 void changes_destroy(struct changes *changes);
 void changes_clear(struct changes *changes);
 
-/* Copies the slices. */
+/* Appends a change to the list, and copies the bytes that its slices point to. */
 void changes_add(struct changes *changes, const struct change *change);
 
 uint32_t changes_count(const struct changes *changes);
 
-/* Valid until the next changes_clear or changes_add. */
+/* Returns change number `idx`. Its slices are valid until the next changes_clear or changes_add. */
 struct change changes_get(const struct changes *changes, uint32_t idx);
 
 #endif

@@ -1,52 +1,58 @@
-/* Commands: numbered operations as they stand in a log entry, and the one place where what an
- * operation may contain is decided.
+/* Commands as they are stored in a log entry, and the validation of operations.
  *
- * A command is an operation plus who numbered it: (origin, sequence), and the origin's mark below
- * which everything is confirmed. Every path (API, forwarded frame, log entry) ends in
- * op_validate(), so that a rule and its words exist once (hazard T5). */
+ * A command is an operation plus the (origin, sequence) pair that identifies it, and the sequence
+ * up to which the origin has confirmed its results (origin_table.h). Every path (API, forwarded
+ * frame, log entry) calls op_validate(), so that each rule and its error message exist only
+ * once. */
 #ifndef FSM_COMMAND_H_
 #define FSM_COMMAND_H_
 
 #include "fsm/base/violation.h"
 #include "fsm/operations.h"
 
-/* The newest format of entries and snapshots that this build knows; it reads all before it too.
- * Each is written in the oldest format that can express it, so that a cluster whose nodes are of
- * two releases goes on, and one that used nothing new may go back.
+/* The newest format of entries and snapshots that this build knows. It reads all older ones too.
+ * Each entry or snapshot is written in the oldest format that can express it, so that a cluster
+ * can mix two releases, and can be downgraded as long as it has used no new feature.
  *
  *   1  the first one
  *   2  configure, invite, admit, revoke, loss, and what they change in the state
  *   3  operations with flags (enum op_flag), and what they change in the state
  *
- * Tests build a node of an older release by defining it. */
+ * Tests build a node of an older release by defining FORMAT_VERSION. */
 #define FORMAT_FIRST 1u
 #ifndef FORMAT_VERSION
 #define FORMAT_VERSION 3u
 #endif
 
-/* A numbered operation. open_origin, settle, birth, restore, recover have no number: origin,
- * sequence and confirmed are 0. */
+/* An operation, with the origin and sequence number by which a retry is recognized. For
+ * open_origin, settle, bootstrap, restore and recover, `origin`, `sequence` and `confirmed` are
+ * 0. */
 struct command {
     uint64_t origin;
-    uint64_t sequence;  /* >= 1 */
-    uint64_t confirmed; /* every sequence of the origin up to this one is confirmed; < sequence */
+    uint64_t sequence; /* the origin numbers its commands from 1 */
+    /* The origin has received the results of all its commands up to this sequence number, so the
+     * state machine may drop them. Less than `sequence`. */
+    uint64_t confirmed;
     struct op op;
 };
 
-/* A log entry of ours. `command_count` may be 0: then it only moves the clock. */
+/* A decoded Raft log entry for the state machine. An entry without commands only advances the
+ * cluster clock. */
 struct entry {
     uint64_t stamp_ms; /* the leader's cluster clock when the entry was closed */
     const struct command *commands;
     uint32_t command_count;
 };
 
-/* The oldest format in which an operation of this kind can be written; 0: there is no such kind. */
+/* Returns the oldest format version that has this kind of operation, or 0 if the kind is
+ * unknown. */
 static inline uint32_t op_kind_format(uint64_t kind)
 {
     return kind <= OP_KIND_LAST ? op_specs[kind].format : 0;
 }
 
-/* What the first two formats have no room for. The values are part of the log. */
+/* The bits that encode the `redis`, `add` and `ephemeral` fields of struct op, which formats 1 and
+ * 2 cannot express. The values are stored in the log. */
 enum op_flag {
     OP_FLAG_REDIS = 1,
     OP_FLAG_ADD = 2,
@@ -62,7 +68,8 @@ static inline uint32_t op_flags(const struct op *op)
            (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u);
 }
 
-/* The oldest format in which this operation can be written. 0 for a read without flags. */
+/* Returns the oldest format version in which this operation can be written, or 0 for a read without
+ * flags. */
 static inline uint32_t op_format(const struct op *op)
 {
     CHECK((op_flags(op) & ~OP_FLAGS_FORMAT_3) == 0);
@@ -86,21 +93,23 @@ static inline bool op_matches_identity_strictly(const struct op *op)
 /* True for "redis:0" to "redis:15", the databases of the Redis port. */
 bool redis_namespace(struct slice ns);
 
-/* STATUS_OK, or STATUS_INVALID with *out_violation filled in. Does not look for a key named twice;
- * who cuts a request into commands has joined those. */
+/* Validates the fields of an operation. Returns STATUS_OK, or STATUS_INVALID with *out_violation
+ * filled in. Does not check for duplicate keys: the code that splits a request into commands has
+ * already merged them. */
 NODISCARD enum status op_validate(const struct op *op, struct violation *out_violation);
 
-/* The single rules, for reads and for whoever has only one field to check. */
+/* Each of these validates one field as op_validate() does, for reads and other callers that have no
+ * complete operation. */
 NODISCARD enum status namespace_validate(struct slice ns, struct violation *out_violation);
 NODISCARD enum status key_validate(struct slice key, struct violation *out_violation);
 NODISCARD enum status owner_validate(struct slice owner, struct violation *out_violation);
 NODISCARD enum status settings_validate(const struct settings *settings,
                                         struct violation *out_violation);
 
-/* The settings that a cluster is born with. */
+/* Returns the default settings of a new cluster. */
 struct settings settings_default(void);
 
-/* True for kinds that carry (origin, sequence). */
+/* Returns true if commands of this kind carry an origin and a sequence number. */
 static inline bool op_kind_numbered(enum op_kind kind)
 {
     return op_spec(kind)->numbered;

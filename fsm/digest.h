@@ -1,9 +1,9 @@
-/* Digests of records, and sums of them.
+/* Hashes of records, from which replicas compute a digest of their state to detect divergence.
  *
- * Each table keeps the sum (mod 2^64) of one hash per record; a change subtracts the old and adds
- * the new. The sum does not depend on the order of records, which makes it O(1) to keep up to date,
- * and the hash ends in an avalanche, so that a difference anywhere shows (docs/design.md). No
- * defence against somebody who chooses records: a replica is not an adversary of its peers here. */
+ * Each table keeps the sum (mod 2^64) of one hash per record; a change subtracts the old hash and
+ * adds the new one. The sum does not depend on the order of records, so an update is O(1). The hash
+ * ends with an avalanche step, so that a difference in any field shows (docs/design.md). The digest
+ * does not resist records that were crafted to collide: replicas trust each other. */
 #ifndef FSM_DIGEST_H_
 #define FSM_DIGEST_H_
 
@@ -13,7 +13,8 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/slice.h"
 
-/* Distinct starts, so that equal bytes in different tables count differently. */
+/* One hash seed for each kind of record, so that equal bytes in different tables hash
+ * differently. */
 enum digest_seed {
     DIGEST_SEED_SCALARS = 1,
     DIGEST_SEED_NAMESPACE = 2,
@@ -27,7 +28,8 @@ enum digest_seed {
     DIGEST_SEED_INVITE = 10,
 };
 
-/* Of numbers, word by word as hash64 does with bytes; the machine's byte order plays no part. */
+/* The multiplier of digest_numbers(), which hashes an array of numbers word by word, as hash64 does
+ * with bytes. The result does not depend on the machine's byte order. */
 #define DIGEST_PRIME 0x9E3779B97F4A7C15ull /* odd, 2^64 over the golden ratio */
 
 static inline uint64_t digest_numbers(uint64_t seed, const uint64_t *numbers, size_t count)
@@ -41,7 +43,8 @@ static inline uint64_t digest_numbers(uint64_t seed, const uint64_t *numbers, si
     return digest ^ digest >> 29;
 }
 
-/* The length goes in as well: "a" + "bc" is not "ab" + "c". An absent slice is not an empty one. */
+/* Hashes a slice together with its length, so that "a" + "bc" differs from "ab" + "c". An absent
+ * slice (NULL base) hashes differently from an empty one. */
 static inline uint64_t digest_slice(uint64_t seed, struct slice slice)
 {
     return hash64(seed ^ (slice.base == NULL ? UINT64_MAX : (uint64_t)slice.len << 32), slice.base,

@@ -1,8 +1,8 @@
-/* What is due at a cluster time: elements in the order of a time, ties in an order of the caller's.
+/* A priority queue of elements ordered by a cluster time. The caller defines the order of ties.
  *
- * A heap whose array carries the times, so that a renewal in a large table touches few cache lines.
- * Where the result must be the same on every machine the order of ties is total: for leases and
- * tombstones it is (time, namespace, key). */
+ * It is a heap whose array holds the times, so that a renewal in a large table touches few cache
+ * lines. Where all replicas must get the same result, the order of ties is total: leases and
+ * tombstones are ordered by (time, namespace, key). */
 #ifndef FSM_EXPIRY_H_
 #define FSM_EXPIRY_H_
 
@@ -14,10 +14,10 @@
 #define EXPIRY_NEVER   UINT64_MAX
 
 struct expiry_node {
-    uint32_t idx; /* EXPIRY_NOWHERE while in no queue */
+    uint32_t idx; /* position in the heap; EXPIRY_NOWHERE while in no queue */
 };
 
-/* Of two elements with the same time: true when `a` comes before `b`. */
+/* Breaks the tie between two elements with the same time. Returns true if `a` comes before `b`. */
 typedef bool (*expiry_before_cb)(const struct expiry_node *a, const struct expiry_node *b);
 
 struct expiry_entry {
@@ -47,28 +47,30 @@ static inline bool expiry_contains(const struct expiry_node *node)
 }
 
 void expiry_insert(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms);
-/* With a rank: of two elements with the same time the lower rank comes first, as `before` must say
- * too; only where the ranks are equal it is asked, and the elements are looked at. */
+/* Like expiry_insert, with a rank that breaks ties cheaply: of two elements with the same time, the
+ * lower rank comes first. The `before` callback, which has to read the elements, is called only if
+ * the ranks are equal. Its order must agree with that of the ranks. */
 void expiry_insert_ranked(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms,
                           uint64_t rank);
 void expiry_remove(struct expiry *expiry, struct expiry_node *node);
 void expiry_move(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms);
 
-/* Many moves at once: expiry_set each, in any number, then expiry_reorder once, in O(count).
- * Between the two nothing else may be asked of the queue. */
+/* To change the times of many elements, call expiry_set for each, then expiry_reorder once, which
+ * is O(count). No other function may be called on the queue in between. */
 void expiry_set(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms);
 void expiry_reorder(struct expiry *expiry);
 
-/* The first element, or NULL; its time, or EXPIRY_NEVER. */
+/* Return the earliest element and its time, or NULL and EXPIRY_NEVER if the queue is empty. */
 struct expiry_node *expiry_first(const struct expiry *expiry);
 uint64_t expiry_first_ms(const struct expiry *expiry);
 
-/* Called for every element whose time is less than `now_ms`, in no particular order; return false
- * to stop. Costs as much as there are such elements, whatever the size of the queue. */
+/* expiry_visit_due calls this for every element whose time is less than `now_ms`, in no particular
+ * order. Return false to stop. The cost depends on the number of such elements, not on the size of
+ * the queue. */
 typedef bool (*expiry_visit_cb)(void *ctx, struct expiry_node *node);
 void expiry_visit_due(const struct expiry *expiry, uint64_t now_ms, expiry_visit_cb cb, void *ctx);
 
-/* True when every element is where it belongs. For tests and invariants. */
+/* Returns true if the heap order and every node's index are correct. For tests and invariants. */
 bool expiry_consistent(const struct expiry *expiry);
 
 #endif

@@ -1,4 +1,4 @@
-/* The state machine from inside: shared by fsm*.c, snapshot*.c and invariants.c, by nobody else. */
+/* The internals of the state machine. Only fsm*.c, snapshot*.c and invariants.c include this. */
 #ifndef FSM_FSM_STATE_H_
 #define FSM_FSM_STATE_H_
 
@@ -11,20 +11,23 @@
 #include "fsm/owner_index.h"
 
 struct fsm {
-    /* The state. All of it is in snapshot and digest, or follows from what is. */
+    /* The replicated state starts here. Each field is covered by the snapshot and the digest, or is
+     * derived from fields that are. */
     bool bootstrapped;
-    /* The newest one that a command which was carried out needs: of a state that knows nothing
-     * newer an older release makes the same digest, and can load its snapshot. */
+    /* The highest format version that any executed command needed. Snapshots and digests use this
+     * version, so an older release that knows it computes the same digest and can load the
+     * snapshot. */
     uint32_t format;
     struct cluster_identity identity;
     struct settings settings;
     uint64_t index;
     uint64_t clock_ms;
-    uint64_t token;        /* the last one drawn */
-    uint64_t lost_ms;      /* cluster time of the last loss of state, or of the birth */
-    uint64_t grace_end_ms; /* when the last GRACE that was answered ends */
-    /* What ended before the first, and origins that were heard last before the second, are
-     * forgotten, removed or not, and stay so: both only grow (fsm_forget.c). */
+    uint64_t token;        /* the most recently issued token */
+    uint64_t lost_ms;      /* cluster time of the last loss of state, or of the bootstrap */
+    uint64_t grace_end_ms; /* cluster time at which all grace periods reported so far are over */
+    /* Retention cutoffs, in cluster time. Tombstones, purges and idle owners older than the first,
+     * and origins last active before the second, count as forgotten even if they are still stored.
+     * Both cutoffs only grow (fsm_forget.c). */
     uint64_t forgotten_before_ms;
     uint64_t silent_before_ms;
     /* The token counter when the Redis port wrote first and reserved its namespaces; 0: it never
@@ -36,17 +39,20 @@ struct fsm {
     struct origin_table origins;
     struct invites invites;
 
-    /* Scratch of one command, meaningless between two. */
-    struct changes *changes; /* of the last entry */
-    uint32_t place;          /* of the command that is applied, or POSITION_PLACE_END */
+    /* The remaining fields are working memory, not replicated state. */
+    struct changes *changes; /* lease changes caused by the last entry */
+    /* Position of the running command within its entry, or POSITION_PLACE_END after the last
+     * one. */
+    uint32_t place;
     struct buf result;
-    struct buf grants; /* keys that the command gave its caller anew */
+    struct buf grants; /* keys newly granted by the running command, which a settle may revoke */
     uint32_t grant_count;
     struct outcome *outcomes; /* owned */
     size_t outcome_cap;
     struct departure *departures; /* owned */
     size_t departure_cap;
-    /* Marks of what waits for removal, as they were found for this forgotten_before_ms. */
+    /* Cache of the latest end time and largest token among the records that are forgotten but still
+     * stored. It is valid while `waiting_before_ms` equals `forgotten_before_ms`. */
     struct forgotten waiting;
     uint64_t waiting_before_ms;
 };
@@ -56,7 +62,7 @@ static inline struct position fsm_position(const struct fsm *fsm)
     return (struct position){.index = fsm->index, .place = fsm->place};
 }
 
-/* The end of a period; it never ends where the sum does not fit. */
+/* Returns start_ms + period_ms, or EXPIRY_NEVER if the sum overflows. */
 static inline uint64_t fsm_after_ms(uint64_t start_ms, uint64_t period_ms)
 {
     uint64_t end_ms;
@@ -68,44 +74,48 @@ static inline uint64_t fsm_after_ms(uint64_t start_ms, uint64_t period_ms)
 void fsm_set_settings(struct fsm *fsm, const struct settings *settings);
 void fsm_set_identity(struct fsm *fsm, const struct cluster_identity *identity);
 
-/* --- fsm_forget.c: what age and room make of tombstones, purges, owners and origins. */
+/* --- fsm_forget.c: drops tombstones, purges, owners and origins that are too old or too many. */
 
-/* The clock or a retention changed. */
+/* Advances the retention cutoffs. Call it after the clock or a retention setting has changed. */
 void fsm_forget_advance(struct fsm *fsm);
 
-/* Removes a slice of whatever is dead or forgotten; tidying is the caller's. */
+/* Removes a bounded batch of dead leases and of forgotten records. The caller must afterwards free
+ * the owners and namespaces that became empty. */
 void fsm_sweep(struct fsm *fsm);
 
-/* Whether a tombstone of this end is forgotten by age. */
+/* Returns true if a lease that ended at `ended_ms` is past the retention of tombstones. */
 static inline bool fsm_forgotten_end(const struct fsm *fsm, uint64_t ended_ms)
 {
     return ended_ms < fsm->forgotten_before_ms;
 }
 
-/* The marks of everything that is forgotten, removed or not. Looks at all that waits for removal,
- * unless fsm_forgotten_refresh did so since the clock moved. */
+/* Returns the latest end time and the largest token of all forgotten tombstones and purges,
+ * including those still stored. Scans the stored ones, unless fsm_forgotten_refresh has cached them
+ * since the clock last moved. */
 struct forgotten fsm_forgotten(const struct fsm *fsm);
 void fsm_forgotten_refresh(struct fsm *fsm);
-/* Whether a tombstone with a larger token is forgotten. */
+/* Returns true if any forgotten tombstone had a token larger than `token`. */
 bool fsm_forgotten_after(struct fsm *fsm, uint64_t token);
 
-/* The origin of this number, or NULL. One that is forgotten by age is removed, so that whether
- * removal came that far makes no difference. */
+/* Returns the origin with this number, or NULL. An origin that is past its retention is removed and
+ * NULL is returned, so that the result does not depend on how far the sweep has come. */
 struct origin *fsm_meet_origin(struct fsm *fsm, uint64_t number);
 
-/* --- fsm_lease.c: what the beginning and the end of a lease mean for everything else. */
+/* --- fsm_lease.c: begins and ends leases, and updates owners, tombstones and marks to match. */
 
 uint64_t fsm_draw_token(struct fsm *fsm);
 
-/* Due or under a mark at this clock: absent, removed or not. */
+/* Returns true if the lease has expired at `now_ms`, or was ended by a release_all or purge
+ * (marks.h). A dead lease counts as absent although it is still stored. */
 static inline bool fsm_lease_dead(const struct lease *lease, uint64_t now_ms)
 {
     return lease_expiry_ms(lease) < now_ms || lease_marked(lease);
 }
 
-/* A lease of the Redis port leaves no tombstone and no departure: each random value is an owner,
- * and nobody may ask there what these are kept for. Nor does its end count as forgotten, which
- * would restart graces in other namespaces. */
+/* Returns true if the lease was granted through the Redis port, and so leaves no tombstone and no
+ * departure. Each random lock value is an owner, and the operations that need those records are not
+ * allowed in the port's namespaces. The lease's end is not counted as forgotten either, since that
+ * would restart grace periods in other namespaces. */
 static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease *lease)
 {
     return fsm->redis_token != 0 && lease->token > fsm->redis_token &&
@@ -115,21 +125,25 @@ static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease
 /* Why and when a dead lease ended. */
 struct tombstone_end fsm_dead_end(const struct lease *lease);
 
-/* Ends a lease: change, departure, tombstone, mark; frees it. */
+/* Ends a lease and frees it. Records the change for watchers, the owner's departure and the
+ * tombstone, and updates the mark that covers the lease, if any. */
 void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason, uint64_t ended_ms);
 void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease);
 
-/* The live lease of the key, or NULL. A dead one is ended, and a tombstone that is due forgotten,
- * so that whether removal came that far makes no difference. */
+/* Returns the live lease of the key, or NULL. Also ends a dead lease of the key and removes a
+ * tombstone that is past its retention, so that the command's result does not depend on how far the
+ * sweep has come. */
 struct lease *fsm_meet(struct fsm *fsm, struct lease_namespace *ns, struct slice key);
-/* The same where the caller has looked already: `found` is what lease_find gives. */
+/* Like fsm_meet, for a caller that has already looked up the key: `found` is the result of
+ * lease_find. */
 struct lease *fsm_meet_found(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
                              struct lease *found);
 
 /* Removes every lease that is dead now. */
 void fsm_end_all_dead(struct fsm *fsm);
 
-/* A new lease, or another grant of a live one. */
+/* fsm_lease_begin creates a lease for a key that has none. fsm_lease_regrant grants a live lease
+ * again, to the same owner or to another. */
 struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct key_item *item,
                               enum lease_state state);
 void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op,
@@ -138,7 +152,7 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
 void fsm_note(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
               struct slice previous_owner);
 
-/* --- fsm_keys.c, fsm_sets.c, fsm_admin.c: carry out one operation, fill in the result. */
+/* --- fsm_keys.c, fsm_sets.c, fsm_admin.c: each executes one operation and fills in its result. */
 
 void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *out_result);
@@ -155,7 +169,8 @@ void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_r
 
 /* --- fsm_query.c */
 
-/* Cluster time since which an absent key is unowned; `ns` may be NULL. */
+/* Returns the cluster time since which a key without a live lease has had no owner. `ns` is NULL if
+ * the namespace does not exist. */
 uint64_t fsm_unowned_since(const struct fsm *fsm, const struct lease_namespace *ns,
                            struct slice key);
 

@@ -1,18 +1,20 @@
-/* What must hold in one state, and between an earlier and a later one. Used after a snapshot is
- * loaded and by every test. */
+/* Checks the invariants of one state, and those between an earlier and a later state. Used after a
+ * snapshot is loaded and by every test. */
 #ifndef FSM_INVARIANTS_H_
 #define FSM_INVARIANTS_H_
 
 #include "fsm/fsm.h"
 
-/* NULL, or a static sentence that says what is broken. O(state). */
+/* Checks the whole state, in linear time. Returns NULL if it is consistent, or else a static string
+ * that describes the violated invariant. */
 const char *invariants_check(const struct fsm *fsm);
 
-/* The same for a state that was just loaded from a snapshot. Leaves out the indexes, queues and
- * lists of leases: the loader has built them, and no bytes can make them wrong. */
+/* Like invariants_check, for a state that was just loaded from a snapshot. Skips the indexes,
+ * queues and lists of leases: the loader builds those itself, so no input can corrupt them. */
 const char *invariants_check_loaded(const struct fsm *fsm);
 
-/* NULL, or what is broken between the two: tokens and clock must not go back (P5). */
+/* Checks that the token counter and the clock did not go back from `before` to `after` (P5).
+ * Returns NULL, or a static string that describes the violation. */
 const char *invariants_check_step(const struct fsm *before, const struct fsm *after);
 
 #endif

@@ -1,14 +1,14 @@
-/* Invitations: who may still become a member of the cluster with a join token.
+/* Invitations: the join tokens with which nodes may still join the cluster.
  *
- * A token's secret is never here, only its hash. An invitation admits so many nodes; one that asks
- * again, because it did not hear the answer, is admitted again and counted once. When it ends is
- * Unix time: whoever leads looks at its wall clock before it proposes anything, and passes the time
- * on in the entry, so that what is over can be dropped here without a clock.
+ * Only the hash of a token's secret is stored. An invitation admits a limited number of nodes. A
+ * node that asks again, because the reply was lost, is admitted again but counted once. Expiry is
+ * in Unix time. The proposing node reads its wall clock and puts the time into the entry, so the
+ * state machine can drop expired invitations without a clock.
  *
  * An invitation for ephemeral nodes admits any number of them, no others, and records none. It
  * never expires; its `until_s` and `uses` are 0.
  *
- * Sorted by hash: equal invitations are equal bytes in a snapshot. */
+ * Invitations are sorted by hash, so that equal states give equal snapshots. */
 #ifndef FSM_INVITES_H_
 #define FSM_INVITES_H_
 
@@ -18,16 +18,17 @@
 
 struct invite {
     uint8_t hash[INVITE_HASH_LEN];
-    uint64_t until_s; /* Unix time; it is good up to that second */
-    uint32_t uses;    /* 1..INVITE_USES_MAX; 0: it is for ephemeral nodes */
+    uint64_t until_s; /* Unix time of the last second in which the invitation is valid */
+    /* How many nodes the invitation admits, 1..INVITE_USES_MAX; 0 if it is for ephemeral nodes. */
+    uint32_t uses;
     uint32_t node_count;
-    uint64_t *nodes; /* owned; rising ids of those that were admitted */
+    uint64_t *nodes; /* owned; ids of the nodes admitted so far, ascending */
 };
 
 struct invites {
     struct invite *items; /* owned */
     unsigned count;
-    uint64_t digest; /* sum */
+    uint64_t digest; /* sum of the digests of all invitations */
 };
 
 static inline bool invite_is_ephemeral(const struct invite *invite)
@@ -45,35 +46,39 @@ bool invites_have_ephemeral(const struct invites *invites);
 void invites_init(struct invites *invites);
 void invites_deinit(struct invites *invites);
 
-/* NULL: there is none. Valid until the next change. */
+/* Returns the invitation with this hash, or NULL. The pointer is valid until `invites` changes. */
 const struct invite *invites_find(const struct invites *invites,
                                   const uint8_t hash[INVITE_HASH_LEN]);
 
-/* Drop what was over before `now_s`. */
+/* Removes the invitations that expired before the Unix time `now_s`. */
 void invites_forget(struct invites *invites, uint64_t now_s);
 
-/* Make one; one of that hash is there already: nothing changes. STATUS_LIMIT. */
+/* Adds an invitation, or does nothing if one with this hash exists. Returns STATUS_OK, or
+ * STATUS_LIMIT if there are already INVITES_MAX. */
 NODISCARD enum status invites_add(struct invites *invites, const uint8_t hash[INVITE_HASH_LEN],
                                   uint64_t until_s, uint32_t uses);
 
-/* Let that node in. STATUS_DENIED: there is no such invitation, or all its uses are gone. */
+/* Admits a node with the invitation that has this hash, and records the use. Returns STATUS_DENIED
+ * if there is no such invitation, or if invite_admits() is false for the node. */
 NODISCARD enum status invites_admit(struct invites *invites, const uint8_t hash[INVITE_HASH_LEN],
                                     uint64_t node_id);
 
-/* Whether it would let that node in. */
+/* Returns true if the invitation has a use left or has already admitted this node. An invitation
+ * for ephemeral nodes admits exactly the ephemeral ids. Does not check expiry. */
 bool invite_admits(const struct invite *invite, uint64_t node_id);
 
-/* Take back the one whose hash begins so. True when it was there. */
+/* Removes the invitation whose hash starts with `id`. Returns true if there was one. */
 bool invites_revoke(struct invites *invites, const uint8_t id[INVITE_ID_LEN]);
 
-/* In order, within their limits, and with the digest that they have. */
+/* Returns true if the invitations are sorted, within their limits, and match the stored digest. */
 bool invites_consistent(const struct invites *invites);
 
-/* What the records of all of them take in a snapshot at most, in bytes. */
+/* Returns an upper bound of the bytes that all invitations take in a snapshot. */
 size_t invites_len_max(const struct invites *invites);
 
-/* One record of a snapshot each, [hash, until, uses, [nodes]], and back. False: it is none, or not
- * in order. */
+/* Write and read the snapshot record of one invitation: [hash, until, uses, [nodes]].
+ * invites_read_next adds the invitation to `invites`, and returns false if the record is malformed
+ * or out of order. */
 void invite_write(const struct invite *invite, struct buf *out);
 bool invites_read_next(struct invites *invites, struct mp_reader *reader);
 

@@ -1,15 +1,14 @@
-/* Elements by the hash of their key: finding one costs two or three cache misses, however many
- * there are. It stands beside an ordered tree, which it relieves of exact searches only.
+/* An intrusive hash table: finding an element by key costs two or three cache misses, however many
+ * there are. It serves exact lookups only; ordered walks use key_order.h.
  *
- * A bucket is one pointer to a chain, and the links live in the elements. Hashes are not stored:
- * computing one again is cheaper than eight bytes in each of a million elements. Growth is
- * by linear hashing (Litwin, 1980): one insertion adds at most one bucket and moves the chain of
- * one other, one removal takes at most two away. No operation moves a share of the table, and
- * memory follows the count in both directions: 8 to 16 bytes per element, once there are some.
+ * A bucket is one pointer to a chain, and the links live in the elements. Hashes are not stored,
+ * because recomputing one is cheaper than eight bytes in each of a million elements. The table
+ * grows by linear hashing (Litwin, 1980): an insertion adds at most one bucket and splits one
+ * chain, and a removal drops at most two buckets. So no operation rehashes the whole table, and
+ * memory follows the count in both directions: 8 to 16 bytes per element, except in tiny tables.
  *
- * The hash is keyed, so that nobody who chooses keys can choose chains. The key of the hash is the
- * caller's; nothing that can be seen depends on it: there is no iteration, and a search for a key
- * has one answer. */
+ * The hash is keyed with a secret from the caller, so that a client cannot choose keys that
+ * collide. No result depends on that secret, because the table cannot be iterated. */
 #ifndef FSM_KEY_INDEX_H_
 #define FSM_KEY_INDEX_H_
 
@@ -21,10 +20,10 @@
 #include "fsm/base/slice.h"
 
 struct key_index_node {
-    struct key_index_node *next; /* in its bucket's chain */
+    struct key_index_node *next; /* next element in the same bucket */
 };
 
-/* The key of an element; it stays the same while the element is in the index. */
+/* Returns the key of an element. The key must not change while the element is in the index. */
 typedef struct slice (*key_index_key_cb)(const struct key_index_node *node);
 
 struct key_index_bucket {
@@ -32,7 +31,7 @@ struct key_index_bucket {
 };
 
 struct key_index {
-    struct key_index_bucket **segments; /* owned, each owned */
+    struct key_index_bucket **segments; /* owned array of owned blocks of buckets */
     size_t segment_cap;
     size_t bucket_count;
     size_t count;
@@ -50,26 +49,26 @@ static inline uint64_t key_index_hash(const struct key_index *index, struct slic
     return hash64_keyed(&index->hash_key, key.base, key.len);
 }
 
-/* Its key must not be there yet. */
+/* Inserts an element. No element with the same key may be in the index. */
 void key_index_insert(struct key_index *index, struct key_index_node *node);
-/* It must be there (CHECK). */
+/* Removes an element, which must be in the index (CHECK). */
 void key_index_remove(struct key_index *index, struct key_index_node *node);
 
-/* Into an empty index, all at once: no element is moved again, and cache misses overlap. */
+/* Inserts `count` elements into a new, empty index. Faster than single insertions, because no
+ * element is rehashed and the cache misses overlap. */
 void key_index_fill(struct key_index *index, struct key_index_node *const *nodes, size_t count);
 
-/* The first element of the chain in which a key with this hash stands, or NULL. The caller follows
+/* Returns the first element in the bucket for this hash, or NULL. To find a key, the caller follows
  * `next` and compares keys. */
 struct key_index_node *key_index_chain(const struct key_index *index, uint64_t hash);
 
-/* For many searches at once, whose cache misses can then overlap: asks for the memory of the
- * bucket. */
+/* Prefetches the bucket for this hash, so that the cache misses of a batch of lookups overlap. */
 void key_index_prefetch(const struct key_index *index, uint64_t hash);
 
-/* Bytes that are allocated. */
+/* Returns the number of bytes that the index has allocated. */
 size_t key_index_memory(const struct key_index *index);
 
-/* True when every element stands where it is searched for and the count is right. For tests and
+/* Returns true if every element is in the bucket for its hash and the count is right. For tests and
  * invariants. */
 bool key_index_consistent(const struct key_index *index);
 

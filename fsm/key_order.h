@@ -1,27 +1,27 @@
-/* Elements in the order of their keys, for tables of millions: about 13 bytes per element, none of
- * them inside it, where a tree node takes 48.
+/* A set of elements sorted by key, for tables of millions. It takes about 13 bytes per element,
+ * none of them inside the element, where a tree node takes 48.
  *
- * Pointers to the elements stand in sorted runs of up to 64, and a tree finds the run of a key. A
- * walk knows the next elements before it has read the present one, and asks for their memory ahead.
- * Where runs begin depends on the history of changes; nothing that can be seen does. */
+ * Pointers to the elements are kept in sorted arrays ("runs") of up to 64, and a tree finds the run
+ * for a key. A walk can therefore prefetch the next elements. The boundaries between runs depend on
+ * the history of changes, but no result does. */
 #ifndef FSM_KEY_ORDER_H_
 #define FSM_KEY_ORDER_H_
 
 #include "fsm/base/list.h"
 #include "fsm/base/tree.h"
 
-/* The key of an element; it stays the same while the element is in the order. */
+/* Returns the key of an element. The key must not change while the element is in the set. */
 typedef struct slice (*key_order_key_cb)(const void *element);
 
 struct key_order {
     struct tree bounds; /* runs by the smallest key that they may hold */
-    struct list runs;   /* ascending, each owned */
+    struct list runs;   /* all runs in key order; owned */
     size_t count;
     size_t memory_len; /* bytes that are allocated */
     key_order_key_cb key_of;
 };
 
-/* A place in the order; valid until the order changes. */
+/* An iterator over the elements in key order. Any insertion or removal invalidates it. */
 struct key_order_walk {
     const struct list *head;
     const struct list *run;
@@ -32,12 +32,13 @@ struct key_order_walk {
 void key_order_init(struct key_order *order, key_order_key_cb key_of);
 void key_order_deinit(struct key_order *order);
 
-/* Its key must not be there yet (CHECK). O(1) for a key larger than all others. */
+/* Inserts an element, whose key must not be in the set yet (CHECK). O(1) if the key is larger than
+ * all others. */
 void key_order_insert(struct key_order *order, void *element);
-/* It must be there (CHECK). */
+/* Removes an element, which must be in the set (CHECK). */
 void key_order_remove(struct key_order *order, const void *element);
 
-/* A walk from the smallest key that is at least `key`, or more than it. */
+/* Return an iterator that starts at the first key >= `key` (from), or > `key` (after). */
 struct key_order_walk key_order_from(const struct key_order *order, struct slice key);
 struct key_order_walk key_order_after(const struct key_order *order, struct slice key);
 
@@ -46,10 +47,11 @@ static inline struct key_order_walk key_order_all(const struct key_order *order)
     return (struct key_order_walk){.head = &order->runs, .run = order->runs.next};
 }
 
-/* The next element of the walk, or NULL behind the last. */
+/* Returns the next element and advances the iterator, or returns NULL at the end. */
 void *key_order_next(struct key_order_walk *walk);
 
-/* True when order, bounds and counts are right. For tests and invariants. */
+/* Returns true if the keys are sorted and the runs' bounds and counts are right. For tests and
+ * invariants. */
 bool key_order_consistent(const struct key_order *order);
 
 #endif

@@ -1,13 +1,13 @@
-/* Leases and tombstones by (namespace, key).
+/* Stores leases and tombstones by (namespace, key). A tombstone records how a key's last lease
+ * ended.
  *
- * A namespace (`struct space`) holds everything that belongs to it: its leases and tombstones in
- * the order of keys, its leases again in the order of tokens and of expiry and by the hash of their
- * keys, its owners, its marks.
- * Every list in the order of tokens is one because a token that is drawn is the largest yet: what
- * gets one goes to the end.
+ * A struct lease_namespace holds everything that belongs to one namespace: its leases and
+ * tombstones sorted by key, further indexes of the leases by token, by expiry and by hash, its
+ * owners and its marks. Lists in token order need no sorting: a new token is always the largest, so
+ * its lease is appended.
  *
- * This module keeps its own structures, counters and digests consistent; what the end or the change
- * of a lease means for owners, marks, tombstones and watchers is decided in fsm_lease.c. */
+ * This module keeps its own structures, counters and digests consistent. fsm_lease.c decides what
+ * the end or change of a lease means for owners, marks, tombstones and watchers. */
 #ifndef FSM_LEASE_TABLE_H_
 #define FSM_LEASE_TABLE_H_
 
@@ -21,29 +21,33 @@
 struct owner; /* owner_index.h */
 
 struct lease_namespace {
-    struct tree_node node; /* in lease_table.spaces, by name */
+    struct tree_node node; /* in lease_table.namespaces, by name */
     struct key_order leases;
-    struct key_index keys; /* leases again, for finding one */
+    struct key_index keys; /* hash index of the leases, for lookup by key */
     struct tree tombstones;
     struct tree owners;            /* struct owner, by name */
     struct expiry due;             /* leases by (expiry, key) */
     struct expiry_node due_node;   /* in lease_table.due while it has leases */
     struct expiry_node floor_node; /* in lease_table.floors while purged_ms > 0 */
-    struct list by_token;          /* leases, ascending */
-    struct list marks;             /* of this namespace and of its owners, ascending */
+    struct list by_token;          /* leases in ascending order of tokens */
+    struct list marks;             /* pending purge and release_all marks, oldest first */
     struct list loose;             /* in lease_table.loose while perhaps empty */
-    struct list observers;         /* struct space_observer */
+    struct list observers;         /* list of struct namespace_observer */
     uint64_t own_count;            /* leases in state `own` */
-    uint64_t del_count;            /* and in state `del` */
-    uint64_t purge_upto;           /* every lease up to this token is under a purge; 0: none */
-    uint64_t marked;               /* leases that are under some mark */
-    uint64_t purged_ms;            /* cluster time of the last purge while that matters; 0: none */
+    uint64_t del_count;            /* leases in state `del` */
+    /* Leases with a token up to this one were ended by a purge and await removal; 0 if there are
+     * none. */
+    uint64_t purge_upto;
+    /* Number of leases that a purge or release_all has ended and that await removal. */
+    uint64_t marked;
+    /* Cluster time of the last purge; 0 if there was none, or if it is past the retention. */
+    uint64_t purged_ms;
     uint64_t digest;
     size_t name_len;
     uint8_t name[];
 };
 
-/* In the order of a snapshot's sections. */
+/* The kinds of record in a namespace, in the order of their sections in a snapshot. */
 enum record_kind {
     RECORD_KIND_OWNER,     /* struct owner */
     RECORD_KIND_DEPARTURE, /* struct departed */
@@ -52,36 +56,42 @@ enum record_kind {
     RECORD_KIND_MARK, /* struct mark */
 };
 
-/* Hears of each record of a namespace before it changes or goes, and of a new one once it has its
- * key. Not of marks, nor of the addition of a departure, which its version tells. */
+/* An observer is notified before a record of its namespace is changed or removed, and of a new
+ * record as soon as that has its key. Snapshots use this to copy records on write. Marks are not
+ * reported, nor are new departures, which can be recognized by their version. */
 struct namespace_observer;
 typedef void (*namespace_observer_cb)(struct namespace_observer *observer, enum record_kind kind,
                                       const void *record, bool is_new);
 
 struct namespace_observer {
-    struct list link;           /* in space.observers; take it out to stop observing */
-    struct lease_namespace *ns; /* borrowed; NULL once it is freed */
+    struct list link;           /* in lease_namespace.observers; unlink it to stop observing */
+    struct lease_namespace *ns; /* borrowed; set to NULL when the namespace is freed */
     namespace_observer_cb cb;
 };
 
-/* A large table is little else than these, so a lease stores nothing that it can reach: its
- * namespace is its owner's, its expiry stands in the queue (lease_namespace, lease_expiry_ms in
- * owner_index.h). What a renewal reads and writes stands together, before the key. */
+/* One lease. Leases take most of a large table's memory, so this struct omits what can be looked
+ * up: the namespace is that of the owner, and the expiry is in the expiry queue (see
+ * lease_namespace and lease_expiry_ms in owner_index.h). The fields that a renewal reads and writes
+ * are adjacent, just before the key. */
 struct lease {
-    struct list token_link; /* in space.by_token */
+    struct list token_link; /* in lease_namespace.by_token */
     struct list owner_link; /* in owner.own or owner.del */
     uint64_t since_ms;
-    struct owner *owner; /* borrowed; lives as long as a lease names it */
+    struct owner *owner; /* borrowed; an owner is not freed while it has a lease */
     uint64_t token;
     union {
-        uint64_t digest_fixed;         /* of what a renewal leaves as it is */
-        struct attachment *attachment; /* owned, if `attached`: that digest, metadata, identity */
+        /* Unless `attached`: the hash of the fields that a renewal does not change. */
+        uint64_t digest_fixed;
+        /* If `attached`: an owned block with the metadata, the identity and `digest_fixed`. */
+        struct attachment *attachment;
     };
-    uint64_t written_index; /* position of the last write, for settling */
-    uint32_t written_place; /* see written_index */
+    /* Log index of the last write to this lease. A settle revokes a grant only if no later command
+     * has written the lease. */
+    uint64_t written_index;
+    uint32_t written_place; /* position of that write's command within its log entry */
     uint32_t ttl_ms;
-    struct key_index_node key_node; /* in space.keys */
-    struct expiry_node due_node;    /* in space.due */
+    struct key_index_node key_node; /* in lease_namespace.keys */
+    struct expiry_node due_node;    /* in lease_namespace.due */
     uint16_t key_len;
     uint8_t state; /* enum lease_state */
     bool attached;
@@ -92,7 +102,7 @@ _Static_assert(sizeof(struct lease) <= 96, "the memory of a million leases is a 
 _Static_assert(TTL_MS_MAX <= UINT32_MAX && KEY_LEN_MAX <= UINT16_MAX, "they fit a lease");
 
 struct tombstone {
-    struct tree_node node;       /* in space.tombstones */
+    struct tree_node node;       /* in lease_namespace.tombstones */
     struct expiry_node age_node; /* in lease_table.ages, by (ended_ms, namespace, key) */
     struct lease_namespace *ns;  /* borrowed */
     uint64_t token;
@@ -102,13 +112,13 @@ struct tombstone {
     uint64_t digest;
     size_t key_len;
     size_t owner_len;
-    uint8_t bytes[]; /* key, owner */
+    uint8_t bytes[]; /* the key, followed by the owner's name */
 };
 
-/* Marks of what is forgotten. */
+/* High-water marks that summarize the tombstones and purges that are no longer remembered. */
 struct forgotten {
-    uint64_t until_ms; /* the latest end */
-    uint64_t token;    /* the largest token */
+    uint64_t until_ms; /* the latest cluster time at which any of them ended */
+    uint64_t token;    /* the largest token of any forgotten tombstone */
 };
 
 static inline void forgotten_add(struct forgotten *forgotten, uint64_t ended_ms, uint64_t token)
@@ -118,38 +128,41 @@ static inline void forgotten_add(struct forgotten *forgotten, uint64_t ended_ms,
 }
 
 struct lease_table {
-    struct tree namespaces; /* by name */
-    struct expiry due;      /* spaces by (first expiry, name) */
+    struct tree namespaces; /* struct lease_namespace, by name */
+    struct expiry due;      /* namespaces with leases, by (earliest expiry, name) */
     struct expiry ages;     /* tombstones by (ended_ms, namespace, key) */
-    struct expiry floors;   /* spaces by (purged_ms, name) */
-    struct list loose;      /* spaces that perhaps hold nothing any more */
+    struct expiry floors;   /* purged namespaces, by (purged_ms, name) */
+    struct list loose;      /* namespaces that may be empty, for lease_table_tidy */
     uint64_t own_count;
     uint64_t del_count;
     uint64_t tombstone_count;
-    uint64_t namespace_digest; /* sums */
+    /* This field and the next two are the sums of the digests of all records of their kind. */
+    uint64_t namespace_digest;
     uint64_t lease_digest;
     uint64_t tombstone_digest;
-    struct forgotten forgotten; /* tombstones and purges that were removed as forgotten */
-    uint64_t memory_len;        /* of all records, estimated */
-    uint64_t index_len;         /* bytes of all namespaces' indexes and orders of keys */
-    struct hash_key hash_key;   /* for the next namespace */
+    /* High-water marks of the tombstones and purges that were forgotten and have been removed. */
+    struct forgotten forgotten;
+    uint64_t memory_len;      /* estimated bytes of all records */
+    uint64_t index_len;       /* bytes of every namespace's key_index and key_order */
+    struct hash_key hash_key; /* secret for the hash index of each new namespace */
 };
 
 void lease_table_init(struct lease_table *table);
-/* Under which key the keys of leases are hashed, in namespaces that are made from now on. Nothing
- * that can be seen depends on it. */
+/* Sets the secret key of the hash function that indexes lease keys, for namespaces created from now
+ * on. No result depends on it. */
 void lease_table_set_hash_key(struct lease_table *table, const struct hash_key *hash_key);
 void lease_table_deinit(struct lease_table *table);
 
 /* --- Namespaces. */
 
 struct lease_namespace *namespace_find(const struct lease_table *table, struct slice name);
-/* Made if it is not there. */
+/* Returns the namespace with this name, and creates it if it does not exist. */
 struct lease_namespace *namespace_get(struct lease_table *table, struct slice name);
-/* Sets since when the namespace counts as lost; 0: it does not any more. */
+/* Records the cluster time of the namespace's last purge; 0 clears it. */
 void namespace_set_purged(struct lease_table *table, struct lease_namespace *ns,
                           uint64_t purged_ms);
-/* Remember that the space may be empty; lease_table_tidy frees those that are. */
+/* Notes that the namespace may have become empty. lease_table_tidy frees the noted namespaces that
+ * are empty. */
 void namespace_loosen(struct lease_table *table, struct lease_namespace *ns);
 void lease_table_tidy(struct lease_table *table);
 
@@ -158,7 +171,7 @@ static inline struct slice namespace_name(const struct lease_namespace *ns)
     return slice_from(ns->name, ns->name_len);
 }
 
-/* The table must outlive its observers. */
+/* Registers an observer of the namespace's records. The table must outlive its observers. */
 void namespace_observe(struct lease_namespace *ns, struct namespace_observer *observer,
                        namespace_observer_cb cb);
 
@@ -173,7 +186,8 @@ static inline void namespace_announce(const struct lease_namespace *ns, enum rec
 
 /* --- Leases. */
 
-/* What a grant writes. An absent `meta` or `identity` keeps what the lease has. */
+/* The values that a grant stores in a lease. If `meta` or `identity` is absent, the lease keeps its
+ * current value. */
 struct lease_grant {
     enum lease_state state;
     uint64_t token;
@@ -187,45 +201,45 @@ struct lease_grant {
 
 struct lease *lease_find(const struct lease_namespace *ns, struct slice key);
 
-/* Before up to LEASE_PREFETCH_MAX leases are looked for one after the other: asks for their memory,
- * so that the processor waits for all of them at once. Gives the hashes of their keys, with which
- * lease_find_hashed spares computing them again. */
-#define LEASE_PREFETCH_MAX 16u /* about as many misses as a core has under way */
+/* lease_prefetch prefetches the leases of up to this many keys, so that the cache misses of the
+ * following lookups overlap. It also outputs the hashes of the keys for lease_find_hashed. */
+#define LEASE_PREFETCH_MAX 16u /* about as many cache misses as a core can have in flight */
 void lease_prefetch(const struct lease_namespace *ns, const struct key_item *items, uint32_t count,
                     uint64_t *out_hashes);
 struct lease *lease_find_hashed(const struct lease_namespace *ns, struct slice key, uint64_t hash);
 
-/* A new lease of a key that has none; the caller links it to its owner (owner_index.h). The token
- * is the largest in the namespace. */
+/* Creates a lease for a key that has none. The grant's token must be the largest in the namespace.
+ * The caller must then call owner_link (owner_index.h). */
 struct lease *lease_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                         struct owner *owner, const struct lease_grant *grant);
-/* Loading a snapshot: as lease_add, but lease_find knows nothing of the namespace's leases until
- * namespace_index_leases has been called for it, once. */
+/* Like lease_add, for loading a snapshot: skips the hash index. lease_find does not find the leases
+ * until the caller has called namespace_index_leases, once for each namespace. */
 struct lease *lease_add_unindexed(struct lease_table *table, struct slice key, struct owner *owner,
                                   const struct lease_grant *grant);
 void namespace_index_leases(struct lease_table *table, struct lease_namespace *ns);
-/* Another grant of the same lease, perhaps to another owner; linking is the caller's again. A token
- * other than the present one is the largest in the namespace. */
+/* Grants an existing lease again, possibly to another owner. The caller updates the owners' lists
+ * (owner_unlink, owner_link). If the token changes, it must be the largest in the namespace. */
 void lease_regrant(struct lease_table *table, struct lease *lease, struct owner *owner,
                    const struct lease_grant *grant);
 void lease_extend(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                   uint64_t expiry_ms, struct position written);
-/* As lease_extend, but the queue is put in order by lease_extend_end: for many leases of one
- * namespace, between which nothing asks what is due. */
+/* Like lease_extend, for renewing many leases of one namespace. Leaves the expiry queue unsorted,
+ * so the caller must call lease_extend_end before anything queries that queue. */
 void lease_extend_many(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                        uint64_t expiry_ms, struct position written);
 void lease_extend_end(struct lease_table *table, struct lease_namespace *ns);
-/* Frees it; it must be in no list of an owner. */
+/* Removes the lease from the table and frees it. The caller must call owner_unlink first. */
 void lease_remove(struct lease_table *table, struct lease *lease);
 
 static inline struct slice lease_key(const struct lease *lease)
 {
     return slice_from(lease->key, lease->key_len);
 }
-struct slice lease_meta(const struct lease *lease);     /* absent: none */
-struct slice lease_identity(const struct lease *lease); /* absent: none */
-uint64_t lease_digest(const struct lease *lease);       /* as it stands in the sum */
-/* True when what is stored of the digest is what the fields give. */
+struct slice lease_meta(const struct lease *lease);     /* an absent slice if there is none */
+struct slice lease_identity(const struct lease *lease); /* an absent slice if there is none */
+/* Returns the hash that this lease contributes to lease_table.lease_digest. */
+uint64_t lease_digest(const struct lease *lease);
+/* Returns true if the lease's cached `digest_fixed` matches a hash recomputed from its fields. */
 bool lease_digest_consistent(const struct lease *lease);
 
 static inline uint64_t lease_table_count(const struct lease_table *table)
@@ -233,8 +247,8 @@ static inline uint64_t lease_table_count(const struct lease_table *table)
     return table->own_count + table->del_count;
 }
 
-/* The lease that is first in the order (expiry, namespace, key), or NULL; its expiry, or
- * EXPIRY_NEVER. */
+/* Return the lease that expires first in the table or in the namespace, or NULL if there is none.
+ * Ties are ordered by (namespace, key). */
 struct lease *lease_table_first_due(const struct lease_table *table);
 struct lease *namespace_first_due(const struct lease_namespace *ns);
 struct lease *lease_of_due_node(struct expiry_node *node);
@@ -250,12 +264,13 @@ struct tombstone_end {
 };
 
 struct tombstone *tombstone_find(const struct lease_namespace *ns, struct slice key);
-/* Of a key that has none. */
+/* Creates a tombstone for a key, which must not have one yet. */
 void tombstone_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                    const struct tombstone_end *end);
-/* Frees it: replaced by a grant. */
+/* Removes and frees a tombstone without counting it as forgotten, as when its key is granted
+ * again. */
 void tombstone_remove(struct lease_table *table, struct tombstone *tombstone);
-/* Frees it, and moves the marks of what is forgotten. */
+/* Removes and frees a tombstone, and raises `table->forgotten` to cover its end time and token. */
 void tombstone_forget(struct lease_table *table, struct tombstone *tombstone);
 struct tombstone *lease_table_oldest_tombstone(const struct lease_table *table);
 struct tombstone *tombstone_of_age_node(struct expiry_node *node);
@@ -269,7 +284,8 @@ static inline struct slice tombstone_owner(const struct tombstone *tombstone)
     return slice_from(tombstone->bytes + tombstone->key_len, tombstone->owner_len);
 }
 
-uint64_t namespace_digest(const struct lease_namespace *ns); /* computed anew */
+/* Compute the hash of a record from its fields, ignoring the cached `digest`. */
+uint64_t namespace_digest(const struct lease_namespace *ns);
 uint64_t tombstone_digest(const struct tombstone *tombstone);
 
 #endif

@@ -13,13 +13,13 @@ enum op_field {
     OP_FIELD_OWNER = 1 << 1,
     OP_FIELD_TTL_MS = 1 << 2,
     OP_FIELD_DESTROY = 1 << 3,
-    OP_FIELD_GRACE_MS = 1 << 4, /* ? nil unless the claim adopts */
+    OP_FIELD_GRACE_MS = 1 << 4, /* ? nil unless the claim has `adopt` */
     OP_FIELD_REESTABLISH = 1 << 5,
-    OP_FIELD_SET_VERSION = 1 << 6,   /* ? */
+    OP_FIELD_SET_VERSION = 1 << 6,   /* ? nil if the caller gave no set version */
     OP_FIELD_KEY = 1 << 7,           /* exactly one key */
-    OP_FIELD_KEY_IF_TOKEN = 1 << 8,  /* ? of that key, as are the next two */
-    OP_FIELD_KEY_META = 1 << 9,      /* ? */
-    OP_FIELD_KEY_IDENTITY = 1 << 10, /* ? */
+    OP_FIELD_KEY_IF_TOKEN = 1 << 8,  /* ? the if_token of the key in OP_FIELD_KEY */
+    OP_FIELD_KEY_META = 1 << 9,      /* ? the metadata of that key */
+    OP_FIELD_KEY_IDENTITY = 1 << 10, /* ? the identity of that key */
     OP_FIELD_KEYS = 1 << 11,         /* [[key if_token? meta? identity?] ...] */
     OP_FIELD_BARE_KEYS = 1 << 12,    /* [[key if_token?] ...] */
     /* The rest belong to operations without a namespace. */
@@ -46,27 +46,27 @@ enum op_forwarder {
     OP_FORWARDER_ANY,
 };
 
-/* What a result holds after its head, if its status is OK. */
+/* The fields that follow the common header in an encoded result whose status is OK. */
 enum op_result {
     OP_RESULT_NONE,
     OP_RESULT_OUTCOMES, /* [outcome ...], one for each key */
     OP_RESULT_SET,      /* count set_version list_again [[key token reason] ...] */
-    OP_RESULT_COUNT,    /* count */
-    OP_RESULT_ORIGIN,   /* origin */
-    OP_RESULT_SETTLED,  /* applied ended */
+    OP_RESULT_COUNT,    /* the single field result.count */
+    OP_RESULT_ORIGIN,   /* the number of the new origin */
+    OP_RESULT_SETTLED,  /* two bools: settled_applied, settled_ended */
 };
 
 struct op_spec {
     const char *name;
-    uint8_t format; /* the oldest one that has this operation */
+    uint8_t format; /* the oldest format version that has this operation */
     bool numbered;  /* its command carries origin, sequence and confirmed */
     enum op_forwarder forwarder;
     enum op_result result;
-    uint32_t fields; /* enum op_field */
+    uint32_t fields; /* bit mask of enum op_field */
     uint32_t field_count;
 };
 
-/* Row 0 is all zero. */
+/* The properties of each operation, indexed by enum op_kind. Row 0 is unused and all zero. */
 extern const struct op_spec op_specs[OP_KIND_LAST + 1];
 
 static inline const struct op_spec *op_spec(enum op_kind kind)

@@ -1,10 +1,10 @@
-/* Exactly once: what numbered commands answered, per origin, until that is confirmed.
+/* Exactly-once execution: stores each command's result until the node that sent it confirms it.
  *
- * An origin is a number that the state machine drew for a node; it numbers its commands from 1. The
- * outcome of every sequence above the origin's confirmed mark is kept as the bytes of its result,
- * so that a repeat is answered with the very same bytes. A sequence that was settled before it was
- * applied is void. Beside the bytes stand the keys that the command gave its caller anew, which is
- * what settling takes back. */
+ * An origin is a session that the state machine opens for a node, identified by a number. The node
+ * numbers its commands in that session from 1. The table keeps the encoded result of every sequence
+ * number above the origin's `confirmed`, so that a retry gets the very same bytes. A sequence
+ * number that was settled before its command was applied is void: the command will never run. With
+ * each result the table stores the keys that the command newly granted, which a settle revokes. */
 #ifndef FSM_ORIGIN_TABLE_H_
 #define FSM_ORIGIN_TABLE_H_
 
@@ -16,32 +16,32 @@
 
 struct origin_outcome {
     uint64_t sequence;
-    uint64_t index; /* position of the command */
+    uint64_t index; /* log index of the command's entry */
     uint32_t place;
     bool is_void;
-    bool ended; /* settling it took a lease back */
+    bool ended; /* true if settling the command revoked a lease */
     uint32_t grant_count;
     size_t result_len;
-    size_t ns_len;     /* the namespace of the grants */
-    size_t grants_len; /* encoded by origin_grant_encode */
+    size_t ns_len;     /* length of the name of the grants' namespace */
+    size_t grants_len; /* length of the grants, as encoded by origin_grant_encode */
     uint64_t digest;
-    uint8_t bytes[]; /* result, namespace, grants */
+    uint8_t bytes[]; /* the result, the namespace and the grants, concatenated */
 };
 
 struct origin {
     struct tree_node node; /* in origin_table.origins, by number */
-    struct list silence;   /* in origin_table.silence, longest silent first */
+    struct list silence;   /* in origin_table.silence, least recently active first */
     uint64_t number;
-    uint64_t confirmed;  /* every sequence up to this one is confirmed */
-    uint64_t seen_ms;    /* cluster time of its last command */
-    uint64_t seen_index; /* position of its last command: the order of silence */
+    uint64_t confirmed;  /* the node has confirmed all results up to this sequence number */
+    uint64_t seen_ms;    /* cluster time of the origin's last command */
+    uint64_t seen_index; /* log index of that command; orders origin_table.silence */
     uint32_t seen_place;
     uint64_t digest;
-    struct origin_outcome **outcomes; /* owned ring, ascending sequences */
+    struct origin_outcome **outcomes; /* owned ring buffer, sorted by sequence number */
     size_t first;
     size_t count;
     size_t cap;
-    size_t results_len; /* bytes of results kept */
+    size_t results_len; /* total bytes of the stored results */
     uint8_t key[ORIGIN_KEY_LEN];
 };
 
@@ -49,7 +49,8 @@ struct origin_table {
     struct tree origins;
     struct list silence;
     uint64_t outcome_count;
-    uint64_t origin_digest; /* sums */
+    /* This field and the next are the sums of the digests of all origins and of all outcomes. */
+    uint64_t origin_digest;
     uint64_t outcome_digest;
     uint64_t memory_len;
 };
@@ -58,27 +59,28 @@ void origin_table_init(struct origin_table *table);
 void origin_table_deinit(struct origin_table *table);
 
 struct origin *origin_find(const struct origin_table *table, uint64_t number);
-/* A new origin, heard now; the number was never used before. */
+/* Creates an origin that was last active at `now_ms`. Its number must never have been used. */
 struct origin *origin_open(struct origin_table *table, uint64_t number, uint64_t now_ms,
                            struct position position);
-/* It has spoken; positions grow. Raises its mark and drops what is confirmed; a lower mark changes
- * nothing. */
+/* Records that a command of this origin was applied at `position`, which must not go back. If
+ * `confirmed` is higher than before, drops the stored results up to that sequence number. */
 void origin_touch(struct origin_table *table, struct origin *origin, uint64_t now_ms,
                   struct position position, uint64_t confirmed);
 void origin_forget(struct origin_table *table, struct origin *origin);
 void origin_table_forget_all(struct origin_table *table);
-/* The longest silent one, or NULL. */
+/* Returns the least recently active origin, or NULL if there is none. */
 struct origin *origin_table_longest_silent(const struct origin_table *table);
 
-/* True when nothing more may be kept for it: see UNCONFIRMED_MAX and UNCONFIRMED_LEN_MAX. An honest
- * node counts the largest results and never gets there. */
+/* Returns true if the origin's unconfirmed results have reached UNCONFIRMED_MAX or
+ * UNCONFIRMED_LEN_MAX, so that no more can be stored. A correct node never gets there, because it
+ * budgets for the largest possible result of each command. */
 bool origin_full(const struct origin *origin);
 
 struct origin_outcome *origin_outcome_find(const struct origin *origin, uint64_t sequence);
 
-/* What is kept of a command. The slices are copied. */
+/* The result and grants of one command, for origin_keep to store. origin_keep copies the slices. */
 struct origin_record {
-    uint64_t sequence; /* above the confirmed mark, not kept yet */
+    uint64_t sequence; /* must be above origin.confirmed, and not stored yet */
     struct position position;
     bool is_void;
     bool ended;
@@ -89,7 +91,8 @@ struct origin_record {
 };
 void origin_keep(struct origin_table *table, struct origin *origin,
                  const struct origin_record *record);
-/* The outcome was settled: its grants are done with. */
+/* Records that the command was settled, and drops its list of grants. `ended` is true if the settle
+ * revoked a lease. */
 void origin_outcome_settled(struct origin_table *table, struct origin *origin,
                             struct origin_outcome *outcome, bool ended);
 
@@ -106,20 +109,21 @@ static inline struct slice origin_outcome_grants(const struct origin_outcome *ou
     return slice_from(outcome->bytes + outcome->result_len + outcome->ns_len, outcome->grants_len);
 }
 
-/* The idx-th outcome kept, 0 being the lowest sequence. */
+/* Returns the origin's stored outcome number `idx`, counted from the lowest sequence number. */
 struct origin_outcome *origin_outcome_at(const struct origin *origin, size_t idx);
 
-/* A key that a command gave its caller, with the token of the grant. */
+/* A key that a command newly granted to its caller, with the token of the grant. */
 struct origin_grant {
     uint64_t token;
     struct slice key;
 };
 struct buf;
 void origin_grant_encode(const struct origin_grant *grant, struct buf *out);
-/* Takes the first grant off `rest`; false at the end or where the bytes make no sense. */
+/* Decodes the first grant in `rest`, and advances `rest` past it. Returns false at the end or if
+ * the bytes are malformed. */
 bool origin_grant_next(struct slice *rest, struct origin_grant *out_grant);
 
-/* Computed anew. */
+/* Compute the hash of a record from its fields, ignoring the cached `digest`. */
 uint64_t origin_digest(const struct origin *origin);
 uint64_t origin_outcome_digest(const struct origin *origin, const struct origin_outcome *outcome);
 

@@ -1,34 +1,39 @@
-/* Leases by owner, the owner's set version, and what left its set.
+/* Indexes leases by owner, and tracks which leases each owner has lost, for renew_all.
  *
- * An owner's *set* is its leases in state `own` inside one namespace. Whenever one leaves, a number
- * is drawn from the token counter and becomes the set's version; the departure is remembered under
- * it, so that whoever knows an older version can be told what left. What is forgotten raises the
- * owner's *forgotten version*: who knows an older one than that is told to list again.
+ * An owner's *set* is its leases in state `own` in one namespace. When a lease leaves the set, the
+ * next number from the token counter becomes the set's version, and a *departure* is recorded under
+ * that version. A client that knows an older version can then be sent the departures since.
+ * Dropping a departure raises the owner's *forgotten version*; a client with a version older than
+ * that must list its leases again.
  *
- * An owner without leases is kept for as long as a tombstone would be, then forgotten whole. The
- * table keeps the largest version that was forgotten so; an owner that is made anew starts there,
- * which is true: nothing of it left since. */
+ * An owner without leases is kept as long as a tombstone would be, and then removed entirely. The
+ * index keeps the largest set version of all removed owners. A newly created owner starts at that
+ * version, which is correct because no lease has left its set since. */
 #ifndef FSM_OWNER_INDEX_H_
 #define FSM_OWNER_INDEX_H_
 
 #include "fsm/lease_table.h"
 
 struct owner {
-    struct tree_node node;        /* in space.owners */
+    struct tree_node node;        /* in lease_namespace.owners */
     struct expiry_node idle_node; /* in owner_index.idle while it has no lease */
     struct lease_namespace *ns;   /* borrowed */
     struct list own;              /* leases in state `own`, ascending tokens */
-    struct list del;              /* leases in state `del`, likewise */
-    struct list departures;       /* ascending versions */
-    struct list marks;            /* of release_all, ascending */
-    struct list loose;            /* in owner_index.loose while perhaps to be freed */
+    struct list del;              /* leases in state `del`, ascending tokens */
+    struct list departures;       /* struct departed, ascending versions */
+    struct list marks;            /* pending release_all marks, oldest first */
+    struct list loose;            /* in owner_index.loose while it may be ready to free */
     uint64_t own_count;
     uint64_t del_count;
     uint64_t departure_count;
     uint64_t set_version;
-    uint64_t forgotten_version; /* departures up to this one are forgotten */
-    uint64_t idle_ms;           /* since when it has no lease; while in owner_index.idle */
-    uint64_t mark_upto;         /* every own lease up to this token is under a mark; 0: none */
+    uint64_t forgotten_version; /* departures up to this version have been dropped */
+    /* Cluster time since which the owner has had no lease. Valid while it is in
+     * owner_index.idle. */
+    uint64_t idle_ms;
+    /* The `own` leases with a token up to this one were ended by release_all and await removal; 0
+     * if there are none. */
+    uint64_t mark_upto;
     uint64_t digest_name;
     uint64_t digest;
     size_t name_len;
@@ -47,24 +52,26 @@ struct departed {
 };
 
 struct owner_index {
-    struct expiry idle;     /* owners by (idle_ms, namespace, owner) */
-    struct list departures; /* of all owners, ascending versions */
+    struct expiry idle;     /* owners without leases, by (idle_ms, namespace, name) */
+    struct list departures; /* departures of all owners, ascending versions */
     struct list loose;
     uint64_t owner_count;
     uint64_t departure_count;
-    uint64_t forgotten_version; /* the largest set version of an owner that was forgotten whole */
-    uint64_t owner_digest;      /* sums */
+    uint64_t forgotten_version; /* the largest set version of any owner that was removed */
+    /* This field and the next are the sums of the digests of all owners and of all departures. */
+    uint64_t owner_digest;
     uint64_t departure_digest;
     uint64_t memory_len;
 };
 
 void owner_index_init(struct owner_index *index);
-/* Frees the departures; the owners are freed through their spaces with owner_free_all. */
+/* Frees the departures but not the owners. Call owner_free_all on each namespace for those. */
 void owner_index_deinit(struct owner_index *index);
 void owner_free_all(struct lease_namespace *ns);
 
 struct owner *owner_find(const struct lease_namespace *ns, struct slice name);
-/* Made if it is not there; it is idle from `now_ms` on until a lease is linked. */
+/* Returns the owner with this name, and creates it if it does not exist. A new owner counts as idle
+ * from `now_ms` until owner_link gives it a lease. */
 struct owner *owner_get(struct owner_index *index, struct lease_namespace *ns, struct slice name,
                         uint64_t now_ms);
 
@@ -83,11 +90,13 @@ static inline uint64_t lease_expiry_ms(const struct lease *lease)
     return lease_namespace(lease)->due.entries[lease->due_node.idx].at_ms;
 }
 
-/* Put a lease into its owner's list, or take it out. The token is the largest of the owner's. */
+/* Add a lease to its owner's list, or remove it. A lease that is added must have the largest token
+ * of that owner, so that the list stays sorted. */
 void owner_link(struct owner_index *index, struct lease *lease);
 void owner_unlink(struct owner_index *index, struct lease *lease, uint64_t now_ms);
 
-/* A lease left the set: `version` was drawn for it. */
+/* Describes a lease that leaves its owner's set of `own` leases. `version` is the set's new
+ * version. */
 struct departing {
     struct slice key;
     uint64_t token;
@@ -97,16 +106,16 @@ struct departing {
 void owner_depart(struct owner_index *index, struct owner *owner,
                   const struct departing *departing);
 
-/* Forget the oldest departure of this owner, or of all. */
+/* Drop the oldest departure of one owner, or the oldest of all owners. There must be one. */
 void owner_forget_departure(struct owner_index *index, struct owner *owner);
 void owner_index_forget_departure(struct owner_index *index);
 
-/* Forget an idle owner and all its departures. */
+/* Removes and frees an owner that has no leases, with all its departures. */
 void owner_forget(struct owner_index *index, struct lease_table *table, struct owner *owner);
 struct owner *owner_index_first_idle(const struct owner_index *index);
 
-/* Forget the owners that have neither leases nor departures any more. Nothing may borrow their
- * names any longer. */
+/* Frees the owners that have neither leases nor departures left. No slice may still point to their
+ * names. */
 void owner_index_tidy(struct owner_index *index, struct lease_table *table);
 
 static inline struct slice departed_key(const struct departed *departed)
@@ -114,7 +123,7 @@ static inline struct slice departed_key(const struct departed *departed)
     return slice_from(departed->key, departed->key_len);
 }
 
-/* Loading a snapshot: sets what the owner remembers. */
+/* The fields of an owner that a snapshot stores, for owner_restore to set while loading. */
 struct owner_memory {
     uint64_t set_version;
     uint64_t forgotten_version;
@@ -126,7 +135,7 @@ void owner_restore(struct owner_index *index, struct owner *owner,
 void owner_restore_departure(struct owner_index *index, struct owner *owner,
                              const struct departing *departing);
 
-/* Computed anew. */
+/* Compute the hash of a record from its fields, ignoring any cached `digest`. */
 uint64_t owner_digest(const struct owner *owner);
 uint64_t departed_digest(const struct departed *departed);
 

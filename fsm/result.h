@@ -1,7 +1,8 @@
-/* Results: what commands answer, and their bytes.
+/* Encodes and decodes the results of commands.
  *
- * The state machine keeps the encoded result of each number that is not confirmed yet, a leader
- * sends it back for a forwarded command, and the node decodes it once to answer its caller. */
+ * The state machine stores the encoded result of each unconfirmed command, and the leader sends it
+ * back for a forwarded command. The node that received the request decodes it once, to reply to its
+ * client. */
 #ifndef FSM_RESULT_H_
 #define FSM_RESULT_H_
 
@@ -15,13 +16,13 @@ struct result_decoder;
 struct result_decoder *result_decoder_create(void);
 void result_decoder_destroy(struct result_decoder *decoder);
 
-/* STATUS_OK or STATUS_MALFORMED. Arrays live in the decoder until its next use, slices in
- * `bytes`. */
+/* Decodes a result. Returns STATUS_OK or STATUS_MALFORMED. The arrays in *out_result are valid
+ * until the decoder is used again; its slices point into `bytes`. */
 NODISCARD enum status result_decode(struct result_decoder *decoder, struct slice bytes,
                                     struct result *out_result);
 
-/* An upper bound, in bytes, of the encoded result of this operation: the node counts the largest
- * outcome that each request can have. */
+/* Returns an upper bound, in bytes, of the encoded result of this operation. A node uses it to keep
+ * its unconfirmed results within UNCONFIRMED_LEN_MAX. */
 size_t result_len_max(const struct op *op);
 
 #endif

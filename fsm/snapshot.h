@@ -1,13 +1,13 @@
-/* The whole state <-> bytes, in canonical order: equal states give equal bytes.
+/* Encodes and decodes the whole state. The order is canonical: equal states give equal bytes.
  *
  * Layout, integers little-endian: magic "TNRS" (never LZ4's), format version (command.h), length of
  * the body (8 bytes), CRC-32C of the body and then of what stands before the checksum, four zero
  * bytes; the body; zeros up to a multiple of 8. The body is a sequence of MessagePack arrays, one
  * per record, so that neither side ever holds a second copy of the state:
  *
- *   head         index clock token born id generation random [settings] lost_ms grace_end_ms
- *                forgotten_before silent_before forgotten_until forgotten_token
- *                forgotten_version [count of each section below]
+ *   head         index clock token bootstrapped id generation random [settings] lost_ms
+ *                grace_end_ms forgotten_before silent_before forgotten_until forgotten_token
+ *                forgotten_version redis_token (from format 3 on) [count of each section below]
  *   namespaces   name purged_ms                                         in the order of names
  *   owners       namespace# name set_version forgotten_version idle_ms? (namespace, name)
  *   departures   owner# version token reason key                        by version
@@ -28,40 +28,44 @@
 
 #include "fsm/fsm.h"
 
-/* Append the snapshot; its length is a multiple of 8 and never 0. `out` must have room for it
- * (CHECK): its maximum is at least snapshot_len_estimate more than what it holds. */
+/* Appends a snapshot of the state to `out`. Its length is a multiple of 8 and never 0. The maximum
+ * size of `out` must leave room for snapshot_len_estimate() more bytes (CHECK). */
 void snapshot_encode(const struct fsm *fsm, struct buf *out);
 
-/* The same bytes in slices, between which the fsm may go on applying entries: the snapshot is of
- * the state at snapshot_writer_create. That call costs as much as there are namespaces, marks and
- * unconfirmed results; owners, departures, leases and tombstones are left to the steps. Until it is
- * destroyed, which must be before the fsm is, the writer keeps a copy of each of those that changes
- * before it is written. It borrows `out`, which is as for snapshot_encode. */
+/* Encodes a snapshot in steps, between which the fsm may apply more entries. The bytes are those
+ * that snapshot_encode would have produced at the time of snapshot_writer_create. That call takes
+ * time in proportion to the namespaces, marks and unconfirmed results; the steps write owners,
+ * departures, leases and tombstones. The writer copies any such record that changes before it is
+ * written. Destroy the writer before the fsm. It borrows `out`, which needs the same room as for
+ * snapshot_encode. */
 struct snapshot_writer;
 struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf *out);
 void snapshot_writer_destroy(struct snapshot_writer *writer);
 
-/* Writes about `len` bytes more, and at least one record. True when the snapshot is complete; then
- * only destroy the writer. */
+/* Writes about `len` more bytes, and at least one record. Returns true if the snapshot is complete;
+ * the caller may then only destroy the writer. */
 bool snapshot_writer_step(struct snapshot_writer *writer, size_t len);
 
-/* An upper estimate of the snapshot's length, to map memory beforehand. */
+/* Returns an upper bound of the snapshot's length in bytes, so that memory can be mapped first. */
 size_t snapshot_len_estimate(const struct fsm *fsm);
 
-/* Whether the bytes are those that were written, by the header and the checksum, which every format
- * has; records are not read. NULL, or a static sentence that says what is wrong. */
+/* Verifies the header and checksum of a snapshot of any format, without reading its records.
+ * Returns NULL if they are intact, or else a static string that describes the damage. */
 const char *snapshot_damage(struct slice bytes);
 
-/* Checksum and length as the header states them, to recognize a snapshot; 0: it has no header. */
+/* Returns a fingerprint of the snapshot, made of the checksum and length in its header, or 0 if it
+ * has no header. */
 uint64_t snapshot_checksum(struct slice bytes);
 
-/* Whose table it is. As snapshot_decode, but of the records it reads only the head. */
+/* Reads the identity of the cluster that wrote the snapshot, without loading the other records.
+ * Returns the same statuses as snapshot_decode. */
 NODISCARD enum status snapshot_identify(struct slice bytes, struct cluster_identity *out_identity,
                                         uint32_t *out_version, const char **out_why);
 
-/* The new fsm has this hash key (fsm_set_hash_key): loading is as exposed to chosen keys as living.
- * STATUS_OK with the fsm (destroy it) and the snapshot's format in *out_version, as
- * STATUS_INCOMPATIBLE; STATUS_CORRUPT with a static sentence in *out_why. */
+/* Loads a snapshot into a new state machine. `hash_key` is as for fsm_set_hash_key, since colliding
+ * lease keys would slow down loading too. Returns STATUS_OK with *out_fsm, which the caller must
+ * destroy; STATUS_INCOMPATIBLE if the format is unknown; or STATUS_CORRUPT with a static message in
+ * *out_why. In the first two cases *out_version is the snapshot's format version. */
 NODISCARD enum status snapshot_decode(struct slice bytes, const struct hash_key *hash_key,
                                       struct fsm **out_fsm, uint32_t *out_version,
                                       const char **out_why);

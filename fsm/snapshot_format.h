@@ -1,4 +1,4 @@
-/* What writing and loading a snapshot share. */
+/* Definitions shared by the code that writes snapshots and the code that loads them. */
 #ifndef FSM_SNAPSHOT_FORMAT_H_
 #define FSM_SNAPSHOT_FORMAT_H_
 
@@ -9,7 +9,8 @@
 #define SNAPSHOT_MAGIC 0x53524E54u
 
 #define SNAPSHOT_HEADER_LEN 24u
-#define SNAPSHOT_CRC_AT     16u /* magic 4, version 4, length of the body 8 */
+/* Offset of the checksum: after the magic (4 bytes), version (4) and body length (8). */
+#define SNAPSHOT_CRC_AT 16u
 
 enum snapshot_section {
     SNAPSHOT_SECTION_NAMESPACES,
@@ -24,7 +25,7 @@ enum snapshot_section {
     SNAPSHOT_SECTION_COUNT,
 };
 
-/* How much of them a snapshot of this format has. */
+/* Return how many sections, head fields and settings a snapshot of this format version has. */
 static inline unsigned snapshot_section_count(uint32_t format)
 {
     return format < 2 ? SNAPSHOT_SECTION_INVITES : SNAPSHOT_SECTION_COUNT;
@@ -40,7 +41,8 @@ static inline unsigned snapshot_settings_count(uint32_t format)
     return format < 2 ? INITIAL_SETTINGS_COUNT : SETTINGS_COUNT;
 }
 
-/* Of body and header; the header is given as it stands before the checksum. */
+/* Returns a snapshot's checksum: the CRC-32C of the body, then of the header up to the checksum
+ * field. */
 static inline uint32_t snapshot_crc(const uint8_t *header, struct slice body)
 {
     return crc32c(crc32c(0, body.base, body.len), header, SNAPSHOT_CRC_AT);

@@ -1,10 +1,10 @@
-/* The records of the large sections of a snapshot, in its order and as they were at one moment,
- * while commands go on changing them.
+/* Iterates over the records of a snapshot's large sections as they were at one moment, while
+ * commands continue to change them.
  *
- * A walk goes through the live table. Before a record that the walk has not reached yet changes or
- * goes, its row is copied; for a record that is new, a note says that it was absent. Where the walk
- * meets a copy or a note, that counts instead of the table. So nothing is copied but what changes
- * meanwhile, and the records themselves carry nothing for it.
+ * The iterator walks the live table. Before a record that it has not reached yet is changed or
+ * removed, the record is copied. For a new record, a placeholder says that it was absent. When the
+ * walk reaches a copy or placeholder, it returns that instead of the live record. So only records
+ * that change are copied, and records need no extra fields for this.
  *
  * Driven by snapshot.c. */
 #ifndef FSM_SNAPSHOT_ROWS_H_
@@ -12,24 +12,26 @@
 
 #include "fsm/fsm_state.h"
 
-/* A record, with names where the snapshot has the numbers of other records. */
+/* One record to write to a snapshot. It refers to its owner by name; the writer replaces the name
+ * with the owner's record number. */
 struct row {
     enum record_kind kind;
-    bool absent; /* it is newer than the moment; nothing else is set */
+    bool absent; /* true if the record was created after the snapshot began: skip it */
     size_t namespace_number;
-    struct slice owner;  /* that it refers to; absent: none */
-    uint64_t owner_hash; /* equal for equal owners */
-    struct slice fields; /* encoded: those behind the references */
+    struct slice owner;  /* name of the owner that the record refers to; absent if none */
+    uint64_t owner_hash; /* hash of that owner's namespace and name */
+    struct slice fields; /* the encoded fields that follow the namespace and owner numbers */
 };
 
 struct snapshot_rows;
 
-/* The moment is now, between two entries. Costs as much as there are namespaces and marks. Destroy
- * it before the fsm. */
+/* Starts an iteration over the state as it is now. Call it between two entries. Takes time in
+ * proportion to the namespaces and marks. Destroy the iterator before the fsm. */
 struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm);
 void snapshot_rows_destroy(struct snapshot_rows *rows);
 
-/* The next row, valid until the next call or entry; false behind the last. */
+/* Outputs the next row, which is valid until the next call or the next fsm_apply. Returns false at
+ * the end. */
 bool snapshot_rows_next(struct snapshot_rows *rows, struct row *out_row);
 
 #endif

@@ -1,9 +1,9 @@
-/* The vocabulary that every folder shares: keys, owners, leases, operations, outcomes, limits.
+/* The types that all directories share: keys, owners, leases, operations, outcomes and limits.
  *
- * Nothing here has behaviour. Meaning: semantics in docs/protocol.md; where a number belongs to the
- * replicated state it is only the default that a cluster is born with. Slices inside these structs
- * borrow from whoever filled them in; a slice whose base is NULL is an absent optional field, one
- * with a base and length 0 is present and empty. */
+ * docs/protocol.md defines their semantics. For a setting of the replicated state, the constant
+ * here is only the default of a new cluster. Slices in these structs do not own their bytes. A
+ * slice whose base is NULL is an absent optional field; one with a base and length 0 is present and
+ * empty. */
 #ifndef FSM_TYPES_H_
 #define FSM_TYPES_H_
 
@@ -17,7 +17,7 @@
 #define NAMESPACE_LEN_MAX   64u /* bytes of [a-z0-9._:-] */
 #define NAMESPACE_DEFAULT   "default"
 #define KEY_LEN_MAX         512u /* bytes of UTF-8 without control characters, at least 1 */
-#define OWNER_LEN_MAX       255u /* the same rules */
+#define OWNER_LEN_MAX       255u /* bytes of UTF-8 without control characters, at least 1 */
 #define META_LEN_MAX        1024u
 #define IDENTITY_LEN_MAX    32u
 #define TTL_MS_MIN          10ull
@@ -28,11 +28,12 @@
 #define DEADLINE_MS_MIN     10ull
 #define DEADLINE_MS_MAX     60000ull
 
-#define ENTRY_LEN_TARGET (32u * 1024u)        /* bytes of commands that are put into one entry */
-#define ENTRY_LEN_MAX    (64u * 1024u)        /* no entry is longer, padding included */
-#define MESSAGE_LEN_MAX  (8u * 1024u * 1024u) /* a message on the API socket */
+/* Bytes of commands that the leader aims to batch into one log entry. */
+#define ENTRY_LEN_TARGET (32u * 1024u)
+#define ENTRY_LEN_MAX    (64u * 1024u)        /* bytes of a log entry, padding included */
+#define MESSAGE_LEN_MAX  (8u * 1024u * 1024u) /* bytes of one message on the API socket */
 
-/* The rules in the words of an INVALID error, the same on every path (hazard T5). */
+/* The messages of INVALID errors, shared so that every path reports a rule in the same words. */
 #define RULE_NAMESPACE "must be 1..64 bytes of [a-z0-9._:-]"
 #define RULE_KEY       "must be 1..512 bytes of UTF-8 without control characters"
 #define RULE_OWNER     "must be 1..255 bytes of UTF-8 without control characters"
@@ -66,20 +67,21 @@
 #define LEASES_MAX_DEFAULT             1000000ull
 #define TOMBSTONES_MAX_DEFAULT         1000000ull
 #define TOMBSTONE_RETENTION_MS_DEFAULT 600000ull /* 10 minutes */
-#define DEPARTURES_MAX_DEFAULT         1024ull   /* per owner */
+#define DEPARTURES_MAX_DEFAULT         1024ull   /* departures remembered for each owner */
 #define ORIGINS_MAX_DEFAULT            4096ull
 #define ORIGIN_RETENTION_MS_DEFAULT    3600000ull /* 1 h */
-#define REMOVAL_SLICE_DEFAULT          1000ull    /* due things removed in one entry */
-#define VOTERS_WANTED_DEFAULT          3ull
-#define STANDBYS_WANTED_DEFAULT        2ull
-#define REPLACE_AFTER_MS_DEFAULT       60000ull
+/* Most records of each kind that the sweep after one log entry removes. */
+#define REMOVAL_SLICE_DEFAULT    1000ull
+#define VOTERS_WANTED_DEFAULT    3ull
+#define STANDBYS_WANTED_DEFAULT  2ull
+#define REPLACE_AFTER_MS_DEFAULT 60000ull
 
-/* Bounds of what the replicated state may be told. Retention bounds the grace of an adoption;
- * departures bound the largest result (result.c). */
+/* Bounds of the values that the replicated state accepts. The retention of tombstones also bounds
+ * the grace period of an adoption, and departures_max bounds the largest result (result.c). */
 #define TOMBSTONE_RETENTION_MS_MAX 86400000ull /* 24 h */
 #define DEPARTURES_MAX_MAX         1024ull
 #define CLOCK_MS_MAX               (1ull << 53) /* 285,000 years: clock + TTL never overflows */
-#define TOKEN_FLOOR_MAX            (1ull << 62) /* leaves as many tokens to draw above it */
+#define TOKEN_FLOOR_MAX            (1ull << 62) /* leaves at least 2^62 tokens to issue */
 #define STANDBYS_WANTED_MAX        8ull
 #define REPLACE_AFTER_MS_MIN       1000ull
 #define REPLACE_AFTER_MS_MAX       86400000ull /* 24 h */
@@ -93,32 +95,35 @@ static inline bool node_id_is_ephemeral(uint64_t node_id)
     return node_id >> 32 == NODE_ID_EPHEMERAL;
 }
 
-/* What becomes of the id that belongs to a key. */
+/* Returns the id of an ephemeral node: the id derived from its key, with the upper 32 bits replaced
+ * by NODE_ID_EPHEMERAL. */
 static inline uint64_t node_id_ephemeral(uint64_t key_id)
 {
     return NODE_ID_EPHEMERAL << 32 | (key_id & UINT32_MAX);
 }
 
 /* Invitations to become a member (fsm/invites.h). */
-#define INVITES_MAX      64u   /* at one time */
-#define INVITE_USES_MAX  1024u /* nodes that one admits */
-#define INVITE_HASH_LEN  32u
-#define INVITE_ID_LEN    8u         /* what people name one by: the beginning of its hash */
+#define INVITES_MAX     64u   /* invitations that can exist at one time */
+#define INVITE_USES_MAX 1024u /* nodes that one invitation can admit */
+#define INVITE_HASH_LEN 32u
+/* Bytes of an invitation's id, the prefix of its hash by which users refer to it. */
+#define INVITE_ID_LEN    8u
 #define INVITE_TTL_S_MAX 2592000ull /* 30 days */
 
-/* Of one origin. */
+/* Limits on the unconfirmed results that the state machine stores for one origin. */
 #define UNCONFIRMED_MAX     1024u
-#define UNCONFIRMED_LEN_MAX (4u * 1024u * 1024u) /* bytes of outcomes */
+#define UNCONFIRMED_LEN_MAX (4u * 1024u * 1024u) /* total bytes of those results */
 
 _Static_assert(KEY_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX + NAMESPACE_LEN_MAX <
                    ENTRY_LEN_TARGET / 4,
                "a command on one key fits an entry several times");
 _Static_assert(ENTRY_LEN_TARGET < ENTRY_LEN_MAX, "one command more never passes the maximum");
 
-/* Why a lease is there. The values are part of log, snapshot and protocol. */
+/* What the holder of a lease is doing with the resource. The values are stored in the log and in
+ * snapshots, and are part of the protocol. */
 enum lease_state {
-    LEASE_STATE_OWN = 1, /* responsible for the sandbox */
-    LEASE_STATE_DEL = 2, /* tearing it down */
+    LEASE_STATE_OWN = 1, /* the holder is responsible for the sandbox */
+    LEASE_STATE_DEL = 2, /* the holder is tearing the sandbox down */
 };
 
 /* Why a lease ended. The values are part of log, snapshot and protocol. */
@@ -130,10 +135,10 @@ enum end_reason {
     END_REASON_PURGED = 5,   /* the namespace was purged */
     END_REASON_RESTORED = 6, /* the cluster was restored from a snapshot */
     END_REASON_TEARDOWN = 7, /* its own owner began the teardown; departures only */
-    /* 8 had a name once and no lease ever ended so; it stays free. */
+    /* The value 8 is reserved and must stay unused. */
 };
 
-/* What is asked of the state machine. The values are part of the log and of forwarded frames. Each
+/* The operations of the state machine. The values are part of the log and of forwarded frames. Each
  * has a row in operations.c. */
 enum op_kind {
     OP_KIND_TAKE = 1,
@@ -144,98 +149,113 @@ enum op_kind {
     OP_KIND_RENEW_ALL = 6,
     OP_KIND_RELEASE_ALL = 7,
     OP_KIND_PURGE = 8,
-    /* What nodes ask of themselves. None of these is numbered. */
+    /* Internal operations, which carry no origin or sequence number. */
     OP_KIND_OPEN_ORIGIN = 9,
     OP_KIND_SETTLE = 10,
     OP_KIND_BOOTSTRAP = 11,
     OP_KIND_RESTORE = 13,
     OP_KIND_RECOVER = 14,
-    /* What administrators and joining nodes ask, from any node: numbered like the first ones. */
+    /* Operations that administrators and joining nodes request through any node. They carry an
+     * origin and a sequence number, like the operations on leases. */
     OP_KIND_CONFIGURE = 12,
     OP_KIND_INVITE = 15,
     OP_KIND_ADMIT = 16,
     OP_KIND_REVOKE = 17,
-    /* What nodes find out, and every replica has to know: numbered as well. */
-    OP_KIND_LOSS = 18, /* a table that a recovery had left behind went on until now */
+    /* Facts that one node discovers and every replica must apply. They carry an origin and a
+     * sequence number too. */
+    /* Reports that nodes which a recovery left behind kept serving until now; their grants are
+     * lost. */
+    OP_KIND_LOSS = 18,
 };
 #define OP_KIND_LAST OP_KIND_LOSS
 
 /* One key of an operation. */
 struct key_item {
     struct slice key;
-    bool has_if_token; /* guard: claim destroy, renew, heartbeat, release */
+    /* True if the operation requires the lease's token to equal `if_token`. Allowed for claim with
+     * destroy, renew, heartbeat and release. */
+    bool has_if_token;
     uint64_t if_token;
-    struct slice meta;     /* absent: keep what the lease has */
-    struct slice identity; /* likewise */
+    struct slice meta;     /* new metadata; if absent, the lease keeps its own */
+    struct slice identity; /* new identity; if absent, the lease keeps its own */
 };
 
-/* Limits, periods and the cluster's design, which belong to the state. Numbers only, in the order
- * in which they are stored: new ones go to the end. */
+/* The replicated settings: limits, retention periods and the desired membership. All fields must be
+ * uint64_t. They are stored in this order, so add new ones at the end. */
 struct settings {
     uint64_t leases_max;
-    uint64_t leases_per_namespace_max; /* 0: none */
+    uint64_t leases_per_namespace_max; /* 0: no limit */
     uint64_t tombstones_max;
     uint64_t tombstone_retention_ms;
     uint64_t departures_max;
     uint64_t origins_max;
     uint64_t origin_retention_ms;
     uint64_t removal_slice;
-    /* Nothing that is applied depends on these. */
+    /* The remaining settings steer membership; they do not affect the result of any command. */
     uint64_t voters_wanted; /* 1, 3 or 5 */
     uint64_t standbys_wanted;
     uint64_t replace_after_ms; /* a voter that was unreachable for so long is replaced */
 };
 
 #define SETTINGS_COUNT (sizeof(struct settings) / sizeof(uint64_t))
-#define INITIAL_SETTINGS_COUNT                                                                     \
-    9u /* the first ones; a cluster is born with defaults of the rest                              \
-        */
+/* The number of settings that format 1, and so a bootstrap command, can hold. The later settings
+ * start at their defaults. */
+#define INITIAL_SETTINGS_COUNT 9u
 
 #define CLUSTER_ID_LEN 16u
 
-/* Who a cluster is: a random id, and a generation that recovery raises and draws anew. */
+/* Identifies a cluster: a random id, and a generation that each recovery raises. */
 struct cluster_identity {
     uint8_t id[CLUSTER_ID_LEN];
-    uint64_t generation;        /* 1 at birth */
-    uint64_t generation_random; /* drawn with the generation */
+    uint64_t generation;        /* 1 at bootstrap */
+    uint64_t generation_random; /* random number chosen for each new generation */
 };
 
-/* An operation. Which fields count depends on the kind; the others are zero. */
+/* An operation and its arguments. Each field's comment names the kinds of operation that use it;
+ * for other kinds the field is zero. */
 struct op {
     enum op_kind kind;
-    struct slice ns;    /* all kinds that callers ask */
-    struct slice owner; /* all but purge */
-    uint64_t ttl_ms;    /* take, claim, renew, heartbeat, renew_all */
-    bool destroy;       /* claim */
-    bool adopt;         /* claim: only if unowned for grace_ms */
+    struct slice ns;    /* the namespace, for every operation on leases */
+    struct slice owner; /* the calling owner, for every operation on leases but purge */
+    uint64_t ttl_ms;    /* the lease's TTL, for take, claim, renew, heartbeat and renew_all */
+    bool destroy;       /* claim: hold the key in state `del`, to tear it down */
+    bool adopt;         /* claim: grant a free key only if it has been unowned for grace_ms */
     uint64_t grace_ms;
-    bool reestablish; /* renew */
-    /* take, claim, renew, release of one key, asked through the Redis port. The first such
-     * operation reserves the port's namespaces, whose leases then leave no tombstone. For what else
-     * differs, ask op_grant_is_revocable() and op_matches_identity_strictly(). */
+    bool reestablish; /* renew: if the key has no lease, create it again */
+    /* True for a take, claim, renew or release of one key that came through the Redis port. The
+     * first such operation reserves the port's namespaces, whose leases then leave no tombstone.
+     * For the other differences, see op_grant_is_revocable() and op_matches_identity_strictly(). */
     bool redis;
     bool add; /* renew with `redis`: ttl_ms, which may be 0, is added to the expiry */
-    /* take, heartbeat: exactly one. claim, renew, release: 1..KEYS_MAX, each named once. */
+    /* The keys to act on: exactly one for take and heartbeat; 1..KEYS_MAX distinct keys for claim,
+     * renew and release. */
     const struct key_item *keys;
     uint32_t key_count;
-    bool has_set_version; /* renew_all: the set version that the caller saw last */
+    /* renew_all: true if `set_version` holds the version that the caller last saw */
+    bool has_set_version;
     uint64_t set_version;
 
-    uint64_t node_id;                 /* open_origin: who asks; admit: who comes */
-    uint64_t nonce;                   /* open_origin: drawn anew for each asking */
-    uint64_t target_origin;           /* settle */
-    uint64_t target_sequence;         /* settle */
-    struct cluster_identity identity; /* birth, restore, recover */
-    uint64_t token_floor; /* birth, restore, recover, loss: the token counter is at least this */
-    struct settings settings; /* birth, configure */
-    uint32_t settings_given;  /* configure: bit i for the i-th; the others are 0, and stay */
+    /* open_origin: the requesting node; admit: the joining node */
+    uint64_t node_id;
+    uint64_t nonce;                   /* open_origin: a new random number for each request */
+    uint64_t target_origin;           /* settle: origin of the command to settle */
+    uint64_t target_sequence;         /* settle: sequence number of that command */
+    struct cluster_identity identity; /* bootstrap, restore, recover: the cluster's new identity */
+    /* bootstrap, restore, recover, loss: the token counter is raised to at least this value. */
+    uint64_t token_floor;
+    struct settings settings; /* bootstrap, configure: the new settings */
+    /* configure: bit i is set if setting number i is to change. The other fields of `settings` must
+     * be 0, and those settings keep their values. */
+    uint32_t settings_given;
 
-    /* invite, admit, revoke. */
-    struct slice invite; /* hash of the secret; revoke: its first INVITE_ID_LEN bytes */
-    uint64_t now_s;      /* Unix time where it is proposed: what was over before is forgotten */
-    uint64_t until_s;    /* invite: it is good up to that second */
-    uint64_t uses;       /* invite: nodes that it admits */
-    bool ephemeral;      /* invite: for ephemeral nodes; the two above are 0 */
+    /* The remaining fields are for invite, admit and revoke. */
+    /* Hash of the join token's secret; for revoke, only its first INVITE_ID_LEN bytes. */
+    struct slice invite;
+    /* Unix time on the proposing node. Invitations that expired before it are dropped. */
+    uint64_t now_s;
+    uint64_t until_s; /* invite: Unix time of the last second in which it is valid */
+    uint64_t uses;    /* invite: how many nodes the invitation admits */
+    bool ephemeral;   /* invite: true if for ephemeral nodes; until_s and uses are then 0 */
 };
 
 /* What happened to one key. The values are part of log results and protocol. */
@@ -253,19 +273,22 @@ enum outcome_kind {
     OUTCOME_KIND_STALE = 11,
     OUTCOME_KIND_MISMATCH = 12,
     /* Errors in place of an outcome, for one key of many. */
-    OUTCOME_KIND_UNAVAILABLE = 13, /* a limit; see `limit` */
-    OUTCOME_KIND_UNKNOWN = 14,     /* its part of the request ended so; never made by the fsm */
+    OUTCOME_KIND_UNAVAILABLE = 13, /* a lease limit was reached; see outcome.limit */
+    /* The command that carried this key may or may not have been applied. The state machine itself
+     * never produces this outcome. */
+    OUTCOME_KIND_UNKNOWN = 14,
 };
 
-/* Which limit refused. */
+/* The limit on the number of leases that made a grant fail. */
 enum limit_kind {
     LIMIT_KIND_NONE = 0,
     LIMIT_KIND_LEASES = 1,
     LIMIT_KIND_LEASES_PER_NAMESPACE = 2,
 };
 
-/* A place in the log: the entry, and the command's place in it counted from 0. A read's place is
- * POSITION_PLACE_END, the end of the entry. Ordered by index, then place. */
+/* A struct position is a log index and a command's place in that entry, counted from 0. Positions
+ * are ordered by index, then place. This place stands for the end of the entry, which is where
+ * reads happen. */
 #define POSITION_PLACE_END UINT32_MAX
 
 struct position {
@@ -273,12 +296,12 @@ struct position {
     uint32_t place;
 };
 
-/* Who has a key, as a refusal or a transfer names it. */
+/* The holder of a key, as reported when an operation is refused or takes the key over. */
 struct holder {
-    struct slice owner; /* absent where there is no holder to name */
+    struct slice owner; /* the holder's name; absent if there is no holder to report */
     enum lease_state state;
     uint64_t token;
-    uint64_t ms_left; /* cluster milliseconds until it is due, at the reply's clock */
+    uint64_t ms_left; /* cluster milliseconds from the result's clock until expiry */
 };
 
 struct outcome {
@@ -287,45 +310,49 @@ struct outcome {
     uint64_t token;
     uint64_t expiry_ms;
     bool held_before; /* GRANTED: the caller had this lease already */
-    /* Refusals: the present holder. GRANTED by a takeover: whom it was taken from. */
+    /* For a refusal, the key's current holder. For GRANTED by a takeover, the previous holder. */
     struct holder holder;
-    uint64_t grace_ms_left; /* GRACE */
-    enum limit_kind limit;  /* UNAVAILABLE */
+    uint64_t grace_ms_left; /* GRACE: milliseconds until the key can be adopted */
+    enum limit_kind limit;  /* UNAVAILABLE: the limit that was reached */
 };
 
 /* A lease that left an owner's set of `own` leases. */
 struct departure {
     struct slice key;
-    uint64_t token; /* that it had in the set */
+    uint64_t token; /* the lease's token before it left the set */
     enum end_reason reason;
 };
 
-/* What a command answers: `status` first, the rest only where it is STATUS_OK. */
+/* The result of a command. The fields after `clock_ms` are valid only if `status` is STATUS_OK. */
 struct result {
-    /* OK, VOID, FORGOTTEN, ORIGIN_UNKNOWN, INVALID; UNINITIALISED before birth; OVERLOADED where an
-     * origin goes beyond what an honest node has unconfirmed (not kept: it may be sent again).
-     * invite: LIMIT, there are too many. admit: DENIED, no such invitation, or none of its uses is
-     * left. DENIED also for a native write to a namespace that the Redis port has reserved. */
+    /* One of OK, VOID, FORGOTTEN, ORIGIN_UNKNOWN and INVALID, or of the following. UNINITIALISED:
+     * the cluster is not bootstrapped. OVERLOADED: the origin has too many unconfirmed results;
+     * this result is not stored, so the command may be sent again. LIMIT: an invite found too many
+     * invitations. DENIED: an admit named an unknown or used-up invitation, or a native write went
+     * to a namespace that the Redis port has reserved. */
     enum status status;
     enum op_kind kind;
     struct position position;
     uint64_t clock_ms; /* cluster clock at that position */
 
-    /* take .. release: one per key of the command, in its order. */
+    /* For take, claim, renew, heartbeat and release: one outcome for each key, in the command's
+     * order. */
     const struct outcome *outcomes;
     uint32_t outcome_count;
 
-    /* renew_all: how many; release_all, purge: how many ended (removed or marked); revoke: 1 if it
-     * was there. */
+    /* For renew_all, the number of leases renewed. For release_all and purge, the number of leases
+     * ended, even if they are removed later. For revoke, 1 if the invitation existed. */
     uint64_t count;
     uint64_t set_version;
-    bool list_again; /* renew_all: what left is no longer remembered */
+    /* renew_all: true if the departures since the caller's set version are not known, so that the
+     * caller must list its leases again. */
+    bool list_again;
     const struct departure *departures;
     uint32_t departure_count;
 
-    uint64_t origin;      /* open_origin: the number drawn */
-    bool settled_applied; /* settle: the number had been applied */
-    bool settled_ended;   /* settle: and its grant was taken back */
+    uint64_t origin;      /* open_origin: the number of the new origin */
+    bool settled_applied; /* settle: true if the target command had been applied */
+    bool settled_ended;   /* settle: true if a lease that the command granted was revoked */
 };
 
 /* A lease as reads show it. */
@@ -342,13 +369,13 @@ struct lease_view {
     struct slice identity;
 };
 
-/* What an entry does to one key; see changes.h. */
+/* How a log entry changed the lease of one key; see changes.h. */
 enum change_kind {
     CHANGE_KIND_GRANTED = 1,     /* the key had no holder */
     CHANGE_KIND_TRANSFERRED = 2, /* taken from `previous_owner` */
     CHANGE_KIND_REGRANTED = 3,   /* the same owner, a new token */
     CHANGE_KIND_REESTABLISHED = 4,
-    CHANGE_KIND_TEARDOWN = 5, /* a marker was written (own -> del, or absent -> del) */
+    CHANGE_KIND_TEARDOWN = 5, /* the lease entered state `del`, from `own` or as a new lease */
     CHANGE_KIND_RELEASED = 6,
     CHANGE_KIND_EXPIRED = 7,
     CHANGE_KIND_SETTLED = 8,
@@ -361,25 +388,26 @@ struct change {
     struct position position;
     struct slice ns;
     struct slice key;
-    struct slice owner;          /* who has it now, or had it last */
-    struct slice previous_owner; /* transferred: from whom; else absent */
+    struct slice owner;          /* the key's owner, or its last owner if the lease ended */
+    struct slice previous_owner; /* the former owner for a transfer; otherwise absent */
     enum lease_state state;
     uint64_t token;
 };
 
-/* The i-th number of the settings, 0..SETTINGS_COUNT - 1, and its name: "leases_max", ... */
+/* Access the settings by index, 0..SETTINGS_COUNT - 1: a pointer to the field, its name (such as
+ * "leases_max"), and the index for a name. settings_find returns false for an unknown name. */
 uint64_t *settings_at(struct settings *settings, unsigned idx);
 const char *settings_name(unsigned idx);
 NODISCARD bool settings_find(struct slice name, unsigned *out_idx);
 
-/* The words of the protocol for these values: "GRANTED", "released", "own", "leases", ... */
+/* Return the protocol's name for an enum value, such as "GRANTED", "released" or "own". */
 const char *outcome_kind_name(enum outcome_kind kind);
 const char *end_reason_name(enum end_reason reason);
 const char *lease_state_name(enum lease_state state);
 const char *limit_kind_name(enum limit_kind kind);
 const char *change_kind_name(enum change_kind kind);
 
-/* And back; false: it is none of them. */
+/* Parse the protocol's name of an enum value. Each returns false if `word` is not such a name. */
 NODISCARD bool outcome_kind_of(struct slice word, enum outcome_kind *out_kind);
 NODISCARD bool end_reason_of(struct slice word, enum end_reason *out_reason);
 NODISCARD bool lease_state_of(struct slice word, enum lease_state *out_state);
