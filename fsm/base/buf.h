@@ -1,8 +1,9 @@
-/* A growing run of bytes with a stated maximum.
+/* A growable byte buffer with a maximum length.
  *
- * Owns its memory. Appending past `len_max` marks the buffer as overflown and appends nothing more;
- * the writer checks once at the end with buf_overflown(). Running out of memory is fatal (CHECK):
- * on the apply path there is nothing else to do, elsewhere the maximum keeps it from happening. */
+ * The buffer owns its memory. An append that would exceed `len_max` sets `overflown`, and it and
+ * all later appends do nothing; so the writer checks buf_overflown() once at the end. Running out
+ * of memory is fatal (CHECK): the state machine has no alternative, and elsewhere the maximum
+ * prevents it. */
 #ifndef FSM_BASE_BUF_H_
 #define FSM_BASE_BUF_H_
 
@@ -18,27 +19,27 @@ struct buf {
     uint8_t *base;
     size_t len;     /* bytes written */
     size_t cap;     /* bytes allocated */
-    size_t len_max; /* never longer than this */
+    size_t len_max; /* `len` never exceeds this */
     bool overflown;
 };
 
-/* An empty buffer; allocates nothing yet. */
+/* Initializes an empty buffer, without allocating. */
 void buf_init(struct buf *buf, size_t len_max);
 void buf_deinit(struct buf *buf);
 
-/* Back to empty, memory kept for reuse, overflow forgotten. */
+/* Empties the buffer and clears `overflown`. Keeps the memory for reuse. */
 void buf_clear(struct buf *buf);
 
-/* True when `len` more bytes can be written without making room. */
+/* Returns true if `len` more bytes can be appended without reallocating or overflowing. */
 static inline bool buf_has_room(const struct buf *buf, size_t len)
 {
     return len <= buf->cap - buf->len && len <= buf->len_max - buf->len && !buf->overflown;
 }
 
-/* The rest of buf_append: room has to be made, or there is none. */
+/* The slow path of buf_append: grows the buffer and appends, or sets `overflown`. */
 void buf_append_slow(struct buf *buf, const void *bytes, size_t len);
 
-/* Inline, because encoders call it for every few bytes. */
+/* Appends `len` bytes. Inline, because encoders call it for every few bytes. */
 static inline void buf_append(struct buf *buf, const void *bytes, size_t len)
 {
     if (!buf_has_room(buf, len)) {
@@ -56,13 +57,14 @@ static inline void buf_append_u8(struct buf *buf, uint8_t value)
 
 void buf_append_zeros(struct buf *buf, size_t len);
 
-/* Little-endian. */
+/* Append a number in little-endian byte order. */
 void buf_append_u16(struct buf *buf, uint16_t value);
 void buf_append_u32(struct buf *buf, uint32_t value);
 void buf_append_u64(struct buf *buf, uint64_t value);
 
-/* Room for `len` more bytes to be written in place: returns where, or NULL when over the maximum
- * (then overflown is set). Follow with buf_commit of at most that many. */
+/* buf_reserve and its slow path return a pointer at which the caller may write `len` more bytes, or
+ * NULL, setting `overflown`, if that would exceed the maximum. Then call buf_commit with the number
+ * of bytes written. */
 uint8_t *buf_reserve_slow(struct buf *buf, size_t len);
 
 static inline uint8_t *buf_reserve(struct buf *buf, size_t len)
@@ -76,7 +78,7 @@ static inline void buf_commit(struct buf *buf, size_t len)
     buf->len += len;
 }
 
-/* Drop the first `len` bytes (what a reader consumed). */
+/* Removes the first `len` bytes, and moves the rest to the front. */
 void buf_consume(struct buf *buf, size_t len);
 
 static inline struct slice buf_slice(const struct buf *buf)
@@ -89,7 +91,7 @@ static inline bool buf_overflown(const struct buf *buf)
     return buf->overflown;
 }
 
-/* Write callback of the shape that msgpack_packer wants; `ctx` is a struct buf. Returns 0. */
+/* A write callback for msgpack_packer that appends to the struct buf `ctx`. Returns 0. */
 int buf_write_cb(void *ctx, const char *bytes, size_t len);
 
 #endif

@@ -1,12 +1,13 @@
-/* CHECK: a condition that only a bug of ours can break.
+/* CHECK asserts a condition that only a bug in Tenure can violate.
  *
- * It stays on in release builds: a replica that goes on after a broken invariant hands out leases
- * that nobody can trust, while one that dies is an outage of one node. Never use it on bytes that
- * came from a client, a peer or a disk; those yield an enum status. */
+ * It stays on in release builds: a replica that continues with a broken invariant grants leases
+ * that cannot be trusted, while a crash only takes down one node. Never use it on input from a
+ * client, a peer or a disk; report bad input with an enum status. */
 #ifndef FSM_BASE_CHECK_H_
 #define FSM_BASE_CHECK_H_
 
-/* The name alone where the compiler has it, so that no path of the build ends up in a program. */
+/* The source file's base name, if the compiler provides it, so that binaries contain no build
+ * path. */
 #ifdef __FILE_NAME__
 #define CHECK_FILE __FILE_NAME__
 #else

@@ -16,7 +16,8 @@ static inline void hex_encode(const uint8_t *bytes, size_t len, char *out_text)
     out_text[2 * len] = '\0';
 }
 
-/* True if the text is one or more decimal digits, and nothing else, whose value fits 64 bits. */
+/* Parses an unsigned number. Returns true if `text` consists of one or more decimal digits whose
+ * value fits 64 bits. */
 static inline bool decimal_parse(struct slice text, uint64_t *out_value)
 {
     uint64_t value = 0;

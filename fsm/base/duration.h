@@ -5,7 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Returned by value, so that `duration_exact(ms).text` can be an argument of printf. */
+/* A formatted duration. It is returned by value, so that `duration_exact(ms).text` can be an
+ * argument of printf. */
 struct duration_text {
     char text[40];
 };
@@ -14,10 +15,12 @@ struct duration_text {
  * False for anything else, for a fraction of a millisecond and for a sum that does not fit. */
 bool duration_parse(const char *text, uint64_t *out_ms);
 
-/* Text that duration_parse reads back as `ms`. For limits and settings. */
+/* Formats a duration without rounding, so that duration_parse reads it back as `ms`. For limits and
+ * settings. */
 struct duration_text duration_exact(uint64_t ms);
 
-/* Rounded down to what is worth reading: 850ms, 4.2s, 29s, 3m12s, 5h3m, 12d4h. For ages. */
+/* Formats a duration, rounded down for readability: 850ms, 4.2s, 29s, 3m12s, 5h3m, 12d4h. For
+ * ages. */
 struct duration_text duration_rough(uint64_t ms);
 
 #endif

@@ -1,10 +1,10 @@
-/* Three functions that turn bytes into a number.
+/* A checksum and two hash functions.
  *
- * crc32c (Castagnoli polynomial 0x1EDC6F41, reflected, as in RFC 3720 appendix B.4): detects damage
- * of what was stored or sent. hash64 (FNV-1a with a final avalanche): chains digests; the same on
- * every machine, and no defence against somebody who chooses keys. hash64_keyed (SipHash-1-3,
- * Aumasson and Bernstein 2012): spreads keys over buckets; who does not know the hash key cannot
- * make keys that fall together. */
+ * crc32c (Castagnoli polynomial 0x1EDC6F41, reflected, as in RFC 3720 appendix B.4) detects damage
+ * to stored or transmitted bytes. hash64 (FNV-1a with a final avalanche) computes digests; it is
+ * the same on every machine, and does not resist crafted collisions. hash64_keyed (SipHash-1-3,
+ * Aumasson and Bernstein 2012) is for hash tables: without its key, an attacker cannot craft
+ * collisions. */
 #ifndef FSM_BASE_HASH_H_
 #define FSM_BASE_HASH_H_
 
@@ -14,7 +14,8 @@
 /* Checksum of `len` bytes continued from `crc`; start with 0. */
 uint32_t crc32c(uint32_t crc, const void *bytes, size_t len);
 
-/* The same without a special instruction: what crc32c() does on processors other than x86-64. */
+/* Computes the same checksum as crc32c() from tables. crc32c() uses it on processors without SSE
+ * 4.2. */
 uint32_t crc32c_portable(uint32_t crc, const void *bytes, size_t len);
 
 /* Hash of `len` bytes continued from `seed`; any seed will do. */
@@ -24,7 +25,7 @@ struct hash_key {
     uint64_t words[2];
 };
 
-/* Hash of `len` bytes under a key. */
+/* Returns the SipHash-1-3 of `len` bytes with a secret key. */
 uint64_t hash64_keyed(const struct hash_key *key, const void *bytes, size_t len);
 
 #endif

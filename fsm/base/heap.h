@@ -1,4 +1,4 @@
-/* Intrusive binary min-heap: each element carries its place, so that it can be moved or removed in
+/* Intrusive binary min-heap: each element carries its index, so that it can be moved or removed in
  * O(log n) without a search. Ties are broken by the caller's order, which must be total where the
  * result has to be the same on every machine. */
 #ifndef FSM_BASE_HEAP_H_
@@ -10,7 +10,7 @@
 #define HEAP_NOWHERE ((size_t)-1)
 
 struct heap_node {
-    size_t idx; /* HEAP_NOWHERE while in no heap */
+    size_t idx; /* index in the heap's array; HEAP_NOWHERE while in no heap */
 };
 
 /* True when `a` comes before `b`. */
@@ -34,7 +34,7 @@ struct heap_node *heap_min(const struct heap *heap);
 void heap_insert(struct heap *heap, struct heap_node *node);
 void heap_remove(struct heap *heap, struct heap_node *node);
 
-/* The element's order has changed; put it where it belongs now. */
+/* Restores the heap order after the caller has changed the element's sort key. */
 void heap_moved(struct heap *heap, struct heap_node *node);
 
 #endif

@@ -8,11 +8,12 @@
 #define HISTOGRAM_BUCKETS 17u
 
 struct histogram {
-    uint64_t counts[HISTOGRAM_BUCKETS]; /* each duration is in one bucket only */
+    uint64_t counts[HISTOGRAM_BUCKETS]; /* durations per bucket; not cumulative */
     uint64_t sum_ns;
 };
 
-/* The longest duration that a bucket takes; UINT64_MAX for the last. */
+/* Returns the inclusive upper bound of bucket `idx` in nanoseconds; UINT64_MAX for the last
+ * bucket. */
 static inline uint64_t histogram_bound_ns(unsigned idx)
 {
     static const uint64_t bounds_ns[HISTOGRAM_BUCKETS] = {

@@ -18,7 +18,7 @@ struct list {
 /* The element that contains `link` as its member. */
 #define CONTAINER_OF(link, type, member) ((type *)(void *)((char *)(link)-offsetof(type, member)))
 
-/* The same where link and element are only looked at. */
+/* CONTAINER_OF for const pointers. */
 #define CONTAINER_OF_CONST(link, type, member)                                                     \
     ((const type *)(const void *)((const char *)(link)-offsetof(type, member)))
 
@@ -53,7 +53,7 @@ static inline void list_prepend(struct list *head, struct list *link)
     list_append(head->next, link);
 }
 
-/* Out of whatever list it is in; harmless for an element that is in none. */
+/* Removes the element from its list. Does nothing if it is in no list. */
 static inline void list_remove(struct list *link)
 {
     link->prev->next = link->next;
@@ -77,7 +77,8 @@ static inline struct list *list_pop(struct list *head)
     return link;
 }
 
-/* `link` and `after` are struct list pointers; the body may remove `link`. */
+/* Iterates over a list. `link` and `after` are struct list pointers; `after` holds the next link,
+ * so the body may remove `link`. */
 #define LIST_FOR_EACH(link, after, head)                                                           \
     for ((link) = (head)->next, (after) = (link)->next; (link) != (head);                          \
          (link) = (after), (after) = (link)->next)

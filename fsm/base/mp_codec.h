@@ -1,13 +1,14 @@
-/* What the codecs of entries, results, snapshots and replies share: writing and reading MessagePack
- * (its specification, "Formats"), straight into a buffer and straight out of bytes.
+/* Writes MessagePack directly into a buffer and reads it directly from bytes (see "Formats" in its
+ * specification). Used for entries, results, snapshots and replies.
  *
- * An entry of 700 keys has some 4,000 objects, and every node reads it: a scan, a tree of objects
- * in a zone and calls through a packer's callback were two thirds of what applying it cost. Here
- * nothing is allocated and nothing is read twice; memory is bounded by what the input really has,
- * since a count is believed only as far as there are bytes for it (hazard I1).
+ * An entry of 700 keys has some 4,000 objects, and every node reads it. With msgpack-c's object
+ * tree and callbacks, encoding and decoding took two thirds of the cost of applying it. This reader
+ * allocates nothing and reads nothing twice. It rejects a count that exceeds the remaining bytes,
+ * so a short input cannot make a caller allocate much.
  *
- * Written is the shortest form of each value, as by msgpack-c (tests compare). Read is any form of
- * the right type; a wrong type, a wrong count or an end too early fails the whole object. */
+ * The writer uses the shortest form of each value, as msgpack-c does (tests compare them). The
+ * reader accepts any form of the right type. A wrong type, a wrong count or truncated input fails
+ * the whole object. */
 #ifndef FSM_BASE_MP_CODEC_H_
 #define FSM_BASE_MP_CODEC_H_
 
@@ -16,7 +17,7 @@
 #define MP_FIXARRAY_COUNT_MAX 15u
 #define MP_NUMBER_LEN_MAX     9u /* the longest number or header: a lead byte and 64 bits */
 
-/* Lead bytes. */
+/* The first byte of a MessagePack value, which gives its type and width. */
 enum mp_lead {
     MP_LEAD_FIXINT_LAST = 0x7f,
     MP_LEAD_FIXARRAY = 0x90, /* up to 0x9f */
@@ -26,18 +27,18 @@ enum mp_lead {
     MP_LEAD_BIN8 = 0xc4,
     MP_LEAD_BIN16 = 0xc5,
     MP_LEAD_BIN32 = 0xc6,
-    MP_LEAD_U8 = 0xcc, /* then 16, 32 and 64 bits */
+    MP_LEAD_U8 = 0xcc, /* followed by the codes for unsigned 16, 32 and 64 bits */
     MP_LEAD_U64 = 0xcf,
-    MP_LEAD_I8 = 0xd0, /* likewise */
+    MP_LEAD_I8 = 0xd0, /* followed by the codes for signed 16, 32 and 64 bits */
     MP_LEAD_I64 = 0xd3,
     MP_LEAD_ARRAY16 = 0xdc,
     MP_LEAD_ARRAY32 = 0xdd,
 };
 
-/* --- Writing. A buffer that is too small is overflown afterwards, as with every buf_append. */
+/* --- Writing. If the buffer is too small, these set its `overflown` flag, as buf_append does. */
 
-/* Into memory with room for MP_NUMBER_LEN_MAX bytes, all of which may be written; return the end of
- * what counts. */
+/* Encode a number, an array header or a bin header in its multi-byte form. `at` must have room for
+ * MP_NUMBER_LEN_MAX bytes, all of which may be overwritten. Return the end of the encoded value. */
 uint8_t *mp_put_u64_long(uint8_t *at, uint64_t value);
 uint8_t *mp_put_array_long(uint8_t *at, uint32_t count);
 uint8_t *mp_put_bin_long(uint8_t *at, size_t len);
@@ -51,7 +52,7 @@ static inline uint8_t *mp_put_u64(uint8_t *at, uint64_t value)
     return at + 1;
 }
 
-/* The header of so many bytes. */
+/* Writes the header of a bin value of `len` bytes at `at`, and returns the header's end. */
 static inline uint8_t *mp_put_bin_header(uint8_t *at, size_t len)
 {
     if (len > UINT8_MAX) {
@@ -68,7 +69,7 @@ static inline uint8_t *mp_put_byte(uint8_t *at, uint8_t byte)
     return at + 1;
 }
 
-/* The header of a short array. */
+/* Writes the header of an array of at most 15 elements at `at`, and returns the header's end. */
 static inline uint8_t *mp_put_array(uint8_t *at, uint32_t count)
 {
     CHECK(count <= MP_FIXARRAY_COUNT_MAX);
@@ -141,8 +142,9 @@ static inline void mp_write_optional_bin(struct buf *out, struct slice bytes)
     }
 }
 
-/* --- Reading. What fails moves the reader to its end, so that everything after it fails too, and
- * whoever reads asks once at the end. What a failed read returns is harmless: 0, false, empty. */
+/* --- Reading. A failed read sets `failed` and moves the reader to its end, so all later reads fail
+ * too and the caller checks only once, at the end. A failed read returns a harmless value: 0, false
+ * or an empty slice. */
 
 struct mp_reader {
     const uint8_t *at;
@@ -150,7 +152,7 @@ struct mp_reader {
     bool failed;
 };
 
-/* The forms that are not the common ones. */
+/* The slow paths of mp_read_u64, mp_read_array and mp_read_bin, which handle every encoding. */
 uint64_t mp_read_u64_long(struct mp_reader *reader);
 uint32_t mp_read_array_long(struct mp_reader *reader);
 struct slice mp_read_bin_long(struct mp_reader *reader);
@@ -166,7 +168,7 @@ static inline size_t mp_left(const struct mp_reader *reader)
     return (size_t)(reader->end - reader->at);
 }
 
-/* True when nothing failed and nothing is left over. */
+/* Returns true if no read has failed and all input has been consumed. */
 static inline bool mp_done(const struct mp_reader *reader)
 {
     return !reader->failed && reader->at == reader->end;
@@ -178,7 +180,7 @@ static inline void mp_fail(struct mp_reader *reader)
     reader->at = reader->end;
 }
 
-/* True when the next byte is this one; it is read then. */
+/* If the next byte equals `lead`, consumes it and returns true. */
 static inline bool mp_read_lead(struct mp_reader *reader, uint8_t lead)
 {
     if (reader->at == reader->end || *reader->at != lead) {
@@ -188,7 +190,8 @@ static inline bool mp_read_lead(struct mp_reader *reader, uint8_t lead)
     return true;
 }
 
-/* How many elements follow; never more than there are bytes left. */
+/* Reads an array header and returns the element count. Fails if the count exceeds the bytes
+ * left. */
 static inline uint32_t mp_read_array(struct mp_reader *reader)
 {
     if (mp_left(reader) > MP_FIXARRAY_COUNT_MAX && (*reader->at & 0xf0) == MP_LEAD_FIXARRAY) {
@@ -197,7 +200,7 @@ static inline uint32_t mp_read_array(struct mp_reader *reader)
     return mp_read_array_long(reader);
 }
 
-/* The header of an array that must have so many elements. */
+/* Reads an array header, and fails the reader unless the array has `count` elements. */
 static inline void mp_read_array_of(struct mp_reader *reader, uint32_t count)
 {
     if (mp_read_array(reader) != count) {
@@ -213,8 +216,8 @@ static inline uint64_t mp_read_u64(struct mp_reader *reader)
     return mp_read_u64_long(reader);
 }
 
-/* A whole number in min..max; `min` is returned for any other, so that it is a value of an enum
- * whose first this is. */
+/* Reads an integer in min..max. For any other value, fails the reader and returns `min`, so that
+ * the result is always safe to cast to an enum with that range. */
 static inline uint64_t mp_read_u64_within(struct mp_reader *reader, uint64_t min, uint64_t max)
 {
     uint64_t value = mp_read_u64(reader);
@@ -236,7 +239,8 @@ static inline bool mp_read_bool(struct mp_reader *reader)
     return false;
 }
 
-/* Never absent: an empty field has a base and length 0. */
+/* Reads a bin value, as a slice of the input. Its base is never NULL, even if the value is
+ * empty. */
 static inline struct slice mp_read_bin(struct mp_reader *reader)
 {
     const uint8_t *at = reader->at;

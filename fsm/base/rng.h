@@ -1,5 +1,5 @@
 /* A seeded random number generator (xoshiro256**, Blackman and Vigna 2018): the only source of
- * chance in pure code, so that a run can be replayed from its seed. Not for secrets. */
+ * randomness in pure code, so that a run can be replayed from its seed. Not for secrets. */
 #ifndef FSM_BASE_RNG_H_
 #define FSM_BASE_RNG_H_
 
@@ -16,7 +16,7 @@ uint64_t rng_next(struct rng *rng);
 /* A number in [0, bound); bound > 0. */
 uint64_t rng_below(struct rng *rng, uint64_t bound);
 
-/* True in `per_mille` of a thousand cases. */
+/* Returns true with a probability of per_mille / 1000. */
 bool rng_chance(struct rng *rng, unsigned per_mille);
 
 #endif

@@ -1,4 +1,5 @@
-/* A run of bytes that somebody else owns. A slice with len 0 may have any base, also NULL. */
+/* A pointer and length for bytes that the slice does not own. A slice with len 0 may have any base,
+ * including NULL. */
 #ifndef FSM_BASE_SLICE_H_
 #define FSM_BASE_SLICE_H_
 
@@ -28,7 +29,8 @@ static inline bool slice_equal(struct slice a, struct slice b)
     return a.len == b.len && (a.len == 0 || memcmp(a.base, b.base, a.len) == 0);
 }
 
-/* Order of bytes, shorter first where one is a prefix of the other: <0, 0, >0. */
+/* Compares two slices bytewise and returns <0, 0 or >0, like memcmp. A prefix sorts before the
+ * longer slice. */
 static inline int slice_compare(struct slice a, struct slice b)
 {
     size_t shared = a.len < b.len ? a.len : b.len;

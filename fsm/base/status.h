@@ -1,15 +1,15 @@
-/* How an operation of ours ended: one table with a text, a class and an API error each.
+/* Status codes. One table gives each its message, its class and its API error.
  *
- * The class says what can have happened to a request that ended so; retry logic looks at nothing
- * else:
+ * The class says what can have happened to a request that ended with this status. Retry logic
+ * depends only on the class:
  *
  *   DONE      it was carried out; the outcome says what happened
  *   NOT_DONE  certainly not carried out; any node may try again
  *   MAYBE     may have been carried out; only the same (origin, sequence) may be sent again
  *   NEVER     malformed, too large or not allowed; trying again is pointless
  *
- * "Not done" is said of one sending: once one sending of a request was MAYBE the request stays
- * MAYBE until the state machine answers for its number. */
+ * NOT_DONE describes a single attempt. Once any attempt has ended as MAYBE, the request stays
+ * MAYBE until the state machine returns a result for its sequence number. */
 #ifndef FSM_BASE_STATUS_H_
 #define FSM_BASE_STATUS_H_
 
@@ -31,7 +31,7 @@ enum api_error {
     API_ERROR_INTERNAL = 6,
 };
 
-/* name, class, API error, text */
+/* One row for each status: its name, its class, its API error and its message. */
 #define STATUS_TABLE(X)                                                                            \
     X(OK, DONE, NONE, "ok")                                                                        \
     X(NO_LEADER, NOT_DONE, UNAVAILABLE, "no leader is known")                                      \
@@ -78,15 +78,15 @@ enum status {
         STATUS_COUNT
 };
 
-/* Never NULL; static memory. */
+/* Return the name and the message of a status, as static strings that are never NULL. */
 const char *status_name(enum status status);
 const char *status_text(enum status status);
 enum status_class status_class(enum status status);
 
-/* NONE for STATUS_OK only. */
+/* Returns the error that a client sees for this status; API_ERROR_NONE only for STATUS_OK. */
 enum api_error status_api_error(enum status status);
 
-/* "INVALID", "UNAVAILABLE", ...: the words of docs/protocol.md 1.4. */
+/* Returns the error's name in docs/protocol.md 1.4, such as "INVALID" or "UNAVAILABLE". */
 const char *api_error_name(enum api_error error);
 
 #endif

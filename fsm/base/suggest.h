@@ -4,19 +4,21 @@
 
 #include <stddef.h>
 
-/* Start with {.typed = word}. All texts are borrowed. */
+/* The search for the candidate closest to a mistyped word. Initialize it with {.typed = word}. All
+ * strings are borrowed. */
 struct suggestion {
     const char *typed;
-    const char *best; /* NULL: nothing was close enough */
-    size_t distance;  /* of `best` */
+    const char *best; /* the closest candidate so far; NULL if none was close enough */
+    size_t distance;  /* edit distance of the best candidate from `typed` */
 };
 
-/* Makes `name` the best if `word` is close to what was typed, and closer than all before it. */
+/* Compares the candidate `word` with the typed word. If it is close, and closer than all earlier
+ * candidates, sets `best` to `name`. */
 void suggestion_consider(struct suggestion *suggestion, const char *word, const char *name);
 
-/* The same for a word that destroys something. It is close only if it was typed exactly, with two
- * neighbours swapped, or without one inner letter. Other edits often give a word with a meaning of
- * its own: "leader" and "lease" are not "leave". */
+/* Like suggestion_consider, for a destructive command. It is close only if it was typed exactly,
+ * with two neighbours swapped, or without one inner letter. Other edits often give a word with a
+ * meaning of its own: "leader" and "lease" are not "leave". */
 void suggestion_consider_strictly(struct suggestion *suggestion, const char *word,
                                   const char *name);
 

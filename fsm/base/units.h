@@ -1,7 +1,7 @@
 /* Units of time and sizes, and arithmetic on values that came from outside.
  *
  * `*_ms` is cluster time or a duration in milliseconds, `*_ns` the local monotonic clock (counting
- * suspend). The two never meet without one of these functions. */
+ * suspend). Always convert between the two with one of these functions. */
 #ifndef FSM_BASE_UNITS_H_
 #define FSM_BASE_UNITS_H_
 
@@ -23,7 +23,7 @@ static inline uint64_t ms_to_ns(uint64_t ms)
     return ms * NS_PER_MS;
 }
 
-/* Nanoseconds to milliseconds, fraction cut. */
+/* Nanoseconds to milliseconds, rounded down. */
 static inline uint64_t ns_to_ms_floor(uint64_t ns)
 {
     return ns / NS_PER_MS;
@@ -35,7 +35,7 @@ static inline uint64_t ns_to_ms_ceil(uint64_t ns)
     return ns / NS_PER_MS + (ns % NS_PER_MS != 0 ? 1 : 0);
 }
 
-/* a + b in *out; false and *out untouched when it does not fit. */
+/* Stores a + b in *out and returns true. On overflow, returns false and leaves *out unchanged. */
 static inline bool add_u64(uint64_t a, uint64_t b, uint64_t *out)
 {
     uint64_t sum;

@@ -8,20 +8,24 @@
 #define VIOLATION_VALUE_LEN_MAX 96u
 
 struct violation {
-    const char *field;                   /* static, e.g. "ttl_ms" */
+    const char *field;                   /* static name of the field, e.g. "ttl_ms" */
     char value[VIOLATION_VALUE_LEN_MAX]; /* NUL-terminated ASCII, escaped, cut with "..." */
-    const char *rule; /* static, e.g. "must be a whole number of milliseconds in 10..86400000" */
+    /* The rule as a static string, e.g. "must be a whole number of milliseconds in
+     * 10..86400000". */
+    const char *rule;
 };
 
-/* The value as it came, in bytes: printable ASCII stays, everything else becomes \xNN. */
+/* Fills in a violation whose value is raw bytes. Bytes that are not printable ASCII, and
+ * backslashes, are escaped as \xNN. */
 void violation_set(struct violation *violation, const char *field, struct slice value,
                    const char *rule);
 
-/* The value as a number. */
+/* Fills in a violation whose value is a number. */
 void violation_set_u64(struct violation *violation, const char *field, uint64_t value,
                        const char *rule);
 
-/* The value in words of ours, e.g. "a float", "missing"; `what` must be printable ASCII. */
+/* Fills in a violation with a description in place of the value, such as "a float" or "missing".
+ * `what` must be printable ASCII. */
 void violation_set_text(struct violation *violation, const char *field, const char *what,
                         const char *rule);
 
