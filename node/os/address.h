@@ -1,7 +1,7 @@
-/* Where a node listens or is reached: an IP address and a port. Pure.
+/* An IP address and a port, at which a node listens or is reached. This module does no I/O.
  *
- * Text is `127.0.0.1:7420`, `[::1]:7420` or `localhost:7420` (which means 127.0.0.1). Other names
- * are refused: endpoint.h has them, for where they can be looked up. */
+ * The string forms are `127.0.0.1:7420`, `[::1]:7420` and `localhost:7420` (which means 127.0.0.1).
+ * Other host names are rejected; endpoint.h handles those. */
 #ifndef NODE_OS_ADDRESS_H_
 #define NODE_OS_ADDRESS_H_
 
@@ -12,7 +12,7 @@
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 
-#define ADDRESS_TEXT_LEN 64u /* of any address as text, with its NUL */
+#define ADDRESS_TEXT_LEN 64u /* buffer size for any formatted address, with its NUL */
 
 #define ADDRESS_RULE "must be IPv4:PORT, [IPv6]:PORT or localhost:PORT"
 
@@ -22,21 +22,24 @@ struct address {
     uint16_t port;
 };
 
-/* STATUS_INVALID for anything else than ADDRESS_RULE. Port 0 is accepted: the caller judges. */
+/* Parses an address and port. Returns STATUS_INVALID unless `text` follows ADDRESS_RULE. Port 0 is
+ * accepted; a caller that cannot use it must reject it. */
 NODISCARD enum status address_parse(struct slice text, struct address *out_address);
 
-/* A port alone, by the same rule. */
+/* Parses a port number. Returns true if `text` is a decimal number in 0..65535 without leading
+ * zeros. */
 bool address_parse_port(struct slice text, uint16_t *out_port);
 
-/* Canonical text (RFC 5952), NUL-terminated. */
+/* Formats the address and port in canonical form (RFC 5952), NUL-terminated. */
 void address_format(const struct address *address, char out_text[ADDRESS_TEXT_LEN]);
 
 bool address_equal(const struct address *a, const struct address *b);
 
-/* 127.0.0.0/8, ::1, and the former mapped into IPv6. */
+/* Returns true for 127.0.0.0/8, its IPv4-mapped IPv6 form, and ::1. */
 bool address_is_loopback(const struct address *address);
 
-/* 0.0.0.0 or ::: good for listening, no place to dial. */
+/* Returns true for the wildcard addresses 0.0.0.0 and ::, which a node can listen on but peers
+ * cannot connect to. */
 bool address_is_any(const struct address *address);
 
 #endif

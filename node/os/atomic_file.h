@@ -1,9 +1,9 @@
-/* Small files of a node: read at start, written behind the loop's back.
+/* Small files of a node, which are read at startup and replaced atomically in the background.
  *
- * Writing goes through libuv's pool, one file at a time: temporary file, sync, rename, sync of the
- * folder. No client waits for it. A write that is asked for while one runs replaces what waits.
- * Files are their owner's alone (mode 0600), and no copy of their bytes stays in memory.
- * The empty path is a file that is always absent, and takes any write without keeping it. */
+ * A write runs in libuv's thread pool: it writes a temporary file, syncs it, renames it and syncs
+ * the directory. No client waits for it. A file has one running write at most; of the writes
+ * requested meanwhile, only the latest is kept. Files have mode 0600, and the buffers are wiped
+ * after use. The empty path names a file that is always absent and discards every write. */
 #ifndef NODE_OS_ATOMIC_FILE_H_
 #define NODE_OS_ATOMIC_FILE_H_
 
@@ -11,27 +11,29 @@
 #include "fsm/base/status.h"
 #include "node/os/loop.h"
 
-/* Read a whole file of at most out->len_max bytes, also one that a link points to; blocks, so only
- * at start. STATUS_IO; *out_absent tells a missing file apart. */
+/* Reads a whole file of at most out->len_max bytes, following symbolic links. It blocks, so use it
+ * only at startup. Returns STATUS_IO on failure, with *out_absent true if the file does not
+ * exist. */
 NODISCARD enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent);
 
-/* Write a whole file as below; blocks, so only at start and where an answer depends on it. 0, or an
- * errno value. */
+/* Replaces a file atomically and durably. It blocks, so use it only at startup or where a reply
+ * depends on the write. Returns 0 or an errno value. */
 NODISCARD int atomic_file_replace(const char *path, struct slice bytes);
 
 struct atomic_file;
 
-/* `on_written` hears of each write that failed, with the errno value, and, with 0, when all that
- * was asked for is on the disk. */
+/* Creates a background writer for the file at `path`. It calls `on_written` with the errno value
+ * after each failed write, and with 0 once the latest requested contents are on disk. */
 struct atomic_file *atomic_file_create(struct loop *loop, const char *path,
                                        void (*on_written)(void *ctx, int error), void *ctx);
 void atomic_file_write(struct atomic_file *file, struct slice bytes);
 
-/* The errno value of the last write that has ended, 0 if it succeeded or there was none. */
+/* Returns the errno value of the last finished write, or 0 if it succeeded or there was none. */
 int atomic_file_error(const struct atomic_file *file);
 const char *atomic_file_path(const struct atomic_file *file);
 
-/* Waits for what runs, then cb. Frees the file. */
+/* Lets the pending writes finish, then frees `file` and calls `cb`. If none is pending, that
+ * happens within this call. */
 void atomic_file_close(struct atomic_file *file, void (*cb)(void *ctx), void *ctx);
 
 #endif

@@ -1,24 +1,27 @@
-/* Descriptors that a child of this process must not keep.
+/* Closes the node's file descriptors in a forked child.
  *
- * Who only forks, and executes no other program, takes copies of all: others would see connections
- * go on that have ended, and could neither listen where the node did nor have its directory, for
- * as long as that child lives. So it closes its copies of those that are noted here, at once.
+ * A child that forks without exec inherits every descriptor. As long as it lives, peers would see
+ * closed connections stay open, and no other node could use the same port or data directory. So the
+ * child at once closes its copies of the descriptors registered here.
  *
- * One that a child has nevertheless (it was made past fork(), or while the descriptor was new) says
- * nothing any more when this process closes its own. For libuv's handles, on any thread. */
+ * A child can still get a copy, if it was created without fork() or before the descriptor was
+ * registered. Sockets are therefore shut down before they are closed, which disables all copies.
+ * The functions may be called on any thread. */
 #ifndef NODE_OS_CLOSE_ON_FORK_H_
 #define NODE_OS_CLOSE_ON_FORK_H_
 
 #include <uv.h>
 
-/* One that is open already; may be repeated. */
+/* Register an open descriptor, or that of a libuv handle, to be closed in forked children.
+ * Registering it twice is harmless. */
 void close_on_fork_add(int fd);
 void close_on_fork_add_handle(const uv_handle_t *handle);
 
-/* Before it is closed, since the number may be anybody's then. -1 is harmless. */
+/* Unregisters a descriptor. Call this before closing it, because its number may be reused right
+ * afterwards. -1 is ignored. */
 void close_on_fork_remove(int fd);
 
-/* As uv_close(), of a socket. */
+/* Unregisters a socket, shuts it down for all processes that have a copy, and calls uv_close(). */
 void close_on_fork_close_handle(uv_handle_t *handle, uv_close_cb cb);
 
 #endif

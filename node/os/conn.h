@@ -1,22 +1,23 @@
-/* A byte stream over a TCP or unix socket, bounded both ways.
+/* A buffered connection over a TCP or unix socket, with bounded memory. The *owner* is the module
+ * that creates the connection and receives its callbacks.
  *
- * Input. All connections of a pool read into one scratch buffer; a connection keeps memory of its
- * own only for what its owner left over (an incomplete message), grown as bytes arrive and given
- * back when they are gone. An idle connection owns no buffer. Once the pool holds `input_len_max`
- * bytes, connections that keep more than CONN_SMALL_LEN stop reading until there is room; the
- * others read CONN_SMALL_LEN at a time. A pool that is full of incomplete messages would never have
- * room again, so one connection at a time, the oldest that waits, may overdraw it until its message
- * is complete. If its sender stalls, the next one takes over while the overdraft is less than a
- * quarter of the pool. So the pool never holds more than 5/4 of its maximum, one message, and
- * CONN_SMALL_LEN twice for each connection.
+ * Input. All connections of a pool read into one scratch buffer. A connection allocates its own
+ * buffer only for the bytes that its owner did not consume (an incomplete message), and frees a
+ * large one once it is empty. When the pool buffers `input_len_max` bytes, connections that buffer
+ * more than CONN_SMALL_LEN stop reading until there is room; the others read CONN_SMALL_LEN at a
+ * time. A pool full of incomplete messages would never drain, so one connection at a time, the one
+ * that has waited longest, may exceed the limit ("overdraw") until its message is complete. If its
+ * sender stalls, the next connection takes over, as long as the excess is less than a quarter of
+ * the limit. So the pool never holds more than 5/4 of its limit, plus one message, plus twice
+ * CONN_SMALL_LEN for each connection.
  *
- * Output. conn_send copies into a queue of equal blocks, each freed once it is written, so that
- * `output_len` is what the output really takes. conn_flush writes what there is, and the kernel's
- * leftover goes out behind the loop's back, in order. Each byte sent has a position in the stream,
- * counted from 1; on_written tells up to where the kernel has taken it.
+ * Output. conn_send copies into a queue of fixed-size blocks, each released once it is written, so
+ * that `output_len` is the memory really in use. conn_flush writes what the kernel accepts, and the
+ * rest follows in the background, in order. Each byte has a position in the stream, counted from 1;
+ * on_written reports the position up to which the kernel has accepted the stream.
  *
- * No callback is called from within conn_send or conn_close. After conn_close nothing but on_closed
- * is called, and after that the connection is gone. */
+ * No callback is called from within conn_send or conn_close. After conn_close only on_closed is
+ * called, and by then the connection is freed. */
 #ifndef NODE_OS_CONN_H_
 #define NODE_OS_CONN_H_
 
@@ -32,26 +33,27 @@
 struct uv_stream_s;
 struct conn;
 
-/* What the connections of one owner share. */
+/* The buffers and the memory budget that a group of connections shares. */
 struct conn_pool {
     struct loop *loop;
-    uint8_t *scratch; /* CONN_READ_LEN bytes */
+    uint8_t *scratch; /* the shared read buffer, of CONN_READ_LEN bytes */
     size_t input_len_max;
-    size_t input_len;       /* kept by all connections */
-    size_t output_len;      /* memory of the output of all connections that are not closing */
-    struct conn *overdrawn; /* may read although the pool is full; NULL: none */
-    uint64_t overdrawn_ns;  /* when it was chosen, or last read anything */
-    struct block *spare;    /* owned: blocks of output that are not in use */
+    size_t input_len;  /* bytes of unconsumed input that all connections buffer */
+    size_t output_len; /* bytes allocated for output by connections that are not closing */
+    /* The one connection that may keep reading although the pool is full, or NULL. */
+    struct conn *overdrawn;
+    uint64_t overdrawn_ns; /* when `overdrawn` was chosen or last received bytes */
+    struct block *spare;   /* owned list of unused output blocks */
     unsigned spare_count;
-    struct list quiet;  /* connections that are not read from */
-    uint64_t looked_ns; /* when quiet ones were looked at for hang-up */
+    struct list quiet;  /* connections that are paused or wait for buffer room */
+    uint64_t looked_ns; /* when the `quiet` connections were last polled for hang-up */
 };
 
 void conn_pool_init(struct conn_pool *pool, struct loop *loop, size_t input_len_max);
 void conn_pool_deinit(struct conn_pool *pool);
 
-/* Let connections that wait for room read again, and look for hang-up where nobody reads. Call it
- * at the end of each turn. */
+/* Resumes reading on connections that waited for buffer room, and checks the connections that are
+ * not being read for a hang-up. Call it at the end of each loop turn. */
 void conn_pool_turn(struct conn_pool *pool);
 
 enum conn_kind {
@@ -60,15 +62,17 @@ enum conn_kind {
 };
 
 struct conn_callbacks {
-    /* Bytes arrived. Returns how many of them are dealt with; the rest is kept, and comes again in
-     * front of the next ones. */
+    /* Called with received bytes. Returns how many it consumed. The rest is buffered and passed
+     * again, followed by the next bytes that arrive. */
     size_t (*on_bytes)(void *ctx, struct slice bytes);
 
-    /* The kernel has taken everything up to this position. May come from within conn_flush. */
+    /* Reports that the kernel has accepted all output up to this stream position. May be called
+     * from within conn_flush. */
     void (*on_written)(void *ctx, uint64_t position);
 
-    /* The other end is gone: STATUS_OK closed, STATUS_IO broken. Once; may come from within
-     * conn_flush. The owner closes now or later. */
+    /* Called once when the peer is gone: with STATUS_OK if it closed the connection, or STATUS_IO
+     * after an error. May be called from within conn_flush. The owner must call conn_close, now or
+     * later. */
     void (*on_end)(void *ctx, enum status status);
 
     /* Optional. The peer has finished sending, and all its bytes were given to on_bytes. It may
@@ -81,34 +85,39 @@ struct conn_callbacks {
 struct conn *conn_create(struct conn_pool *pool, enum conn_kind kind,
                          const struct conn_callbacks *callbacks, void *ctx);
 
-/* For uv_accept, uv_tcp_connect and options of the socket. */
+/* Returns the libuv stream, for uv_accept, uv_tcp_connect and socket options. */
 struct uv_stream_s *conn_stream(struct conn *conn);
 
-/* Begin or go on to read; stop. What is kept already is not given anew by this: see conn_retry. */
+/* conn_read starts or resumes reading, and conn_pause stops it. Resuming does not deliver the input
+ * that is already buffered; call conn_retry for that. */
 void conn_read(struct conn *conn);
 void conn_pause(struct conn *conn);
 
-/* Give what is kept to on_bytes again, for an owner that had no room for it. */
+/* Passes the buffered input to on_bytes again. For an owner that could not consume it earlier. */
 void conn_retry(struct conn *conn);
 
-/* Copy `bytes` behind what is to be written. Never refuses: the owner bounds conn_output_len. */
+/* Appends a copy of `bytes` to the output queue; conn_flush writes it. There is no limit here, so
+ * the caller must keep conn_output_len bounded. */
 void conn_send(struct conn *conn, struct slice bytes);
 
-/* Position of the last byte sent so far. */
+/* Returns the total bytes queued by conn_send so far, which is the stream position of the last
+ * one. */
 uint64_t conn_position(const struct conn *conn);
 
-/* Bytes that the kernel has not taken. */
+/* Returns the number of queued output bytes that the kernel has not accepted yet. */
 size_t conn_output_len(const struct conn *conn);
 
-/* Position up to which the kernel has everything. */
+/* Returns the total bytes of output that the kernel has accepted so far. */
 uint64_t conn_taken(const struct conn *conn);
 
-/* True while a leftover is being written; conn_flush does nothing until it is out. */
+/* Returns true while output waits in the background for room in the socket. conn_flush does nothing
+ * during that time. */
 bool conn_writing(const struct conn *conn);
 
 void conn_flush(struct conn *conn);
 
-/* Any number of times. */
+/* Closes the connection and discards unwritten output; on_closed follows later. Repeated calls
+ * before that do nothing. */
 void conn_close(struct conn *conn);
 bool conn_closing(const struct conn *conn);
 

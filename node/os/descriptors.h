@@ -1,8 +1,9 @@
-/* How a node shares out the file descriptors that its process may still open.
+/* Divides the file descriptors that the process may still open among the parts of a node.
  *
- * A node that can't open a segment or a snapshot has to stop, so the disk's share is set aside
- * first. Peer links and callers of the local API each get a bound of their own, and neither can
- * take what is the other's. What a host process opens after its node has started is not counted. */
+ * A node that cannot open a log segment or a snapshot has to stop, so the share for files is
+ * reserved first. Peer links and clients of the local API each get their own limit, so that neither
+ * can starve the other. Descriptors that a host process opens after its node has started are not
+ * counted. */
 #ifndef NODE_OS_DESCRIPTORS_H_
 #define NODE_OS_DESCRIPTORS_H_
 
@@ -11,12 +12,13 @@
 
 #include "fsm/base/check.h"
 
-/* For segments, snapshots, small files, name look-ups, listening sockets and libuv. An idle node
- * has 20 of them open. */
+/* Descriptors reserved for log segments, snapshots, small files, name lookups, listening sockets
+ * and libuv. An idle node has 20 of them open. */
 #define DESCRIPTORS_RESERVED 40u
 
-#define DESCRIPTORS_LINKS_MIN   12u
-#define DESCRIPTORS_LINKS_MAX   256u /* a link and a probe for 64 members; strangers and seeds */
+#define DESCRIPTORS_LINKS_MIN 12u
+/* Enough for a link and a probe to each of 64 members, plus unauthenticated peers and seeds. */
+#define DESCRIPTORS_LINKS_MAX   256u
 #define DESCRIPTORS_CALLERS_MIN 4u
 
 #define DESCRIPTORS_MIN (DESCRIPTORS_RESERVED + DESCRIPTORS_LINKS_MIN + DESCRIPTORS_CALLERS_MIN)
@@ -24,25 +26,27 @@
 #define DESCRIPTORS_WHY_LEN 256u
 
 struct descriptors {
-    uint32_t links;   /* connections of the peer port, made or accepted */
-    uint32_t callers; /* connections of the local API */
+    uint32_t links;   /* most connections to peers, outgoing and incoming */
+    uint32_t callers; /* most client connections to the local API */
 };
 
-/* Share out `limit` less those that are `open`. False, with a sentence, below DESCRIPTORS_MIN. */
+/* Divides the `limit - open` free descriptors into shares. Returns false, with an error message in
+ * `out_why`, if fewer than DESCRIPTORS_MIN are free. */
 NODISCARD bool descriptors_share(uint64_t limit, uint64_t open, struct descriptors *out_shares,
                                  char out_why[DESCRIPTORS_WHY_LEN]);
 
-/* The same with this process's soft limit and what it has open now. */
+/* Calls descriptors_share with this process's soft limit and its current number of open
+ * descriptors. */
 NODISCARD bool descriptors_share_process(struct descriptors *out_shares,
                                          char out_why[DESCRIPTORS_WHY_LEN]);
 
-/* The connections that another port may have: at most `wanted`, and at most a quarter of the
- * callers' share, out of which they are taken. Never fewer than two, for which the reserve has
- * room. */
+/* Takes descriptors for another listening port out of `shares->callers`, and returns how many
+ * connections that port may have: at most `wanted`, and at most a quarter of that share. Returns at
+ * least 2, which the reserved descriptors can cover. */
 uint32_t descriptors_take(struct descriptors *shares, uint32_t wanted);
 
-/* Raise the soft limit towards the hard one, as far as is allowed. Only for a process that is
- * nothing but a node: a host may use select(), or hand its limit on to children that do. */
+/* Raises the soft limit of open files towards the hard limit. Only for a standalone node: a process
+ * that embeds a node may use select(), or pass its limit on to children that do. */
 void descriptors_raise_limit(void);
 
 #endif

@@ -1,13 +1,14 @@
-/* How a process ends that has nodes inside.
+/* Keeps exit() from hanging or crashing in a process that embeds a node.
  *
- * exit() waits for the threads of libuv's pool, and one of them may be held for ever: by a node
- * that has failed, or by a volume that is frozen. A child that was forked waits for threads that it
- * never had. And a node that still runs would lose its libraries while it uses them. In these cases
- * the process ends when the host's own handlers are done, before the libraries are taken apart. */
+ * exit() waits for the threads of libuv's pool, and a failed node or a frozen volume can block one
+ * of them permanently. A forked child would wait for threads that it does not have. And a running
+ * node would lose its libraries while it uses them. In these cases the hook ends the process after
+ * the host's own exit handlers, but before the libraries' destructors. */
 #ifndef NODE_OS_EXIT_HOOK_H_
 #define NODE_OS_EXIT_HOOK_H_
 
-/* Around the life of each node; one that has failed lives for ever. */
+/* Call exit_hook_begin when a node starts, and exit_hook_end when it has stopped. Do not call
+ * exit_hook_end for a node that has failed. */
 void exit_hook_begin(void);
 void exit_hook_end(void);
 

@@ -4,24 +4,25 @@
  *
  * Or the same as one JSON object a line, with ids as strings.
  *
- * Both clocks: the wall's for people, CLOCK_BOOTTIME's for counting. Values are escaped so that no
- * terminal and no parser can be driven by them: printable ASCII only, everything else as \xNN. At
- * most LOG_BURST lines of one event in LOG_PERIOD_NS; what was held back is counted, and told with
- * the next line of that event (suppressed=N). A reader that does not keep up costs lines, never
- * time: a line that would block is dropped and counted.
+ * A line has the wall clock for people, and CLOCK_BOOTTIME for measuring intervals. Bytes other
+ * than printable ASCII are escaped as \xNN, so that a value cannot mislead a terminal or a parser.
+ * Each event is limited to LOG_BURST lines in LOG_PERIOD_NS; the next line of that event reports
+ * how many were left out (suppressed=N). A slow reader never delays the node: a line that would
+ * block is dropped and counted.
  *
- * Pure code does not log; it returns. error: needs a person. warn: degraded. info: membership and
- * role changes. */
+ * Pure code does not log, but returns a status. Use `error` if an operator must act, `warn` if the
+ * service is degraded, and `info` for changes of membership and roles. */
 #ifndef NODE_OS_LOG_H_
 #define NODE_OS_LOG_H_
 
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 
-#define LOG_VALUE_LEN_MAX 320u  /* bytes of a value before escaping; longer ones are cut */
-#define LOG_LINE_LEN_MAX  3072u /* below PIPE_BUF, so that lines of several writers never mix */
-#define LOG_BURST         20u
-#define LOG_PERIOD_NS     10000000000ull
+#define LOG_VALUE_LEN_MAX 320u /* bytes of a value before escaping; longer ones are cut */
+/* Longest line in bytes. It is below PIPE_BUF, so that lines of several writers never mix. */
+#define LOG_LINE_LEN_MAX 3072u
+#define LOG_BURST        20u
+#define LOG_PERIOD_NS    10000000000ull
 
 enum log_level {
     LOG_LEVEL_ERROR = 0,
@@ -30,7 +31,7 @@ enum log_level {
     LOG_LEVEL_DEBUG = 3,
 };
 
-/* "error", "warn", "info", "debug"; never NULL. */
+/* Returns "error", "warn", "info" or "debug"; never NULL. */
 const char *log_level_name(enum log_level level);
 
 enum log_format {
@@ -42,7 +43,7 @@ enum log_field_kind {
     LOG_FIELD_KIND_TEXT,
     LOG_FIELD_KIND_U64,
     LOG_FIELD_KIND_I64,
-    LOG_FIELD_KIND_ID, /* 16 hexadecimal digits, as ids are shown everywhere */
+    LOG_FIELD_KIND_ID, /* an id, printed as 16 hexadecimal digits */
 };
 
 /* A named value. The name is a static word of [a-z0-9_]; the text is borrowed during the call. */
@@ -80,44 +81,45 @@ static inline struct log_field log_i64(const char *name, int64_t number)
     return (struct log_field){.name = name, .kind = LOG_FIELD_KIND_I64, .signed_number = number};
 }
 
-/* What one line says; for log_format. */
+/* The contents of one log line, as input to log_format and log_format_json. */
 struct log_line {
     uint64_t wall_ms; /* Unix milliseconds */
-    uint64_t boot_ms; /* CLOCK_BOOTTIME */
+    uint64_t boot_ms; /* milliseconds of CLOCK_BOOTTIME */
     enum log_level level;
     const char *event;
     const struct log_field *fields;
     unsigned field_count;
-    uint64_t suppressed; /* lines of this event held back before it */
+    uint64_t suppressed; /* earlier lines of this event that the rate limit suppressed */
 };
 
-/* Append the line, newline included, at most LOG_LINE_LEN_MAX bytes. Pure. */
+/* Appends the line in key=value form with its newline, at most LOG_LINE_LEN_MAX bytes. Does no
+ * I/O. */
 void log_format(const struct log_line *line, struct buf *out);
 
-/* The same as JSON. Where fields do not fit, the object ends with "truncated":true. */
+/* Like log_format, as a JSON object. If some fields do not fit, it ends with "truncated":true. */
 void log_format_json(const struct log_line *line, struct buf *out);
 
 struct log;
 
 struct log_config {
-    enum log_level level; /* this and what is more urgent */
+    enum log_level level; /* the least severe level that is logged */
     enum log_format format;
 
-    /* Where lines go, newline included; NULL: stderr. */
+    /* Receives each line, with its newline. If NULL, lines go to stderr. */
     void (*sink)(void *ctx, enum log_level level, struct slice line);
     void *ctx;
 };
 
 struct log *log_create(const struct log_config *config);
 
-/* Tells what is still held back first. */
+/* Logs the counts of suppressed lines that were not reported yet, and frees the log. */
 void log_destroy(struct log *log);
 
 void log_write(struct log *log, enum log_level level, const char *event,
                const struct log_field *fields, unsigned count);
 
-/* LOG_EVENT(log, LOG_LEVEL_WARN, "link_down", log_u64("peer", id), log_text("why", why)); at least
- * one field; without any: log_event. */
+/* Logs an event with one or more fields; use log_event if there are none. For example:
+ * LOG_EVENT(log, LOG_LEVEL_WARN, "link_down", log_u64("peer", id), log_text("why", why)); */
 #define LOG_EVENT(log, level, event, ...)                                                          \
     log_write(                                                                                     \
         (log), (level), (event), (const struct log_field[]){__VA_ARGS__},                          \
@@ -130,8 +132,8 @@ static inline void log_event(struct log *log, enum log_level level, const char *
 
 struct log_stats {
     uint64_t lines;
-    uint64_t suppressed; /* by the rate limit */
-    uint64_t dropped;    /* because nobody read them */
+    uint64_t suppressed; /* lines left out by the rate limit */
+    uint64_t dropped;    /* lines lost because stderr was full or the write failed */
 };
 void log_stats(const struct log *log, struct log_stats *out_stats);
 

@@ -1,10 +1,10 @@
-/* The uv loop of a node: its clock, its timers, the end of each turn, and the count of live
- * handles.
+/* The libuv event loop of a node, with its clock, its timers and callbacks at the end of each turn.
+ * A *turn* is one iteration of the loop.
  *
- * One loop thread runs everything of a node. The clock is read once per wake-up, per frame of a
- * peer and when a turn ends, and passed down as now_ns: CLOCK_BOOTTIME, monotonic and counting
- * suspend, in nanoseconds. Only the stamp of an entry reads it by itself (loop_clock_ns). No
- * callback may block for over 10 ms. */
+ * One loop thread runs everything of a node. The clock is read once per wake-up, once per frame
+ * from a peer and at the end of a turn, and is passed down as now_ns. It is CLOCK_BOOTTIME in
+ * nanoseconds: monotonic, and counting suspend. Only the code that stamps a log entry reads the
+ * clock directly (loop_clock_ns). No callback may block for over 10 ms. */
 #ifndef NODE_OS_LOOP_H_
 #define NODE_OS_LOOP_H_
 
@@ -20,55 +20,59 @@ struct loop_timer;
 
 NODISCARD enum status loop_create(struct loop **out_loop);
 
-/* Only when no handle is live any more (CHECK). */
+/* Frees the loop. All its handles must be closed and no timer may be set (CHECK). */
 void loop_destroy(struct loop *loop);
 
 struct uv_loop_s *loop_uv(struct loop *loop);
 
-/* The clock as of this wake-up, or as it was refreshed since. Timers and turn ends of one turn see
- * the same. */
+/* Returns the cached time, as read at this wake-up or by the last loop_refresh_ns. The timers and
+ * turn-end callbacks of one turn see the same value. */
 uint64_t loop_now_ns(const struct loop *loop);
 
-/* The clock is read anew, for all that is still to come in this turn; what has passed since the
- * wake-up counts as a stall. Before input is judged whose age matters: the process may have been
- * stopped in the middle of a turn. */
+/* Reads the clock again, updates the cached time and returns it. The time since the wake-up counts
+ * as a stall (loop_stall_ns). Call this before handling input whose age matters, because the
+ * process may have been suspended in the middle of a turn. */
 uint64_t loop_refresh_ns(struct loop *loop);
 
-/* The clock now. */
+/* Reads CLOCK_BOOTTIME in nanoseconds, bypassing the loop's cached time. */
 uint64_t loop_clock_ns(void);
 
 /* Run until loop_stop. */
 void loop_run(struct loop *loop);
 void loop_stop(struct loop *loop);
 
-/* Called at the end of every turn, after all its input and timers were handled and after what libuv
- * itself and handles of others (libraft's) did in it; in the order of adding. It may be called when
- * nothing was to be done. */
+/* Registers a callback that runs at the end of every loop turn, after input, timers and the handles
+ * of libuv and libraft. Callbacks run in the order of registration, and may be called when there is
+ * no work. */
 void loop_add_turn_end(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns), void *ctx);
 
-/* How long the loop may sleep where nothing wakes it: 75 ms, or, while nobody waits for this node,
- * 300 ms. */
+/* Sets the longest time that the loop sleeps without an event: 300 ms if `rests` is true, and
+ * otherwise 75 ms. Pass true only while nothing is waiting for this node. */
 void loop_rest(struct loop *loop, bool rests);
 
-/* For a turn end that left something to be done: the loop does not block before the next one. */
+/* Makes the loop run another turn without sleeping. For a turn-end callback that has work left. */
 void loop_turn_again(struct loop *loop);
 
-/* Longest time between two turn starts while work was there, since the last call; for the alarm at
- * one tick and for the rule of 500 ms of stall. */
+/* Returns the longest stall since the last call, and resets it. A stall is the time for which the
+ * loop could not react: a long turn, plus the following sleep if that overran its timeout. */
 uint64_t loop_stall_ns(struct loop *loop);
 
-/* A one-shot timer that may be set anew at any time; never fires early. Timers of a turn run after
- * its input, so that a loop that stalled reads what waits before it judges who was silent. */
+/* Creates a one-shot timer, which may be set again at any time and never fires early. Timers run
+ * after the turn's input, so that after a stall the node reads waiting messages before it decides
+ * that a peer has timed out. */
 struct loop_timer *loop_timer_create(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns),
                                      void *ctx);
-void loop_timer_set(struct loop_timer *timer, uint64_t at_ns); /* UINT64_MAX: off */
-void loop_timer_destroy(struct loop_timer *timer);             /* also inside its own callback */
+/* Sets the timer to fire at the loop time `at_ns`. UINT64_MAX cancels it. */
+void loop_timer_set(struct loop_timer *timer, uint64_t at_ns);
+/* Cancels and frees the timer. May be called from the timer's own callback. */
+void loop_timer_destroy(struct loop_timer *timer);
 
-/* SIGTERM, SIGINT: cb on the loop for each. SIGPIPE is blocked for the thread. */
+/* Calls `cb` on the loop thread for each SIGTERM or SIGINT. SIGPIPE is always blocked on that
+ * thread. */
 void loop_catch_signals(struct loop *loop, void (*cb)(void *ctx, int signal_number), void *ctx);
 
-/* Close what the loop itself owns, then run until what others have closed is gone. Whatever else is
- * still open is a bug of its owner (CHECK). */
+/* Closes the loop's own handles, then runs the loop until all close callbacks are done. Every other
+ * handle must already be closing (CHECK). */
 void loop_close(struct loop *loop);
 
 #endif

@@ -11,11 +11,13 @@
 
 #include "node/os/address.h"
 
-/* Call it before bind(). If the kernel refuses, bind() fails as it would without. */
+/* Lets the socket bind to an address that the host does not have yet. Call it before bind(). If the
+ * kernel refuses the option, bind() fails as it would without it. */
 void nonlocal_bind_allow(int fd);
 
-/* libuv creates a handle's socket in the first attempt to bind. Returns true if that attempt failed
- * with `code` because the address is missing, and a second attempt is now allowed. */
+/* Call this after binding a libuv handle failed with `code`; libuv creates the socket only in that
+ * first attempt. If the host lacks the address, applies nonlocal_bind_allow and returns true: the
+ * caller should bind again. */
 bool nonlocal_bind_allow_retry(const uv_handle_t *handle, int code);
 
 /* Returns true if no interface of this host has the IP address now. */

@@ -1,4 +1,4 @@
-/* The state that a process inherits from whatever started it: descriptors, umask, signals. */
+/* Normalizes the state that a process inherits from its parent: descriptors, umask and signals. */
 #ifndef NODE_OS_PROCESS_H_
 #define NODE_OS_PROCESS_H_
 
@@ -6,12 +6,14 @@
  * that number, and with it whatever is printed. */
 void process_open_standard_files(void);
 
-/* The owner may use the files that this process creates, and no other user may write to them. */
+/* Adjusts the umask so that new files keep all of the owner's permissions, and no other user can
+ * write to them. */
 void process_correct_umask(void);
 
-/* For tenured, before it starts a thread. No signal is blocked. SIGTERM and SIGINT end the process
- * with code 0 until the node catches them. Signals that are sent to reload, rotate logs or report
- * an event, and that would kill it, are ignored; SIGQUIT and faults still dump core. */
+/* Resets signal handling; tenured calls this before it starts a thread. Unblocks all signals.
+ * SIGTERM and SIGINT exit with code 0 until the node installs its handlers. Signals that are
+ * commonly sent to reload, rotate logs or report an event, and that would kill the process, are
+ * ignored. SIGQUIT and faults still dump core. */
 void process_reset_signals(void);
 
 /* Sends READY=1 to the supervisor that NOTIFY_SOCKET names, if any; see sd_notify(3). Returns 0 or

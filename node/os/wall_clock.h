@@ -1,6 +1,6 @@
-/* What the wall clock is good for: where the tokens of a new, restored or recovered cluster begin,
- * above all that any earlier one can have drawn; and until when certificates and invitations are
- * good. It bounds who may speak, never a lease. */
+/* The uses of the wall clock. It sets the first token of a new, restored or recovered cluster,
+ * above any that an earlier cluster can have issued, and it decides when certificates and
+ * invitations expire. No lease depends on it. */
 #ifndef NODE_OS_WALL_CLOCK_H_
 #define NODE_OS_WALL_CLOCK_H_
 
@@ -9,14 +9,15 @@
 #define TOKEN_FLOOR_REFUSED                                                                        \
     "the wall clock is earlier than this build's date; set it, or give --token-floor"
 
-/* Unix milliseconds times 1,024; 0 where the clock can't be right, since it lies before the day on
- * which this program was built. */
+/* Returns the token floor for a new, restored or recovered cluster: Unix milliseconds times 1,024.
+ * Returns 0 if the wall clock is earlier than this program's build date, and so must be wrong. */
 uint64_t token_floor_now(void);
 
-/* Seconds since 1970. */
+/* Returns the Unix time in seconds. */
 uint64_t node_wall_s(void);
 
-/* The same; 0, as "not known", where token_floor_now() says 0. */
+/* Returns the Unix time in seconds, or 0 for "unknown" if the clock is earlier than the build
+ * date. */
 uint64_t node_wall_known_s(void);
 
 #endif
