@@ -1,14 +1,16 @@
-/* A whole node inside your process, as `tenured` is one in its own.
+/* Runs a complete Tenure node inside your process. It is the same node that `tenured` runs as a
+ * process of its own.
  *
- * It runs on a thread of its own. Calls of this process reach it without a socket, through a client
+ * The node runs on a thread of its own. Your process reaches it without a socket, through a client
  * from tenure_node_client(); other processes use its socket. Several nodes may run in one process.
- * The process stays yours: a node takes no signals, touches neither their dispositions nor standard
- * error, and does not end it, whatever disk and network do. (Memory that runs out and a broken
- * invariant abort, as in all of Tenure.) libtenure-node(3) says what is shared nevertheless.
+ * A node handles no signals, changes no signal disposition, does not touch standard error, and
+ * never exits the process because of a disk or network failure. (Running out of memory or a broken
+ * invariant aborts, as in all of Tenure.) libtenure-node(3) lists what a node does share with your
+ * process.
  *
- * Stop your nodes before you call exit(): until the end one may call you back. It works with a node
- * that has failed, too, and in a child that was forked: your own handlers run and what is buffered
- * is written, but the destructors of libraries may be left out.
+ * Stop your nodes before you call exit(), because a running node may call your callbacks at any
+ * time. exit() also works after a node has failed, and in a forked child: your own exit handlers
+ * run and buffered output is written, but the destructors of libraries may be skipped.
  *
  *     const char *arguments[] = {"--data", "/var/lib/gateway/tenure",
  *                                "--socket", "/run/gateway/tenure.sock", NULL};
@@ -36,68 +38,78 @@ extern "C" {
 
 struct tenure_node;
 
-struct tenure_client; /* these three: tenure.h */
+struct tenure_client; /* these three structs are declared in tenure.h */
 struct tenure_failure;
 struct tenure_options;
 
-/* As in a line of the log. */
+/* The severity of a log line, as passed to on_log. */
 enum tenure_log_level {
-    TENURE_LOG_LEVEL_ERROR = 0, /* needs a person */
+    TENURE_LOG_LEVEL_ERROR = 0, /* an operator has to act */
     TENURE_LOG_LEVEL_WARN = 1,
     TENURE_LOG_LEVEL_INFO = 2,
     TENURE_LOG_LEVEL_DEBUG = 3,
 };
 
-/* Why a node has ended that nobody stopped. */
+/* Why a node ended without a call of tenure_node_stop(). Passed to on_end. */
 enum tenure_node_end {
-    TENURE_NODE_END_LEFT = 0, /* it was told to leave its cluster, and has */
+    TENURE_NODE_END_LEFT = 0, /* the node was asked to leave its cluster, and has left */
 
-    /* It must not go on with its directory as it is: it was removed, a recovery has left it behind,
-     * or another node has its name. */
+    /* The node must not keep running with its current data directory: it was removed from the
+     * cluster, the cluster was recovered without it, or another node has its name. */
     TENURE_NODE_END_REFUSED = 3,
 
-    /* The disk or the state can't be trusted any more. The node is dead: it does nothing, and keeps
-     * its thread, its memory and the lock of its directory until the process ends. Only a new
-     * process can start a node there again. */
+    /* The node's disk or state can no longer be trusted. The node does nothing more, but keeps its
+     * thread, its memory and the lock on its data directory until the process exits. Only a new
+     * process can start a node in that directory again. */
     TENURE_NODE_END_FAILED = 4,
 };
 
-/* The callbacks run on the node's thread, which waits for them: they must be quick, call nothing of
- * the node or its clients, and take no lock that somebody holds who starts or stops the node. */
+/* Options of tenure_node_start(). The callbacks run on the node's thread and block it. So they must
+ * return quickly, must not call any function of the node or of its clients, and must not take a
+ * lock that another thread holds while it starts or stops the node. */
 struct tenure_node_options {
-    /* Those of the command line of tenured(8), ended by NULL; copied. */
+    /* The command-line arguments of tenured(8), without the program name, in a NULL-terminated
+     * array. tenure_node_start() copies them. */
     const char *const *arguments;
 
     void *ctx;
 
-    /* A line of the log, without a newline. NULL: nobody wants them. */
+    /* Called with each log line, without its newline. If NULL, log lines are discarded. */
     void (*on_log)(void *ctx, enum tenure_log_level level, const char *line);
 
-    /* It has ended, and was not asked to. NULL: nobody wants to know. */
+    /* Called when the node has ended without a call of tenure_node_stop(). May be NULL. */
     void (*on_end)(void *ctx, enum tenure_node_end end);
 };
 
-/* Returns when the node has read its directory and listens; NULL where it can't, and nothing is
- * left running. `out_failure` may be NULL. */
+/* Starts a node, and returns once it has loaded its data directory and is listening. Returns NULL
+ * if the node cannot start; nothing is left running then, and `out_failure`, which may be NULL,
+ * receives the reason. */
 TENURE_NODE_API struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
                                                       struct tenure_failure *out_failure);
 
-/* Whether it knows a leader and is caught up with it now; waits for it at most so long.
- * As long as it belongs to no cluster it is not ready. */
+/* Waits up to `wait_ms` for the node to be ready, and returns true if it is. A node is ready when
+ * it knows a leader and has caught up with that leader. A node that belongs to no cluster is not
+ * ready. */
 TENURE_NODE_API bool tenure_node_ready(struct tenure_node *node, uint64_t wait_ms);
 
-/* A client as tenure_client_create() makes it, whose calls need no socket. `options` may be NULL;
- * their `socket` is the node's. It may outlive the node. Then its calls end at once, UNAVAILABLE
- * with status NODE_ENDED or NODE_FAILED, also when another node was started since, which needs
- * clients of its own. In a child that was forked it uses the socket. */
+/* Creates a client like tenure_client_create(), but its calls reach the node without a socket.
+ * `options` may be NULL; `options->socket` is ignored, and the node's socket path is used instead.
+ * In a forked child the client connects to that socket.
+ *
+ * The client may outlive the node. Its calls then fail at once with UNAVAILABLE and the status
+ * NODE_ENDED or NODE_FAILED. They keep failing if you start another node, which needs new
+ * clients. */
 TENURE_NODE_API struct tenure_client *tenure_node_client(struct tenure_node *node,
                                                          const struct tenure_options *options,
                                                          struct tenure_failure *out_failure);
 
-/* Hands leadership over, answers who waits, and frees the node; that takes a few seconds at most
- * where the disk works. Afterwards it may be started again. False: it has
- * failed, before or meanwhile, and stays what it is. NULL is harmless, as is a child that was
- * forked. */
+/* Stops the node: transfers leadership, answers pending calls, and frees the node. With a working
+ * disk this takes a few seconds at most. Afterwards a node may be started in the same directory
+ * again.
+ *
+ * Returns false if the node has failed, before or during this call; it is then not freed (see
+ * TENURE_NODE_END_FAILED). Does nothing and returns true if `node` is NULL, or in a forked
+ * child. */
 TENURE_NODE_API bool tenure_node_stop(struct tenure_node *node);
 
 #ifdef __cplusplus

@@ -1,17 +1,18 @@
-/* The local API's socket: accepts connections, cuts the stream into messages, hands each to the
- * owner and carries replies back, in any order.
+/* The transport of the local API. It accepts connections on a unix socket, splits each stream into
+ * messages, passes them to its owner (the service, service.h) and writes the replies, in any order.
+ * It knows nothing of methods.
  *
- * Bounded everywhere: a message is at most MESSAGE_LEN_MAX, all input buffers together
- * API_INPUT_LEN_MAX (reading pauses before it), a connection has at most API_IN_FLIGHT_MAX calls
- * unanswered (the rest waits in its socket), connections are counted. What the owner keeps of calls
- * is counted too: a message waits, and its connection with it, until there is room for as many
- * bytes below API_RETAINED_LEN_MAX; small ones have as much again, so that they pass whoever keeps
- * much. An incomplete message that is older than API_MESSAGE_AGE_MS_MAX ends its connection.
+ * Memory is bounded. A message has at most MESSAGE_LEN_MAX bytes. Reading pauses before all input
+ * buffers together reach API_INPUT_LEN_MAX, and while a connection has API_IN_FLIGHT_MAX unanswered
+ * calls. The number of connections is limited. The memory that the owner retains for calls is
+ * counted too: a message, and its connection, waits until it fits below API_RETAINED_LEN_MAX.
+ * Messages of up to API_SMALL_LEN bytes have twice that limit, so that large calls do not hold them
+ * up. A connection is closed if a message stays incomplete for API_MESSAGE_AGE_MS_MAX.
  *
- * A caller that does not read must not keep others waiting, since a number is confirmed only when
- * its reply is written: replies of which the socket takes nothing for API_UNREAD_MS_MAX end their
- * connection, and when all output together is too much, whoever has left most unread goes first.
- * Knows nothing of methods. */
+ * A client that does not read must not delay others, since a request's sequence number is confirmed
+ * only once its reply is written. So a connection is closed if its socket accepts no output for
+ * API_UNREAD_MS_MAX. If the total output exceeds its limit, the connection with the most unread
+ * output is closed first. */
 #ifndef NODE_API_API_H_
 #define NODE_API_API_H_
 
@@ -32,115 +33,125 @@
 struct api;
 struct api_conn;
 
-/* Who is at the other end; see api_peer.h. */
+/* The credentials and clock offset of the client process on a connection; see api_peer.h. */
 struct api_peer {
     uint32_t uid;
     uint32_t gid;
     int32_t pid;
 
-    /* Time namespaces (client/rpc/time_namespace.h). A caller whose process we cannot see counts as
-     * one of the initial namespace. */
-    int64_t clock_lead_ns; /* how far its CLOCK_BOOTTIME is ahead of ours */
-    int64_t own_offset_ns; /* how far ours is ahead of the initial namespace's */
+    /* Offsets between Linux time namespaces (client/rpc/time_namespace.h), used to convert a
+     * client's deadlines. A client whose process this node cannot see is assumed to be in the
+     * initial namespace. */
+    int64_t clock_lead_ns; /* how far the client's CLOCK_BOOTTIME is ahead of this node's */
+    int64_t own_offset_ns; /* how far this node's clock is ahead of the initial namespace's */
 };
 
-/* A call that is not answered yet; embedded in or owned by whatever the owner makes of it. */
+/* A request whose reply has not been written yet. The API's owner allocates it, usually as a member
+ * of its own struct for the call. */
 struct api_call {
     struct api_conn *conn; /* NULL once the connection is gone */
-    struct list link;      /* in the connection's calls */
-    uint64_t end;          /* the API's own: where the reply ends in the stream */
-    size_t retained_len;   /* the API's own: see api_call_keep */
+    struct list link;      /* in the connection's list of unanswered or of answered calls */
+    uint64_t end;          /* private: the position in the output stream where the reply ends */
+    size_t retained_len;   /* private: the byte count last given to api_call_keep() */
 };
 
 struct api_callbacks {
     void *ctx;
 
-    /* One whole message (proto_scan said so). Valid during the call. Start a call with
-     * api_call_begin when it will be answered later or at once. */
+    /* Called for each complete message. `message` is valid only during the callback. To reply, now
+     * or later, the owner first registers a call with api_call_begin(). */
     void (*on_message)(void *ctx, struct api_conn *conn, const struct api_peer *peer,
                        struct slice message);
 
-    /* The connection of this unanswered call is gone; conn is NULL already. */
+    /* Called when the connection of an unanswered call has closed. call->conn is already NULL. */
     void (*on_call_lost)(void *ctx, struct api_call *call);
 
-    /* The reply was wholly written to the socket, or (false) never will be. */
+    /* Called once for each answered call. `wholly` is true if the whole reply was written to the
+     * socket, and false if it never will be. */
     void (*on_written)(void *ctx, struct api_call *call, bool wholly);
 
-    /* Some of what waits for this connection was taken, if no reply wholly. */
+    /* Called when the socket has accepted some of this connection's pending output and more is
+     * still queued. It shows that the client is still reading. */
     void (*on_taken)(void *ctx, struct api_conn *conn);
 };
 
 struct api_config {
     const char *path;         /* of the unix socket, at most 107 bytes */
-    uint32_t mode;            /* 0600 by default */
-    int64_t gid;              /* group of the socket, -1: the process' own */
-    bool insecure_folder;     /* every user may write to the socket's folder */
-    struct log *log;          /* borrowed; NULL: none */
-    uint32_t connections_max; /* 0: API_CONNECTIONS_MAX */
+    uint32_t mode;            /* permissions of the socket file; 0600 by default */
+    int64_t gid;              /* group of the socket file; -1: the group of this process */
+    bool insecure_folder;     /* allow a socket directory that every user can write to */
+    struct log *log;          /* borrowed; NULL: nothing is logged */
+    uint32_t connections_max; /* limit on open connections; 0: API_CONNECTIONS_MAX */
 };
 
-/* Bind and listen. Replaces only a dead socket of the same user; never follows a symlink at the
- * path; created with its mode before anybody can connect. On failure a sentence in out_why (256
- * bytes). A socket file that is removed later is made again within two seconds, unless something
- * else has taken its path. */
+/* Binds the unix socket and starts listening. An existing file is replaced only if it is a socket
+ * of the same user on which no process listens; a symlink at the path is never followed. The file
+ * has its mode before any client can connect. On failure, writes an error message to `out_why` (256
+ * bytes). If the socket file is removed later, it is created again within two seconds, unless
+ * another file has taken its path. */
 NODISCARD enum status api_open(struct loop *loop, const struct api_config *config,
                                const struct api_callbacks *callbacks, char *out_why,
                                struct api **out_api);
 
 void api_call_begin(struct api_conn *conn, struct api_call *call);
 
-/* The owner keeps so many bytes for this call, in all; until on_call_lost or on_written, or until
- * it says another figure. */
+/* Records that the API's owner retains `len` bytes in total for this call, which count against
+ * API_RETAINED_LEN_MAX. The figure holds until on_call_lost, on_written, or the next call of this
+ * function. */
 void api_call_keep(struct api *api, struct api_call *call, size_t len);
 
-/* Queue the reply: copied; all replies of a loop turn are written to their connection at once, at
- * the end of the turn (api_flush). Then on_written. */
+/* Queues a copy of the reply. api_flush() writes all replies of a loop turn together, at the end of
+ * the turn; on_written is called afterwards. */
 void api_call_reply(struct api *api, struct api_call *call, struct slice reply);
 
-/* End the connection; its unanswered calls get on_call_lost. */
+/* Closes the connection. on_call_lost is called later for each of its unanswered calls. */
 void api_conn_refuse(struct api_conn *conn);
 
-/* Somebody in this process who asks one thing at a time, without a socket in between. */
+/* The callbacks of a direct connection, which an in-process client uses instead of a socket. */
 struct api_direct {
     void *ctx;
 
-    /* The reply, valid during the call. False: nobody waits for it any more, or too much is left
-     * unread; the connection ends at the end of the turn. */
+    /* Delivers a reply, which is valid only during the callback. Returns false if the client no
+     * longer waits for it or has too much unread; the API then closes the connection at the end of
+     * the turn. */
     bool (*on_reply)(void *ctx, struct slice reply);
 
-    /* The API has ended the connection, which is gone: it was refused, left a reply unheard, or the
-     * API is closing. */
+    /* Called after the API has closed and freed the connection: because of api_conn_refuse(),
+     * because on_reply returned false, or because the API is closing. */
     void (*on_end)(void *ctx);
 };
 
-/* A connection for him, with the rights of this process. Not from within a callback of the API;
- * likewise the next two. */
+/* Opens a direct (in-process) connection with the credentials of this process. This function,
+ * api_direct_message() and api_direct_close() must not be called from a callback of the API. */
 struct api_conn *api_direct_open(struct api *api, const struct api_direct *direct);
 
-/* One whole message. False: there is no room to keep it; offer it again in a later turn. */
+/* Submits one complete message on a direct connection. Returns false if the API is closing or has
+ * no memory budget for the message; the caller submits it again in a later loop turn. */
 NODISCARD bool api_direct_message(struct api_conn *conn, struct slice message);
 
 void api_direct_close(struct api_conn *conn);
 
-/* Write what this turn has queued. Called once at the end of every loop turn. */
+/* Writes the replies queued in this loop turn. Call it once at the end of every turn. */
 void api_flush(struct api *api);
 
 struct api_stats {
     uint64_t connections;
     uint64_t connections_accepted;
-    uint64_t connections_refused; /* over the limit */
+    uint64_t connections_refused; /* connections refused because of the connection limit */
     uint64_t messages;
-    uint64_t refused; /* connections closed for what they sent */
-    uint64_t unread;  /* connections closed for what they did not read */
+    uint64_t refused; /* connections closed for malformed or incomplete input */
+    uint64_t unread;  /* connections closed because the client did not read its replies */
     uint64_t input_len;
-    uint64_t retained_len; /* by calls */
+    uint64_t retained_len; /* bytes now retained for calls; see api_call_keep() */
 };
 void api_stats(const struct api *api, struct api_stats *out_stats);
 
-/* Why the path does not lead to this API and can't be bound again; NULL: it does. */
+/* Returns NULL if clients can reach the API at its socket path. If the socket file was lost and
+ * cannot be bound again, returns the reason. */
 const char *api_why_unreachable(const struct api *api);
 
-/* Stop accepting; close everything; unlink the socket when it is still ours; then cb. */
+/* Stops accepting, closes all connections, and removes the socket file unless another file has
+ * replaced it. Calls `cb` later, after the API is freed. */
 void api_close(struct api *api, void (*cb)(void *ctx), void *ctx);
 
 #endif

@@ -1,21 +1,23 @@
-/* Who is at the other end of a connection to the local API.
+/* Identifies the process at the other end of a connection to the local API.
  *
  * In a user namespace the kernel reports every user that has no mapping there as the overflow uid,
- * 65534 by default. A node that runs under that very number must not take them for its own user. */
+ * 65534 by default. A node that runs under that very number must not mistake them for its own
+ * user. */
 #ifndef NODE_API_API_PEER_H_
 #define NODE_API_API_PEER_H_
 
 #include "node/api/api.h"
 
-#define API_PEER_UID_UNKNOWN UINT32_MAX /* no user has it */
+#define API_PEER_UID_UNKNOWN UINT32_MAX /* a uid that belongs to no user */
 
-/* The uid under which this process sees unmapped users; API_PEER_UID_UNKNOWN if its namespace maps
- * all of them. Reads /proc, and assumes a user namespace if that is missing. */
+/* Returns the overflow uid, which the kernel reports for users that are not mapped into this
+ * process's user namespace, or API_PEER_UID_UNKNOWN if all users are mapped. Reads /proc; without
+ * /proc, assumes that the process is in a user namespace. */
 uint32_t api_peer_overflow_uid(void);
 
-/* The credentials of the caller on `fd`, which was accepted at the socket file `path`. A caller
- * with the overflow uid gets API_PEER_UID_UNKNOWN unless it is known to be the user of this
- * process. False: the kernel does not tell. */
+/* Reads the credentials of the client on `fd`, a connection accepted at the socket file `path`. A
+ * client reported as `overflow_uid` gets API_PEER_UID_UNKNOWN, unless it is known to run as the
+ * same user as this process. Returns false if the kernel gives no credentials. */
 NODISCARD bool api_peer_read(int fd, const char *path, uint32_t overflow_uid,
                              struct api_peer *out_peer);
 

@@ -1,14 +1,15 @@
-/* The file of the API's unix socket: made without a moment in which others could connect, never by
- * following a symbolic link, replacing only a dead socket of the same user, removed only while it
- * is still ours. A missing folder is made, if its parent exists. Every call may block on the file
- * system. */
+/* Creates, restores and removes the file of a listening unix socket. The file has its permissions
+ * before any client can connect. A symbolic link at the path is never followed. An existing file is
+ * replaced only if it is a socket of the same user on which no process listens, and the file is
+ * removed only if it is still the one that this process created. A missing directory is created if
+ * its parent exists. Every function may block on the file system. */
 #ifndef NODE_API_API_SOCKET_H_
 #define NODE_API_API_SOCKET_H_
 
 #include "fsm/base/units.h"
 #include "node/api/api.h"
 
-#define API_SOCKET_PATH_LEN_MAX 107u /* sun_path less its NUL */
+#define API_SOCKET_PATH_LEN_MAX 107u /* the size of sun_path without its NUL */
 #define API_SOCKET_WHY_LEN      256u
 #define API_SOCKET_LOOK_NS      (1000 * NS_PER_MS)
 
@@ -18,34 +19,39 @@ struct api_file_id {
 };
 
 struct api_socket {
-    int fd; /* bound and listening */
+    int fd; /* the socket, bound and listening */
     char path[API_SOCKET_PATH_LEN_MAX + 1];
     uint32_t mode;
     int64_t gid;
     bool insecure_folder;
-    bool exposed;         /* every user may replace the file */
-    uint32_t folder_mode; /* with which a missing folder is made; likewise the next */
+    bool exposed;         /* the directory lets every user replace the socket file */
+    uint32_t folder_mode; /* mode, and below it the group, for creating the directory if missing */
     int64_t folder_gid;
-    struct api_file_id file;                  /* that we made */
-    struct api_file_id seen;                  /* at the path, at the last look */
-    struct api_file_id cwd;                   /* where a relative path begins */
-    char why_unreachable[API_SOCKET_WHY_LEN]; /* of the last api_socket_restore(), or "" */
+    struct api_file_id file; /* the socket file that this process created */
+    struct api_file_id seen; /* the file found at `path` by the last check */
+    struct api_file_id cwd;  /* the working directory against which `path` was first resolved */
+
+    /* Why the last api_socket_restore() failed; empty if the socket is reachable. */
+    char why_unreachable[API_SOCKET_WHY_LEN];
 };
 
-/* STATUS_INVALID for a path that can't be used, STATUS_IN_USE when somebody answers there,
- * STATUS_IO; a sentence in out_why. Nothing is left behind on failure. */
+/* Creates the socket file and listens on it. Returns STATUS_INVALID if the path cannot be used,
+ * STATUS_IN_USE if another process listens there, or STATUS_IO, each with a message in `out_why`. A
+ * failure leaves no file behind. */
 NODISCARD enum status api_socket_bind(const struct api_config *config,
                                       struct api_socket *out_socket, char *out_why);
 
-/* What api_socket_bind() would refuse, without changing a file. */
+/* Reports the errors that api_socket_bind() would report, without changing any file. */
 NODISCARD enum status api_socket_check(const struct api_config *config, char *out_why);
 
-/* To be called every API_SOCKET_LOOK_NS. Where the path no longer leads to our socket, it binds a
- * new one there; a missing folder gets the mode and group that it had. True: `fd` is the new
- * socket's, and the old descriptor is the caller's. `log` may be NULL. */
+/* Checks that the path still leads to this socket, and binds a new socket there if it does not.
+ * Call it every API_SOCKET_LOOK_NS. A missing directory is created with its former mode and group.
+ * Returns true if `socket->fd` is a new socket; the caller must then close the old descriptor.
+ * `log` may be NULL. */
 bool api_socket_restore(struct api_socket *socket, struct log *log);
 
-/* Remove the file if it is the one we made; the descriptor is the caller's. */
+/* Removes the socket file if it is still the one that this process created. The caller closes the
+ * descriptor. */
 void api_socket_unlink(const struct api_socket *socket);
 
 #endif

@@ -1,4 +1,5 @@
-/* A list of named values, as status, members and metrics answer them. Owns its texts. */
+/* A list of named values: the reply to `status`, `members` or `metrics`. The list owns its string
+ * values. */
 #ifndef NODE_API_FIELDS_H_
 #define NODE_API_FIELDS_H_
 
@@ -19,23 +20,24 @@ struct fields {
     struct proto_field *items; /* owned */
     uint32_t count;
     uint32_t cap;
-    struct field_histogram *histograms; /* owned; for HTTP only, the local API has none */
+    struct field_histogram *histograms; /* owned; served over HTTP only, never by the local API */
     uint32_t histogram_count;
 };
 
 void fields_init(struct fields *fields);
 void fields_deinit(struct fields *fields);
 
-/* Append one; `name` must be static, `text` is copied. */
+/* Each of these appends one field. `name` must be a static string; `text` is copied. */
 void fields_add_u64(struct fields *fields, const char *name, uint64_t number);
 void fields_add_bool(struct fields *fields, const char *name, bool value);
 void fields_add_text(struct fields *fields, const char *name, const char *text);
 void fields_add_histogram(struct fields *fields, const char *name, const struct histogram *values);
 
-/* Ids are shown as 16 hex digits everywhere, so that they can be told from counts. */
+/* Appends an id as a string of 16 hex digits. Ids are shown that way everywhere, so that they are
+ * not mistaken for counts. */
 void fields_add_id(struct fields *fields, const char *name, uint64_t id);
 
-/* The field of that name, which must exist. */
+/* Returns the field with this name. Aborts if there is none. */
 const struct proto_field *fields_find(const struct fields *fields, const char *name);
 
 #endif

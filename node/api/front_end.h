@@ -5,25 +5,29 @@
 
 #include "node/dispatch/dispatch.h"
 
-/* Why a request was refused, beyond its status. */
+/* Details of why front_end_submit() refused a request, in addition to the status. */
 struct front_end_refusal {
-    const char *detail;         /* static; NULL: none */
-    struct violation violation; /* `field` is NULL unless the request broke a rule */
+    const char *detail;         /* a static explanation, or NULL */
+    struct violation violation; /* `violation.field` is NULL unless validation failed */
 };
 
 struct front_end {
     struct dispatch *dispatch;
 
-    /* Optional. Adds what the node contributes to an authorized request, such as the time. */
+    /* Optional. Called after authorization to fill in the parts of a request that the node
+     * supplies, such as the current time. Any status other than OK refuses the request. */
     enum status (*complete)(struct dispatch_call *call, struct front_end_refusal *out_refusal);
 
-    /* Optional. Sees each valid request, and returns true if the front end answers it itself. It
-     * must do so for every method whose handler is neither WRITE nor READ. */
+    /* Optional. Called with each valid request; returns true if the front end answers the request
+     * itself instead of the dispatcher. It must return true for every method whose handler is
+     * neither PROTO_HANDLER_WRITE nor PROTO_HANDLER_READ. */
     bool (*intercept)(struct dispatch_call *call);
 };
 
-/* OK: the dispatcher has the call, or `intercept` has taken it. Otherwise nothing was done: DENIED,
- * INVALID, DEADLINE, or a status of `complete` or dispatch_submit(). *out_refusal starts zeroed. */
+/* Authorizes, completes and validates the call's request, and submits it to the dispatcher. Returns
+ * OK if the dispatcher or the front end's `intercept` has taken the call. Otherwise nothing was
+ * executed, and the status is DENIED, INVALID, DEADLINE, or an error of `complete` or
+ * dispatch_submit(). The caller must zero *out_refusal first. */
 NODISCARD enum status front_end_submit(const struct front_end *front_end, enum caller_kind caller,
                                        struct dispatch_call *call, uint64_t now_ns,
                                        struct front_end_refusal *out_refusal);

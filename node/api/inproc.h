@@ -1,11 +1,13 @@
-/* Calls of the process that a node runs in: they reach its API without a socket.
+/* The in-process transport: clients in the process that embeds a node reach its API without a
+ * socket.
  *
- * To a client this is an io (client/rpc/io.h) like that of the system. What it sends is copied to
- * where the loop looks, and the loop is woken; the reply is copied to the caller, who is woken.
- * Nothing else passes the kernel. The node checks, counts and answers such calls like all others.
+ * To a client this is a `struct io` (client/rpc/io.h), like the one for sockets. A request is
+ * copied to a shared buffer and the node's loop is woken; the reply is copied back and the client's
+ * thread is woken. Only these wake-ups go through the kernel. The node checks, counts and answers
+ * such calls like all others.
  *
- * A child that was forked has no node: its calls go to the socket, as do those of a process that
- * has too many connections. */
+ * A forked child has no node, so its connections use the socket. So do connections beyond
+ * INPROC_CONNS_MAX. */
 #ifndef NODE_API_INPROC_H_
 #define NODE_API_INPROC_H_
 
@@ -17,21 +19,25 @@
 
 struct inproc;
 
-/* On the thread of the loop, as are the next two. */
+/* Creates the in-process transport for `api`. This function, inproc_end() and inproc_detach() must
+ * be called on the loop's thread. */
 struct inproc *inproc_create(struct loop *loop, struct api *api);
 
-/* The node answers nobody any more: its API is closed (NODE_ENDED), or it has failed and its loop
- * stands still (NODE_FAILED). Who waits learns it; whoever comes later is told `why`, since no
- * other node ever takes this one's place here. */
+/* Disconnects all in-process clients permanently. `why` is STATUS_NODE_ENDED if the API is closed,
+ * or STATUS_NODE_FAILED if the node has failed and its loop has stopped. Waiting clients are woken,
+ * and every later attempt to connect fails with `why`, because no other node ever takes over this
+ * transport. */
 void inproc_end(struct inproc *direct, enum status why);
 
-/* Let go of the loop, which then has to run until its handles are closed. Not after a failure. */
+/* Closes the transport's libuv handle; the loop must keep running until the close completes. Do not
+ * call it after the node has failed. */
 void inproc_detach(struct inproc *direct);
 
-/* The node needs it no longer; it is freed with the last of its clients. */
+/* Drops the node's reference to the transport, which is freed once its last client is destroyed
+ * too. */
 void inproc_destroy(struct inproc *direct);
 
-/* For client_create_with(). */
+/* Returns the I/O functions to pass to client_create_with() for an in-process client. */
 const struct io *inproc_io(const struct inproc *direct);
 
 #endif

@@ -1,4 +1,4 @@
-/* The listening TCP socket of a port for clients. */
+/* Opens the listening TCP socket of a client port (HTTP or Redis). */
 #ifndef NODE_API_LISTENER_H_
 #define NODE_API_LISTENER_H_
 
@@ -6,8 +6,9 @@
 
 #define LISTENER_WHY_LEN 256u
 
-/* Port 0 in *address becomes the one that was picked. IN_USE or IO, with a sentence in which
- * `purpose` says what it was to listen for. */
+/* Binds a TCP socket to *address and listens. If the port is 0, stores the port that the kernel
+ * picked in *address. On failure returns STATUS_IN_USE or STATUS_IO with the message "cannot listen
+ * for PURPOSE on ..." in `out_why`. */
 NODISCARD enum status listener_open(struct address *address, int backlog, const char *purpose,
                                     char out_why[LISTENER_WHY_LEN], int *out_fd);
 

@@ -1,10 +1,11 @@
 /* The connections of a port for clients, whatever its protocol: the listening socket, the limit on
- * connections, TLS, and the time limits on slow clients. The owner parses bytes and makes replies.
+ * connections, TLS, and the time limits on slow clients. The port's owner, the module that opened
+ * it, parses bytes and makes replies.
  *
  * The port closes a connection that leaves a message incomplete, takes none of its replies, or does
  * not authenticate, each after the time that the owner has set. When there is no room for a new
- * connection, the oldest unauthenticated one is closed; if there is none, the new one is refused.
- * A unix socket whose file is removed is bound again, and open connections stay. */
+ * connection, the oldest unauthenticated one is closed; if there is none, the new one is refused. A
+ * unix socket whose file is removed is bound again, and open connections stay. */
 #ifndef NODE_API_PORT_H_
 #define NODE_API_PORT_H_
 
@@ -17,118 +18,137 @@ struct server_tls_session;
 
 /* What the port waits for from a client, for a limited time. */
 enum port_wait {
-    PORT_WAIT_LOGIN,   /* the TLS handshake and the password */
-    PORT_WAIT_MESSAGE, /* the rest of a message */
-    PORT_WAIT_READ,    /* that it takes some of its replies */
-    PORT_WAIT_NONE,    /* as a cause of on_drop: it was no time limit */
+    PORT_WAIT_LOGIN,   /* waiting for the TLS handshake and the password */
+    PORT_WAIT_MESSAGE, /* waiting for the rest of an incomplete message */
+    PORT_WAIT_READ,    /* waiting for the client to read some of its replies */
+    PORT_WAIT_NONE,    /* passed to on_drop if the cause was not a timeout */
 };
 
-/* The first member of the owner's struct for a connection. The owner may read all of it, and may
- * use `conn` for all but closing. With TLS it writes through port_write() only. */
+/* One client connection. It must be the first member of the struct that the port's owner uses for a
+ * connection. The owner may read every field, and may call any function on `conn` except
+ * conn_close(). With TLS the owner must write through port_write() only. */
 struct port_client {
     struct port *port;
     struct conn *conn;
     struct server_tls_session *tls; /* NULL: plaintext */
-    struct list link;               /* in port_clients() */
-    struct list handshake_link;     /* while its handshake is put off to a later turn */
+    struct list link;               /* in the list that port_clients() returns */
+
+    /* Linked while the TLS handshake is deferred to a later loop turn. */
+    struct list handshake_link;
+
     struct list wait_links[PORT_WAIT_NONE];
     uint64_t wait_since_ns[PORT_WAIT_NONE];
-    uint64_t received_len; /* as on the wire */
-    bool input_ended;      /* further input is discarded; the owner may set it too */
-    bool broken;           /* nothing can be written any more */
+    uint64_t received_len; /* bytes received so far, counted before decryption */
+    bool input_ended;      /* further input is discarded; the port's owner may also set this */
+    bool broken;           /* the connection has failed, so nothing more can be written */
 };
 
 struct port_callbacks {
-    /* A new connection, zeroed but for its first member. False: close it. */
+    /* Called for a new connection. The owner's struct is zeroed except for its first member,
+     * `client`. Returns false to have the port close the connection. */
     bool (*on_open)(void *ctx, struct port_client *client);
 
-    /* As on_bytes of conn.h, but decrypted. With TLS the owner must take all of them. */
+    /* Called with received bytes, decrypted if the port uses TLS. Returns the number of bytes
+     * consumed; the rest is offered again later, as in conn.h. With TLS it must consume all of
+     * them. */
     size_t (*on_bytes)(struct port_client *client, struct slice bytes);
 
-    /* The kernel has taken everything up to this position of conn.h. */
+    /* Called when the kernel has accepted all output up to `position`, an offset in the output
+     * stream as conn_position() returns it. */
     void (*on_written)(struct port_client *client, uint64_t position);
 
-    /* The client has finished sending, or is `broken`; the owner closes when it is done. If this is
-     * NULL, the port closes at once. */
+    /* Called when the client has finished sending or the connection is `broken`. The owner then
+     * closes the connection when it is done with it. If this callback is NULL, the port closes the
+     * connection at once. */
     void (*on_input_end)(struct port_client *client);
 
-    /* The connection is about to be closed for the client's fault. `why` is static. */
+    /* Called just before the port closes a connection because the client misbehaved. `cause` is the
+     * timeout that expired, or PORT_WAIT_NONE. `why` is a static string. */
     void (*on_drop)(struct port_client *client, enum port_wait cause, const char *why);
 
-    /* Optional. Called once, within whichever call closes the connection. */
+    /* Optional. Called once when the connection starts to close, from inside the function that
+     * closes it. */
     void (*on_closing)(struct port_client *client);
 
-    /* Called later, never within a call of the owner. The port then frees the connection. */
+    /* Called when the connection has closed, always from the loop and never from inside a port
+     * function that the owner called. The port frees `client` afterwards. */
     void (*on_closed)(struct port_client *client);
 
     /* Optional. A connection was refused because the port is full. */
     void (*on_refused)(void *ctx);
 
-    /* The port listens: at first, and whenever its unix socket was bound again. */
+    /* Called when the port starts to listen, and again whenever its unix socket has been
+     * rebound. */
     void (*on_listening)(void *ctx);
 };
 
-/* Pointers are borrowed for the life of the port. */
+/* The settings of a port. Everything that they point to must outlive the port. */
 struct port_config {
     struct loop *loop;
-    struct log *log; /* may be NULL without TLS */
+    struct log *log; /* may be NULL if `tls` is NULL */
     const struct port_callbacks *callbacks;
     void *ctx;
-    size_t client_size; /* of the owner's struct */
+    size_t client_size; /* bytes to allocate per connection: the size of the owner's struct */
 
-    struct api_socket *socket; /* a bound unix socket; NULL: TCP */
-    int tcp_fd;                /* from listener_open(); the port closes either descriptor */
+    struct api_socket *socket; /* a bound unix socket, or NULL to use `tcp_fd` */
+    int tcp_fd;                /* from listener_open(); the port closes this or the unix socket */
 
     struct server_tls *tls; /* NULL: plaintext */
     const char *certificate_renewed_event;
     const char *certificate_retained_event;
-    uint8_t plaintext_lead;       /* a client that begins with this byte has forgotten TLS, */
-    struct slice plaintext_reply; /* and is told this */
+    uint8_t plaintext_lead;       /* on a TLS port, a first byte that reveals a plaintext client */
+    struct slice plaintext_reply; /* sent to a plaintext client on a TLS port before closing */
 
     uint32_t connections_max;
-    struct slice full_reply; /* for a connection beyond the limit; not sent with TLS */
+    struct slice full_reply; /* sent to a connection over the limit, unless the port uses TLS */
     bool needs_password;
     uint32_t unauthenticated_max;
-    size_t input_len_max; /* of conn_pool_init() */
+    size_t input_len_max; /* limit on the input buffers of all connections; see conn_pool_init() */
     uint64_t wait_ns[PORT_WAIT_NONE];
 };
 
 struct port_stats {
-    uint64_t connections; /* open now */
+    uint64_t connections; /* connections open now */
     uint64_t accepted;
-    uint64_t refused; /* because the port was full */
+    uint64_t refused; /* connections refused because the port was full */
 };
 
 struct port *port_open(const struct port_config *config);
 
-/* Call it at the end of every loop turn, after writing. */
+/* Resumes deferred TLS handshakes and runs conn_pool_turn(). Call it at the end of every loop turn,
+ * after writing replies. */
 void port_turn(struct port *port);
 
 const struct port_stats *port_stats(const struct port *port);
 const struct conn_pool *port_pool(const struct port *port);
 
-/* The connections that are not closing, by their `link`. */
+/* Returns the list of connections that are not closing, linked through port_client.link. */
 struct list *port_clients(struct port *port);
 
-/* Closes the socket and all connections, and removes the socket's file. Calls `cb` later, after the
- * last on_closed, when the port is freed. */
+/* Closes the listening socket and all connections, and removes the file of a unix socket. Calls
+ * `cb` later, after the last on_closed, when the port has been freed. */
 void port_close(struct port *port, void (*cb)(void *ctx), void *ctx);
 
-/* Encrypts and writes at once; only what the kernel does not take is copied, and has a position.
- * `last` adds TLS's close_notify. */
+/* Writes `bytes` to the socket at once, encrypted if the port uses TLS. Only the part that the
+ * kernel does not accept is copied and queued, and only that part advances conn_position(). With
+ * TLS, `last` appends a close_notify. */
 void port_write(struct port_client *client, struct slice bytes, bool last);
 
-/* Writes what the owner has queued with conn_send(). */
+/* Writes the output that was queued with conn_send(). If some remains, the client's timeout for
+ * reading runs. */
 void port_flush(struct port_client *client);
 
-/* `incomplete`: the owner holds the beginning of a message. `progress`: it has consumed a whole
- * message since the last call, so the time for the next one starts now. */
+/* Updates the client's timeout for incomplete messages. Pass `incomplete` if only the start of a
+ * message has arrived. Pass `progress` if a whole message was consumed since the last call, which
+ * restarts the timeout. */
 void port_note_input(struct port_client *client, bool progress, bool incomplete);
 
-/* The client needs no password any more. Has no effect until its TLS handshake is over. */
+/* Marks the client as authenticated, which ends its login timeout. Has no effect until its TLS
+ * handshake is complete. */
 void port_note_login(struct port_client *client);
 
-/* Both do nothing if the connection is closing already. The first calls on_drop. */
+/* Both functions close the connection, and do nothing if it is already closing. port_client_drop()
+ * is for a client that misbehaved, and first calls on_drop with `why`. */
 void port_client_drop(struct port_client *client, const char *why);
 void port_client_close(struct port_client *client);
 

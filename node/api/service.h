@@ -1,9 +1,9 @@
-/* The service behind the local API: messages of clients -> calls of the dispatcher or questions to
- * the node, and their replies back.
+/* The service behind the local API. It decodes the messages of clients, passes each request to the
+ * dispatcher or to the node, and encodes the replies.
  *
- * It checks what a caller may do (administrators are root and the node's own user, by the socket's
- * peer credentials), what a request may contain, and keeps each call's bytes until it is
- * answered or its connection is gone. One reply per call. */
+ * It authorizes and validates each request. Administrators are root and the node's own user,
+ * identified by the socket's peer credentials. It keeps a request's bytes until the call is
+ * answered or its connection closes. Each call gets one reply. */
 #ifndef NODE_API_SERVICE_H_
 #define NODE_API_SERVICE_H_
 
@@ -14,64 +14,74 @@
 
 struct service;
 
-/* The end of what a node was asked to do. `text`, which may be NULL, is valid during the call: a
- * sentence about it, or the rule that the named node breaks. */
+/* Reports the result of an asynchronous operation of `struct service_node`. `text` is a message
+ * about the result or, with STATUS_INVALID, the rule that the member named in the request breaks.
+ * It may be NULL, and is valid only during the callback. */
 typedef void (*service_later_cb)(void *call, enum status status, const char *text);
 
-/* A part of a snapshot; the bytes are valid until the loop turns. */
+/* One chunk of a snapshot that a client downloads. `bytes` is valid until the next loop turn. */
 struct service_part {
-    uint64_t snapshot; /* its number */
-    bool pending;      /* it is not complete, and only its number is set: ask again with that */
+    uint64_t snapshot; /* the number that identifies the snapshot in later requests */
+
+    /* The snapshot is still being encoded. Only `snapshot` is set; ask again with that number. */
+    bool pending;
+
     uint64_t snapshot_len;
     uint64_t index;
     uint64_t clock_ms;
     struct slice bytes;
 };
 
-/* What the service asks of the node as a whole. */
+/* The functions that the node provides to the service, for requests that the dispatcher does not
+ * handle. */
 struct service_node {
     void *ctx;
     void (*status)(void *ctx, struct fields *out_fields);
     void (*metrics)(void *ctx, struct fields *out_fields);
 
-    /* Rows of equal length; the length of one in *out_row_len. */
+    /* Appends one row of fields for each member. Every row has *out_row_len fields. */
     void (*members)(void *ctx, struct fields *out_fields, uint32_t *out_row_len);
     void (*hello)(void *ctx, struct fields *out_fields);
 
-    /* Make a cluster of one: OK once its birth is applied, also for a node that is in a cluster
-     * already, whose text says so; UNKNOWN: begun, and the end is not known. `cb` once and later,
-     * unless the status is not OK: then why, in *out_detail (static or living as long as the node).
-     */
+    /* Bootstraps a cluster with this node as its only member. If it returns OK, `cb` is called
+     * once, later: with OK when the bootstrap is applied, with OK and an explanatory `text` if the
+     * node is already in a cluster, or with UNKNOWN if the bootstrap started but its outcome is
+     * unknown. Otherwise `cb` is not called, and *out_detail, which lives at least as long as the
+     * node, gives the reason. */
     enum status (*cluster_init)(void *ctx, const struct proto_request *request,
                                 const char **out_detail, service_later_cb cb, void *call);
 
-    /* Draw a secret and compose the word that a newcomer joins with (node/net/tls/join_token.h): of
-     * the secret, the fingerprint of the cluster's authority and addresses of members. Appends the
-     * text to an empty buffer and says the secret's hash, which is all that the cluster keeps.
-     * NO_TLS: this cluster has nothing that a newcomer could know it by; what to do instead is in
-     * *out_detail (static). UNINITIALISED: there is none yet. */
+    /* Generates a random secret and builds a join token (node/net/tls/join_token.h) from the
+     * secret, the fingerprint of the cluster's CA and addresses of members. Appends the token to
+     * the empty buffer `out_text`, and writes the secret's hash, the only part that the cluster
+     * stores, to `out_hash`. Returns NO_TLS, with static advice in *out_detail, if the cluster has
+     * no CA by which a joining node could authenticate it. Returns UNINITIALISED if there is no
+     * cluster yet. */
     enum status (*join_token)(void *ctx, bool ephemeral, uint8_t out_hash[INVITE_HASH_LEN],
                               struct buf *out_text, const char **out_detail);
 
-    /* Give gossip another key; `cb` once and later, when every member has it, unless the status is
-     * not OK: then why, in *out_detail (static). */
+    /* Starts to rotate the gossip key. If it returns OK, `cb` is called once, later, when every
+     * member has the new key. Otherwise *out_detail is a static string with the reason. */
     enum status (*rotate_keys)(void *ctx, const char **out_detail, service_later_cb cb, void *call);
 
-    /* The same with the authority that signs certificates; members that are away count, too.
-     * HINDERED: the last change is not over. */
+    /* Starts to rotate the cluster's CA. `cb` and *out_detail work as in rotate_keys; the rotation
+     * also waits for members that are offline. Returns HINDERED if the previous rotation has not
+     * finished. */
     enum status (*rotate_ca)(void *ctx, const char **out_detail, service_later_cb cb, void *call);
 
-    /* Unix time, by which invitations end. */
+    /* Returns the Unix time in seconds, which is used for the expiry of invitations. */
     uint64_t (*wall_s)(void *ctx);
 
-    /* Have something done to a member, by whoever leads; `cb` once and later, unless the status is
-     * not OK. INVALID: that can't be asked of this member. */
+    /* Asks the leader for a reconfiguration: to transfer leadership, or to remove or replace a
+     * member, or to let this node leave. If it returns OK, `cb` is called once, later, with the
+     * result. INVALID means that the request does not apply to the named member. */
     enum status (*reconfigure)(void *ctx, const struct reconfig_request *order,
                                uint64_t deadline_ns, service_later_cb cb, void *call);
 
-    /* The part at the request's offset. Without a number: the first of a new one, of a table that
-     * has reached `index`. INVALID: that one is not kept, or there is no such table here. BUSY:
-     * another one is being fetched. */
+    /* Fetches the snapshot chunk at the request's offset. If the request has no snapshot number,
+     * starts a new snapshot of a lease table that has applied log entry `index`, and fetches its
+     * first chunk. Returns INVALID if the node no longer keeps that snapshot or has no lease table,
+     * and BUSY if another snapshot is being downloaded. */
     enum status (*snapshot)(void *ctx, const struct proto_request *request, uint64_t index,
                             struct service_part *out_part);
 };
@@ -80,27 +90,27 @@ struct service_config {
     struct loop *loop;
     struct dispatch *dispatch;
     struct service_node node;
-    uint32_t admin_uid; /* beside root */
-    bool ephemeral;     /* this node: no caller is an administrator of the cluster */
+    uint32_t admin_uid; /* the uid that is an administrator in addition to root */
+    bool ephemeral;     /* this node is ephemeral, so it refuses administrative requests */
 };
 
 struct service *service_create(const struct service_config *config);
 
-/* The callbacks to open the API with. */
+/* Returns the callbacks to pass to api_open(). */
 struct api_callbacks service_api_callbacks(struct service *service);
 void service_set_api(struct service *service, struct api *api);
 
-/* Only after the API is closed and the dispatcher is drained. */
+/* Frees the service. The API must be closed and the dispatcher drained first. */
 void service_destroy(struct service *service);
 
 struct service_stats {
     uint64_t calls;
     uint64_t invalid;
     uint64_t denied;
-    struct histogram durations; /* of lease calls that were taken and did not ask to wait */
-    uint64_t in_flight;         /* gauge */
-    uint64_t owners_shared;     /* gauge; see shared_owners.h */
-    const char *owner_shared;   /* one of them, or ""; borrowed until the next message */
+    struct histogram durations; /* latency of dispatched calls, except those with a wait_ms */
+    uint64_t in_flight;         /* calls in progress now */
+    uint64_t owners_shared;     /* owner names now used by several processes; see shared_owners.h */
+    const char *owner_shared;   /* one such owner name, or ""; valid until the next message */
 };
 void service_stats(const struct service *service, struct service_stats *out_stats);
 

@@ -1,13 +1,12 @@
-/* What the parts of the service share: the service, and one call.
+/* The structs and functions that the source files of the service share.
  *
- * A call lives from its message to the moment when its reply is written or its connection is gone;
- * what was asked is kept until it is answered. Whoever is asked (dispatcher, node) may still hold
- * it in between; `state` says who does:
+ * A call lives from the arrival of its message until its reply is written or its connection closes.
+ * Its request is kept until the call is answered. In state ASKED the dispatcher or the node holds
+ * the call; in state REPLYING the API does:
  *
  *   message ──► ASKED ──reply──► REPLYING ──written──► freed
  *                 │ connection gone
- *                 └── the dispatcher or a task forgets it, freed
- */
+ *                 └── the dispatcher or a task forgets it, freed */
 #ifndef NODE_API_SERVICE_INTERNAL_H_
 #define NODE_API_SERVICE_INTERNAL_H_
 
@@ -16,7 +15,8 @@
 #include "node/api/service.h"
 #include "node/api/shared_owners.h"
 
-/* Bytes of a message kept inside the call; a single-key request with metadata fits. */
+/* Messages up to this size are stored inside `struct service_call`, without another allocation. A
+ * single-key request with metadata fits. */
 #define MESSAGE_INLINE_LEN 2048u
 
 enum call_state {
@@ -24,17 +24,18 @@ enum call_state {
     CALL_STATE_REPLYING,
 };
 
-/* The node has it until it calls on_task_done. */
+/* An asynchronous administrative operation, such as a bootstrap or a reconfiguration. It lives
+ * until the node calls on_task_done(), and so may outlive the call that started it. */
 struct task {
     struct service *service;
-    struct service_call *call; /* NULL once that is answered or gone */
-    struct loop_timer *timer;  /* at the call's deadline */
+    struct service_call *call; /* NULL once the call is answered or its connection has closed */
+    struct loop_timer *timer;  /* fires at the call's deadline */
 };
 
 struct subscription {
     struct dispatch_watch watch;
     struct service_call *call;
-    struct list link; /* in the service's */
+    struct list link; /* in service->watchings */
 };
 
 struct service_call {
@@ -44,19 +45,31 @@ struct service_call {
     struct list free_link;
     struct proto_request request;
     enum call_state state;
-    int32_t pid; /* of the caller */
+    int32_t pid; /* process id of the client */
     uint64_t submitted_ns;
-    bool saves;                    /* it asks for a snapshot, and at first for a point of the log */
-    bool dispatched;               /* the dispatcher wants to hear whether the reply was written */
-    struct task *task;             /* borrowed; NULL unless it waits for one */
-    struct loop_timer *part_timer; /* owned; NULL unless it waits for a snapshot's first part */
-    struct subscription *subscription; /* owned; NULL unless it watches */
-    struct subscription *subscriber;   /* borrowed; of a message with changes: for whom */
+    bool saves; /* a snapshot request, which is first dispatched as a read to obtain a log index */
+
+    /* Submitted to the dispatcher, which must be notified whether the reply was written. */
+    bool dispatched;
+
+    struct task *task;                 /* borrowed; the task that the call waits for, or NULL */
+    struct loop_timer *part_timer;     /* owned; polls for a snapshot's first chunk, else NULL */
+    struct subscription *subscription; /* owned; NULL unless the call is a watch */
+
+    /* Borrowed; set if this struct is not a request but carries a message of changes to that
+     * watch. */
+    struct subscription *subscriber;
+
     size_t sent_len;
-    uint8_t invite[INVITE_HASH_LEN]; /* cluster_invite, cluster_revoke: what the operation names */
-    struct buf join_token;           /* cluster_invite: the reply, once the cluster knows it */
-    uint8_t *message_long;           /* owned; NULL where the inline bytes suffice */
-    struct key_item *keys;           /* owned; NULL where the one inline suffices */
+
+    /* The hash of the secret for cluster_invite, or the invitation's id for cluster_revoke. */
+    uint8_t invite[INVITE_HASH_LEN];
+
+    /* For cluster_invite: the token to reply with once the invitation is committed. */
+    struct buf join_token;
+
+    uint8_t *message_long; /* owned copy of the message; NULL if it fits in `message` */
+    struct key_item *keys; /* owned copy of the keys; NULL if `key` suffices */
     struct key_item key;
     uint8_t message[MESSAGE_INLINE_LEN];
 };
@@ -68,7 +81,7 @@ struct service {
     struct buf reply;
     struct list pool;
     uint32_t pool_count;
-    uint32_t tasks; /* that the node has not ended yet */
+    uint32_t tasks; /* number of tasks that the node has not completed yet */
     struct list watchings;
     struct shared_owners owners;
     struct service_stats stats;
@@ -79,14 +92,15 @@ struct service {
 struct service_call *call_take(struct service *service);
 void call_put(struct service_call *call);
 
-/* The message's bytes, in memory that lives as long as the call. */
+/* Copies the message into memory that the call owns, and returns the copy. */
 struct slice call_keep_message(struct service_call *call, struct slice message);
 
-/* The decoder's arrays live until it is used again; the call needs its keys for longer. Returns how
- * many bytes that takes beside the call itself. */
+/* Copies the request's array of keys into the call, because the decoder reuses its own array for
+ * the next message. Returns the number of bytes allocated outside the call's struct. */
 size_t call_keep_keys(struct service_call *call);
 
-/* Nobody looks at what was asked any more; what is inline goes with the call. */
+/* Frees the heap memory of the call's request (long message, keys, join token) once the request is
+ * no longer needed. */
 void call_forget_request(struct service_call *call);
 
 uint64_t call_deadline_of(const struct service_call *call, uint64_t now_ns);
@@ -95,17 +109,19 @@ void call_answer(struct service_call *call, const struct proto_reply *reply);
 void call_answer_error(struct service_call *call, enum status status, const char *detail,
                        const struct violation *violation);
 
-/* Frees the fields. */
+/* Answers the call with `fields`, and then frees them. */
 void call_answer_fields(struct service_call *call, struct fields *fields);
 
 /* --- service_watch.c */
 
 void call_watch(struct service_call *call);
 
-/* What a connection leaves unread is bounded for one stream. NULL: it has none. */
+/* Returns the watch on this connection, or NULL. A connection may have only one, because the limit
+ * on its unread output is sized for one stream. */
 struct subscription *subscription_of(struct service *service, const struct api_conn *conn);
 
-/* The call is over, and all that was told before it. */
+/* Unregisters and frees the call's watch. The call must be over, and no message of changes for it
+ * may still be queued. */
 void subscription_end(struct service_call *call);
 
 /* --- service_task.c */

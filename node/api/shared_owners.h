@@ -1,12 +1,13 @@
-/* Owners under whose name several processes write (hazard D18).
+/* Detects owner names that several processes use at the same time.
  *
- * An owner is to be one instance of a gateway. Where two have one name, as the workers of a server
- * that made it before it forked, the table takes them for one, and neither keeps the other out.
- * Nothing fails then, so a node says what it sees.
+ * An owner name should identify one instance of an application. If two processes use the same name,
+ * such as workers that inherited it across fork(), the lease table treats them as one holder and
+ * neither excludes the other. No call fails in that case, so the node reports it.
  *
- * One process after the other is a restart, or a script that calls the command line. An owner is
- * *shared* once a process writes again after another one has: these two lived at the same time.
- * It informs people and decides nothing. Pure; times are monotonic nanoseconds. */
+ * Processes that use a name one after the other are normal: a restart, or a script that runs the
+ * CLI. An owner is *shared* once a process writes again after another process has written, which
+ * proves that both were alive at the same time. The result is only reported to operators and
+ * affects no decision. Pure; times are monotonic nanoseconds. */
 #ifndef NODE_API_SHARED_OWNERS_H_
 #define NODE_API_SHARED_OWNERS_H_
 
@@ -14,25 +15,30 @@
 #include "fsm/base/tree.h"
 #include "fsm/base/units.h"
 
-#define SHARED_OWNERS_MAX       1024u /* beyond, the one that is silent the longest is forgotten */
-#define SHARED_OWNERS_PIDS_MAX  32u   /* the last processes of each that are known again */
-#define SHARED_OWNERS_WINDOW_NS (600u * NS_PER_S) /* an owner counts for so long after that */
+/* Owners tracked; beyond this, the one that has not written for longest is forgotten. */
+#define SHARED_OWNERS_MAX 1024u
+
+#define SHARED_OWNERS_PIDS_MAX 32u /* most recent process ids remembered for each owner */
+
+/* How long an owner is reported as shared after the last sign of sharing. */
+#define SHARED_OWNERS_WINDOW_NS (600u * NS_PER_S)
 
 struct shared_owners {
-    struct tree all;    /* by owner and namespace */
-    struct list recent; /* the same; who wrote last is last */
+    struct tree all;    /* the tracked owners, keyed by owner name and namespace */
+    struct list recent; /* the tracked owners in the order of their last write, oldest first */
 };
 
 void shared_owners_init(struct shared_owners *owners);
 void shared_owners_deinit(struct shared_owners *owners);
 
-/* That process writes as that owner; both names are valid. `pid` 0: the kernel does not say which,
- * as of a process in another container, and nothing is noted. */
+/* Records that process `pid` made a write as `owner` in namespace `ns`. Both names must be valid.
+ * Does nothing if `pid` is 0, which the kernel reports for a process that this node cannot see,
+ * such as one in another container. */
 void shared_owners_see(struct shared_owners *owners, struct slice ns, struct slice owner,
                        int32_t pid, uint64_t now_ns);
 
-/* How many are shared, and the one of them that wrote last, or ""; borrowed until the next is seen.
- */
+/* Returns the number of owners that several processes share. Sets *out_owner to the one that wrote
+ * most recently, or to ""; the string is valid until the next shared_owners_see(). */
 unsigned shared_owners_count(const struct shared_owners *owners, uint64_t now_ns,
                              const char **out_owner);
 
