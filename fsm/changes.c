@@ -1,6 +1,6 @@
-/* Records with offsets into one run of bytes: neither is freed between entries, so that a steady
- * load allocates nothing. Offsets become slices when a change is read, since the run may move while
- * it grows. */
+/* The strings of all changes are stored in one buffer, which is reused between entries, so that a
+ * steady load allocates nothing. Records hold offsets rather than pointers, because the buffer may
+ * move as it grows. */
 #include "fsm/changes.h"
 
 #include <stdlib.h>
@@ -11,8 +11,8 @@
 #define RECORD_CAP_FIRST 64u
 #define NOWHERE          ((size_t)-1) /* offset of an absent slice */
 
-/* An entry of ENTRY_LEN_MAX bytes names fewer keys than it has bytes, and what it removes of due
- * leases and marked ones is a few slices: far below this. */
+/* Limit of the string buffer. An entry names fewer than ENTRY_LEN_MAX keys, and its sweep removes
+ * only a few batches of leases, which stays far below this. */
 #define BYTES_LEN_MAX ((size_t)256 * 1024 * 1024)
 
 struct place_of {
@@ -21,7 +21,7 @@ struct place_of {
 };
 
 struct record {
-    struct change change; /* its slices are not set */
+    struct change change; /* its slices are invalid; the fields below replace them */
     struct place_of ns;
     struct place_of key;
     struct place_of owner;

@@ -1,27 +1,27 @@
-/* The rules, field by field, and their words.
+/* Validates operations field by field.
  *
- * What a kind does not use must be zero: a `destroy` on a take is a caller that believes something
- * else happened than did, and is told so instead of being ignored. Grace is bounded here by what
- * the retention of tombstones can be at most; the state machine, which knows the retention that is
- * set, refuses a longer one with STATUS_INVALID under the same field and rule. */
+ * A field that an operation does not use must be zero. A caller that sets `destroy` on a take
+ * expects something that would not happen, so it gets an error. The grace period is checked here
+ * against the largest possible retention of tombstones. The state machine knows the configured
+ * retention, and rejects a longer grace period with STATUS_INVALID under the same field and
+ * rule. */
 #include "fsm/command.h"
 
 #include <stddef.h>
 
 #include "fsm/base/utf8.h"
 
-#define ENTRIES_MAX_MAX                                                                            \
-    100000000ull /* what a table may be told to hold: memory ends long before                      \
-                  */
+/* Upper bound of the settings that limit leases and tombstones. Memory runs out long before it. */
+#define ENTRIES_MAX_MAX 100000000ull
 
-/* What a setting may be. */
+/* The allowed range of a setting, and the error message for a value outside it. */
 struct setting_range {
     const char *rule;
     uint64_t min;
     uint64_t max;
 };
 
-/* In the order of struct settings. */
+/* The range of each setting, in the order of the fields of struct settings. */
 static const struct setting_range setting_ranges[SETTINGS_COUNT] = {
     {"must be 1..100000000", 1, ENTRIES_MAX_MAX},
     {"must be 0..100000000, 0 for none", 0, ENTRIES_MAX_MAX},
@@ -41,7 +41,7 @@ static const struct setting_range setting_ranges[SETTINGS_COUNT] = {
 /* Which fields the keys of an operation may carry. */
 struct item_shape {
     bool guard;
-    bool attachments; /* metadata and identity */
+    bool attachments; /* true if a key may carry metadata and an identity */
 };
 
 static enum status op_flags_validate(const struct op *op, struct violation *out_violation);
@@ -154,7 +154,8 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
     return op->redis ? redis_validate(op, out_violation) : STATUS_OK;
 }
 
-/* Leases of the Redis port leave no tombstone, so nothing that depends on one may be asked. */
+/* Validates an operation of the Redis port. Its leases leave no tombstone, so options that depend
+ * on tombstones are rejected. */
 static enum status redis_validate(const struct op *op, struct violation *out_violation)
 {
     if (op->kind != OP_KIND_TAKE && op->kind != OP_KIND_CLAIM && op->kind != OP_KIND_RENEW &&
@@ -176,7 +177,7 @@ static enum status redis_validate(const struct op *op, struct violation *out_vio
     return STATUS_OK;
 }
 
-/* Operations that callers ask for. */
+/* Validates an operation on leases, which has a namespace. */
 static enum status caller_op_validate(const struct op *op, uint32_t fields,
                                       struct violation *out_violation)
 {
@@ -207,7 +208,7 @@ static enum status caller_op_validate(const struct op *op, uint32_t fields,
     return st != STATUS_OK ? st : keys_validate(op, fields, out_violation);
 }
 
-/* Operations without a namespace. */
+/* Validates an operation on the cluster itself, which has no namespace. */
 static enum status cluster_op_validate(const struct op *op, uint32_t fields,
                                        struct violation *out_violation)
 {
@@ -302,7 +303,7 @@ static enum status item_validate(const struct item_shape *shape, const struct ke
     return STATUS_OK;
 }
 
-/* The identity and the token floor of birth, restore and recovery. */
+/* Validates the cluster identity and the token floor of a bootstrap, restore or recover. */
 static enum status identity_validate(const struct op *op, struct violation *out_violation)
 {
     static const uint8_t zero[CLUSTER_ID_LEN];
@@ -324,7 +325,8 @@ static enum status floor_validate(const struct op *op, struct violation *out_vio
     return STATUS_OK;
 }
 
-/* The first format has no room for what was added to the settings since. */
+/* Validates a bootstrap. Format 1 cannot encode the settings added later, so those must have their
+ * defaults. */
 static enum status bootstrap_validate(const struct op *op, struct violation *out_violation)
 {
     struct settings wanted = op->settings;

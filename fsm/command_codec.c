@@ -24,7 +24,7 @@
 #include "fsm/base/mp_codec.h"
 
 #define HEADER_LEN          24u
-#define CRC_FROM            8u /* what the checksum covers starts here */
+#define CRC_FROM            8u /* offset of the first byte that the checksum covers */
 #define ITEM_CAP_FIRST      64u
 #define FIELDS_OF_ITEM      4u
 #define FIELDS_OF_BARE_ITEM 2u
@@ -32,7 +32,7 @@
 
 static const uint8_t magic[4] = {'T', 'n', 'E', 'n'};
 
-/* The plain numbers of operations without a namespace, in the order of enum op_field. */
+/* The integer fields of operations without a namespace, in the order of enum op_field. */
 static const struct {
     uint32_t field;
     size_t offset; /* in struct op */
@@ -51,7 +51,7 @@ static const struct {
 #define CLUSTER_NUMBER_COUNT (sizeof cluster_numbers / sizeof cluster_numbers[0])
 
 struct command_decoder {
-    uint32_t format;        /* of what is decoded */
+    uint32_t format;        /* format version of the input being decoded */
     struct key_item *items; /* owned; keys of all commands decoded so far, in order */
     size_t item_count;
     size_t item_cap;
@@ -140,8 +140,8 @@ enum status command_decode(struct command_decoder *decoder, struct slice bytes,
     return st;
 }
 
-/* The kind is the second byte: no command has so many fields, or is of such a kind, that either
- * took more than one. */
+/* The kind is always the second byte, because both the array header and the kind are small enough
+ * to take one byte each. */
 uint32_t command_format(struct slice command)
 {
     CHECK(command.len >= 2);
@@ -218,20 +218,23 @@ enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
     return STATUS_OK;
 }
 
-/* Of a command's first field; 0: there is no such kind. */
+/* Returns the oldest format version for a command's encoded kind, which may include KIND_FLAGGED,
+ * or 0 if the kind is unknown. */
 static uint32_t written_kind_format(uint64_t written)
 {
     uint32_t format = op_kind_format(written & ~(uint64_t)KIND_FLAGGED);
     return format != 0 && format < 3 && (written & KIND_FLAGGED) != 0 ? 3 : format;
 }
 
-/* Of a whole command: the kind, the number where it has one, and what follows. */
+/* Returns the length of a command's array, without flags: the kind, then origin, sequence and
+ * confirmed if it is numbered, then the operation's fields. */
 static uint32_t fields_in_all(const struct op_spec *spec)
 {
     return (spec->numbered ? 4u : 1u) + spec->field_count;
 }
 
-/* Spelled out, not read from a table: every write passes here and through the decoder's twin. */
+/* Encodes the fields of an operation on leases. This and decode_caller_fields use no table, for
+ * speed: every write passes through them. */
 static void encode_caller_fields(const struct op *op, uint32_t fields, struct buf *out)
 {
     mp_write_bin(out, op->ns);
@@ -315,8 +318,8 @@ static void encode_cluster_fields(const struct op *op, uint32_t fields, struct b
     }
 }
 
-/* One command, without its pointer to the keys and without the rules: commands_finish adds both
- * once the array of keys has stopped moving. */
+/* Decodes one command, but neither sets op.keys nor validates it. commands_finish does both, once
+ * the array of keys can no longer be reallocated. */
 static enum status decode_one(struct command_decoder *decoder, struct mp_reader *reader,
                               struct command *out_command)
 {
@@ -461,7 +464,8 @@ static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, str
     }
 }
 
-/* So many more keys, to be filled in whole. There are bytes for each of them. */
+/* Appends `count` uninitialized keys to the decoder's array, and returns the first. The caller has
+ * checked `count` against the length of the input. */
 static struct key_item *items_add(struct command_decoder *decoder, size_t count)
 {
     size_t needed = decoder->item_count + count;
@@ -476,7 +480,7 @@ static struct key_item *items_add(struct command_decoder *decoder, size_t count)
     return first;
 }
 
-/* Hand out the keys in the order in which they were laid out, and apply the rules. */
+/* Points each command at its keys in the decoder's array, and validates the command. */
 static enum status commands_finish(struct command_decoder *decoder, struct command *commands,
                                    uint32_t count)
 {
@@ -496,7 +500,7 @@ static enum status commands_finish(struct command_decoder *decoder, struct comma
     return STATUS_OK;
 }
 
-/* All commands of an entry; they must fill its body exactly. */
+/* Decodes the `count` commands of an entry, which must fill its body exactly. */
 static enum status decode_commands(struct command_decoder *decoder, struct slice body,
                                    uint32_t count)
 {
@@ -519,7 +523,7 @@ static enum status decode_commands(struct command_decoder *decoder, struct slice
     return mp_done(&reader) ? commands_finish(decoder, decoder->commands, count) : STATUS_MALFORMED;
 }
 
-/* Up to a multiple of 8, as libraft wants its buffers. */
+/* Rounds up to a multiple of 8, which libraft requires of its buffers. */
 static size_t padded(size_t len)
 {
     return (len + 7) / 8 * 8;

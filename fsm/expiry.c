@@ -1,5 +1,5 @@
-/* A heap of four children per element: as deep as half a binary one, and the children of one lie in
- * one or two cache lines. */
+/* A 4-ary heap: half as deep as a binary heap, and an element's children share one or two cache
+ * lines. */
 #include "fsm/expiry.h"
 
 #include <stdlib.h>
@@ -97,7 +97,7 @@ uint64_t expiry_first_ms(const struct expiry *expiry)
     return expiry->count == 0 ? EXPIRY_NEVER : expiry->entries[0].at_ms;
 }
 
-/* Depth first: whatever hangs below an element that is not due is not due either. */
+/* Walks the heap depth first, and skips the subtree of any element that is not due. */
 void expiry_visit_due(const struct expiry *expiry, uint64_t now_ms, expiry_visit_cb cb, void *ctx)
 {
     size_t idx = 0;
@@ -110,7 +110,7 @@ void expiry_visit_due(const struct expiry *expiry, uint64_t now_ms, expiry_visit
             continue;
         }
         while (idx != 0 && idx % CHILDREN == 0) {
-            idx = (idx - 1) / CHILDREN; /* the last of its parent's children: up */
+            idx = (idx - 1) / CHILDREN; /* last child: go up to the parent */
         }
         if (idx == 0) {
             return;

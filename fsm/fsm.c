@@ -1,12 +1,12 @@
-/* Applying an entry: the clock first, then the commands in order, then one slice of what is due.
+/* Applies an entry: advances the clock, runs the commands in order, then removes a batch of due
+ * records.
  *
- * A numbered command passes the origin table on its way in and out: it is carried out only if its
- * origin is known and its number was neither seen nor confirmed, and what it answers is kept.
- * Refusals that come from the table itself (unknown origin, forgotten, void, overloaded) are not
- * kept.
+ * A numbered command runs only if its origin is known and its sequence number is neither stored nor
+ * confirmed, and then its result is stored in the origin table. That table's own refusals (unknown
+ * origin, forgotten, void, overloaded) are not stored.
  *
- * Nothing is freed while a command runs that its result might still borrow; what became superfluous
- * is tidied away when the result has been handed out. */
+ * A result may point to the names of owners and namespaces, so those that became empty are freed
+ * only after the result has been delivered. */
 #include "fsm/fsm.h"
 
 #include <stdlib.h>
@@ -15,7 +15,8 @@
 #include "fsm/digest.h"
 #include "fsm/fsm_state.h"
 
-/* Above the longest result that an entry's keys can have, and than all keys of an entry. */
+/* Limit of the result and grant buffers, in bytes. It exceeds the largest result of any entry, and
+ * the total length of an entry's keys. */
 #define RESULT_BYTES_MAX ((size_t)16 * 1024 * 1024)
 
 #define DIGEST_NUMBERS_FORMAT_1 31u
@@ -294,7 +295,7 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
 {
     fsm->format = (uint32_t)max_u64(fsm->format, op_format(op));
     if (op->redis && fsm->redis_token == 0) {
-        fsm->redis_token = fsm->token; /* not 0: the command's origin was drawn from it */
+        fsm->redis_token = fsm->token; /* not 0: opening the origin used a token */
     }
     if (reserved_against(fsm, op)) {
         out_result->status = STATUS_DENIED;
@@ -347,14 +348,15 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     CHECK(false);
 }
 
-/* Native callers may still end what is in the namespaces of the Redis port, but neither begin nor
- * prolong anything there: what they held when the port wrote first runs out. */
+/* Returns true if the operation must be denied because the Redis port has reserved its namespace.
+ * Native callers may still end leases there, but not create or extend them, so the native leases
+ * from before the reservation run out. */
 static bool reserved_against(const struct fsm *fsm, const struct op *op)
 {
     return fsm->redis_token != 0 && !op->redis && op->ttl_ms != 0 && redis_namespace(op->ns);
 }
 
-/* Owners and namespaces that hold nothing any more. */
+/* Frees the owners and namespaces that have become empty. */
 static void tidy(struct fsm *fsm)
 {
     owner_index_tidy(&fsm->owners, &fsm->table);

@@ -6,7 +6,7 @@
  * differ from the others permanently.
  *
  * Applying an entry first sets clock = max(clock, stamp), then runs the commands in order, and then
- * removes due leases, tombstones and origins, at most `removal_slice` of each. */
+ * removes due leases, tombstones and origins, in batches of `removal_slice`. */
 #ifndef FSM_FSM_H_
 #define FSM_FSM_H_
 

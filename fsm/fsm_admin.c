@@ -1,5 +1,5 @@
-/* What nodes and administrators ask of the state machine: origins, settling, birth, restore,
- * recovery; settings and invitations. */
+/* The operations of nodes and administrators: open_origin, settle, bootstrap, restore, recover and
+ * loss, and those on settings and invitations. */
 #include "fsm/fsm_state.h"
 
 static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome);
@@ -16,7 +16,8 @@ void fsm_apply_open_origin(struct fsm *fsm, struct result *out_result)
     out_result->origin = number;
 }
 
-/* Settling twice is answered as it was the first time. */
+/* Voids a command that has not been applied, or revokes the grants of one that has. A repeated
+ * settle gets the same answer as the first. */
 void fsm_apply_settle(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct origin *origin = fsm_meet_origin(fsm, op->target_origin);
@@ -88,9 +89,9 @@ void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_r
     }
 }
 
-/* A new cluster from the state of an old one, which may go on somewhere: what was numbered there
- * must not take effect here, hence no origin survives, nor does an invitation to the other one.
- * Versions of sets are drawn above the new floor. */
+/* Starts a new cluster from the state of an old one, which may still be running. The old cluster's
+ * commands and join tokens must not work here, so all origins and invitations are dropped. Set
+ * versions are issued above the new token floor. */
 void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     if (memcmp(op->identity.id, fsm->identity.id, CLUSTER_ID_LEN) == 0) {
@@ -118,7 +119,7 @@ void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_
     extend_survivors(fsm);
 }
 
-/* The same cluster after the loss of its quorum, under a higher generation. */
+/* Continues the same cluster under a higher generation, after it has lost its quorum. */
 void fsm_apply_recover(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     if (memcmp(op->identity.id, fsm->identity.id, CLUSTER_ID_LEN) != 0 ||
@@ -131,8 +132,9 @@ void fsm_apply_recover(struct fsm *fsm, const struct op *op, struct result *out_
     extend_survivors(fsm);
 }
 
-/* A table that the recovery had left behind has met this one and ended. What it granted since is
- * lost with it: its owners get a grace from now on, and tokens go on above its own. */
+/* Nodes that a recovery left behind kept serving until they met this cluster and stopped. The
+ * leases that they granted meanwhile are lost, so grace periods restart now, and tokens continue
+ * above theirs. */
 void fsm_apply_loss(struct fsm *fsm, const struct op *op)
 {
     fsm->token = max_u64(fsm->token, op->token_floor);
@@ -150,7 +152,8 @@ void fsm_set_settings(struct fsm *fsm, const struct settings *settings)
     fsm_forget_advance(fsm);
 }
 
-/* Takes back what the command gave and nobody wrote since. True when anything was. */
+/* Revokes the leases that the command granted, except those written since. Returns true if it
+ * revoked any. */
 static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
 {
     bool ended = false;
@@ -169,7 +172,8 @@ static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
     return ended;
 }
 
-/* Identity, token floor, and since when everything counts as unowned. */
+/* Sets the cluster's identity, raises the token counter to the floor, and restarts all grace
+ * periods. */
 static void begin_anew(struct fsm *fsm, const struct op *op)
 {
     fsm_set_identity(fsm, &op->identity);
@@ -177,7 +181,8 @@ static void begin_anew(struct fsm *fsm, const struct op *op)
     fsm->lost_ms = fsm->clock_ms;
 }
 
-/* A full TTL for every lease. It is no write of their holders: settling is not hindered by it. */
+/* Gives every lease a full TTL from now. This does not count as a write, so a settle can still
+ * revoke the lease. */
 static void extend_survivors(struct fsm *fsm)
 {
     for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;

@@ -1,16 +1,15 @@
-/* What is forgotten: by age, by comparison; for room, when it is removed.
+/* Forgets records that are too old or too many.
  *
- * Age. A tombstone, a purge, an owner without leases or a silent origin that is older than its
- * retention counts as forgotten from the moment on at which the clock says so, and for good: a
- * retention that grows later brings nothing back. Removal goes in slices and never shows: whoever
- * meets what waits for removal treats it as gone, and the marks "forgotten until" and "largest
- * token forgotten" are asked for together with what waits.
+ * By age: a tombstone, a purge, an idle owner or an inactive origin counts as forgotten as soon as
+ * the clock passes its retention, and permanently: raising the retention brings nothing back.
+ * Removal follows in batches and does not affect results. Code that finds such a record treats it
+ * as gone, and the high-water marks of struct forgotten include the records that await removal.
  *
- * Room. What goes beyond a limit is forgotten when it is removed, the oldest first: at once where
- * something new came in, in slices where a limit was lowered. */
+ * By count: a record beyond a limit is forgotten only when it is removed, oldest first. That
+ * happens at once if a new record exceeded the limit, and in batches if the limit was lowered. */
 #include "fsm/fsm_state.h"
 
-/* What ended before a time and is still stored. */
+/* The state of a scan for records that ended before `before_ms` and are still stored. */
 struct waiting {
     const struct fsm *fsm;
     uint64_t before_ms;
@@ -66,7 +65,8 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm)
     return next_ms;
 }
 
-/* At most one slice of each kind, so that an entry takes a bounded time whatever ends together. */
+/* Removes each kind of record in a batch of `removal_slice`, so that applying an entry takes
+ * bounded time even if many expire together. */
 void fsm_sweep(struct fsm *fsm)
 {
     sweep_leases(fsm);
@@ -88,8 +88,8 @@ struct forgotten fsm_forgotten(const struct fsm *fsm)
     return forgotten;
 }
 
-/* What was found stays true while the clock stands: what is removed of it moves the marks of the
- * table, and nothing that is forgotten already is added to what waits. */
+/* The cached value stays valid until the cutoff moves: removing one of these records raises the
+ * table's own high-water marks, and an end that is already past the cutoff is never stored. */
 void fsm_forgotten_refresh(struct fsm *fsm)
 {
     if (anything_waits(fsm) && fsm->waiting_before_ms != fsm->forgotten_before_ms) {
@@ -117,8 +117,8 @@ struct origin *fsm_meet_origin(struct fsm *fsm, uint64_t number)
     return origin;
 }
 
-/* Those under marks, oldest mark first; then those that are due, in the order (expiry, namespace,
- * key). */
+/* Removes a batch of leases covered by marks, oldest mark first, and then a batch of expired leases
+ * in the order (expiry, namespace, key). */
 static void sweep_leases(struct fsm *fsm)
 {
     uint64_t slice = fsm->settings.removal_slice;
@@ -135,7 +135,8 @@ static void sweep_leases(struct fsm *fsm)
     }
 }
 
-/* By age and for room; of departures only for room, as an owner is forgotten whole. */
+/* Removes tombstones that are too old or too many, and departures that are too many. Old departures
+ * go with their owner, in sweep_owners. */
 static void sweep_tombstones(struct fsm *fsm)
 {
     const struct settings *settings = &fsm->settings;
@@ -154,8 +155,9 @@ static void sweep_tombstones(struct fsm *fsm)
     }
 }
 
-/* What is forgotten along with an owner or an origin counts too. An owner that waits for this is no
- * secret: "list again" may come later than it could, never too late. */
+/* Removes idle owners that are past the retention. Their departures count towards the batch, as
+ * outcomes do in sweep_origins. Clients can notice an owner that awaits removal, but harmlessly:
+ * "list again" may come later than it could, never too late. */
 static void sweep_owners(struct fsm *fsm)
 {
     for (uint64_t removed = 0; removed < fsm->settings.removal_slice; removed++) {
@@ -182,8 +184,9 @@ static void sweep_origins(struct fsm *fsm)
     }
 }
 
-/* A purge stops to count when a grace as long as can be asked has passed since; keys without a
- * tombstone keep it in the mark of what is forgotten, in case longer ones are allowed later. */
+/* Forgets purges that are older than the longest allowed grace period. Their time goes into the
+ * table's high-water mark, which applies to keys without a tombstone, in case longer grace periods
+ * are allowed later. */
 static void sweep_floors(struct fsm *fsm)
 {
     for (uint64_t i = 0; i < fsm->settings.removal_slice; i++) {
@@ -203,8 +206,8 @@ static bool silent_for_too_long(const struct fsm *fsm, const struct origin *orig
     return origin->seen_ms < fsm->silent_before_ms;
 }
 
-/* Tombstones and purges that are forgotten by age and not removed, or leases that ended so long ago
- * that theirs would be. */
+/* Returns true if a tombstone or purge is past the retention but still stored, or if a stored dead
+ * lease ended that long ago. */
 static bool anything_waits(const struct fsm *fsm)
 {
     const struct mark *mark = marks_first(&fsm->marks);
@@ -224,7 +227,7 @@ static struct forgotten look_at_waiting(const struct fsm *fsm)
     for (; link != &fsm->marks.all; link = link->next) {
         const struct mark *mark = CONTAINER_OF_CONST(link, struct mark, link);
         if (!fsm_forgotten_end(fsm, mark->set_ms)) {
-            break; /* and so is every later one */
+            break; /* every later mark is within the retention too */
         }
         look_under_mark(mark, &waiting);
     }
@@ -284,7 +287,7 @@ static bool on_lease(void *ctx, struct expiry_node *node)
     return true;
 }
 
-/* The first moment after the end of a period. */
+/* Returns the first millisecond after the end of a period. */
 static uint64_t past(uint64_t start_ms, uint64_t period_ms)
 {
     return fsm_after_ms(fsm_after_ms(start_ms, period_ms), 1);

@@ -1,14 +1,14 @@
-/* take, claim, renew, heartbeat, release: the decision table of docs/protocol.md, and the order in
- * which its guards speak.
+/* Executes take, claim, renew, heartbeat and release: the decision table of docs/protocol.md, and
+ * the precedence of its guards.
  *
- * Each key of a command is decided by itself, one after the other; nothing is undone when a later
- * one is refused. */
+ * The keys of a command are decided independently, in order. Refusing a key does not undo earlier
+ * ones. */
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
 #include "fsm/fsm_state.h"
 
-/* How a key stands to the caller. */
+/* The state of a key's lease, and whether the caller (SELF) or another owner (PEER) holds it. */
 enum key_state {
     KEY_STATE_ABSENT,
     KEY_STATE_OWN_SELF,
@@ -31,7 +31,7 @@ enum row {
 
 enum action {
     ACTION_BEGIN,       /* GRANTED: the key has no lease yet */
-    ACTION_REGRANT,     /* GRANTED: it has one already */
+    ACTION_REGRANT,     /* GRANTED: the key already has a lease */
     ACTION_REESTABLISH, /* REESTABLISHED */
     ACTION_EXTEND,      /* RENEWED */
     ACTION_RELEASE,     /* RELEASED */
@@ -54,17 +54,17 @@ static const enum action decisions[ROW_COUNT][KEY_STATE_COUNT] = {
                      ACTION_NOT_OWNER},
 };
 
-/* A command, and the key of it that is at hand. Namespace and owner are looked for once where they
- * are there: neither is freed while the command runs. */
+/* The state of a command while it processes one of its keys. The namespace and the owner are cached
+ * once found, since neither is freed while the command runs. */
 struct attempt {
     struct fsm *fsm;
     const struct op *op;
     enum row row;
-    struct lease_namespace *ns; /* NULL: nothing is known of the namespace */
-    const struct owner *owner;  /* the caller; NULL: nothing is known of it */
+    struct lease_namespace *ns; /* NULL if the namespace does not exist yet */
+    const struct owner *owner;  /* the calling owner; NULL if it has no record yet */
     const struct key_item *item;
-    const uint64_t *hash; /* of its key; NULL: not computed yet */
-    struct lease *lease;  /* live, or NULL */
+    const uint64_t *hash; /* hash of the current key; NULL if not computed yet */
+    struct lease *lease;  /* the current key's live lease, or NULL */
     enum key_state key_state;
     struct outcome *outcome;
 };
@@ -115,7 +115,8 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
     out_result->outcome_count = op->key_count;
 }
 
-/* True where the addition would be carried out, and leave more than the longest TTL. */
+/* Returns true if this renew with `add` would otherwise succeed, but leave the lease more than
+ * TTL_MS_MAX. */
 static bool adds_too_much(struct fsm *fsm, const struct op *op)
 {
     const struct key_item *item = &op->keys[0];
@@ -178,7 +179,8 @@ static enum key_state key_state_of(const struct lease *lease, const struct owner
     return self ? KEY_STATE_DEL_SELF : KEY_STATE_DEL_PEER;
 }
 
-/* TEARDOWN and HELD go before STALE, STALE before the rest. Where true the outcome is filled in. */
+/* Returns true, with the outcome filled in, if the action is refused. TEARDOWN and HELD take
+ * precedence over STALE, and STALE over the other refusals. */
 static bool is_refused(struct attempt *attempt, enum action action)
 {
     if (action == ACTION_TEARDOWN) {
@@ -214,8 +216,9 @@ static bool is_refused(struct attempt *attempt, enum action action)
     return true;
 }
 
-/* The caller's lease, in whatever state, must carry the token that it names; and what has ended is
- * not begun anew by whoever believes it still goes on. */
+/* Returns true, with the outcome filled in, if the `if_token` guard fails. A lease that the caller
+ * holds, in either state, must have that token. If the lease has ended, a claim with destroy must
+ * not create a new one, and a re-establishment may only if tombstone_forbids() allows it. */
 static bool guard_refuses(struct attempt *attempt)
 {
     switch (attempt->key_state) {
@@ -239,9 +242,10 @@ static bool guard_refuses(struct attempt *attempt)
     return true;
 }
 
-/* Re-establishing the lease with `if_token`: not where the key was let go since, by release or by
- * the caller's own teardown, nor where another owner had it, nor where that may be forgotten. A
- * tombstone of an older lease says nothing: the state is one from before the caller's grant. */
+/* Returns true if the lease with `if_token` must not be re-established: since that grant the key
+ * was released, torn down by the caller or held by another owner, or such an event may have been
+ * forgotten. The tombstone of an older lease forbids nothing, since it shows that the state
+ * predates the caller's grant. */
 static bool tombstone_forbids(const struct attempt *attempt)
 {
     uint64_t if_token = attempt->item->if_token;
@@ -308,8 +312,8 @@ static bool limit_refuses(struct attempt *attempt)
     return false;
 }
 
-/* A lease that is dead and only waits for removal counts against no limit: it is removed now. False
- * when there is none, in the namespace or in all. */
+/* Removes one dead lease from `ns`, or from any namespace if `ns` is NULL, because dead leases must
+ * not count against a limit. Returns false if there is none. */
 static bool make_room(struct fsm *fsm, struct lease_namespace *ns)
 {
     struct lease *lease = ns == NULL ? marks_first_lease(&fsm->marks) : namespace_first_marked(ns);
@@ -369,7 +373,8 @@ static void carry_out(struct attempt *attempt, enum action action)
     outcome->expiry_ms = lease_expiry_ms(lease);
 }
 
-/* After an addition the lease's TTL is what it has left, which is what a recovery gives it anew. */
+/* Renews a lease. With `add`, the stored TTL becomes the time that the lease has left, which is
+ * what a recovery would give it again. */
 static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
 {
     uint64_t expiry_ms = fsm_after_ms(op->add ? lease_expiry_ms(lease) : fsm->clock_ms, op->ttl_ms);
@@ -377,7 +382,8 @@ static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
     lease_extend(&fsm->table, lease, ttl_ms, expiry_ms, fsm_position(fsm));
 }
 
-/* Always true, for the sake of the conditions above. */
+/* Fills in a refusal, with the key's holder if it has one. Always returns true, so that callers can
+ * use it in a condition. */
 static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind)
 {
     attempt->outcome->kind = kind;
@@ -387,7 +393,8 @@ static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind)
     return true;
 }
 
-/* The owner's name outlives the command, also where its last lease ends in it. */
+/* Describes the lease's holder. The owner's name stays valid for the whole command, even if the
+ * command ends that owner's last lease. */
 static struct holder holder_of(const struct fsm *fsm, const struct lease *lease)
 {
     return (struct holder){

@@ -1,5 +1,5 @@
-/* Leases begin and end here, and nowhere else: each time the owner's set, the tombstones, the marks
- * and what watchers are told change together. */
+/* All leases begin and end here, so that the owner's set, the tombstones, the marks and the changes
+ * for watchers are always updated together. */
 #include "fsm/fsm_state.h"
 
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason);
@@ -167,8 +167,8 @@ uint64_t fsm_draw_token(struct fsm *fsm)
     return ++fsm->token;
 }
 
-/* The lease leaves its owner's set. What is remembered of all owners together is bounded like the
- * tombstones, so that many owners that came and went cannot fill the memory. */
+/* Records that the lease leaves its owner's set. The departures of all owners together are limited
+ * by tombstones_max, so that many short-lived owners cannot fill the memory. */
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason)
 {
     if (fsm_lease_traceless(fsm, lease)) {
@@ -190,8 +190,8 @@ static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason r
     }
 }
 
-/* An end that is older than tombstones are kept, because removal came late, is forgotten at
- * once. */
+/* Stores the tombstone of a lease. If the lease is removed so late that its end is already past the
+ * retention, only raises the high-water marks. */
 static void remember(struct fsm *fsm, struct lease *lease, const struct tombstone_end *end)
 {
     struct lease_table *table = &fsm->table;

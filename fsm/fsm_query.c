@@ -1,14 +1,15 @@
-/* Reads. What is dead at the clock of the read is not there, whether it was removed or not; what is
- * said about its end is the same as after its removal. */
+/* Reads. A lease that is dead at the time of the read counts as absent, and its end is reported in
+ * the same way whether or not it has been removed yet. */
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
 #include "fsm/fsm_state.h"
 
-/* So many steps of a walk over keys cost about what a lease costs that is collected and sorted. */
+/* Collecting and sorting one lease costs about as much as this many steps of a walk in key
+ * order. */
 #define SORT_STEPS 8u
 
-/* What is listed, and to whom it is shown. */
+/* The arguments of a list query: the filter, the time, and the callback for each match. */
 struct listing {
     const struct fsm_filter *filter;
     uint64_t now_ms;
@@ -16,10 +17,10 @@ struct listing {
     void *ctx;
 };
 
-/* What is due and would be counted. */
+/* Counts the expired leases that are still stored and match an owner and a state. */
 struct due_count {
-    const struct owner *owner; /* NULL: of all */
-    enum lease_state state;    /* 0: both */
+    const struct owner *owner; /* NULL: any owner */
+    enum lease_state state;    /* 0: either state */
     uint64_t count;
 };
 
@@ -74,7 +75,7 @@ bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns_name, struct sli
 {
     const struct lease_namespace *ns = namespace_of(fsm, ns_name);
     if (ns == NULL || expiry_first_ms(&ns->due) >= now_ms) {
-        return false; /* nothing is due here: the usual case, and keys may be many */
+        return false; /* the usual case: no lease here has expired, so skip the lookup */
     }
     struct due_search search = {.key_or_prefix = key_or_prefix, .exact = exact};
     if (exact) {
@@ -161,8 +162,8 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
     }
 }
 
-/* Counters know it all but what is dead and not removed yet. What is due is visited; where keys
- * matter, and for an owner while there are marks, every lease is looked at. */
+/* Usually takes the count from the counters, and subtracts the dead leases that are still stored.
+ * It has to scan if the filter restricts keys, or names an owner while the namespace has marks. */
 uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter, uint64_t now_ms)
 {
     const struct lease_namespace *ns = namespace_of(fsm, filter->ns);
@@ -203,7 +204,8 @@ static struct lease_namespace *namespace_of(const struct fsm *fsm, struct slice 
     return namespace_find(&fsm->table, ns_name);
 }
 
-/* When the last lease of an absent key ended; false when that is forgotten. */
+/* Outputs the time at which the last lease of an absent key ended. Returns false if no end is
+ * remembered. */
 static bool last_end(const struct fsm *fsm, const struct lease_namespace *ns, struct slice key,
                      uint64_t *out_ended_ms)
 {
@@ -237,7 +239,8 @@ static struct lease_view view_of(const struct lease *lease)
     };
 }
 
-/* All but the owner. */
+/* Returns true if the lease matches the filter's state, prefix and `after`. Ignores the filter's
+ * owner. */
 static bool filter_passes(const struct fsm_filter *filter, const struct lease *lease)
 {
     return (filter->state == 0 || filter->state == lease->state) &&
@@ -245,7 +248,8 @@ static bool filter_passes(const struct fsm_filter *filter, const struct lease *l
            (filter->after.base == NULL || slice_compare(lease_key(lease), filter->after) > 0);
 }
 
-/* Whose leases pass; NULL: everybody's. False: nobody's. */
+/* Looks up the filter's owner, or outputs NULL if the filter has none. Returns false if that owner
+ * does not exist, so that no lease can match. */
 static bool find_owner(const struct lease_namespace *ns, const struct fsm_filter *filter,
                        const struct owner **out_owner)
 {
@@ -253,7 +257,8 @@ static bool find_owner(const struct lease_namespace *ns, const struct fsm_filter
     return filter->owner.base == NULL || *out_owner != NULL;
 }
 
-/* Leases of the owner, or of all (NULL), in this state; dead ones too. */
+/* Counts the stored leases in `state` (0: either) of one owner, or of the namespace if `owner` is
+ * NULL. Includes dead leases. */
 static uint64_t held(const struct lease_namespace *ns, const struct owner *owner,
                      enum lease_state state)
 {
@@ -262,8 +267,8 @@ static uint64_t held(const struct lease_namespace *ns, const struct owner *owner
     return (state == LEASE_STATE_DEL ? 0 : own) + (state == LEASE_STATE_OWN ? 0 : del);
 }
 
-/* Leases in this state that are under no mark; due ones too. Only a purge marks `del` ones, so
- * while one lasts those that were granted since are looked at. */
+/* Counts the leases in `state` (0: either) that no mark covers, including expired ones. Only a
+ * purge covers `del` leases, so during a purge this scans the leases granted after it. */
 static uint64_t unmarked(const struct lease_namespace *ns, enum lease_state state)
 {
     uint64_t all = ns->leases.count - ns->marked;
@@ -275,9 +280,10 @@ static uint64_t unmarked(const struct lease_namespace *ns, enum lease_state stat
     return state == LEASE_STATE_DEL ? del : all - del;
 }
 
-/* Many matches are met soon by a walk over the keys; few are collected from the lists of their
- * owners and sorted. Which of the two depends on where they lie, so a listing walks for as long as
- * collecting would take, and then collects the rest: at most twice the cheaper one. */
+/* Returns how many keys a listing should walk before it switches to list_sorted. Walking in key
+ * order is faster for dense matches, and collecting from the owners' lists and sorting is faster
+ * for sparse ones. The density is unknown, so a listing walks for as long as collecting would take,
+ * which costs at most twice the cheaper method. */
 static uint64_t walk_steps(const struct lease_namespace *ns, const struct owner *owner,
                            const struct fsm_filter *filter)
 {
@@ -288,8 +294,8 @@ static uint64_t walk_steps(const struct lease_namespace *ns, const struct owner 
     return owners + min_u64(held(ns, owner, filter->state), unmarked(ns, 0)) * SORT_STEPS;
 }
 
-/* From the first key that may match, in the order of keys. Returns the last lease that it passed
- * when the steps are used up, NULL when there is nothing left to show. */
+/* Lists matches by walking at most `steps` keys in order. Returns the last lease visited if the
+ * steps ran out, or NULL if the listing is finished. */
 static const struct lease *list_walked(const struct lease_namespace *ns, const struct owner *owner,
                                        const struct listing *listing, uint64_t steps)
 {
@@ -341,14 +347,15 @@ static void list_sorted(const struct lease_namespace *ns, const struct owner *ow
     free(leases);
 }
 
-/* False when no more are wanted. */
+/* Passes a lease to the listing's callback. Returns false if the callback wants no more. */
 static bool show(const struct listing *listing, const struct lease *lease)
 {
     struct lease_view view = view_of(lease);
     return listing->cb(listing->ctx, &view);
 }
 
-/* The owner's leases that pass, in no order; with `out_leases` NULL they are only counted. */
+/* Stores the owner's live leases that match the filter in `out_leases`, unsorted, and returns their
+ * number. Only counts them if `out_leases` is NULL. */
 static size_t collect(const struct owner *owner, const struct fsm_filter *filter, uint64_t now_ms,
                       const struct lease **out_leases)
 {
@@ -363,7 +370,8 @@ static size_t collect(const struct owner *owner, const struct fsm_filter *filter
     return count;
 }
 
-/* 1 if the lease is live and passes; then it is stored at `idx`, unless they are only counted. */
+/* Returns 1 if the lease is live and matches the filter, and then stores it in out_leases[idx]
+ * unless `out_leases` is NULL. Otherwise returns 0. */
 static size_t collect_one(const struct lease *lease, const struct fsm_filter *filter,
                           uint64_t now_ms, const struct lease **out_leases, size_t idx)
 {
@@ -376,7 +384,8 @@ static size_t collect_one(const struct lease *lease, const struct fsm_filter *fi
     return 1;
 }
 
-/* Backwards, since what is under a mark is the beginning of the list; so with the next function. */
+/* Collects the matches from one of an owner's lists. Like collect_unpurged, it walks backwards and
+ * stops at the first marked lease, because marks cover a prefix of the list. */
 static size_t collect_list(const struct list *head, const struct fsm_filter *filter,
                            uint64_t now_ms, const struct lease **out_leases)
 {

@@ -10,8 +10,8 @@ static void name_departures(struct fsm *fsm, const struct owner *owner, const st
 static uint64_t count_alive(const struct fsm *fsm, const struct lease_namespace *ns);
 static bool on_due(void *ctx, struct expiry_node *node);
 
-/* Dead leases leave the set first, so that the version and the departures are those of the clock,
- * not of how far removal came. */
+/* Ends the owner's dead leases first, so that the set version and the departures depend on the
+ * clock and not on how far the sweep has come. */
 void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
@@ -53,7 +53,7 @@ void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *
     for (struct list *link = owner->own.prev; link != &owner->own; link = link->prev) {
         const struct lease *lease = CONTAINER_OF(link, struct lease, owner_link);
         if (lease_marked(lease)) {
-            break; /* and so is every one with a smaller token */
+            break; /* all leases with smaller tokens are marked too */
         }
         covered++;
         if (lease_expiry_ms(lease) >= fsm->clock_ms) {
@@ -91,7 +91,8 @@ void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_re
     namespace_set_purged(&fsm->table, ns, fsm->clock_ms);
 }
 
-/* Many leases of a large part of the namespace: the queue is put in order once, in linear time. */
+/* Renews all `own` leases of the owner. If they are a large part of the namespace, rebuilds the
+ * expiry queue once, in linear time, instead of moving each lease. */
 static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms)
 {
     uint64_t expiry_ms = fsm_after_ms(fsm->clock_ms, ttl_ms);
@@ -109,7 +110,8 @@ static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms)
     }
 }
 
-/* A version that is larger than the present one is of a state that was lost. */
+/* Puts the departures since the caller's set version into the result, or sets `list_again` if they
+ * are not known. A version above the current one comes from a state that was lost. */
 static void name_departures(struct fsm *fsm, const struct owner *owner, const struct op *op,
                             struct result *out_result)
 {
@@ -139,7 +141,7 @@ static void name_departures(struct fsm *fsm, const struct owner *owner, const st
     out_result->departures = fsm->departures;
 }
 
-/* Leases of the namespace that are neither due nor under a mark. */
+/* Counts the namespace's leases that have neither expired nor been ended by a mark. */
 static uint64_t count_alive(const struct fsm *fsm, const struct lease_namespace *ns)
 {
     uint64_t due = 0;

@@ -1,12 +1,12 @@
-/* Everything that is kept beside the records is computed anew and compared: counters, orders,
- * links, marks, digests. Only what the records say about each other is judged; whether their bytes
- * are valid was decided where they came in. */
+/* Recomputes everything that is derived from the records (counters, orders, links, marks, digests)
+ * and compares it with the stored values. Only the relations between records are checked here;
+ * their fields were validated on input. */
 #include "fsm/invariants.h"
 
 #include "fsm/digest.h"
 #include "fsm/fsm_state.h"
 
-/* What a walk over all records adds up. */
+/* Counts and digests recomputed from all records, for comparison with the stored ones. */
 struct sums {
     uint64_t own;
     uint64_t del;
@@ -152,7 +152,8 @@ static const char *check_scalars(const struct fsm *fsm)
     return NULL;
 }
 
-/* As far back as the retention says, or less far where it was shorter once. */
+/* Returns true if the cutoff `before_ms` lies between clock - retention and the clock. It can be
+ * later than clock - retention if the retention was once shorter. */
 static bool is_past(const struct fsm *fsm, uint64_t before_ms, uint64_t retention_ms)
 {
     return before_ms <= fsm->clock_ms && before_ms >= sub_or_zero_u64(fsm->clock_ms, retention_ms);
@@ -224,7 +225,8 @@ static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
     return NULL;
 }
 
-/* Adds the digests of the namespace's leases. */
+/* Checks the indexes, queue and lists of the namespace's leases, and adds their digests to
+ * *digest. */
 static const char *check_lease_structures(const struct lease_namespace *ns, uint64_t *digest)
 {
     if (!key_order_consistent(&ns->leases)) {
@@ -502,7 +504,8 @@ static const char *check_silence(const struct fsm *fsm)
     return count == fsm->origins.origins.count ? NULL : "an origin is missing in the silence";
 }
 
-/* What the state's format has no room for is as at a birth. */
+/* Checks that everything that the state's format version cannot express still has its initial
+ * value. */
 static const char *check_format(const struct fsm *fsm)
 {
     const struct settings *settings = &fsm->settings;

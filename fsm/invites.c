@@ -1,4 +1,5 @@
-/* A sorted array of few rows, each with a sorted array of its own. */
+/* The invitations are few, so they are kept in a sorted array, each with a sorted array of node
+ * ids. */
 #include "fsm/invites.h"
 
 #include <stdlib.h>
@@ -42,7 +43,8 @@ void invites_deinit(struct invites *invites)
     free(invites->items);
 }
 
-/* Where the one is whose hash begins with these bytes, or would be. */
+/* Returns the index of the invitation whose hash starts with `start`, or else the index at which it
+ * would be inserted. */
 static unsigned place_from(const struct invites *invites, struct slice start, bool *out_found)
 {
     unsigned place = 0;
@@ -111,7 +113,8 @@ enum status invites_add(struct invites *invites, const uint8_t hash[INVITE_HASH_
     return STATUS_OK;
 }
 
-/* Where that node is among those that were admitted, or would be. */
+/* Returns the index of the node among the admitted ones, or else the index at which it would be
+ * inserted. */
 static uint32_t place_of_node(const struct invite *invite, uint64_t node_id, bool *out_found)
 {
     uint32_t at = 0;

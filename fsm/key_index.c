@@ -1,13 +1,13 @@
-/* Bucket numbers are the low bits of the hash, as many as the largest number needs; where that
- * names a bucket which is not there yet, one bit less. Adding bucket n therefore splits the chain
- * of the bucket that differs from n in the highest bit alone, and taking it away joins the two.
+/* A bucket number is the low bits of the hash, as many as the largest bucket number needs. If that
+ * bucket does not exist yet, one bit fewer is used. Adding bucket n therefore splits the chain of
+ * the bucket that differs from n only in the highest bit, and removing it joins the two.
  *
- * Buckets stand in segments of equal size, so that growing never copies more than one of them: the
- * first segment grows by doubling, for namespaces with few leases, all others come whole. Between
- * one and two buckets per element nothing is added or taken away: an element that comes and goes
- * moves nothing.
+ * Buckets are stored in segments of equal size, so that growing never copies more than one segment.
+ * The first segment grows by doubling, for namespaces with few leases; the others are allocated
+ * whole. The table is not resized while it has between one and two buckets per element, so
+ * repeatedly adding and removing one element moves nothing.
  *
- * The directory of segments is copied when it doubles; it has one pointer for 4,096 buckets. */
+ * The array of segments is copied when it doubles; it has one pointer for 4,096 buckets. */
 #include "fsm/key_index.h"
 
 #include <stdlib.h>
@@ -15,11 +15,12 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 
-#define BUCKETS_MIN     8u    /* a cache line; from the first insertion on */
+#define BUCKETS_MIN     8u    /* buckets allocated by the first insertion: one cache line */
 #define SEGMENT_BUCKETS 4096u /* a power of two; 32 KiB */
 #define SEGMENTS_FIRST  4u
-#define FILL_AHEAD      16u /* about as many misses as a core has under way */
-#define CACHE_LINE_LEN  64u
+/* buckets prefetched at once: about as many misses as a core can overlap */
+#define FILL_AHEAD     16u
+#define CACHE_LINE_LEN 64u
 
 static uint64_t hash_of(const struct key_index *index, const struct key_index_node *node);
 static void link_first(struct key_index *index, struct key_index_node *node, uint64_t hash);
@@ -145,7 +146,7 @@ static void link_first(struct key_index *index, struct key_index_node *node, uin
     index->count++;
 }
 
-/* Ones in as many bits as the largest bucket number has. */
+/* Returns a mask of as many low bits as the largest bucket number has. */
 static size_t mask_of(size_t bucket_count)
 {
     size_t largest = bucket_count - 1;
@@ -172,7 +173,8 @@ static void begin(struct key_index *index)
     index->bucket_count = BUCKETS_MIN;
 }
 
-/* One bucket more: it takes what is its own from the bucket that stood in for it. */
+/* Adds a bucket, and moves into it the elements that now hash to it from the bucket that held
+ * them. */
 static void split(struct key_index *index)
 {
     make_room(index);
@@ -191,21 +193,21 @@ static void split(struct key_index *index)
             link = &node->next;
         }
     }
-    /* Chains are split in order, and reading one is a cache miss for each element. */
+    /* Prefetch the chains that are split next, since each element would be a cache miss. */
     const struct key_index_node *next = bucket_at(index, (number + 2) & mask >> 1)->first;
     const struct key_index_node *sooner = bucket_at(index, (number + 1) & mask >> 1)->first;
     prefetch_node(next);
     prefetch_node(sooner != NULL ? sooner->next : NULL);
 }
 
-/* And the key, if it stands behind the node, as a lease's does. NULL is harmless. */
+/* Prefetches a node, and its key if that follows the node, as in struct lease. NULL is harmless. */
 static void prefetch_node(const struct key_index_node *node)
 {
     __builtin_prefetch(node);
     __builtin_prefetch((const void *)((uintptr_t)node + CACHE_LINE_LEN - 1));
 }
 
-/* One bucket less: its chain goes to the bucket that stands in for it. */
+/* Removes the last bucket, and merges its chain into the bucket from which it was split. */
 static void join(struct key_index *index)
 {
     size_t number = index->bucket_count - 1;
@@ -221,7 +223,7 @@ static void join(struct key_index *index)
     give_back(index);
 }
 
-/* Memory for the bucket behind the last one. */
+/* Allocates memory for one more bucket, if necessary. */
 static void make_room(struct key_index *index)
 {
     size_t count = index->bucket_count;
@@ -244,7 +246,7 @@ static void make_room(struct key_index *index)
     index->segments[segment] = xmalloc(SEGMENT_BUCKETS * sizeof **index->segments);
 }
 
-/* The memory that a bucket which was taken away leaves unused. */
+/* Frees the memory that is no longer needed after a bucket was removed. */
 static void give_back(struct key_index *index)
 {
     size_t count = index->bucket_count;

@@ -9,7 +9,8 @@
 
 #define RUN_COUNT_MAX 64u /* the pointers of a run fill eight cache lines */
 
-/* A walk asks for so many elements ahead, and for so much of each: a lease with a key of 40. */
+/* A walk prefetches AHEAD_COUNT elements ahead, and AHEAD_LINES cache lines of each, which covers a
+ * lease with a key of 40 bytes. */
 #define AHEAD_COUNT    8u
 #define AHEAD_LINES    3u
 #define CACHE_LINE_LEN 64u
@@ -73,7 +74,7 @@ void key_order_insert(struct key_order *order, void *element)
     run->count++;
 }
 
-/* Within the run the element is found by its address, which reads none of its neighbours. */
+/* Within its run the element is found by address, which avoids reading the other elements' keys. */
 void key_order_remove(struct key_order *order, const void *element)
 {
     CHECK(order->count > 0);
@@ -157,13 +158,14 @@ bool key_order_consistent(const struct key_order *order)
     return node == NULL && count == order->count;
 }
 
-/* NULL for the head of the list. */
+/* Returns the run that contains `link`, or NULL if `link` is the head of the list. */
 static struct run *run_at(const struct key_order *order, struct list *link)
 {
     return link == &order->runs ? NULL : CONTAINER_OF(link, struct run, link);
 }
 
-/* The run that holds the key, or would: the one before the first with a larger bound. */
+/* Returns the run in which the key belongs: the last one whose bound is not greater than the
+ * key. */
 static struct run *run_of(const struct key_order *order, struct slice key)
 {
     struct tree_node *node = tree_find_after(&order->bounds, key);
@@ -173,7 +175,7 @@ static struct run *run_of(const struct key_order *order, struct slice key)
     return CONTAINER_OF(next->prev, struct run, link);
 }
 
-/* The place of the first key that is at least `key`. */
+/* Returns the index of the run's first element whose key is at least `key`. */
 static size_t run_search(const struct key_order *order, const struct run *run, struct slice key)
 {
     size_t low = 0;
@@ -191,7 +193,7 @@ static size_t run_search(const struct key_order *order, const struct run *run, s
     return low;
 }
 
-/* Empty, and behind the run with this link. */
+/* Creates an empty run, and links it after `before`. */
 static struct run *run_create(struct key_order *order, struct list *before, struct slice bound)
 {
     struct run *run = xmalloc(sizeof *run + bound.len);
@@ -215,7 +217,8 @@ static void run_destroy(struct key_order *order, struct run *run)
     free(run);
 }
 
-/* Ascending keys, as those of a snapshot, leave every run full. */
+/* Appends an element whose key is the largest. Starts a new run instead of splitting, so that
+ * ascending insertions, as from a snapshot, leave every run full. */
 static void run_append(struct key_order *order, struct run *last, void *element)
 {
     if (last == NULL) {
@@ -235,7 +238,8 @@ static void run_move_tail(struct run *from, size_t idx, struct run *to)
     from->count = idx;
 }
 
-/* Makes one run of two neighbours if they are small or one is empty. Either may be NULL. */
+/* Merges two adjacent runs if one is empty or together they fill at most half a run. Returns true
+ * if it did. Either may be NULL. */
 static bool runs_join(struct key_order *order, struct run *left, struct run *right)
 {
     if (left == NULL || right == NULL ||

@@ -1,6 +1,7 @@
-/* One allocation per record, with its bytes behind it; metadata and identity, which change while
- * the lease stays, have one of their own. A record is taken out of the digest's sum before it
- * changes and put back afterwards; what a renewal does not touch is hashed once per grant. */
+/* Each record is one allocation, with its strings at the end. A lease's metadata and identity can
+ * change, so they have a separate allocation. A record's hash is subtracted from the digest before
+ * a change and added again afterwards. The fields that a renewal does not change are hashed only
+ * once per grant. */
 #include "fsm/lease_table.h"
 
 #include <stdlib.h>
@@ -10,12 +11,13 @@
 #include "fsm/owner_index.h"
 
 struct attachment {
-    uint64_t digest_fixed; /* the lease's, which has this pointer in its place */
+    /* moved here from the lease, which stores this struct's address instead */
+    uint64_t digest_fixed;
     bool has_meta;
     bool has_identity;
     uint16_t meta_len;
     uint8_t identity_len;
-    uint8_t bytes[]; /* metadata, identity */
+    uint8_t bytes[]; /* the metadata, followed by the identity */
 };
 
 static struct slice key_of_lease(const void *lease);
@@ -489,8 +491,8 @@ static void namespace_free(struct lease_table *table, struct lease_namespace *ns
     free(ns);
 }
 
-/* All at once, when the table ends: their owners are freed already, and nothing is kept in order.
- */
+/* Frees all leases of a namespace when the table is destroyed. Their owners are already freed, so
+ * this does not maintain the lists and indexes. */
 static void namespace_free_leases(struct lease_table *table, struct lease_namespace *ns)
 {
     struct key_order_walk walk = key_order_all(&ns->leases);
@@ -511,7 +513,7 @@ static size_t namespace_index_len(const struct lease_namespace *ns)
     return ns->leases.memory_len + key_index_memory(&ns->keys);
 }
 
-/* The namespace's first lease may be another one now, or have another expiry. */
+/* Updates the namespace's position in `table->due`, after its earliest expiry may have changed. */
 static void namespace_due_changed(struct lease_table *table, struct lease_namespace *ns)
 {
     uint64_t first_ms = expiry_first_ms(&ns->due);
@@ -526,7 +528,8 @@ static void namespace_due_changed(struct lease_table *table, struct lease_namesp
     }
 }
 
-/* Tells the observers, and takes it out of the digest's sum. */
+/* Call before a lease is changed or removed. Notifies the observers, and subtracts the lease's hash
+ * from the table's digest. */
 static void lease_will_change(struct lease_table *table, const struct lease *lease)
 {
     namespace_announce(lease_namespace(lease), RECORD_KIND_LEASE, lease, false);
@@ -542,7 +545,8 @@ static void lease_free(struct lease_table *table, struct lease *lease)
     free(lease);
 }
 
-/* Everything that a grant writes; the lease is in no sum and no count. */
+/* Stores a grant in the lease, and adds the lease to the table's digest and counts, which must not
+ * include it yet. */
 static void write_grant(struct lease_table *table, struct lease *lease,
                         const struct lease_grant *grant)
 {
@@ -561,7 +565,7 @@ static void write_grant(struct lease_table *table, struct lease *lease,
     namespace_due_changed(table, lease_namespace(lease));
 }
 
-/* New metadata or a new identity, where the grant carries one. */
+/* Replaces the lease's metadata or identity, if the grant carries one. */
 static void attach(struct lease_table *table, struct lease *lease, const struct lease_grant *grant)
 {
     if (grant->meta.base == NULL && grant->identity.base == NULL) {
@@ -597,7 +601,8 @@ static size_t attachment_len(const struct lease *lease)
                : 0;
 }
 
-/* And puts the lease into the digest's sum. The expiry's place is the queue: the caller's work. */
+/* Stores the TTL and the write position, and adds the lease's hash to the table's digest. The
+ * caller must update the expiry queue, which holds the expiry itself. */
 static void write_extension(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                             uint64_t expiry_ms, struct position written)
 {

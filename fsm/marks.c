@@ -1,4 +1,4 @@
-/* A handful at most: lists, searched from the front. */
+/* There are few marks at a time, so they are kept in lists and searched linearly. */
 #include "fsm/marks.h"
 
 #include <stdlib.h>
@@ -50,8 +50,8 @@ void marks_set(struct marks *marks, const struct mark_scope *scope)
     marks->digest += mark_digest(mark);
 }
 
-/* Marks were set in the order of their tokens, so of the two that reach the lease the one with the
- * smaller token ended it. */
+/* Marks are set in token order, so if both a purge and a release_all cover the lease, the one with
+ * the smaller token ended it. */
 struct mark *mark_of(const struct lease *lease)
 {
     struct mark *purge = NULL;
@@ -96,7 +96,7 @@ struct lease *namespace_first_marked(const struct lease_namespace *ns)
     return link == NULL ? NULL : first_lease(CONTAINER_OF(link, struct mark, namespace_link));
 }
 
-/* What remains under it follows from the leases. */
+/* `remaining` is not hashed, because it can be derived from the leases. */
 uint64_t mark_digest(const struct mark *mark)
 {
     uint64_t digest = digest_slice(DIGEST_SEED_MARK, namespace_name(mark->ns));
@@ -106,7 +106,8 @@ uint64_t mark_digest(const struct mark *mark)
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }
 
-/* What was granted before a mark stands before what was granted later. */
+/* Returns the first lease in the mark's scope. The lists are in token order, so leases granted
+ * before the mark come first. */
 static struct lease *first_lease(const struct mark *mark)
 {
     bool purge = mark->owner == NULL;
@@ -128,7 +129,7 @@ static struct mark *first_reaching(const struct list *head, bool of_owner, uint6
     return NULL;
 }
 
-/* The last purge of the namespace whose leases are not all removed, or NULL. */
+/* Returns the namespace's latest purge mark, or NULL if it has none. */
 static struct mark *last_of_namespace(const struct lease_namespace *ns)
 {
     for (struct list *link = ns->marks.prev; link != &ns->marks; link = link->prev) {
@@ -140,8 +141,8 @@ static struct mark *last_of_namespace(const struct lease_namespace *ns)
     return NULL;
 }
 
-/* The tokens up to which leases are under a mark follow from the marks that are left: a replica
- * that loads a snapshot must compute the same. */
+/* Frees a mark, and recomputes `purge_upto` or `mark_upto` from the remaining marks, so that a
+ * replica that loads a snapshot gets the same values. */
 static void mark_free(struct marks *marks, struct mark *mark)
 {
     struct lease_namespace *ns = mark->ns;

@@ -1,6 +1,6 @@
-/* Outcomes of an origin stand in a ring sorted by sequence. Sequences arrive nearly in order and
- * are confirmed in order, so that keeping one and dropping one is a step at either end; finding a
- * repeat is a binary search. */
+/* An origin's outcomes are kept in a ring buffer sorted by sequence number. They arrive nearly in
+ * order and are confirmed in order, so adding and dropping happen at the ends. A retry is found by
+ * binary search. */
 #include "fsm/origin_table.h"
 
 #include <stdlib.h>
@@ -10,8 +10,8 @@
 #include "fsm/base/bytes.h"
 #include "fsm/digest.h"
 
-#define OUTCOMES_CAP_FIRST 16u /* a power of two, as every capacity */
-#define GRANT_HEAD_LEN     10u /* token 8, length of the key 2 */
+#define OUTCOMES_CAP_FIRST 16u /* initial size of the ring; every size is a power of two */
+#define GRANT_HEAD_LEN     10u /* bytes before a grant's key: token (8), key length (2) */
 
 static void key_encode(uint64_t number, uint8_t out_key[ORIGIN_KEY_LEN]);
 static void set_at(struct origin *origin, size_t idx, struct origin_outcome *outcome);
@@ -219,7 +219,7 @@ uint64_t origin_outcome_digest(const struct origin *origin, const struct origin_
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }
 
-/* Big-endian, so that the order of keys is the order of numbers. */
+/* Encodes an origin's number as a big-endian tree key, so that keys sort as the numbers do. */
 static void key_encode(uint64_t number, uint8_t out_key[ORIGIN_KEY_LEN])
 {
     for (unsigned i = 0; i < ORIGIN_KEY_LEN; i++) {
@@ -232,7 +232,7 @@ static void set_at(struct origin *origin, size_t idx, struct origin_outcome *out
     origin->outcomes[(origin->first + idx) & (origin->cap - 1)] = outcome;
 }
 
-/* Where the sequence is or would be: the first idx whose sequence is not smaller. */
+/* Returns the index of the first outcome whose sequence number is at least `sequence`. */
 static size_t find_place(const struct origin *origin, uint64_t sequence)
 {
     size_t low = 0;
@@ -251,7 +251,7 @@ static size_t find_place(const struct origin *origin, uint64_t sequence)
     return low;
 }
 
-/* For one more outcome. */
+/* Grows the origin's ring, if necessary, to hold one more outcome. */
 static void make_room(struct origin *origin)
 {
     if (origin->count < origin->cap) {

@@ -1,6 +1,6 @@
-/* Two orders of departures, per owner and over all, both by version: versions grow, so appending is
- * all there is to it. An owner that may have become superfluous is put on a list and freed when the
- * command is over, since results borrow its name until then. */
+/* Each departure is in two lists, its owner's and the global one. Both are sorted by version, and
+ * versions only grow, so appending keeps them sorted. An owner that may have become empty is put on
+ * the `loose` list and freed after the command, because the result may point to its name. */
 #include "fsm/owner_index.h"
 
 #include <stdlib.h>

@@ -11,8 +11,8 @@
  *   UNAVAILABLE                                        limit
  *   LAPSED, RELEASED, UNKNOWN                          nothing more
  *
- * A holder is [owner state token ms_left]. Statuses have numbers of their own here, since those of
- * enum status may move when the table grows. */
+ * A holder is [owner state token ms_left]. Statuses have their own numbers here, since the values
+ * of enum status may change when a status is added. */
 #include "fsm/result.h"
 
 #include <stdlib.h>
@@ -41,7 +41,7 @@ _Static_assert(LEN_HEAD + LEN_ARRAY + 3u * LEN_U64 + DEPARTURES_MAX_MAX * LEN_DE
                    UNCONFIRMED_LEN_MAX,
                "one renew_all fits what an origin may have unconfirmed");
 
-/* Numbers of the statuses on the wire. */
+/* The statuses that a result can have. A status is encoded as its index in this array. */
 static const enum status wire_statuses[] = {
     STATUS_OK,      STATUS_VOID,       STATUS_FORGOTTEN,     STATUS_ORIGIN_UNKNOWN,
     STATUS_INVALID, STATUS_OVERLOADED, STATUS_UNINITIALISED, STATUS_LIMIT,
@@ -203,7 +203,8 @@ static uint32_t outcome_field_count(enum outcome_kind kind)
     return counts[kind];
 }
 
-/* There is one for each key of a command: the room is asked for once. */
+/* Encodes the outcome of one key. It runs for every key, so it reserves buffer space once rather
+ * than for each field. */
 static void encode_outcome(const struct outcome *outcome, struct buf *out)
 {
     uint8_t *start = buf_reserve(out, LEN_OUTCOME);

@@ -1,8 +1,8 @@
-/* Writing a snapshot. The small sections, before and behind the large ones, are encoded at the
- * start; snapshot_rows.h gives the records between them as they were then.
+/* Writes a snapshot. The small sections, which come before and after the large ones, are encoded at
+ * the start. snapshot_rows.h supplies the records of the large sections as they were at that time.
  *
- * Records refer to owners by their number. An owner may be gone by the time that its lease is
- * written, so the number is searched for by name, among the owners that have been written. */
+ * Records refer to owners by number. An owner may be freed before its lease is written, so the
+ * writer finds the number by name, among the owners that it has already written. */
 #include "fsm/snapshot.h"
 
 #include <stdlib.h>
@@ -13,27 +13,31 @@
 #include "fsm/snapshot_format.h"
 #include "fsm/snapshot_rows.h"
 
-/* More than any record needs beside its bytes of text: some ten numbers of nine bytes, headers. */
+/* Upper bound of a record's bytes apart from its strings: about ten numbers of nine bytes, plus
+ * headers. */
 #define RECORD_LEN_MAX 160u
 #define HEAD_LEN_MAX   512u
 
-/* A record that is skipped takes about as long as writing so many bytes. */
+/* A skipped record counts as this many bytes of a step's budget, since it takes about as long. */
 #define ABSENT_LEN 64u
 
-#define OWNER_HINTS 1024u /* with more owners than that a search becomes the rule */
+/* Size of the cache of owner numbers. With more owners, most lookups need a binary search. */
+#define OWNER_HINTS 1024u
 
 struct snapshot_writer {
     struct buf *out;
-    size_t start;  /* of the snapshot in `out` */
-    size_t summed; /* `crc` is that of the body up to here */
+    size_t start;  /* offset of the snapshot in `out` */
+    size_t summed; /* offset in `out` up to which `crc` covers the body */
     uint32_t crc;
     uint32_t format;
     struct snapshot_rows *rows; /* owned */
-    struct buf tail;            /* the sections behind the rows */
-    size_t *first_owners;       /* owned: of each namespace and behind the last, a number */
-    size_t *owner_offsets;      /* owned: where in `out` each name stands */
+    struct buf tail;            /* the encoded sections that follow the rows */
+    /* Owned array: the number of each namespace's first owner, and finally the count of all
+     * owners. */
+    size_t *first_owners;
+    size_t *owner_offsets; /* owned array: offset in `out` of each owner's name */
     size_t owner_count;
-    size_t owner_hints[OWNER_HINTS]; /* by hash: the number that was found last */
+    size_t owner_hints[OWNER_HINTS]; /* cache: the owner number last found for each hash */
 };
 
 static void write_row(struct snapshot_writer *writer, const struct row *row);
@@ -115,8 +119,8 @@ bool snapshot_writer_step(struct snapshot_writer *writer, size_t len)
     return !more;
 }
 
-/* Every byte of text is counted by memory_len, which also counts structures that are larger than
- * what is written of them; departures and marks repeat nothing but numbers. */
+/* The strings take what memory_len counts beyond the fixed structs. Records that refer to an owner
+ * or a namespace store its number, not its name. */
 size_t snapshot_len_estimate(const struct fsm *fsm)
 {
     uint64_t records = fsm->table.namespaces.count + fsm->owners.owner_count +
@@ -197,7 +201,7 @@ static struct slice owner_written(const struct snapshot_writer *writer, size_t n
     return mp_read_bin(&reader);
 }
 
-/* And the padding. The checksum is that of snapshot_crc. */
+/* Appends the padding and fills in the header. The checksum equals that of snapshot_crc. */
 static void write_header(struct snapshot_writer *writer)
 {
     struct buf *out = writer->out;

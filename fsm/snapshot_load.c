@@ -1,8 +1,8 @@
-/* Loading a snapshot: record by record, nothing trusted.
+/* Loads a snapshot record by record, and trusts none of its contents.
  *
- * Each record is checked field by field as it is read; what records say about each other (orders,
- * sums, P1, P5) is checked where a structure would take harm from it, and by the invariants at
- * the end. Lists in the order of tokens are linked when all leases are known. */
+ * Each field is validated as it is read. Relations between records (order, sums, P1, P5) are
+ * checked at once where a violation would corrupt a data structure, and otherwise by the invariants
+ * at the end. The lists in token order are linked after all leases are loaded. */
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
@@ -13,31 +13,32 @@
 #include "fsm/snapshot.h"
 #include "fsm/snapshot_format.h"
 
-/* No log gets that far; a counter that stands there would end in a CHECK. */
+/* Upper bound of a snapshot's log index and token counter. No real cluster reaches it, and a
+ * counter near overflow would later fail a CHECK. */
 #define COUNTER_MAX (1ull << 63)
 
-/* Leases are linked in the order of tokens, which is another than that of their addresses. */
-#define LINK_AHEAD 16u /* about as many misses as a core has under way */
+/* How many leases link_leases prefetches ahead, since token order differs from memory order. */
+#define LINK_AHEAD 16u /* about as many cache misses as a core can overlap */
 
-/* With the token beside it, so that sorting reads no lease. */
+/* A loaded lease with a copy of its token, so that sorting by token does not read the leases. */
 struct loaded_lease {
     uint64_t token;
     struct lease *lease;
 };
 
 struct loader {
-    struct fsm *fsm; /* owned until the end */
+    struct fsm *fsm; /* owned until loading succeeds */
     struct mp_reader reader;
     struct result_decoder *decoder; /* owned */
     uint64_t counts[SNAPSHOT_SECTION_COUNT];
-    struct lease_namespace **namespaces; /* owned array, by number */
-    struct owner **owners;               /* likewise */
-    struct loaded_lease *leases;         /* likewise, then by token */
-    struct origin **origins;             /* likewise, then by silence */
-    const char *why;                     /* the first thing found wrong */
+    struct lease_namespace **namespaces; /* owned array, by record number */
+    struct owner **owners;               /* owned array, by record number */
+    struct loaded_lease *leases;         /* owned array, later sorted by token */
+    struct origin **origins;             /* owned array, later sorted by last activity */
+    const char *why;                     /* the first error found, or NULL */
 };
 
-/* Reads the fields of one record of a section; its number counts from 0. */
+/* Reads the fields of one record. `number` is its index in the section, from 0. */
 typedef void (*load_cb)(struct loader *loader, uint64_t number);
 
 static bool format_known(uint32_t format);
@@ -160,8 +161,8 @@ static bool format_known(uint32_t format)
     return format >= FORMAT_FIRST && format <= FORMAT_VERSION;
 }
 
-/* Header, checksum, padding. A version that is not ours is told even where the rest is
- * unreadable. */
+/* Verifies the header, checksum and padding, and outputs the body. An unknown format version is
+ * reported as STATUS_INCOMPATIBLE even if the rest is damaged. */
 static enum status unwrap(struct slice bytes, struct slice *out_body, uint32_t *out_format,
                           const char **out_why)
 {
@@ -214,8 +215,9 @@ static void load_body(struct loader *loader)
     }
 }
 
-/* Owners and namespaces were superfluous until something was put into them; those that still are
- * make the snapshot one that nobody wrote, which the invariants tell. */
+/* Empties the `loose` lists without freeing anything: each owner and namespace was put there while
+ * it was still empty. One that is still empty makes the snapshot invalid, which the invariants
+ * report. */
 static void keep_loose(struct fsm *fsm)
 {
     while (list_pop(&fsm->table.loose) != NULL) {
@@ -296,7 +298,8 @@ static void load_settings(struct loader *loader)
     }
 }
 
-/* No more records than there are bytes: memory is bounded by the length of the snapshot. */
+/* Reads the record count of each section. Their sum may not exceed the remaining bytes, so the
+ * snapshot's length bounds the memory that is allocated. */
 static void load_counts(struct loader *loader)
 {
     unsigned count = snapshot_section_count(loader->fsm->format);
@@ -381,7 +384,7 @@ static void load_departure(struct loader *loader, uint64_t number)
     owner_restore_departure(&loader->fsm->owners, owner, &departing);
 }
 
-/* P1: the keys of a namespace ascend, so none is there twice. */
+/* Loads one lease. The keys of a namespace must ascend, so that no key has two leases (P1). */
 static void load_lease(struct loader *loader, uint64_t number)
 {
     struct mp_reader *reader = &loader->reader;
@@ -551,7 +554,8 @@ static bool grants_fine(struct slice ns, struct slice grants, uint64_t count)
     return count == 0 && grants.len == 0 && text_fine(namespace_validate(ns, &violation));
 }
 
-/* P5: no token was given to two leases. */
+/* Builds the hash indexes and the lists in token order, and checks that no two leases share a token
+ * (P5). */
 static void link_leases(struct loader *loader)
 {
     size_t count = loader->counts[SNAPSHOT_SECTION_LEASES];
@@ -578,7 +582,7 @@ static void link_leases(struct loader *loader)
     }
 }
 
-/* Leases that belong to a mark which is set after all that are known by now. */
+/* Counts the leases that a new mark with this scope covers and no earlier mark does. */
 static uint64_t count_covered(const struct lease_namespace *ns, const struct owner *owner,
                               uint64_t upto)
 {
@@ -621,8 +625,8 @@ static int compare_silence(const void *a, const void *b)
     return (*x)->seen_place < (*y)->seen_place ? -1 : (*x)->seen_place > (*y)->seen_place ? 1 : 0;
 }
 
-/* The namespace that the next field numbers. When there is none reading fails, and the result only
- * serves to go on. */
+/* Reads a namespace number and returns that namespace. If the number is out of range, fails the
+ * reader and returns NULL. */
 static struct lease_namespace *namespace_at(struct loader *loader)
 {
     uint64_t number = mp_read_u64(&loader->reader);

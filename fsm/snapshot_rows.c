@@ -1,10 +1,9 @@
-/* Owners, leases and tombstones are walked namespace by namespace, each by its key. The walk
- * remembers the last key, and searches for its place again after a change. Departures and marks
- * have one order over all namespaces, by the token that they drew. Marks are few, and all copied at
- * the start.
+/* Owners, leases and tombstones are walked namespace by namespace, in key order. The walk remembers
+ * the last key, and finds its position again after a change. Departures and marks are each ordered
+ * by their token, across all namespaces. Marks are few, and are all copied at the start.
  *
- * The digests of the rows must add up to those of the table at the start (CHECK): a change that the
- * tables did not announce ends the node instead of reaching its disk. */
+ * The digests of the rows must add up to those of the table at the start (CHECK). So a change that
+ * was not announced to the observers crashes the node instead of corrupting the snapshot. */
 #include "fsm/snapshot_rows.h"
 
 #include <stdlib.h>
@@ -15,7 +14,7 @@
 #define TOKEN_KEY_LEN  8u
 #define FIELDS_LEN_MAX ((size_t)ENTRY_LEN_MAX) /* a record comes from one command */
 
-/* What a record was at the start. */
+/* A copy of a record as it was when the snapshot began. */
 struct copy {
     struct tree_node node; /* in range.copies */
     struct row row;
@@ -23,13 +22,13 @@ struct copy {
     uint8_t bytes[]; /* key, owner, fields */
 };
 
-/* Records of one kind that have one order. */
+/* A sorted sequence of records of one kind, such as the leases of one namespace. */
 struct range {
-    struct tree copies; /* of those ahead of the walk, by key */
-    uint64_t left;      /* rows to come, without the absent */
+    struct tree copies; /* copies of changed records that the walk has not reached, by key */
+    uint64_t left;      /* rows still to be returned, not counting absent ones */
 };
 
-/* A namespace that was there at the start. */
+/* The ranges and the observer of one namespace that existed when the snapshot began. */
 struct part {
     struct namespace_observer observer;
     struct snapshot_rows *rows;
@@ -44,20 +43,20 @@ struct snapshot_rows {
     struct range departures;
     struct range marks;
 
-    /* Where the walk is. */
+    /* The current position of the walk. */
     enum record_kind kind;
     size_t part_idx;
     struct buf last_key; /* empty at the start of a range */
-    bool placed;         /* `live` and `walk` are valid */
-    const void *live;    /* the first record of the table behind last_key; NULL: none */
+    bool placed;         /* true while `live` and `walk` are valid */
+    const void *live;    /* the first live record after last_key, or NULL */
     struct key_order_walk walk;
-    const struct departed *departed; /* the first of the table that is to come; NULL: none */
+    const struct departed *departed; /* the next live departure to return, or NULL */
     const struct list *departures_head;
-    uint64_t token; /* the last one drawn before the start */
+    uint64_t token; /* the token counter when the snapshot began */
 
-    struct copy *spent; /* owned: the last row borrows from it */
-    struct buf fields;  /* likewise */
-    uint64_t digest;    /* the sum of the rows to come */
+    struct copy *spent; /* owned: the copy that the last returned row points into */
+    struct buf fields;  /* encoding buffer, which the last returned row may point into */
+    uint64_t digest;    /* sum of the digests of the rows still to be returned */
 };
 
 static void on_record_change(struct namespace_observer *observer, enum record_kind kind,
@@ -222,7 +221,7 @@ static void copy_keep(struct range *range, struct slice key, const struct row *r
     copy->digest = digest;
 }
 
-/* An absent slice stays absent. */
+/* Copies the bytes to *at, advances *at, and returns the copy. An absent slice stays absent. */
 static struct slice copy_slice(uint8_t **at, struct slice bytes)
 {
     if (bytes.base != NULL) {
@@ -260,7 +259,7 @@ static void range_clear(struct range *range)
     }
 }
 
-/* Moves the walk to the first range that has rows left; NULL: none has. */
+/* Advances the walk to the first range that has rows left, and returns it, or NULL at the end. */
 static struct range *range_ahead(struct snapshot_rows *rows)
 {
     struct range *range;
@@ -316,7 +315,8 @@ static void live_pass(struct snapshot_rows *rows)
     }
 }
 
-/* Never to a departure newer than the start, whose namespace may not be observed. */
+/* Makes `link` the next departure of the walk. Stops at departures newer than the snapshot, whose
+ * namespaces may have no observer. */
 static void departure_go_to(struct snapshot_rows *rows, const struct list *link)
 {
     rows->departed = NULL;
@@ -351,7 +351,8 @@ static const void *record_of_node(enum record_kind kind, const struct tree_node 
     return CONTAINER_OF_CONST(node, struct tombstone, node);
 }
 
-/* What orders it in its range. A token is written to `token_key`, most significant byte first. */
+/* Returns the key by which the record is sorted in its range. For a departure or mark, that is its
+ * token, written big-endian into `token_key`. */
 static struct slice record_key(enum record_kind kind, const void *record, uint8_t *token_key)
 {
     uint64_t token = 0;

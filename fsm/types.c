@@ -1,4 +1,4 @@
-/* The words for what types.h names; the protocol speaks them, logs and people read them. */
+/* The names of the enum values and settings in types.h, as used in the protocol and in logs. */
 #include "fsm/types.h"
 
 #include "fsm/base/check.h"

@@ -70,7 +70,7 @@
 #define DEPARTURES_MAX_DEFAULT         1024ull   /* departures remembered for each owner */
 #define ORIGINS_MAX_DEFAULT            4096ull
 #define ORIGIN_RETENTION_MS_DEFAULT    3600000ull /* 1 h */
-/* Most records of each kind that the sweep after one log entry removes. */
+/* Batch size of the sweep that removes due records after each log entry. */
 #define REMOVAL_SLICE_DEFAULT    1000ull
 #define VOTERS_WANTED_DEFAULT    3ull
 #define STANDBYS_WANTED_DEFAULT  2ull

@@ -90,7 +90,8 @@ int buf_write_cb(void *ctx, const char *bytes, size_t len)
     return 0;
 }
 
-/* True when `len` more bytes fit; grows the memory where needed. */
+/* Grows the buffer to fit `len` more bytes. Returns false, and sets `overflown`, if that would
+ * exceed the maximum. */
 static bool make_room(struct buf *buf, size_t len)
 {
     if (buf->overflown || len > buf->len_max - buf->len) {

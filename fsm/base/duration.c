@@ -80,7 +80,8 @@ struct duration_text duration_rough(uint64_t ms)
     return duration_exact(ms - ms % step_ms);
 }
 
-/* Digits, and a point only between digits. */
+/* Returns the length of the decimal number at the start of `text`. A point counts only between
+ * digits. */
 static size_t number_len(const char *text)
 {
     size_t whole = strspn(text, DIGITS);

@@ -9,7 +9,7 @@
 #define FNV_OFFSET 0xcbf29ce484222325ull
 #define FNV_PRIME  0x100000001b3ull
 
-/* Of the reflected polynomial 0x82F63B78. */
+/* Lookup tables for the reflected CRC-32C polynomial 0x82F63B78. */
 static const uint32_t crc32c_table[8][256] = {
     CRC_ROW(0xF26B8303u, 0xE13B70F7u, 0xC79A971Fu, 0x8AD958CFu, 0x105EC76Fu, 0x20BD8EDEu,
             0x417B1DBCu, 0x82F63B78u),
@@ -32,7 +32,7 @@ static const uint32_t crc32c_table[8][256] = {
 static uint64_t avalanche(uint64_t x);
 static inline void sip_round(uint64_t *v);
 
-/* Little-endian, in one instruction where the machine is. */
+/* Loads eight bytes as a little-endian number; one instruction on a little-endian machine. */
 static inline uint64_t load_word(const uint8_t *at)
 {
     uint64_t word;
@@ -102,8 +102,8 @@ uint64_t hash64(uint64_t seed, const void *bytes, size_t len)
     return avalanche(h);
 }
 
-/* One round per word and three at the end: the variant for hash tables, where single hashes are
- * never seen. Byte by byte behind the last whole word. */
+/* SipHash-1-3 has one round per word and three at the end. This variant suffices for hash tables,
+ * whose hashes an attacker never sees. */
 uint64_t hash64_keyed(const struct hash_key *key, const void *bytes, size_t len)
 {
     const uint8_t *at = bytes;

@@ -1,4 +1,4 @@
-/* The forms that are too long to be written or read in line. Numbers stand big-endian. */
+/* The slow paths of mp_codec.h, for multi-byte encodings. MessagePack numbers are big-endian. */
 #include "fsm/base/mp_codec.h"
 
 static uint8_t *put_number(uint8_t *at, uint64_t number, unsigned width);
@@ -31,7 +31,7 @@ uint8_t *mp_put_bin_long(uint8_t *at, size_t len)
     return put_number(at + 1, len, 1u << power);
 }
 
-/* Unsigned forms, and signed ones of a number that is not negative: not canonical, but clear. */
+/* Accepts the unsigned encodings, and also a signed encoding of a number that is not negative. */
 uint64_t mp_read_u64_long(struct mp_reader *reader)
 {
     uint8_t lead = reader->at < reader->end ? *reader->at++ : MP_LEAD_NIL;
@@ -90,7 +90,8 @@ struct slice mp_read_bin_long(struct mp_reader *reader)
     return slice_from(bytes, (size_t)len);
 }
 
-/* All eight bytes are written, those that count first. */
+/* Writes `number` big-endian in `width` bytes, and returns their end. Always overwrites eight
+ * bytes. */
 static uint8_t *put_number(uint8_t *at, uint64_t number, unsigned width)
 {
     uint64_t big = swapped(number << (64 - 8 * width));
@@ -117,7 +118,7 @@ static uint64_t take_number(struct mp_reader *reader, unsigned width)
     return number;
 }
 
-/* To big-endian, or from it. */
+/* Converts between host and big-endian byte order. */
 static uint64_t swapped(uint64_t number)
 {
 #if __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__

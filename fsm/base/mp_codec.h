@@ -2,7 +2,7 @@
  * specification). Used for entries, results, snapshots and replies.
  *
  * An entry of 700 keys has some 4,000 objects, and every node reads it. With msgpack-c's object
- * tree and callbacks, encoding and decoding took two thirds of the cost of applying it. This reader
+ * tree and callbacks, the codec took two thirds of the cost of applying it. This reader
  * allocates nothing and reads nothing twice. It rejects a count that exceeds the remaining bytes,
  * so a short input cannot make a caller allocate much.
  *

@@ -3,7 +3,7 @@
 
 #include "fsm/base/check.h"
 
-/* What follows a lead byte. */
+/* What the first byte of a MessagePack value says about its type and length. */
 struct lead {
     uint8_t len_width; /* bytes of length or count that follow; 0: none */
     bool refused;
@@ -47,8 +47,8 @@ enum mp_scan_verdict mp_scanner_look(struct mp_scanner *scanner, struct slice by
     }
 }
 
-/* One object: its lead byte, what belongs to it, and for a container that it is open now. WHOLE
- * when it was taken; MORE leaves the scanner before it. */
+/* Scans one scalar, or the header of one container, which it then opens. Returns WHOLE if it
+ * consumed that, or MORE, without advancing, if bytes are missing. */
 static enum mp_scan_verdict step(struct mp_scanner *scanner, struct slice bytes)
 {
     size_t at = scanner->at;

@@ -1,4 +1,4 @@
-/* Everything here is read off the one table in the header. */
+/* Looks up the properties of a status in STATUS_TABLE (status.h). */
 #include "fsm/base/status.h"
 
 #include <stdbool.h>

@@ -88,7 +88,7 @@ struct tree_node *tree_find_from(const struct tree *tree, struct slice key)
     struct tree_node *best = NULL;
     struct tree_node *node = tree->root;
     while (node != NULL) {
-        __builtin_prefetch(node->left); /* the branch below is a guess half of the time */
+        __builtin_prefetch(node->left); /* the branch below is mispredicted half of the time */
         __builtin_prefetch(node->right);
         if (compare(prefix, key, node) <= 0) {
             best = node;
@@ -180,8 +180,8 @@ uint64_t tree_prefix(struct slice key)
     return prefix;
 }
 
-/* Order of a key against a node's. Where two prefixes differ they decide: a shorter key has zeros
- * in the place of the other's bytes, and comes first as it should. */
+/* Compares a key with a node's key, like memcmp. Different prefixes decide the order on their own:
+ * a short key is padded with zeros, so it correctly sorts first. */
 static int compare(uint64_t prefix, struct slice key, const struct tree_node *node)
 {
     if (prefix != node->prefix) {
@@ -202,7 +202,8 @@ static void update_height(struct tree_node *node)
     node->height = (left > right ? left : right) + 1;
 }
 
-/* Put `new` (or nothing) where `old` hangs; the links below `old` stay as they are. */
+/* Replaces `old` by `new`, which may be NULL, in the parent of `old`. The children of `old` are not
+ * changed. */
 static void replace_child(struct tree *tree, struct tree_node *old, struct tree_node *new)
 {
     struct tree_node *parent = old->parent;
@@ -218,7 +219,7 @@ static void replace_child(struct tree *tree, struct tree_node *old, struct tree_
     }
 }
 
-/* The right child goes up; returns it. */
+/* Rotates the subtree so that the node's right child becomes its root, and returns that child. */
 static struct tree_node *rotate_left(struct tree *tree, struct tree_node *node)
 {
     struct tree_node *up = node->right;

@@ -16,7 +16,7 @@
 #define KIB       1024ull
 #define MIB       (1024ull * 1024ull)
 
-/* Milliseconds to nanoseconds. The argument must be below 2^64 / 10^6 (584,942 years). */
+/* Milliseconds to nanoseconds. The argument must be below 2^64 / 10^6 (about 584 years). */
 static inline uint64_t ms_to_ns(uint64_t ms)
 {
     CHECK(ms <= UINT64_MAX / NS_PER_MS);

@@ -49,8 +49,9 @@ unsigned utf8_decode(struct slice text, size_t at, uint32_t *out_code)
     return len;
 }
 
-/* True when the text is surely printable ASCII, as most keys and owners are: eight bytes at a time,
- * those that are left over together with some before them. */
+/* The fast path: returns true if the string has at least eight bytes and all are printable ASCII,
+ * as in most keys and owners. Checks eight bytes at a time; the last word overlaps the one
+ * before. */
 static bool is_plain(struct slice text)
 {
     if (text.len < sizeof(uint64_t)) {
@@ -63,10 +64,10 @@ static bool is_plain(struct slice text)
     return (odd & HIGH_BITS) == 0;
 }
 
-/* Where a byte of the word is not printable ASCII its high bit is set (the others mean nothing):
- * that of `word` for what is not ASCII, that of `word + 1` for 0x7f too, and that of `word - 0x20`,
- * with the high bit lent so that no borrow leaves the byte, is clear for control characters. A
- * carry out of 0xff only reaches a word that is not plain anyway. */
+/* Tests eight bytes at once. The result has a byte's high bit set if that byte is not printable
+ * ASCII; the other bits are meaningless. `word` catches bytes above 0x7f, and `word + 1` catches
+ * 0x7f. The last term catches bytes below 0x20, with the high bits set first so that no borrow
+ * crosses bytes. A carry out of 0xff only affects a word that fails anyway. */
 static uint64_t odd_bytes(const uint8_t *at)
 {
     uint64_t word;
