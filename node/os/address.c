@@ -104,7 +104,8 @@ bool address_is_any(const struct address *address)
     return true;
 }
 
-/* Refuses scopes, and "010", which half of the world reads as eight. */
+/* Parses an IP address, and returns true if it is valid. Rejects IPv6 scopes, and leading zeros
+ * such as "010", which many parsers read as octal. */
 static bool parse_ip(int family, struct slice text, uint8_t *out_ip)
 {
     char string[ADDRESS_TEXT_LEN] = "";
@@ -113,7 +114,8 @@ static bool parse_ip(int family, struct slice text, uint8_t *out_ip)
     return strlen(string) == text.len && inet_pton(family, string, out_ip) == 1;
 }
 
-/* The longest run of at least two zero groups, the first of equals, becomes "::". */
+/* Formats an IPv6 address in brackets. The first longest run of two or more zero groups becomes
+ * "::". */
 static void format_v6(const uint8_t *ip, char out_text[ADDRESS_TEXT_LEN])
 {
     unsigned groups[GROUPS];

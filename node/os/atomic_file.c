@@ -1,4 +1,4 @@
-/* Two buffers: one is being written by the pool, one waits. */
+/* A file has two buffers: the thread pool writes one, and the other holds the next contents. */
 #include "node/os/atomic_file.h"
 
 #include <errno.h>
@@ -23,7 +23,7 @@ struct atomic_file {
     struct buf waiting;
     bool busy;
     bool again; /* `waiting` holds something to be written */
-    int error;  /* of the running write; written by the pool, read after it */
+    int error;  /* errno of the running write; set in the pool, read when it is done */
     int last_error;
     void (*on_written)(void *ctx, int error);
     void (*on_closed)(void *ctx);

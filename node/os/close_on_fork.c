@@ -1,8 +1,8 @@
-/* One bit for each number of a descriptor: a child of a process with threads may do little more
- * than read memory and close files, and takes no lock.
+/* The registered descriptors are a bitmap, because the child of a multithreaded process may not
+ * take locks, and can do little more than read memory and close files.
  *
- * What is noted is open and ours at any moment, and a child has all that as it was when it was
- * made. A number above FD_COUNT is not noted. */
+ * A registered descriptor is always open and belongs to the node, so the child's copy of the bitmap
+ * is accurate. Descriptors from FD_COUNT up are not registered. */
 #include "node/os/close_on_fork.h"
 
 #include <pthread.h>
@@ -13,7 +13,7 @@
 
 #include "fsm/base/check.h"
 
-#define FD_COUNT  65536u /* four times as many as an API has connections */
+#define FD_COUNT  65536u /* four times the API's limit of connections */
 #define WORD_BITS 64u
 
 static _Atomic uint64_t noted[FD_COUNT / WORD_BITS];
@@ -55,12 +55,13 @@ void close_on_fork_close_handle(uv_handle_t *handle, uv_close_cb cb)
     uv_os_fd_t fd = -1;
     if (uv_fileno(handle, &fd) == 0) {
         close_on_fork_remove(fd);
-        (void)shutdown(fd, SHUT_RDWR); /* for all copies; refused where nobody is connected */
+        (void)shutdown(fd, SHUT_RDWR); /* affects all copies; fails if not connected */
     }
     uv_close(handle, cb);
 }
 
-/* In the child. The parent's stay as they are: nothing is shut down, and no lock let go of. */
+/* Runs in the child after fork(), and closes its copies of the registered descriptors. The parent
+ * is unaffected: no socket is shut down and no lock is released. */
 static void close_copies(void)
 {
     for (unsigned i = 0; i < FD_COUNT / WORD_BITS; i++) {

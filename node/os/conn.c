@@ -1,6 +1,6 @@
-/* libuv asks for memory and fills it in one breath (uv__read), so one scratch buffer serves all
- * connections of a loop. It does not watch a stream that is not read from, not even for hang-up:
- * the pool looks at those by itself, some of them at a time. */
+/* libuv requests a buffer and fills it at once (uv__read), so one scratch buffer serves all
+ * connections of a pool. libuv does not watch a stream that is not being read, not even for
+ * hang-up, so the pool polls those streams itself, in batches. */
 #include "node/os/conn.h"
 
 #include <poll.h>
@@ -12,19 +12,22 @@
 #include "fsm/base/units.h"
 #include "node/os/close_on_fork.h"
 
-#define CONN_KEEP_CAP 8192u /* a buffer that is empty keeps at most this much memory */
-#define LOOK_COUNT    64u   /* quiet connections looked at in one go */
+#define CONN_KEEP_CAP 8192u /* an empty input buffer keeps at most this many bytes allocated */
+#define LOOK_COUNT    64u   /* connections polled for hang-up in one batch */
 #define LOOK_NS       (40 * NS_PER_MS)
-#define STALLED_NS    (50 * NS_PER_MS) /* a sender that is silent for so long loses the overdraft */
-#define BLOCK_LEN     8160u            /* with its header 8 KiB */
-#define WRITE_BLOCKS  64u              /* in one system call: more than a socket takes */
-#define SPARE_BLOCKS  64u              /* kept, so that the replies of a turn allocate nothing */
+/* An overdrawn connection that receives nothing for this long yields to the next one. */
+#define STALLED_NS (50 * NS_PER_MS)
+/* data bytes of an output block; about 8 KiB with its header */
+#define BLOCK_LEN    8160u
+#define WRITE_BLOCKS 64u /* blocks per system call: more than a socket accepts */
+/* free blocks kept, so that a turn's replies need no allocation */
+#define SPARE_BLOCKS 64u
 
-/* Output that waits. All blocks have one size, so a freed one always serves the next reply; buffers
- * that grow by doubling left as much again in the heap. */
+/* A block of queued output. All blocks have the same size, so a freed one can always be reused.
+ * Buffers that grow by doubling would fragment the heap and take twice the memory. */
 struct block {
     struct block *next;
-    uint32_t from; /* the bytes before it are written */
+    uint32_t from; /* offset of the first byte that is not written yet */
     uint32_t len;
     uint8_t bytes[BLOCK_LEN];
 };
@@ -40,16 +43,16 @@ struct conn {
         uv_pipe_t pipe;
     } uv;
     uv_write_t write;
-    struct list quiet;   /* in the pool's list while nobody reads it */
-    struct buf input;    /* kept */
-    uint64_t input_ns;   /* when the first message of `input` began */
-    struct block *first; /* of the output; NULL: there is none */
+    struct list quiet;   /* in conn_pool.quiet while the connection is not being read */
+    struct buf input;    /* received bytes that the owner has not consumed */
+    uint64_t input_ns;   /* when the first message in `input` began to arrive */
+    struct block *first; /* first block of the output queue; NULL if it is empty */
     struct block *last;
     size_t flying_len; /* bytes of `first` that libuv is writing */
-    uint64_t sent;     /* position of the last byte sent */
-    uint64_t written;  /* position up to which the kernel has it */
-    bool reading;      /* wanted by the owner */
-    bool starved;      /* but there is no room */
+    uint64_t sent;     /* total bytes queued by conn_send */
+    uint64_t written;  /* total bytes that the kernel has accepted */
+    bool reading;      /* true if the owner wants to read */
+    bool starved;      /* true if reading is suspended because the pool is full */
     bool writing;
     bool closing;
     bool ended;
@@ -234,7 +237,7 @@ void conn_close(struct conn *conn)
         return;
     }
     conn->closing = true;
-    struct block *flying = conn->writing ? conn->first : NULL; /* until libuv has let go of it */
+    struct block *flying = conn->writing ? conn->first : NULL; /* libuv is still using this block */
     while (conn->first != NULL) {
         struct block *block = conn->first;
         conn->first = block->next;
@@ -261,7 +264,7 @@ static void on_alloc(uv_handle_t *handle, size_t suggested_len, uv_buf_t *out_bu
     *out_buf = uv_buf_init((char *)conn->pool->scratch, (unsigned)room_of(conn));
 }
 
-/* How much may be read now; 0: nothing (libuv then reports ENOBUFS). */
+/* Returns how many bytes the connection may read now. If 0, libuv reports ENOBUFS. */
 static size_t room_of(const struct conn *conn)
 {
     if (conn->pool->input_len < conn->pool->input_len_max) {
@@ -289,7 +292,8 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
     }
 }
 
-/* Bytes go to the owner straight from the scratch buffer unless something is kept already. */
+/* Passes received bytes to the owner, and buffers what it does not consume. If nothing is buffered
+ * yet, they are passed straight from the scratch buffer. */
 static void offer(struct conn *conn, struct slice bytes)
 {
     if (conn == conn->pool->overdrawn) {
@@ -364,7 +368,8 @@ static void stop_reading(struct conn *conn)
     }
 }
 
-/* The first ones of the list, which then go to its end. */
+/* Polls the first LOOK_COUNT connections of the `quiet` list for hang-up, and moves them to its
+ * end. */
 static void look_for_hangup(struct conn_pool *pool)
 {
     struct pollfd polled[LOOK_COUNT];
@@ -406,8 +411,8 @@ static void on_write(uv_write_t *write, int st)
     write_output(conn, reported);
 }
 
-/* Writes until the kernel takes no more, then leaves the rest of one block to libuv, which waits
- * for room. The owner knows of the stream up to `reported`. */
+/* Writes until the kernel accepts no more, then hands the rest of one block to libuv, which waits
+ * for room. Calls on_written if the stream has advanced beyond position `reported`. */
 static void write_output(struct conn *conn, uint64_t reported)
 {
     int error = 0;
@@ -430,7 +435,8 @@ static void write_output(struct conn *conn, uint64_t reported)
     }
 }
 
-/* One system call. UV_EAGAIN unless the kernel took all that it was offered. */
+/* Writes queued blocks with one system call. Returns 0 if the kernel accepted all that was offered,
+ * UV_EAGAIN if it accepted less, or another libuv error. */
 static int try_write(struct conn *conn)
 {
     uv_buf_t parts[WRITE_BLOCKS];

@@ -1,4 +1,4 @@
-/* Links get a third of what the reserve leaves, since callers are many more. */
+/* Peer links get a third of the unreserved descriptors, since clients are far more numerous. */
 #include "node/os/descriptors.h"
 
 #include <fcntl.h>
@@ -13,7 +13,8 @@
 
 #define PORT_CONNECTIONS_MIN 2u
 
-/* More than a node has use for, and as many as close_on_fork.c keeps track of. */
+/* The most descriptors that a node uses: more than it needs, and as many as close_on_fork.c
+ * tracks. */
 #define LIMIT_MAX 65536u
 
 static uint64_t count_open(uint64_t limit);
@@ -62,8 +63,8 @@ void descriptors_raise_limit(void)
     }
 }
 
-/* Needs neither /proc nor a descriptor. The kernel gives out the lowest free number, so the search
- * ends after a long stretch of free ones. */
+/* Counts the open descriptors, without needing /proc or a free descriptor. The kernel assigns the
+ * lowest free number, so the search stops after a long stretch of unused ones. */
 static uint64_t count_open(uint64_t limit)
 {
     const uint64_t stretch = 1024;

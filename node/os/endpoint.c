@@ -1,6 +1,6 @@
-/* Names are those of RFC 1123, with the underscore that container engines allow. One whose last
- * part is a number is refused: the C library would take 127.1 or 0x7f000001 for an address, and a
- * typing error in an address for a name helps nobody. */
+/* Host names follow RFC 1123, plus the underscore that container engines allow. A name whose last
+ * label is a number is rejected: the C library would read 127.1 or 0x7f000001 as an address, and a
+ * mistyped address should not be treated as a name. */
 #include "node/os/endpoint.h"
 
 #include <string.h>
@@ -55,24 +55,26 @@ bool endpoint_choose(const struct address *found, unsigned count, const struct a
     return chosen != NULL;
 }
 
-/* A machine's own name often stands for 127.0.1.1, where only the machine itself finds it. */
+/* Returns true if peers could reach a node that listens on `listen` at `address`. A machine's own
+ * name often resolves to 127.0.1.1, which other machines cannot use. */
 static bool is_reachable(const struct address *address, const struct address *listen)
 {
-    bool both = listen->v6 && address_is_any(listen); /* such a socket hears IPv4 as well */
+    bool both = listen->v6 && address_is_any(listen); /* such a socket accepts IPv4 too */
     return !address_is_any(address) && (both || address->v6 == listen->v6) &&
            (!address_is_loopback(address) || address_is_loopback(listen)) &&
            (!is_link_local(address) || is_link_local(listen));
 }
 
-/* fe80::/10 and 169.254.0.0/16: good on one wire, and the former only with the name of an interface
- * of whoever dials. */
+/* Returns true for fe80::/10 and 169.254.0.0/16. These work only on one network segment, and the
+ * former only if the connecting host names its interface. */
 static bool is_link_local(const struct address *address)
 {
     const uint8_t *ip = address->ip;
     return address->v6 ? ip[0] == 0xfe && (ip[1] & 0xc0) == 0x80 : ip[0] == 169 && ip[1] == 254;
 }
 
-/* Labels with dots between them; one more dot at the end says that the name is complete. */
+/* Returns true if `text` is valid labels separated by dots, with an optional trailing dot, and the
+ * last label is not a number. */
 static bool is_name(struct slice text)
 {
     if (text.len == 0 || text.len > ENDPOINT_NAME_LEN_MAX) {
@@ -109,7 +111,8 @@ static bool is_label(struct slice label)
     return true;
 }
 
-/* As the C library reads one: decimal, octal, or hexadecimal behind 0x. */
+/* Returns true if the C library would read the label as a number: decimal, octal, or hexadecimal
+ * after 0x. */
 static bool is_number(struct slice label)
 {
     bool hexadecimal = label.len > 1 && label.base[0] == '0' && (label.base[1] | 0x20) == 'x';

@@ -1,5 +1,5 @@
-/* Libraries are taken apart after those that need them: a destructor of ours runs before libuv's.
- * It isn't told the status, which on_exit() notes. */
+/* A library's destructors run after those of its users, so the destructor here runs before libuv's.
+ * Destructors do not receive the exit status, so an on_exit() handler records it. */
 #include "node/os/exit_hook.h"
 
 #include <openssl/crypto.h>
@@ -12,7 +12,7 @@
 #include "fsm/base/check.h"
 
 static atomic_uint nodes;
-static pid_t host; /* 0: there never was a node */
+static pid_t host; /* the process that started the first node; 0 if none was started */
 static int exit_status;
 
 static void note_status(int status, void *arg)
@@ -21,7 +21,8 @@ static void note_status(int status, void *arg)
     exit_status = status;
 }
 
-/* OpenSSL would be taken apart before any library. */
+/* Runs once. Also disables OpenSSL's atexit cleanup, which would run before any library's
+ * destructor. */
 static void prepare(void)
 {
     host = getpid();
@@ -41,7 +42,8 @@ void exit_hook_end(void)
     atomic_fetch_sub(&nodes, 1);
 }
 
-/* As exit() does it next. fflush() would wait for a thread that reads. */
+/* Ends the process at once if a node is still running, or if this is a forked child. Flushes stdio
+ * with fcloseall(), as exit() would next; fflush() would wait for a thread that is reading. */
 __attribute__((destructor)) static void end_process(void)
 {
     if (atomic_load(&nodes) > 0 || (host != 0 && host != getpid())) {

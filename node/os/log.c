@@ -1,6 +1,6 @@
-/* Formatting is pure and done into one buffer per line; the rate limit keeps one small slot for
- * each event. Slots are few and found by the event's hash: two events that share one share its
- * limit, which errs on the quiet side, and what is held back is still counted. */
+/* Each line is formatted into one buffer. The rate limit keeps its counters in a small table
+ * indexed by the hash of the event. Two events that share a slot share its limit, so fewer lines
+ * may be written, but suppressed ones are still counted. */
 #include "node/os/log.h"
 
 #include <errno.h>
@@ -24,10 +24,10 @@
 #define LOG_JSON_END ",\"truncated\":true}\n"
 
 struct slot {
-    const char *event;   /* that used the slot last; static */
+    const char *event;   /* static name of the event that used this slot last */
     uint64_t period_ns;  /* when the present period began */
-    uint64_t lines;      /* written in it */
-    uint64_t suppressed; /* since the last line */
+    uint64_t lines;      /* lines written in that period */
+    uint64_t suppressed; /* lines suppressed since the last one written */
 };
 
 struct log {
@@ -81,7 +81,7 @@ void log_format(const struct log_line *line, struct buf *out)
         append_text(&text, head);
     }
     for (unsigned i = 0; i < line->field_count && !buf_overflown(&text); i++) {
-        /* A field that does not fit is left out as a whole: half an escape means something else. */
+        /* Omit the whole field if it does not fit: a partial escape would be misread. */
         size_t len = text.len;
         format_field(&line->fields[i], &text);
         if (buf_overflown(&text)) {
@@ -197,7 +197,8 @@ static void emit(struct log *log, struct log_line *line)
     }
 }
 
-/* A pipe that says it is writable takes PIPE_BUF bytes without blocking; a line is shorter. */
+/* Writes a line to stderr, or drops it if that would block. A writable pipe accepts PIPE_BUF bytes
+ * without blocking, and a line is shorter. */
 static void write_to_stderr(struct log *log, struct slice line)
 {
     struct pollfd writable = {.fd = STDERR_FILENO, .events = POLLOUT};
@@ -280,7 +281,8 @@ static void format_value(const struct log_field *field, struct buf *out)
     append_text(out, number);
 }
 
-/* Bare where nothing in it could be misread, else in quotes with escapes. */
+/* Appends a string value: as it is if no character could be misread, otherwise quoted and
+ * escaped. */
 static void format_text(struct slice text, struct buf *out)
 {
     if (is_bare(text)) {

@@ -1,17 +1,17 @@
 /* One turn, as libuv runs it, and what happens where:
  *
- *   uv timers    libraft's tick; our alarm, which does nothing but end the block
+ *   uv timers    libraft's tick; our alarm, which only wakes the loop
  *   prepare      turn ends, for what those timers started; the alarm is set
  *   poll         blocks; then input
  *   check        our timers that are due, then turn ends
  *
  * libuv runs prepare and check handles in the reverse order of their start, and ours are started
- * before anybody else can have one: so they run last, after libraft has completed its requests in
+ * before any other module has one. So they run last, after libraft has completed its requests in
  * handles of its own (tests/node/os/test_loop.c pins that).
  *
- * All our timers hang on one uv timer, the alarm. It counts a clock that stands still during
- * suspend, therefore it is never set further than LOOP_TICK_NS away, or LOOP_REST_NS; that also
- * bounds how much of a stall can hide behind a block that was allowed to last. */
+ * All our timers share one uv timer, the alarm. Its clock stops during suspend, so it is never set
+ * more than LOOP_TICK_NS (or LOOP_REST_NS) ahead. That also bounds how much of a stall can be
+ * mistaken for a normal sleep. */
 #include "node/os/loop.h"
 
 #include <pthread.h>
@@ -25,11 +25,14 @@
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 
-#define LOOP_TICK_NS (75 * NS_PER_MS)  /* longer than any node of a cluster is left alone */
-#define LOOP_REST_NS (300 * NS_PER_MS) /* and than one of a quiet cluster */
-#define LOOP_LATE_NS                                                                               \
-    (10 * NS_PER_MS) /* a wake-up later than this after its time-out is a stall                    \
-                      */
+/* The longest sleep of the loop. A node of an active cluster is woken more often than this
+ * anyway. */
+#define LOOP_TICK_NS (75 * NS_PER_MS)
+/* The longest sleep after loop_rest(true). A node of an idle cluster is woken more often than this
+ * anyway. */
+#define LOOP_REST_NS (300 * NS_PER_MS)
+/* A sleep that overruns its timeout by more than this counts as a stall. */
+#define LOOP_LATE_NS       (10 * NS_PER_MS)
 #define LOOP_TURN_ENDS_MAX 16u
 #define LOOP_OWN_HANDLES   5u
 
@@ -38,16 +41,17 @@ struct turn_end {
     void *ctx;
 };
 
-/* Behind a pointer, so that asking for the time leaves the loop itself constant. */
+/* The loop's cached time and stall measurement. It is a separate allocation, so that loop_now_ns
+ * can update it through a const loop. */
 struct loop_clock {
     bool valid;
-    bool blocked; /* between prepare and the first look at the clock after it */
+    bool blocked; /* true from the prepare phase until the clock is next read */
     uint64_t now_ns;
     uint64_t wake_ns;
-    uint64_t block_ns;   /* when the last block began */
-    uint64_t timeout_ns; /* how long it was allowed to last */
-    uint64_t busy_ns;    /* how long the turn before it took */
-    uint64_t stall_ns;   /* the longest since it was last asked for */
+    uint64_t block_ns;   /* when the loop last went to sleep in poll */
+    uint64_t timeout_ns; /* the timeout of that sleep */
+    uint64_t busy_ns;    /* duration of the turn before that sleep */
+    uint64_t stall_ns;   /* the longest stall since the last loop_stall_ns */
 };
 
 struct loop {
@@ -61,8 +65,8 @@ struct loop {
     bool rests;
     struct loop_clock *clock;
     struct heap timers;
-    uint64_t round;    /* of due timers */
-    uint64_t round_ns; /* when it began */
+    uint64_t round;    /* counts the calls of run_due_timers */
+    uint64_t round_ns; /* when the current round of timers began */
     uint64_t timer_sequence;
     struct turn_end turn_ends[LOOP_TURN_ENDS_MAX];
     unsigned turn_end_count;
@@ -74,8 +78,8 @@ struct loop_timer {
     struct heap_node node;
     struct loop *loop;
     uint64_t at_ns;
-    uint64_t sequence; /* of setting: equal times keep the order in which they were set */
-    uint64_t round;    /* in which it ran last: once a turn at most */
+    uint64_t sequence; /* breaks ties: equal times fire in the order in which they were set */
+    uint64_t round;    /* the round in which it last fired; it fires at most once a round */
     void (*cb)(void *ctx, uint64_t now_ns);
     void *ctx;
 };
@@ -141,7 +145,7 @@ uint64_t loop_now_ns(const struct loop *loop)
 uint64_t loop_refresh_ns(struct loop *loop)
 {
     struct loop_clock *clock = loop->clock;
-    look_at_clock(clock); /* first how long it was away */
+    look_at_clock(clock); /* first account for the last sleep */
     clock->now_ns = loop_clock_ns();
     clock->stall_ns = max_u64(clock->stall_ns, clock->now_ns - clock->wake_ns);
     return clock->now_ns;
@@ -283,7 +287,7 @@ static void on_check(uv_check_t *handle)
     loop->clock->valid = false;
 }
 
-/* Sets nothing: whatever is due runs in the check phase, after input. */
+/* The alarm only wakes the loop. Due timers run in the check phase, after input. */
 static void on_alarm(uv_timer_t *handle)
 {
     (void)handle;
@@ -295,8 +299,8 @@ static void on_uv_signal(uv_signal_t *handle, int signal_number)
     loop->on_signal(loop->signal_ctx, signal_number);
 }
 
-/* Read the clock unless this wake-up has read it already; the first look after a block tells how
- * long the loop was away. */
+/* Reads the clock, unless the cached time is valid. The first read after a sleep also measures
+ * whether the loop stalled. */
 static void look_at_clock(struct loop_clock *clock)
 {
     if (clock->valid) {
@@ -395,7 +399,7 @@ static unsigned own_handles(struct loop *loop, uv_handle_t *out_handles[LOOP_OWN
     return count;
 }
 
-/* libuv writes to sockets without MSG_NOSIGNAL. */
+/* Blocks SIGPIPE on this thread, because libuv writes to sockets without MSG_NOSIGNAL. */
 static void block_sigpipe(void)
 {
     sigset_t set;

@@ -1,7 +1,8 @@
-/* Lets libraft's archive be part of a shared library.
+/* Lets libraft's static archive be linked into a shared library.
  *
- * It was compiled for programs, which reach variables of the C library directly. A shared library
- * can't: the linker leads those two to copies of ours (--wrap), made when the library is loaded. */
+ * The archive was compiled for executables, and accesses two variables of the C library (stderr and
+ * __progname) directly, which a shared library cannot. The linker redirects those references
+ * (--wrap) to the copies here, which are set when the library is loaded. */
 #include <stdio.h>
 
 extern FILE *real_stderr __asm__("__real_stderr");

@@ -34,7 +34,7 @@ void process_correct_umask(void)
 
 void process_reset_signals(void)
 {
-    /* Without SIGXFSZ a write beyond the file size limit fails like any other, and is logged. */
+    /* With SIGXFSZ ignored, a write beyond the file size limit fails normally and is logged. */
     static const int ignored[] = {SIGHUP,  SIGUSR1, SIGUSR2, SIGPIPE, SIGALRM, SIGVTALRM,
                                   SIGPROF, SIGIO,   SIGPWR,  SIGXFSZ, SIGTTOU};
     for (size_t i = 0; i < sizeof ignored / sizeof ignored[0]; i++) {
@@ -80,7 +80,7 @@ int process_notify_started(void)
     return error;
 }
 
-/* Unless a preloaded profiler has a handler for it. */
+/* Ignores the signal, unless it already has a handler, such as that of a preloaded profiler. */
 static void ignore_signal(int number)
 {
     struct sigaction action;
@@ -89,8 +89,9 @@ static void ignore_signal(int number)
     }
 }
 
-/* PID 1 would lose a signal that it has no handler for. The node has served nobody yet, and its
- * files survive a crash at any point. */
+/* Handles SIGTERM and SIGINT during startup, since PID 1 ignores signals that have no handler.
+ * Exiting at once is safe: the node has served no client yet, and its files survive a crash at any
+ * point. */
 static void on_early_stop(int number)
 {
     (void)number;

@@ -1,6 +1,6 @@
-/* What thread and loop share of a look-up is its own piece of memory. It belongs to the resolver,
- * which joins the thread and frees it; or, once the resolver has let go of it, to the thread.
- * Addresses come back with the port that was asked for. */
+/* The loop and a lookup's thread share one struct look_up. Normally the resolver owns it, joins the
+ * thread and frees it. If the resolver is closed first, the thread frees it. The resulting
+ * addresses carry the endpoint's port. */
 #include "node/os/resolver.h"
 
 #include <netdb.h>
@@ -17,16 +17,16 @@ struct look_up {
     struct endpoint endpoint;
     pthread_t thread;
     bool has_thread;
-    pthread_mutex_t mutex;     /* for all below */
-    struct resolver *resolver; /* NULL: nobody waits any more */
+    pthread_mutex_t mutex;     /* protects the fields below */
+    struct resolver *resolver; /* NULL once the resolver has been closed */
     bool done;
-    int code;                   /* of getaddrinfo() */
-    struct addrinfo *addresses; /* NULL: there are none */
+    int code;                   /* return value of getaddrinfo() */
+    struct addrinfo *addresses; /* result of getaddrinfo(); NULL on failure */
 };
 
 struct resolver {
     uv_async_t bell;
-    struct look_up *look_up; /* NULL: it is not busy */
+    struct look_up *look_up; /* the running lookup, or NULL */
     resolver_cb on_found;
     void *ctx;
 };
@@ -49,7 +49,7 @@ struct resolver *resolver_create(struct loop *loop, resolver_cb on_found, void *
     return resolver;
 }
 
-/* The thread blocks the signals that the loop's does. */
+/* The new thread inherits the signal mask of the loop thread. */
 void resolver_look_up(struct resolver *resolver, const struct endpoint *endpoint)
 {
     CHECK(resolver->look_up == NULL && endpoint->name[0] != '\0');
@@ -103,7 +103,7 @@ static void *run(void *ctx)
     look_up->done = true;
     bool awaited = look_up->resolver != NULL;
     if (awaited) {
-        (void)uv_async_send(&look_up->resolver->bell); /* which is not closed meanwhile */
+        (void)uv_async_send(&look_up->resolver->bell); /* the mutex keeps the handle open */
     }
     (void)pthread_mutex_unlock(&look_up->mutex);
     if (!awaited) {
@@ -118,7 +118,7 @@ static void on_bell(uv_async_t *bell)
 {
     struct resolver *resolver = bell->data;
     struct look_up *look_up = resolver->look_up;
-    CHECK(look_up != NULL); /* it rings once for each */
+    CHECK(look_up != NULL); /* each lookup signals exactly once */
     struct address found[RESOLVER_FOUND_MAX];
     (void)pthread_mutex_lock(&look_up->mutex);
     CHECK(look_up->done);
@@ -152,7 +152,7 @@ static unsigned take_addresses(const struct addrinfo *results, uint16_t port,
     return count;
 }
 
-/* Its thread has said all and is about to end. */
+/* Joins the thread of a completed lookup, which is about to exit, and frees the lookup. */
 static void finish(struct look_up *look_up)
 {
     if (look_up->has_thread) {

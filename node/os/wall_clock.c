@@ -1,5 +1,5 @@
-/* A clock that was never set shows 1970 or the day of its firmware: the date of the build is what
- * is known to have passed. */
+/* A clock that was never set shows 1970 or the date of its firmware. A time before the build date
+ * is therefore treated as unknown. */
 #include "node/os/wall_clock.h"
 
 #include <time.h>
