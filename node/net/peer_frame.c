@@ -1,4 +1,4 @@
-/* Layouts, integers little-endian:
+/* The layouts, with each field's length in bytes. Integers are little-endian.
  *
  *   FORWARD           number 8, ticket 8, attempt 4, term 8, left_ms 4, command
  *   FORWARD_REPLY     ticket 8, attempt 4, status 2, result (of status 0 only)
@@ -17,13 +17,13 @@
  *   JOIN              version 2, secret 16, request
  *   JOIN_REPLY        status 2, leader 8, address, then, of status 0: cluster's id 16, generation
  *                     8, its random part 8, certificate, trust; else a sentence
- *   TRUST_ASK         version 8, signs 1, wishes 1 (other key 1, other authority 2), request
+ *   TRUST_ASK         version 8, signs 1, flags 1 (other key 1, other CA 2), request
  *   TRUST             certificate, trust
- *   ORDER             ticket 8, kind 1, flags 1 (force 1, dry run 2, begun 4), id 8, term 8
- *   ORDER_REPLY       ticket 8, status 2, state 1 (0 unless status is 0), text
+ *   RECONFIG          ticket 8, kind 1, flags 1 (force 1, dry run 2, begun 4), id 8, term 8
+ *   RECONFIG_REPLY    ticket 8, status 2, state 1 (0 unless status is 0), text
  *   ROLE              term 8, member 1
  *
- * An address is one byte of length and so many bytes, a certificate two bytes and so many.
+ * An address is prefixed with a one-byte length, and a certificate with a two-byte length.
  *
  * Statuses have numbers of their own on the wire, since those of enum status move when its table
  * grows. A number that this version does not know becomes STATUS_UNKNOWN: whatever a newer node
@@ -46,7 +46,8 @@ struct wire_status {
 
 #define WIRE_UNKNOWN 15u
 
-/* Numbers are never reused. What is not listed travels as UNKNOWN. */
+/* The number that stands for each status on the wire. Numbers are never reused. A status that is
+ * not listed is sent as STATUS_UNKNOWN. */
 static const struct wire_status wire_statuses[] = {
     {0, STATUS_OK},
     {1, STATUS_NO_LEADER},
@@ -562,7 +563,7 @@ void frame_reconfig_encode(const struct frame_reconfig *frame, struct buf *out)
     buf_append_u64(out, request->term);
 }
 
-/* A flag that this version does not know may change what is meant. */
+/* Rejects unknown flags, because they may change the meaning of the request. */
 enum status frame_reconfig_decode(struct slice payload, struct frame_reconfig *out_frame)
 {
     struct byte_cursor cursor = {.rest = payload};
@@ -645,7 +646,7 @@ static void append_status(struct buf *out, enum status status)
     buf_append_u16(out, number);
 }
 
-/* One byte of length, then the bytes. */
+/* Appends an address, prefixed with its length in one byte. */
 static void append_address(struct buf *out, struct slice address)
 {
     CHECK(address.len <= PEER_FRAME_ADDRESS_LEN_MAX);
@@ -696,7 +697,8 @@ static struct slice read_rest(struct byte_cursor *cursor, size_t len_max)
     return cursor_bytes(cursor, cursor->rest.len);
 }
 
-/* Printable ASCII without blanks, so that it can go into a line of a file or a log as it is. */
+/* Reads a length-prefixed address. It must be printable ASCII without spaces, so that it can be
+ * written to a file or a log unescaped. */
 static struct slice read_address(struct byte_cursor *cursor)
 {
     size_t len = (size_t)cursor_number(cursor, 1);
@@ -706,7 +708,7 @@ static struct slice read_address(struct byte_cursor *cursor)
     return check_printable(cursor, cursor_bytes(cursor, len), '!');
 }
 
-/* ASCII from `first` on, without controls. */
+/* Returns `text`, and fails the cursor unless every byte is between `first` and '~'. */
 static struct slice check_printable(struct byte_cursor *cursor, struct slice text, uint8_t first)
 {
     for (size_t i = 0; i < text.len; i++) {

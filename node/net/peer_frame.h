@@ -1,10 +1,10 @@
-/* Payloads of the frames that nodes send each other beside the replica's own: forwarded commands,
- * read points, whole reads, who leads, who is a member, the wish to be admitted, digests, what
- * gossip knows, keys, and orders about members.
+/* The payloads of the frames that nodes exchange besides Raft's own messages: forwarded commands
+ * and reads, read points, leadership, health, membership, admission, digests, gossip tables, keys
+ * and reconfiguration.
  *
- * Fixed little-endian fields, then at most one run of bytes; the layouts are in the .c file.
- * Pure. Decoding trusts nothing: a payload that is too short, too long or has a field out of its
- * range is STATUS_MALFORMED, and whoever sent it is not worth an answer. Decoded slices borrow from
+ * A payload has fixed little-endian fields, then at most one run of bytes; the layouts are in the
+ * .c file. This module does no I/O. Decoding trusts nothing: a payload that is too short, too long
+ * or has a field out of range is STATUS_MALFORMED, and gets no reply. Decoded slices borrow from
  * the payload. Encoding appends to `out`, which the caller has cleared. */
 #ifndef NODE_NET_PEER_FRAME_H_
 #define NODE_NET_PEER_FRAME_H_
@@ -14,23 +14,26 @@
 #include "fsm/base/status.h"
 #include "fsm/types.h"
 
-/* A forwarded command is one part of a request and fits an entry. */
+/* The maximum size in bytes of a forwarded command: one part of a request, which fits a log
+ * entry. */
 #define PEER_FRAME_COMMAND_LEN_MAX ENTRY_LEN_MAX
 #define PEER_FRAME_MESSAGE_LEN_MAX MESSAGE_LEN_MAX /* a query's request, a reply, a result */
 #define PEER_FRAME_ADDRESS_LEN_MAX 127u            /* host:port */
 #define PEER_FRAME_PEERS_MAX       1024u
 #define PEER_FRAME_TABLE_LEN_MAX   (256u * 1024u)
 
-/* What stands for "no deadline" where milliseconds left are sent (settle has none). */
+/* The value of a frame's `left_ms` for a request without a deadline, such as a settle command. */
 #define PEER_FRAME_NO_DEADLINE UINT32_MAX
 
-/* FORWARD: one command for the leader of one term. */
+/* FORWARD: a node passes one command to the leader of a given term. */
 struct frame_forward {
-    uint64_t number;  /* grows with every frame of the sender; what does not grow is a copy */
-    uint64_t ticket;  /* the sender's: comes back in the reply */
-    uint32_t attempt; /* which sending of that ticket; comes back too */
-    uint64_t term;    /* of the leader it is meant for */
-    uint32_t left_ms; /* until its deadline, from receipt; PEER_FRAME_NO_DEADLINE: none */
+    /* Increases with each FORWARD frame of the sender, so that the leader can detect duplicates. */
+    uint64_t number;
+    uint64_t ticket;  /* the sender's id for this request; echoed in the reply */
+    uint32_t attempt; /* which attempt at that ticket this is; echoed in the reply */
+    uint64_t term;    /* the term of the leader that should execute the command */
+    /* Milliseconds from receipt until the command's deadline, or PEER_FRAME_NO_DEADLINE. */
+    uint32_t left_ms;
     struct slice command;
 };
 
@@ -38,7 +41,7 @@ struct frame_forward_reply {
     uint64_t ticket;
     uint32_t attempt;
     enum status status;
-    struct slice result; /* OK: the encoded struct result */
+    struct slice result; /* the encoded struct result; only with STATUS_OK */
 };
 
 struct frame_read_point {
@@ -49,11 +52,12 @@ struct frame_read_point {
 struct frame_read_point_reply {
     uint64_t ticket;
     enum status status;
-    uint64_t index; /* OK only */
+    uint64_t index; /* the read point's log index; valid only with STATUS_OK */
     uint64_t clock_ms;
 };
 
-/* QUERY: a whole read in the bytes of the local API, without a deadline of its own. */
+/* QUERY: a read request that a node without a log forwards, encoded as in the local API. The
+ * deadline is in `left_ms`, not in the encoded request. */
 struct frame_query {
     uint64_t ticket;
     uint64_t term;
@@ -64,14 +68,14 @@ struct frame_query {
 struct frame_query_reply {
     uint64_t ticket;
     enum status status;
-    struct slice reply; /* OK: in the bytes of the local API */
+    struct slice reply; /* encoded as in the local API; only with STATUS_OK */
 };
 
-/* LEADER: what the sender knows about leadership; a leader says it of itself. */
+/* LEADER: the leader and term that the sender knows of. A leader sends this about itself. */
 struct frame_leader {
     uint64_t term;
     uint64_t leader_id; /* 0: unknown */
-    bool serving;       /* it has applied an entry of its own term */
+    bool serving;       /* the leader has applied an entry of its own term */
 };
 
 /* Bits of frame_health.conditions. A receiver ignores those that it does not know. */
@@ -83,32 +87,34 @@ enum frame_condition {
     FRAME_CONDITION_RECEIVER_ONE_WAY = 1 << 4, /* the sender cannot connect to the receiver */
 };
 
-/* A health report (health.h). It travels as a LEADER frame that is longer than the one above: a
- * release without reports ignores that, but closes the link on a type that it does not know. */
+/* A health report (health.h). It is sent as a LEADER frame with a longer payload than struct
+ * frame_leader, because a release without reports ignores such a frame but closes the link on an
+ * unknown frame type. */
 struct frame_health {
     uint64_t term;
-    uint64_t leader_id;     /* that the sender hears, or itself; 0: none */
-    bool stalled;           /* it leads and cannot commit */
-    bool unfit;             /* it should not be made the leader */
-    uint8_t voters_missing; /* of a leader: voters that are out of reach or behind */
-    uint8_t voters_linked;  /* of a voter: to how many it has a link, counting itself */
-    uint8_t members_linked; /* likewise, of all roles */
+    uint64_t leader_id;     /* the leader that the sender is in contact with, or itself; 0: none */
+    bool stalled;           /* the sender is the leader and cannot commit */
+    bool unfit;             /* the sender should not be made the leader */
+    uint8_t voters_missing; /* from a leader: how many voters are unreachable or behind */
+    uint8_t voters_linked;  /* from a voter: how many voters it has a link to, plus itself */
+    uint8_t members_linked; /* from a voter: how many members it has a link to, plus itself */
 
-    /* The extended form adds the next two fields. Release 0.2.0 ignores a report of that length, so
-     * a node sends each report in both forms. */
+    /* True if the report includes `conditions` and `voters_wanted`. Release 0.2.0 ignores a report
+     * of that length, so a node sends each report in both forms. */
     bool extended;
-    uint16_t conditions;   /* enum frame_condition */
-    uint8_t voters_wanted; /* of a leader: the cluster's setting */
+    uint16_t conditions;   /* the sender's problems, as bits of enum frame_condition */
+    uint8_t voters_wanted; /* from a leader: the configured number of voters */
 };
 
-/* PEERS: from a leader, what each node is to the cluster, and where it is. */
+/* One entry of a PEERS frame, in which the leader lists each node's role and address. */
 struct frame_peer {
     uint64_t id;
     uint8_t role;         /* enum role of fsm/role.h; any other number counts as ROLE_NONE */
     struct slice address; /* 1..PEER_FRAME_ADDRESS_LEN_MAX bytes */
 };
 
-/* ADMIT: a node asks the leader to be added; the reply of one that does not lead names who does. */
+/* ADMIT: a node asks the leader to add it to the cluster. A node that is not the leader replies
+ * with the leader's id and address. */
 struct frame_admit {
     uint64_t node_id;
     struct slice address;
@@ -117,69 +123,79 @@ struct frame_admit {
 struct frame_admit_reply {
     enum status status;
     uint64_t leader_id;   /* 0: unknown */
-    struct slice address; /* of the leader; empty: unknown */
+    struct slice address; /* the leader's address; empty if unknown */
 };
 
-/* DIGEST: of the sender's whole state once the entry at `index` was applied. */
+/* DIGEST: a hash of the sender's whole state after it applied the log entry at `index`. */
 struct frame_digest {
-    uint64_t index; /* from 1 on */
+    uint64_t index; /* a log index, at least 1 */
     uint64_t digest;
 };
 
-/* GOSSIP: all that the sender knows of members, and what only it can say of itself: its clocks, and
- * which version of the cluster's keys it has taken over. */
+/* GOSSIP: the sender's whole table of members, plus its own clocks and the version of the cluster's
+ * keys that it has adopted. */
 struct frame_gossip {
-    bool answer;            /* send yours */
-    uint64_t wall_ms;       /* Unix time as the sender sees it */
-    uint64_t uptime_ms;     /* since its start */
-    uint64_t trust_version; /* on its disk, and used; 0: none */
-    struct slice table;     /* as node/net/gossip/packet.h says; at most PEER_FRAME_TABLE_LEN_MAX */
+    bool answer;        /* asks the receiver to reply with its own table */
+    uint64_t wall_ms;   /* Unix time as the sender sees it */
+    uint64_t uptime_ms; /* time since the sender started */
+    /* The version of the cluster's keys that the sender has stored and uses; 0 if it has none. */
+    uint64_t trust_version;
+    /* The table of members, encoded as in node/net/gossip/packet.h. At most
+     * PEER_FRAME_TABLE_LEN_MAX bytes. */
+    struct slice table;
 };
 
-/* JOIN: a node that has a join token, and no certificate yet. */
+/* Sizes in bytes of the fields of the JOIN, JOIN_REPLY, TRUST_ASK and TRUST frames. */
 #define PEER_FRAME_SECRET_LEN          16u
 #define PEER_FRAME_REQUEST_LEN_MAX     960u
 #define PEER_FRAME_CERTIFICATE_LEN_MAX 8192u
 #define PEER_FRAME_TRUST_LEN_MAX       65536u
 #define PEER_FRAME_WHY_LEN_MAX         255u
 
+/* JOIN: a node that has a join token, but no certificate yet, requests one. */
 struct frame_join {
-    uint16_t version; /* of what follows; a decoder knows only its own */
+    uint16_t version; /* the payload's format; only PEER_FRAME_JOIN_VERSION is decoded */
     const uint8_t *secret;
-    struct slice request; /* for a certificate */
+    struct slice request; /* a certificate signing request */
 };
 
 #define PEER_FRAME_JOIN_VERSION 1u
 
-/* Only the leader lets nodes in; anybody else says who leads. */
+/* JOIN_REPLY: the answer to a JOIN. Only the leader admits nodes; any other node replies with the
+ * leader's id and address. */
 struct frame_join_reply {
     enum status status;
     uint64_t leader_id;   /* 0: unknown */
-    struct slice address; /* of the leader; empty: unknown */
-    struct slice why;     /* a sentence, unless the status is OK; the rest only if it is */
+    struct slice address; /* the leader's address; empty if unknown */
+    /* The reason for a refusal; set unless the status is STATUS_OK. The fields below are set only
+     * with STATUS_OK. */
+    struct slice why;
     struct cluster_identity identity;
     struct slice certificate;
-    struct slice trust; /* the text of credentials.h */
+    struct slice trust; /* the cluster's keys, in the format of credentials.h */
 };
 
-/* TRUST_ASK: what a member has of the cluster's keys. */
+/* TRUST_ASK: a member reports which version of the cluster's keys it has, and may request a new
+ * certificate or a key rotation. */
 struct frame_trust_ask {
-    uint64_t version;     /* of its trust */
-    bool signs;           /* it has the authority's key */
-    bool other_key;       /* somebody there wants another gossip key than that version has */
-    bool other_ca;        /* likewise */
-    struct slice request; /* for a new certificate; empty: the one that it has will do */
+    uint64_t version;     /* the version of the cluster's keys that the sender has */
+    bool signs;           /* the sender has the CA's private key */
+    bool other_key;       /* a rotation of the gossip key was requested on the sender */
+    bool other_ca;        /* a rotation of the CA was requested on the sender */
+    struct slice request; /* a certificate signing request; empty if none is needed */
 };
 
-/* TRUST: the answer, and what a leader says by itself when something has changed. */
+/* TRUST: the cluster's keys, and possibly a new certificate. It answers a TRUST_ASK, and the leader
+ * also sends it unasked when the keys change. */
 struct frame_trust {
-    struct slice certificate; /* empty: none was asked for */
+    struct slice certificate; /* the receiver's new certificate; empty if it requested none */
     struct slice trust;
 };
 
 #define RECONFIG_TEXT_LEN 256u
 
-/* The values are part of the peer protocol. */
+/* The kinds of reconfiguration that a node can request from the leader. The values are part of the
+ * peer protocol. */
 enum reconfig_kind {
     RECONFIG_KIND_TRANSFER = 1,
     RECONFIG_KIND_REMOVE = 2,
@@ -189,22 +205,24 @@ enum reconfig_kind {
 
 struct reconfig_request {
     enum reconfig_kind kind;
-    uint64_t id;  /* of the member; transfer: 0 for whoever is best */
-    bool force;   /* remove: also one that is there */
-    bool dry_run; /* only say what would be done */
-    bool begun;   /* an earlier asking was accepted */
-    /* Of the leader that was asked first. 0: nobody was, or whoever was has done nothing; of a
-     * transfer only the former. */
+    /* The id of the member concerned. For a transfer, 0 lets the leader choose the target. */
+    uint64_t id;
+    bool force;   /* Removes a member even if it is reachable, or if too few voters would remain. */
+    bool dry_run; /* only report what would be done */
+    bool begun;   /* a leader has accepted an earlier attempt of this request */
+    /* The term of the leader that first received this request, or 0 if none has. Except for a
+     * transfer, it is reset to 0 when the earlier attempts are known to have had no effect. */
     uint64_t term;
 };
 
 enum reconfig_state {
     RECONFIG_STATE_DONE = 1,
-    RECONFIG_STATE_PLANNED = 2,   /* a dry run: it can be done */
-    RECONFIG_STATE_UNDER_WAY = 3, /* ask again */
+    RECONFIG_STATE_PLANNED = 2,   /* the dry run found that the change is possible */
+    RECONFIG_STATE_UNDER_WAY = 3, /* accepted but not finished; the requester asks again */
 };
 
-/* ORDER: what reconfig_validate() is asked; from a member that leaves only for itself. */
+/* RECONFIG: a request for the leader's reconfig_validate(). A member may send a LEAVE only for
+ * itself. */
 struct frame_reconfig {
     uint64_t ticket;
     struct reconfig_request request;
@@ -212,15 +230,17 @@ struct frame_reconfig {
 
 struct frame_reconfig_reply {
     uint64_t ticket;
-    enum status status;        /* OK, those of reconfig_validate(), or why this node can't judge */
-    enum reconfig_state state; /* OK only */
+    /* STATUS_OK, a refusal from reconfig_validate(), or the reason why the replying node cannot
+     * validate the request. */
+    enum status status;
+    enum reconfig_state state; /* valid only with STATUS_OK */
     struct slice text;         /* printable ASCII, shorter than RECONFIG_TEXT_LEN */
 };
 
-/* ROLE: from the leader to those who don't hear it from the log. */
+/* ROLE: the leader notifies a node that does not receive the log whether it is a member. */
 struct frame_role_notice {
     uint64_t term;
-    bool member; /* as a spare; false: it is none */
+    bool member; /* true: the receiver is a spare; false: it is not a member */
 };
 
 void frame_forward_encode(const struct frame_forward *frame, struct buf *out);
@@ -244,7 +264,7 @@ void frame_join_reply_encode(const struct frame_join_reply *frame, struct buf *o
 void frame_trust_ask_encode(const struct frame_trust_ask *frame, struct buf *out);
 void frame_trust_encode(const struct frame_trust *frame, struct buf *out);
 
-/* STATUS_OK or STATUS_MALFORMED. */
+/* Each decoder parses a payload into *out_frame, and returns STATUS_OK or STATUS_MALFORMED. */
 NODISCARD enum status frame_forward_decode(struct slice payload, struct frame_forward *out_frame);
 NODISCARD enum status frame_forward_reply_decode(struct slice payload,
                                                  struct frame_forward_reply *out_frame);
@@ -258,8 +278,8 @@ NODISCARD enum status frame_query_reply_decode(struct slice payload,
 NODISCARD enum status frame_leader_decode(struct slice payload, struct frame_leader *out_frame);
 NODISCARD enum status frame_health_decode(struct slice payload, struct frame_health *out_frame);
 
-/* Writes at most `count_max` peers, which is at least what the payload announces or it is
- * MALFORMED. */
+/* Decodes a PEERS payload into `out_peers`. Returns STATUS_MALFORMED if the payload is invalid or
+ * lists more than `count_max` peers. */
 NODISCARD enum status frame_peers_decode(struct slice payload, uint32_t count_max,
                                          struct frame_peer *out_peers, uint32_t *out_count);
 NODISCARD enum status frame_admit_decode(struct slice payload, struct frame_admit *out_frame);
@@ -272,7 +292,8 @@ NODISCARD enum status frame_reconfig_reply_decode(struct slice payload,
                                                   struct frame_reconfig_reply *out_frame);
 NODISCARD enum status frame_role_decode(struct slice payload, struct frame_role_notice *out_frame);
 
-/* STATUS_INCOMPATIBLE as well: of another version. */
+/* Decodes a JOIN payload. Returns STATUS_INCOMPATIBLE if it has another version, or
+ * STATUS_MALFORMED. */
 NODISCARD enum status frame_join_decode(struct slice payload, struct frame_join *out_frame);
 NODISCARD enum status frame_join_reply_decode(struct slice payload,
                                               struct frame_join_reply *out_frame);

@@ -1,5 +1,5 @@
-/* Whatever happens wakes the timer, and its callback carries out all effects: once for the input of
- * a whole turn. */
+/* Every event wakes the timer, whose callback carries out all effects at once for the input of a
+ * whole loop turn. */
 #include "node/net/gossip/gossip.h"
 
 #include <arpa/inet.h>
@@ -22,13 +22,14 @@ struct gossip {
     struct gossip_callbacks callbacks;
     uv_udp_t socket;
     struct loop_timer *timer;
-    struct swim *swim; /* NULL before gossip_begin, like the next */
+    struct swim *swim; /* `swim` and `seal` are NULL before gossip_begin() */
     struct seal *seal;
     uint64_t self_id;
     bool dual_stack; /* bound to [::]: IPv4 addresses are mapped */
     bool has_key;
-    struct buf output;                   /* one datagram */
-    uint8_t input[DATAGRAM_LEN_MAX + 1]; /* likewise; a longer one is none of ours */
+    struct buf output; /* the datagram being sent */
+    /* The datagram being received. The extra byte reveals one that is too long to be gossip. */
+    uint8_t input[DATAGRAM_LEN_MAX + 1];
     struct gossip_stats stats;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
@@ -57,7 +58,7 @@ static bool socket_name(const char *text, bool dual_stack, struct sockaddr_stora
                       : uv_ip4_addr(ip, address.port, (struct sockaddr_in *)(void *)out_name) == 0;
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- opening and closing ---------------------------------------------------------------------- */
 
 static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out_bytes)
 {
@@ -66,7 +67,8 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out_bytes)
     *out_bytes = uv_buf_init((char *)gossip->input, sizeof gossip->input);
 }
 
-/* libuv does this for TCP, but leaves UDP to the machine's net.ipv6.bindv6only. */
+/* Opens an IPv6 socket that also accepts IPv4. libuv does this for TCP, but leaves UDP to the
+ * machine's net.ipv6.bindv6only. */
 static int open_dual_stack(uv_udp_t *handle)
 {
     int off = 0;
@@ -237,8 +239,8 @@ static void on_timer(void *ctx, uint64_t now_ns)
     struct gossip *gossip = ctx;
     struct swim_effect effect;
     swim_tick(gossip->swim, now_ns);
-    /* After a twin of this node has spoken, the others take our packets for replays. Its life shows
-     * in the incarnation with which this node has refuted it. */
+    /* After a twin of this node has sent packets, the others take ours for replays. The twin's boot
+     * counter shows in the incarnation with which this node has refuted it. */
     uint64_t incarnation = swim_find(gossip->swim, gossip->self_id)->incarnation;
     seal_outlive(gossip->seal, incarnation / SWIM_INCARNATIONS);
     while (swim_next_effect(gossip->swim, now_ns, &effect)) {

@@ -1,15 +1,15 @@
-/* Gossip on the loop of a node: a UDP socket and a timer around the pure parts (swim.h, seal.h).
+/* Runs gossip on a node's loop: a UDP socket and a timer around the pure parts (swim.h, seal.h).
  *
- * The socket has the address and port of the node's links. Packets are lost where the kernel has no
- * room: nobody waits for one. Bytes that were not sealed with a key of the cluster are counted and
- * never answered.
+ * The socket has the same address and port as the node's links. A packet is dropped if the kernel
+ * has no room for it; sending never waits. Datagrams that are not encrypted with one of the
+ * cluster's keys are counted and never answered.
  *
- * The socket is there from the start of the node on, which may learn only later which cluster it
- * belongs to; until then nothing is said and nothing heard.
+ * The socket is open from the node's start, but the node may learn only later which cluster it
+ * belongs to. Until then it sends nothing and ignores what it receives.
  *
- * The owner keeps the links and tells of them (gossip_link), sends tables over them when asked to,
- * and keeps on disk what must outlast a start: the keys, the number of starts, who was known. No
- * callback is called from within a call. */
+ * The owner manages the links and reports their state (gossip_link), sends member tables over them
+ * on request, and stores what must survive a restart: the keys, the boot counter and the known
+ * members. No callback is called from within a call to this module. */
 #ifndef NODE_NET_GOSSIP_GOSSIP_H_
 #define NODE_NET_GOSSIP_GOSSIP_H_
 
@@ -24,66 +24,77 @@ struct gossip;
 struct gossip_callbacks {
     void *ctx;
 
-    /* A member came, changed its state, or what it says of itself. */
+    /* Called when a member is discovered, changes its state or changes its member_about. */
     void (*on_changed)(void *ctx, const struct swim_member *member);
 
-    /* Send gossip_write_table() to that member over its link; it answers with its own. */
+    /* Asks the owner to send gossip_write_table() to that member over its link. The member replies
+     * with its own table. */
     void (*on_exchange)(void *ctx, uint64_t member_id);
 };
 
 struct gossip_options {
     const struct cluster_identity *identity;
     uint64_t self_id;
-    uint64_t boot_counter;     /* larger than at each earlier start of this node, from 1 */
-    struct member_about about; /* what the others are told; the address is where they reach us */
+    uint64_t boot_counter; /* at least 1, and larger than at every earlier start */
+    /* What this node announces about itself, including the address at which others reach it. */
+    struct member_about about;
     uint64_t seed;
 };
 
 struct gossip_stats {
     uint64_t sent;
-    uint64_t unsent;   /* the kernel had no room, there is no key, or the address is none */
-    uint64_t received; /* from members */
-    uint64_t foreign;  /* no gossip, or under a key that is not ours */
+    uint64_t unsent;   /* packets dropped: no kernel buffer, no key, or an invalid address */
+    uint64_t received; /* packets that were authenticated and accepted */
+    uint64_t foreign;  /* datagrams that are not gossip, or use a key that this node lacks */
     uint64_t forged;
     uint64_t replayed;
-    uint32_t foreign_mark; /* of the key that the last foreign packet was sealed with; 0: none */
+    /* The seal_key_mark() of the key that the last foreign datagram used; 0 if it named none. */
+    uint32_t foreign_mark;
 };
 
-/* Bind IP:PORT. STATUS_INVALID (the address), STATUS_IN_USE, STATUS_IO, each with a sentence in
- * `out_why` of GOSSIP_WHY_LEN. */
+/* Binds the UDP socket to `listen` (IP:PORT). Fails with STATUS_INVALID for a bad address,
+ * STATUS_IN_USE or STATUS_IO, and writes the reason to `out_why` (GOSSIP_WHY_LEN bytes). */
 NODISCARD enum status gossip_open(struct loop *loop, const char *listen,
                                   const struct gossip_callbacks *callbacks, char *out_why,
                                   struct gossip **out_gossip);
 
-/* This node belongs to a cluster: once, and before any call below. It says nothing before it has
- * keys. */
+/* Starts gossiping, once this node belongs to a cluster. Call it once, before the functions below.
+ * Nothing is sent until gossip_set_keys(). */
 void gossip_begin(struct gossip *gossip, const struct gossip_options *options);
 
-/* Forget this node and all others; gossip_begin() may follow. Not from within a callback. */
+/* Stops gossiping and forgets all members; gossip_begin() may follow. Must not be called from a
+ * callback. */
 void gossip_end(struct gossip *gossip);
 
-/* Not from within a callback. */
+/* Closes the socket, frees everything and then calls `cb`, which may be NULL. Must not be called
+ * from a callback. */
 void gossip_close(struct gossip *gossip, void (*cb)(void *ctx), void *ctx);
 
-/* As seal_set_identity. */
+/* Switches to the cluster's new generation. Packets from the old one are rejected from now on. */
 void gossip_set_identity(struct gossip *gossip, const struct cluster_identity *identity);
 
-/* As swim_set_about. */
+/* Updates what this node announces about itself; see swim_set_about(). */
 void gossip_set_about(struct gossip *gossip, const struct member_about *about);
 
-/* Understand these, speak with the first: as seal_set_keys. */
+/* Sets the gossip keys. Packets under any of them are accepted, and the first is used for
+ * sending. */
 void gossip_set_keys(struct gossip *gossip, const struct seal_key *keys, unsigned count);
 
-/* As swim_know and swim_link. */
+/* Adds a member remembered from before this start, which had been dead for `gone_s` seconds (0: it
+ * was alive). See swim_know(). */
 void gossip_know(struct gossip *gossip, uint64_t id, const struct member_about *about,
                  uint32_t gone_s);
+
+/* Reports the state of the peer link to member `id`. See swim_link(). */
 void gossip_link(struct gossip *gossip, uint64_t id, enum swim_link link);
 
-/* All that is known, for a link; and what came over one. */
+/* Appends the whole table of members to `out`, for sending over a peer link. */
 void gossip_write_table(struct gossip *gossip, struct buf *out);
+
+/* Merges a table of members that `from_id` sent over its peer link. */
 void gossip_read_table(struct gossip *gossip, uint64_t from_id, struct slice table);
 
-/* To look at the members. */
+/* Returns the SWIM state, for reading the list of members. */
 const struct swim *gossip_swim(const struct gossip *gossip);
 
 void gossip_stats(const struct gossip *gossip, struct gossip_stats *out_stats);

@@ -1,10 +1,11 @@
-/* Fields in the order of the header's description; what may not be is asked at the end of each. */
+/* Fields are read and written in the order that packet.h lists. Each decoder checks the rules
+ * across fields at its end. */
 #include "node/net/gossip/packet.h"
 
 #include <string.h>
 
 #define RUMOUR_FIELDS 6u
-#define ABOUT_FIELDS  7u /* at least */
+#define ABOUT_FIELDS  7u /* the required fields of a member_about; optional ones may follow */
 
 static void read_word(struct mp_reader *reader, size_t len_max, char *out_text);
 
@@ -108,7 +109,7 @@ bool packet_read_rumour(struct mp_reader *reader, struct rumour *out_rumour)
     if (rumour.has_about) {
         read_about(reader, &rumour.about);
     }
-    /* Nobody suspects itself, and nobody else says that a member is alive. */
+    /* A member never suspects itself, and only the member itself says that it is alive. */
     bool by_itself = rumour.by_id == rumour.member_id;
     if (rumour.member_id == 0 || rumour.by_id == 0 || rumour.incarnation == UINT64_MAX ||
         by_itself != (rumour.state == MEMBER_STATE_ALIVE)) {

@@ -1,5 +1,5 @@
-/* Senders are kept in a small table that is searched in full: there is one packet for each of some
- * hundred microseconds at most. */
+/* Senders are kept in a small table that is searched linearly. That is fast enough, since packets
+ * arrive at most every few hundred microseconds. */
 #include "node/net/gossip/seal.h"
 
 #include <sodium.h>
@@ -14,24 +14,25 @@
 #define NONCE_LEN    crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
 #define TAG_LEN      crypto_aead_xchacha20poly1305_ietf_ABYTES
 #define HEAD_LEN     (1u + MARK_LEN + NONCE_LEN)
-#define INNER_LEN    24u /* sender, life, counter */
+#define INNER_LEN    24u /* the encrypted header: sender, boot counter, counter */
 #define BOUND_LEN    (1u + CLUSTER_ID_LEN + 24u)
-#define BOUND_TO_AT  (BOUND_LEN - 8u) /* the receiver */
+#define BOUND_TO_AT  (BOUND_LEN - 8u) /* the offset of the receiver's id in seal.bound */
 #define WINDOW       64u
 
 _Static_assert(HEAD_LEN + INNER_LEN + TAG_LEN == SEAL_OVERHEAD, "as the header says");
 _Static_assert(SEAL_KEY_LEN == crypto_aead_xchacha20poly1305_ietf_KEYBYTES, "likewise");
 
 struct sender {
-    uint64_t id; /* 0: free */
+    uint64_t id; /* the sender's node id; 0: the slot is free */
     uint64_t boot_counter;
     uint64_t newest;
-    uint64_t seen;     /* bit n: the packet n before the newest has come */
-    uint64_t received; /* order of the last packet of all */
+    uint64_t seen;     /* bit n is set if packet number `newest` - n has arrived */
+    uint64_t received; /* seal.received at this sender's last packet, for eviction */
 };
 
 struct seal {
-    uint8_t bound[BOUND_LEN]; /* what the tag covers beside the packet */
+    /* The associated data that the tag covers: version, cluster identity and receiver's id. */
+    uint8_t bound[BOUND_LEN];
     uint64_t self_id;
     uint64_t boot_counter;
     uint64_t counter;
@@ -205,7 +206,8 @@ static bool is_new(struct seal *seal, uint64_t id, uint64_t boot_counter, uint64
     return true;
 }
 
-/* The sender's row, taken from whoever was silent for longest if there is none yet. */
+/* Returns the sender's replay state. A new sender takes the slot of the one that has been silent
+ * longest. */
 static struct sender *sender_of(struct seal *seal, uint64_t id)
 {
     struct sender *oldest = &seal->senders[0];

@@ -1,28 +1,33 @@
-/* Gossip packets under a key that only the nodes of one cluster have.
+/* Encrypts and authenticates gossip packets with a key that only the nodes of one cluster have. A
+ * datagram has these fields, with lengths in bytes:
  *
- *   version 1, mark of the key 4, nonce 24, then encrypted: sender 8, life 8, counter 8, packet;
- *   tag 16
+ *   version 1, key mark 4, nonce 24,
+ *   encrypted (sender 8, boot counter 8, counter 8, packet), tag 16
  *
- * XChaCha20-Poly1305 of libsodium. The receiver and the identity of the cluster, generation
- * included, are bound into the tag: what was said to somebody else, by a node of another cluster
- * that was given the same key, or by one that was left behind by a recovery, is not understood.
- * Nonces are random, so that no clone of a machine and no lost file can make one twice.
+ * The cipher is libsodium's XChaCha20-Poly1305. The tag also covers the receiver's id and the
+ * cluster's identity, including its generation. So a packet is rejected if it was meant for another
+ * node, comes from another cluster with the same key, or comes from a node that a recovery left
+ * behind. Nonces are random, so that neither a cloned machine nor a lost file can repeat one.
  *
- * A packet is accepted once. Each sender counts its packets within one life, and its lives; of the
- * life that was heard last, the newest packet is remembered, and which of the 64 before it have
- * come. Nothing is answered and no state changes before the tag was checked.
+ * A packet is accepted only once. Each sender numbers its starts (the boot counter), and its
+ * packets within each start. For a sender's latest start, the receiver remembers the newest packet
+ * and which of the last 64 have arrived. Nothing is answered and no state changes before the tag is
+ * verified.
  *
- * Keys are changed without a stop: a node understands each key of its ring and speaks with one. */
+ * Keys rotate without downtime: a node accepts every key in its ring and sends with one. */
 #ifndef NODE_NET_GOSSIP_SEAL_H_
 #define NODE_NET_GOSSIP_SEAL_H_
 
 #include "fsm/base/buf.h"
 #include "fsm/types.h"
 
-#define SEAL_KEY_LEN     32u
-#define SEAL_KEYS_MAX    3u
-#define SEAL_OVERHEAD    69u   /* bytes that a datagram is longer than its packet */
-#define SEAL_SENDERS_MAX 1024u /* beyond: the one that was heard least recently is forgotten */
+#define SEAL_KEY_LEN  32u
+#define SEAL_KEYS_MAX 3u
+#define SEAL_OVERHEAD 69u /* bytes that encryption adds to a packet */
+
+/* The number of senders tracked for replay protection. Beyond it, the sender that has been silent
+ * longest is forgotten. */
+#define SEAL_SENDERS_MAX 1024u
 
 struct seal_key {
     uint8_t bytes[SEAL_KEY_LEN];
@@ -30,43 +35,44 @@ struct seal_key {
 
 enum seal_verdict {
     SEAL_VERDICT_OK,
-    SEAL_VERDICT_FOREIGN,  /* no gossip, or under a key that is not in the ring */
-    SEAL_VERDICT_FORGED,   /* the tag does not fit: damaged, another cluster, or made up */
-    SEAL_VERDICT_REPLAYED, /* came before, or is of an earlier life of its sender */
+    SEAL_VERDICT_FOREIGN,  /* not a gossip datagram, or its key is not one of ours */
+    SEAL_VERDICT_FORGED,   /* authentication failed: damaged, another cluster, or forged */
+    SEAL_VERDICT_REPLAYED, /* a duplicate, or from an earlier start of its sender */
 };
 
 struct seal;
 
-/* `boot_counter` is larger than in each earlier start of this node. NULL where the kernel gives no
- * random bytes. */
+/* Creates the encryption state for this node's gossip. `boot_counter` must be larger than at every
+ * earlier start. Returns NULL if the kernel provides no random bytes. */
 struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_id,
                          uint64_t boot_counter);
 void seal_destroy(struct seal *seal);
 
-/* The cluster has another generation now: understand its nodes, and nobody of the one before. */
+/* Switches to the cluster's new generation. Packets from the old one are rejected from now on. */
 void seal_set_identity(struct seal *seal, const struct cluster_identity *identity);
 
-/* Another process of this node may have spoken with that life: speak with a later one. */
+/* Raises this node's boot counter above `boot_counter` if that is higher. Another process with our
+ * id may have used it, and peers would then drop our packets as replays. */
 void seal_outlive(struct seal *seal, uint64_t boot_counter);
 
-/* Understand these, speak with the first. */
+/* Sets the keys. Packets under any of them are accepted, and the first is used for sending. */
 void seal_set_keys(struct seal *seal, const struct seal_key *keys, unsigned count);
 
-/* Draw a key. */
+/* Generates a random key. */
 void seal_draw_key(struct seal_key *out_key);
 
-/* The key of a cluster that has no secret: everybody who knows its id can make it. It keeps
- * clusters apart and nobody out. */
+/* Derives the gossip key of a cluster without secrets from its id. Anyone who knows the id can
+ * compute it, so it keeps clusters apart but gives no security. */
 void seal_open_key(const struct cluster_identity *identity, struct seal_key *out_key);
 
-/* What people call a key: the same for equal keys, and of no help to find one. */
+/* Returns a short public identifier of the key: a hash that does not help to recover the key. */
 uint32_t seal_key_mark(const struct seal_key *key);
 
-/* Append a datagram with that packet for that node; there must be a key. */
+/* Encrypts `packet` for node `to_id` and appends the datagram to `out`. A key must be set. */
 void seal_write(struct seal *seal, uint64_t to_id, struct slice packet, struct buf *out);
 
-/* With OK, *out_packet borrows until the next call. Of a FOREIGN datagram *out_mark names the key
- * that it was sealed with, or is 0. */
+/* Authenticates and decrypts a datagram. With SEAL_VERDICT_OK, *out_packet is valid until the next
+ * call. With SEAL_VERDICT_FOREIGN, *out_mark identifies the key that the datagram used, or is 0. */
 enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *out_sender_id,
                             struct slice *out_packet, uint32_t *out_mark);
 

@@ -1,4 +1,5 @@
-/* What happens when: members are asked in turn, doubted when they don't answer, and told the news.
+/* SWIM's timers and packets: members are probed in turn, suspected when they do not answer, and
+ * sent the latest rumours.
  *
  *   asked ──answer──► fine
  *     └─ SWIM_DIRECT_NS ─► three others are asked for it ──answer──► fine
@@ -12,10 +13,14 @@
 #include "fsm/types.h"
 #include "node/net/gossip/swim_internal.h"
 
-#define OTHERS_ASKED      3u
-#define NEWS_RECEIVERS    3u
-#define REST_NS           NS_PER_S /* between two members, while links speak for all of them */
-#define STALL_NS          (500 * NS_PER_MS) /* a tick that comes so late proves nothing of others */
+#define OTHERS_ASKED   3u
+#define NEWS_RECEIVERS 3u
+
+/* The interval between probes while all members have working links. */
+#define REST_NS NS_PER_S
+
+/* A longer gap between two ticks means that this node stalled, so missing replies prove nothing. */
+#define STALL_NS          (500 * NS_PER_MS)
 #define EXCHANGES_EARLY   10u
 #define EXCHANGE_EARLY_NS (500 * NS_PER_MS)
 #define EXCHANGE_NS       (30 * NS_PER_S)
@@ -62,7 +67,7 @@ struct swim *swim_create(const struct swim_config *config, uint64_t now_ns)
     list_init(&swim->self.changed);
     list_init(&swim->self.suspect);
     swim_disseminate(swim, &swim->self);
-    /* Nodes that start together don't ask together. */
+    /* Random offsets keep nodes that start together from probing together. */
     swim->tick_ns = now_ns;
     swim->isolation_checked_ns = now_ns;
     swim->period_ns = now_ns + rng_below(&swim->rng, SWIM_PERIOD_NS);
@@ -108,11 +113,11 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
         swim_believe(swim, &rumour, now_ns);
     }
     struct swim_entry *from = swim_entry(swim, from_id);
-    if (suspected && from != NULL) { /* also when that was refuted: the answer was lost then */
+    if (suspected && from != NULL) { /* even if already refuted: our refutation was lost */
         from->knows_us = false;
         swim_send(swim, from_id, PACKET_TYPE_NEWS, 0, 0);
     }
-    if (from == NULL) { /* it will say who it is once it finds that we don't answer */
+    if (from == NULL) { /* it sends its member_about once it finds that we do not answer */
         swim->stats.refused++;
         return;
     }
@@ -141,11 +146,11 @@ void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
         swim->period_ns = 0;
     }
     if (link == SWIM_LINK_UP && !entry->member.answers) {
-        entry->misses = 0; /* they are from while it was away */
+        entry->misses = 0; /* those misses date from while the link was down */
         swim->period_ns = 0;
     }
     if (link == SWIM_LINK_UP && entry->member.state != MEMBER_STATE_ALIVE) {
-        swim->exchange_id = id; /* what is said of it can be refuted there */
+        swim->exchange_id = id; /* the exchange lets it refute the rumour */
     }
 }
 
@@ -276,7 +281,7 @@ void swim_stats(const struct swim *swim, struct swim_stats *out_stats)
     out_stats->health = swim->health;
 }
 
-/* --- asking */
+/* --- probing */
 
 static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *packet)
 {
@@ -307,7 +312,8 @@ static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *p
     }
 }
 
-/* A link is the better witness, and answers at once. */
+/* Handles a request to probe a member for `from_id`. If our link to that member is up, replies at
+ * once, since a link is better evidence than a probe. */
 static void take_ask(struct swim *swim, uint64_t from_id, const struct packet *packet,
                      uint64_t now_ns)
 {
@@ -326,7 +332,7 @@ static void take_ask(struct swim *swim, uint64_t from_id, const struct packet *p
     }
 }
 
-/* NULL when too many are under way. */
+/* Sends a PING to the member and returns the new probe, or NULL if too many are in progress. */
 static struct probe *probe_begin(struct swim *swim, uint64_t subject_id, uint64_t now_ns)
 {
     for (unsigned i = 0; i < PROBES_MAX; i++) {
@@ -370,8 +376,9 @@ static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe
     return probe->start_ns + wait_ns * swim_suspicion_timeout_ns(swim, subject);
 }
 
-/* They have their time from now on, also when this comes late. Whoever reached it last time is one
- * of them: where hardly anybody does, chance alone would find it suspect again and again. */
+/* Starts the indirect phase of a probe: asks other members to probe the subject. Their timeout
+ * counts from now, even if this call is late. The member that last reached the subject is always
+ * asked: if few can reach it, a random choice would make it suspect again and again. */
 static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns)
 {
     struct swim_entry *subject = swim_entry(swim, probe->subject_id);
@@ -411,15 +418,16 @@ static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
         return;
     }
     subject->unanswered = true;
-    subject->knows_us = false; /* it may have lost its memory */
+    subject->knows_us = false; /* it may have restarted and forgotten us */
     subject->voucher_id = 0;
     if (subject->member.link != SWIM_LINK_UP) {
         swim_accuse(swim, subject, now_ns);
     }
 }
 
-/* A link that breaks says so at once. Packets are asked for then to see whether they get through,
- * which has time; who is about to be found out has not. */
+/* Returns true if probing can slow down: every live member has a working link, and it is settled
+ * whether it answers probes. A link reports a failure at once, so probes then only test whether UDP
+ * gets through, which is not urgent. */
 static bool links_speak(const struct swim *swim)
 {
     bool speak = true;
@@ -450,8 +458,9 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
     }
 }
 
-/* One whose link is back counts as reached by TCP only until it answers, and its turn may be two
- * rounds away. Those that were asked least come first. */
+/* Returns a member whose link is up again but which has not answered a probe since, or NULL. It
+ * shows as reachable only by TCP until it answers, and its regular turn may be two rounds away. The
+ * member with the fewest missed probes comes first. */
 static struct swim_entry *relinked(const struct swim *swim)
 {
     struct swim_entry *found = NULL;
@@ -466,9 +475,10 @@ static struct swim_entry *relinked(const struct swim *swim)
     return found;
 }
 
-/* Among many, chance leaves one member in 150 unasked by anybody for five periods. So every other
- * question goes to the next one by id, unless a link watches it: each has somebody who misses it
- * within two. Who hears nobody has all to ask, and no turn to spend on the same one twice. */
+/* Returns the next member by id if this period's probe should go to it, or else NULL. In a large
+ * cluster, random probing leaves one member in 150 unprobed for five periods. So every other probe
+ * goes to the successor, unless a link watches it, and each member is probed within two periods. An
+ * unhealthy node skips this: it has every member to probe, and no turn to spend on one twice. */
 static struct swim_entry *successor_due(struct swim *swim)
 {
     swim->successors_turn = !swim->successors_turn;
@@ -479,8 +489,8 @@ static struct swim_entry *successor_due(struct swim *swim)
     return successor != NULL && successor->member.link != SWIM_LINK_UP ? successor : NULL;
 }
 
-/* Each once, in an order that is drawn anew each time around: so nobody waits longer than two
- * rounds (SWIM, section 4.3). */
+/* Returns the next member to probe, skipping the dead, or NULL. Each round probes every member once
+ * in a new random order, so none waits longer than two rounds (SWIM, section 4.3). */
 static struct swim_entry *next_in_order(struct swim *swim)
 {
     for (uint32_t tries = 0; tries <= swim->count; tries++) {
@@ -500,7 +510,8 @@ static struct swim_entry *next_in_order(struct swim *swim)
     return NULL;
 }
 
-/* This node was paused: answers may have come in time and lie unread. */
+/* Restarts the probes' timeouts and extends the suspicions after this node stalled for `late_ns`,
+ * because replies may have arrived in time and still be unread. */
 static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns)
 {
     for (unsigned i = 0; i < PROBES_MAX; i++) {
@@ -515,7 +526,8 @@ static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns)
     }
 }
 
-/* A member by chance, from among the dead or the others. */
+/* Returns a random dead member if `dead`, or else a random member that is not dead. Returns NULL if
+ * there is none. */
 static struct swim_entry *anybody(struct swim *swim, bool dead)
 {
     if (swim->count == 0) {
@@ -531,7 +543,7 @@ static struct swim_entry *anybody(struct swim *swim, bool dead)
     return NULL;
 }
 
-/* --- telling */
+/* --- spreading rumours */
 
 static void send_news(struct swim *swim)
 {
@@ -543,7 +555,8 @@ static void send_news(struct swim *swim)
     }
 }
 
-/* Often at first, since a node that starts knows least. */
+/* Picks a random member for a table exchange, and schedules the next exchange. They are frequent at
+ * first, since a node that has just started knows least. */
 static void exchange(struct swim *swim, uint64_t now_ns)
 {
     swim_forget_old(swim, now_ns);
@@ -567,7 +580,7 @@ static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *
         }
         buf_clear(&swim->bytes);
         packet_write(&parcel->packet, &swim->bytes);
-        /* First what is said of the receiver, so that it can refute it; then who we are. */
+        /* First any suspicion of the receiver, so that it can refute it; then our own details. */
         struct rumour rumour = swim_rumour_of(to, false, now_ns);
         if (to->accused && rumour.state == MEMBER_STATE_ALIVE) {
             rumour.state = MEMBER_STATE_SUSPECT;
@@ -589,7 +602,8 @@ static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *
     return false;
 }
 
-/* As much as fits; what was told goes behind what was not. */
+/* Appends as many pending rumours as fit in the packet, and moves those to the back of the
+ * queue. */
 static void write_news(struct swim *swim, uint64_t now_ns)
 {
     struct list sent;

@@ -1,32 +1,32 @@
-/* Who is there: membership and failure detection by gossip.
+/* Membership and failure detection by gossip.
  *
  * SWIM (Das, Gupta and Motivala 2002) with suspicion, and with what Lifeguard found (Dadgar,
- * Phillips and Currey 2018): whoever hears badly itself accuses slowly, and several accusers end a
- * suspicion sooner. What is our own:
+ * Phillips and Currey 2018): a node that is itself missing replies accuses others more slowly, and
+ * several accusers end a suspicion sooner. This implementation adds:
  *
  *   - A node that is reached over its peer link is there, whatever becomes of its packets. The
- *     state of the links is told (swim_link); no answer and no link together make a suspect.
- *   - Who hears a member itself does not believe that it is dead, but tells it what is said, so
- *     that it can refute that. One witness alone makes nobody dead.
- *   - Among many, every other question goes to the successor in the ring of ids, so that chance
+ *     state of the links is reported (swim_link); a suspect has neither a reply nor a link.
+ *   - A node in contact with a member ignores rumours of its death, and sends them to it, so
+ *     that it can refute them. One witness alone makes nobody dead.
+ *   - Among many, every other probe goes to the successor in the ring of ids, so that chance
  *     does not decide how long a death goes unnoticed.
- *   - Whoever has the cluster's key can forge a packet, an ephemeral node too. So once a member has
- *     introduced itself over its link, only that link changes its wish, zone and formats. A
- *     name, by which a node is stopped or loses its seat, changes only so from when it is known.
+ *   - Any node with the gossip key can forge a packet, an ephemeral node too. So once a member has
+ *     introduced itself over its link, only that link changes its preference, zone and formats.
+ *     A known name, by which a node can be stopped or removed, also changes only over its link.
  *   - A node that has just started cannot tell old packets from new ones. So an unknown ephemeral
  *     node, whose death is soon forgotten, is learned of over a link or from a known member, never
  *     from its own packets; and only the answer to a probe confirms a member.
  *   - A rumour is kept with its member, one each: whatever happens, memory is that of the members.
  *   - A node that reaches fewer than half of the others itself says so: it lives, and is of little
  *     use to them (swim_isolation.c).
- *   - The dead are remembered for 72 hours and asked now and then, so that an old rumour brings
- *     nobody back, and a cluster that was down finds together from any of its nodes.
+ *   - The dead are remembered for 72 hours and pinged now and then, so that an old rumour brings
+ *     nobody back, and a cluster that was down reunites from any of its nodes.
  *
  * A member's incarnation orders what is said of it. Only the member raises it: at each start, and
  * to refute. Gossip informs and never decides: no lease, no vote and no term depends on it.
  *
- * Pure: events and the time go in, effects come out one after the other (swim_next_effect). Whoever
- * gives it packets has authenticated their sender. */
+ * Pure: events and the time go in, effects come out one after the other (swim_next_effect). The
+ * caller authenticates the sender of each packet. */
 #ifndef NODE_NET_GOSSIP_SWIM_H_
 #define NODE_NET_GOSSIP_SWIM_H_
 
@@ -34,66 +34,82 @@
 
 #define SWIM_MEMBERS_MAX 1024u /* this node and the dead included */
 
-/* One member is asked each period, and fewer while links speak for all; others are asked for it
- * after the first time-out. */
-#define SWIM_PERIOD_NS          200000000ull
-#define SWIM_DIRECT_NS          100000000ull
-#define SWIM_INDIRECT_NS        150000000ull
-#define SWIM_SUSPECT_NS_MIN     500000000ull  /* with as many accusers as can be expected */
-#define SWIM_SUSPECT_NS_MAX     1000000000ull /* with one */
-#define SWIM_NEWS_NS            100000000ull  /* between packets that carry nothing but news */
-#define SWIM_FORGET_S           (72u * 3600u)
-#define SWIM_FORGET_EPHEMERAL_S 30u /* such a node never starts again */
+/* One member is probed each period, or less often while all members have working links. After
+ * SWIM_DIRECT_NS without a reply other members are asked to probe it, and have SWIM_INDIRECT_NS. */
+#define SWIM_PERIOD_NS   200000000ull
+#define SWIM_DIRECT_NS   100000000ull
+#define SWIM_INDIRECT_NS 150000000ull
 
-/* From so many on each watches its successor; among fewer a round is short enough. */
+/* The time until a suspect is declared dead: MIN when all the accusers that can be expected have
+ * confirmed the suspicion, MAX with a single accuser. */
+#define SWIM_SUSPECT_NS_MIN 500000000ull
+#define SWIM_SUSPECT_NS_MAX 1000000000ull
+
+#define SWIM_NEWS_NS  100000000ull /* the interval between rumour-only packets */
+#define SWIM_FORGET_S (72u * 3600u)
+
+/* Seconds until a dead ephemeral node is forgotten. Such a node never restarts with the same id. */
+#define SWIM_FORGET_EPHEMERAL_S 30u
+
+/* With at least this many members, every other probe goes to the next member by id. In a smaller
+ * cluster a round of probes is short enough without that. */
 #define SWIM_RING_MEMBERS_MIN 12u
 
-/* Incarnations that one life of a node may use; the next start begins with the next multiple. */
+/* The number of incarnations that a node may use per start. The next start begins at a higher
+ * multiple of this. */
 #define SWIM_INCARNATIONS (1ull << 20)
 
 enum swim_link {
-    SWIM_LINK_NONE, /* nobody keeps one */
+    SWIM_LINK_NONE, /* this node maintains no link to the member */
     SWIM_LINK_UP,
-    SWIM_LINK_DOWN, /* it should be there, and is not or is silent */
+    SWIM_LINK_DOWN, /* a link is wanted, but is broken or silent */
 };
 
 struct swim_member {
     uint64_t id;
     uint64_t incarnation;
     enum member_state state;
-    uint64_t since_ns; /* in that state; may lie before the clock's beginning, modulo 2^64 */
+    /* When the member entered `state`. May be before the clock's zero, wrapped modulo 2^64. */
+    uint64_t since_ns;
     enum swim_link link;
-    bool contacted; /* a packet of it has come since this node began */
-    bool answers; /* packets; false after several in vain, and since its link broke until it does */
-    bool confirmed; /* it has answered a probe of this process, which no old packet can do */
+    bool contacted; /* a packet from the member has arrived since this node started */
+    /* True if the member answers UDP probes. It becomes false after several missed probes or when
+     * the member's link breaks, until the member answers again. */
+    bool answers;
+    /* The member has answered a probe from this process, which a replayed packet cannot fake. */
+    bool confirmed;
     struct member_about about;
 };
 
 struct swim_config {
     uint64_t self_id;
-    uint64_t incarnation; /* above each one of this node's earlier lives */
+    uint64_t incarnation; /* higher than any incarnation of this node's earlier starts */
     struct member_about about;
     uint64_t seed;
 };
 
 enum swim_effect_kind {
-    SWIM_EFFECT_KIND_SEND,     /* `bytes` as a packet to the member's address */
-    SWIM_EFFECT_KIND_EXCHANGE, /* swim_write_table() to the member over its link, which answers */
-    SWIM_EFFECT_KIND_CHANGED,  /* the member's state or what it says of itself */
+    SWIM_EFFECT_KIND_SEND, /* send `bytes` as a packet to the member's address */
+    /* Send swim_write_table() to the member over its link. It replies with its own table. */
+    SWIM_EFFECT_KIND_EXCHANGE,
+    SWIM_EFFECT_KIND_CHANGED, /* the member's state or member_about has changed */
 };
 
 struct swim_effect {
     enum swim_effect_kind kind;
-    const struct swim_member *member; /* borrowed until the next call, as is the next */
+    /* The member concerned. It and `bytes` are valid until the next call. */
+    const struct swim_member *member;
     struct slice bytes;
 };
 
 struct swim_stats {
-    uint64_t refuted;   /* rumours about this node */
-    uint64_t refused;   /* packets and tables that were malformed or came from nobody we know */
-    uint64_t suspected; /* by this node itself */
+    uint64_t refuted;   /* rumours that this node is suspect or dead, which it refuted */
+    uint64_t refused;   /* packets and tables that were malformed or from an unknown sender */
+    uint64_t suspected; /* times that this node's own probe made a member suspect */
     uint64_t died;      /* members that were found dead, here or elsewhere */
-    uint64_t health;    /* gauge: 0 hears well; its time-outs are 1 + health times as long */
+    /* Lifeguard's local health score, a gauge: 0 is healthy. This node's timeouts are multiplied by
+     * 1 + health. */
+    uint64_t health;
 };
 
 struct swim;
@@ -101,36 +117,41 @@ struct swim;
 struct swim *swim_create(const struct swim_config *config, uint64_t now_ns);
 void swim_destroy(struct swim *swim);
 
-/* A node that was known before this start, at the address it had then. It counts as alive until it
- * does not answer; then it has been dead for `gone_s` longer than that (0: it was alive). */
+/* Adds a member remembered from before this start, with its last known address. It counts as alive
+ * until it fails to answer. Its death is then backdated by `gone_s`, the seconds for which it had
+ * already been dead (0: it was alive). */
 void swim_know(struct swim *swim, uint64_t id, const struct member_about *about, uint32_t gone_s,
                uint64_t now_ns);
 
-/* What this node says of itself has changed; whether it is isolated is found here. */
+/* Updates what this node announces about itself. about->isolated is ignored, because this module
+ * determines it. */
 void swim_set_about(struct swim *swim, const struct member_about *about);
 
-/* A packet of that member. */
+/* Handles a decrypted packet from the authenticated sender `from_id`. */
 void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint64_t now_ns);
 
-/* The state of the link to a member; of one that is unknown nothing is kept, so tell it again when
- * a new member comes (CHANGED). */
+/* Reports the state of the peer link to a member. It is ignored for an unknown member, so report it
+ * again when a CHANGED effect announces a new member. */
 void swim_link(struct swim *swim, uint64_t id, enum swim_link link);
 
-/* All that is known, for a peer link; and what came over one. */
+/* Appends the whole table of members to `out`, for sending over a peer link. */
 void swim_write_table(struct swim *swim, uint64_t now_ns, struct buf *out);
+
+/* Merges a table of members that `from_id` sent over its peer link. */
 void swim_read_table(struct swim *swim, uint64_t from_id, struct slice table, uint64_t now_ns);
 
-/* Timers that are due. */
+/* Runs the timers that are due. Call it again at swim_next_timer_ns(). */
 void swim_tick(struct swim *swim, uint64_t now_ns);
 uint64_t swim_next_timer_ns(const struct swim *swim);
 
-/* False: nothing to do now. */
+/* Takes the next action for the caller to carry out. Returns false if there is none. */
 bool swim_next_effect(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect);
 
-/* In the order of their ids, this node included. */
+/* Returns the number of known members, including this node. swim_at() lists them by ascending
+ * id. */
 uint32_t swim_count(const struct swim *swim);
 const struct swim_member *swim_at(const struct swim *swim, uint32_t idx);
-const struct swim_member *swim_find(const struct swim *swim, uint64_t id); /* NULL: unknown */
+const struct swim_member *swim_find(const struct swim *swim, uint64_t id); /* NULL if unknown */
 
 void swim_stats(const struct swim *swim, struct swim_stats *out_stats);
 

@@ -1,4 +1,4 @@
-/* What the files of swim share; nobody else includes it. */
+/* The state and helpers that the swim*.c files share. Private to them. */
 #ifndef NODE_NET_GOSSIP_SWIM_INTERNAL_H_
 #define NODE_NET_GOSSIP_SWIM_INTERNAL_H_
 
@@ -7,38 +7,46 @@
 #include "fsm/base/units.h"
 #include "node/net/gossip/swim.h"
 
-#define ACCUSERS_MAX 4u  /* more end no suspicion sooner */
-#define PROBES_MAX   32u /* of this node's own and for others */
+#define ACCUSERS_MAX 4u  /* accusers tracked per suspect; more would not shorten the suspicion */
+#define PROBES_MAX   32u /* probes in progress, our own and those run for other members */
 #define PARCELS_MAX  128u
 #define HEALTH_MAX   3u
-#define MISSES_MAX   3u /* some packets are lost on the best of networks */
 
-#define SWIM_REVIVE_NS (500 * NS_PER_MS) /* between the dead who are asked whether they are */
+/* After this many missed probes in a row a member counts as not answering. Even a good network
+ * loses some packets. */
+#define MISSES_MAX 3u
 
-/* A member and what this node does about it. */
+/* The interval at which a random dead member is contacted, in case it is back. */
+#define SWIM_REVIVE_NS (500 * NS_PER_MS)
+
+/* A member, and this node's probing and gossip state for it. */
 struct swim_entry {
     struct swim_member member;
-    struct list news; /* linked while there is something to tell of it */
+    struct list news; /* in swim->news while a rumour about the member is being spread */
     uint8_t transmits_left;
-    struct list changed; /* linked until its CHANGED effect was taken */
-    struct list suspect; /* linked while suspected */
+    struct list changed; /* in swim->changed until its CHANGED effect is taken */
+    struct list suspect; /* in swim->suspects while the member is suspect */
     uint64_t accusers[ACCUSERS_MAX];
     unsigned accuser_count;
-    uint64_t by_id;       /* who is named in the rumour about it */
-    uint64_t gone_ns;     /* since when others say that it is dead; 0: they don't */
-    bool unanswered;      /* this node has asked in vain */
-    unsigned misses;      /* packets that asked it in vain, one after the other */
-    bool accused;         /* others suspect this incarnation, we know better and tell it so */
-    bool knows_us;        /* it has answered a packet that said who we are */
-    bool introduced;      /* by itself, over its link */
-    uint64_t received_ns; /* its last packet */
-    uint64_t voucher_id;  /* who said last that it reaches it, and is asked again; 0: nobody */
+    uint64_t by_id;   /* the accuser named in the rumour about this member */
+    uint64_t gone_ns; /* when the member is reported to have died; 0: no such report */
+    bool unanswered;  /* our last probe of the member failed, directly and indirectly */
+    unsigned misses;  /* consecutive direct probes that the member did not answer */
+    /* Others suspect this incarnation, but this node is in contact with the member, and passes the
+     * suspicion on to it so that it can refute it. */
+    bool accused;
+    bool knows_us;        /* the member has acknowledged a packet with our member_about */
+    bool introduced;      /* the member has sent its own member_about over its link */
+    uint64_t received_ns; /* when the member's last packet arrived */
+    /* The node that last reported reaching this member, or 0. It is asked first in an indirect
+     * probe. */
+    uint64_t voucher_id;
 };
 
 struct probe {
-    uint32_t number; /* 0: free */
+    uint32_t number; /* matches the ACK to this probe; 0: the slot is free */
     uint64_t subject_id;
-    uint64_t for_id; /* on whose behalf; 0: our own */
+    uint64_t for_id; /* the member that requested this probe; 0: it is our own */
     uint32_t for_number;
     bool asked_others;
     uint64_t start_ns;
@@ -51,84 +59,92 @@ struct parcel {
 
 struct swim {
     struct swim_entry self;
-    struct swim_entry **entries; /* all but this node, by id */
+    struct swim_entry **entries; /* all members but this node, sorted by id */
     uint32_t count;
-    struct swim_entry **order; /* in which they are asked; shuffled each time around */
+    struct swim_entry **order; /* the members in probe order; shuffled for each round */
     uint32_t order_at;
-    bool successors_turn; /* to be asked, in this period */
-    uint64_t urgent_id;   /* to be asked next: its link broke */
+    bool successors_turn; /* this period's probe goes to the next member by id */
+    uint64_t urgent_id;   /* a member to probe next because its link broke; 0: none */
 
     struct probe probes[PROBES_MAX];
     uint32_t number_last;
-    struct parcel parcels[PARCELS_MAX]; /* a ring; what does not fit is lost, as packets are */
+    /* The ring buffer of packets to send. When it is full, new packets are dropped. */
+    struct parcel parcels[PARCELS_MAX];
     uint32_t parcel_first;
     uint32_t parcel_count;
-    struct list news; /* what was told least first */
+    struct list news; /* members with a rumour to spread, least recently sent first */
     struct list changed;
     struct list suspects;
 
     unsigned health;
-    uint64_t exchange_id; /* 0: none is due */
-    unsigned exchanges;   /* since the start */
-    uint64_t tick_ns;     /* the last one */
-    uint64_t period_ns;   /* when the next member is asked; likewise the next four */
+    uint64_t exchange_id; /* the member to exchange tables with now; 0: none */
+    unsigned exchanges;   /* periodic table exchanges since this node started */
+    uint64_t tick_ns;     /* when swim_tick() last ran */
+    /* When the next probe is due. The next three fields are the due times of the other periodic
+     * work. */
+    uint64_t period_ns;
     uint64_t news_ns;
     uint64_t exchange_ns;
     uint64_t revive_ns;
-    uint64_t isolation_checked_ns; /* when this node looked last whether it is isolated */
-    uint64_t wrong_for_ns; /* for so long the others have been told the wrong thing of that */
+    uint64_t isolation_checked_ns; /* when this node last checked whether it is isolated */
+    /* How long this node's announced `isolated` flag has differed from what it observes. */
+    uint64_t wrong_for_ns;
 
-    struct buf bytes; /* of the effect that was taken last */
+    struct buf bytes; /* the packet of the last SEND effect */
     struct rng rng;
     struct swim_stats stats;
 };
 
-/* --- swim_members.c: who is known, and what is believed of them. */
+/* --- swim_members.c: the table of members, and how rumours change it. */
 
 void swim_members_init(struct swim *swim);
 void swim_members_deinit(struct swim *swim);
 struct swim_entry *swim_entry(const struct swim *swim, uint64_t id);
 
-/* The next by id after this node that is alive, the lowest after the highest; NULL: none is. */
+/* Returns the live member with the next higher id after this node's, wrapping around to the lowest.
+ * Returns NULL if no other member is alive. */
 struct swim_entry *swim_successor(const struct swim *swim);
 
-/* This node says something new of itself: that has to reach everybody, not only whom it is told to
- * by chance. */
+/* Sets this node's incarnation and spreads its member_about. The rumour goes into every packet to a
+ * member until that member answers, so that it reaches all members and not just a random few. */
 void swim_announce(struct swim *swim, uint64_t incarnation);
 
-/* Judge a rumour that came from a member or was found here. */
+/* Applies a rumour to the table of members, unless it is outdated or implausible. */
 void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_ns);
 
-/* What a member says of itself over its link, after swim_believe(). */
+/* Applies the name, preference, zone and formats that a member sent about itself over its link,
+ * which packets cannot override. Call after swim_believe() for the same rumour. */
 void swim_introduce(struct swim *swim, const struct rumour *rumour);
 
-/* This node has asked in vain. */
+/* Suspects a member because this node's probe of it has failed. */
 void swim_accuse(struct swim *swim, struct swim_entry *entry, uint64_t now_ns);
 
-/* Suspects whose time is over are dead. */
+/* Declares dead every suspect whose suspicion has timed out. */
 void swim_expire_suspects(struct swim *swim, uint64_t now_ns);
 uint64_t swim_next_expiry_ns(const struct swim *swim);
 
 void swim_forget_old(struct swim *swim, uint64_t now_ns);
 
-/* How many times as long as usual to wait for a sign of it: longer while this node hears badly,
- * unless a broken link speaks for itself. */
+/* Returns the factor (not a duration) by which timeouts for this member are stretched: 1 + this
+ * node's health score, or 1 if the member's link is down, which is evidence enough. */
 uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct swim_entry *entry);
 
-/* It is heard by this node itself, so that others' doubts are theirs. */
+/* Returns true if the member's link is up or a packet from it arrived recently. Other nodes'
+ * suspicions of it are then not believed. */
 bool swim_has_recent_contact(const struct swim_entry *entry, uint64_t now_ns);
 
 struct rumour swim_rumour_of(const struct swim_entry *entry, bool with_about, uint64_t now_ns);
 
-/* Tell everybody, beginning with whoever is written to next. */
+/* Queues the member's current state as a rumour, at the front, so that the next packet carries
+ * it. */
 void swim_disseminate(struct swim *swim, struct swim_entry *entry);
 
 /* Queues a packet; drops it if the queue is full. */
 void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_t number,
                uint64_t subject_id);
 
-/* --- swim_isolation.c: look whether this node reaches the others, and tell them. */
-
+/* In swim_isolation.c: checks whether this node reaches at least half of the live members, and
+ * announces a lasting change. */
 void swim_check_isolation(struct swim *swim, uint64_t now_ns);
 
 #endif

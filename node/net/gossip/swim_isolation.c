@@ -1,19 +1,21 @@
-/* Whether this node is isolated: it lives, and most of the others don't reach it.
+/* Decides whether this node is isolated: alive, but unreachable for most other members.
  *
- * A question and its answer take the way there and back, and so do those of the others: whom this
- * node does not reach does not reach it. Its own count is what a vote of all others would find, so
- * it tells them like its address, and all see the same. The dead don't count, else whoever outlives
- * most of a cluster would be isolated; who is cut off from this node alone is not dead, since there
- * are others to vouch for it. */
+ * A probe needs both directions to work, so a member that this node cannot reach cannot reach it
+ * either. This node's own count thus equals what a vote of all others would find. It announces the
+ * result like its address, and all members see the same. Dead members do not count, or a node that
+ * outlives most of its cluster would be isolated. A member that is cut off from this node alone is
+ * not dead, since others vouch for it. */
 #include "node/net/gossip/swim_internal.h"
 
-/* So long it is so, or no longer, before it is told: nobody's lost packets last as long. */
+/* A change in isolation must last this long before it is announced. Ordinary packet loss is
+ * shorter. */
 #define ISOLATED_NS (10 * NS_PER_S)
 
-/* It is looked at more often; a pause of this node counts as this much. */
+/* The most time that one check adds towards ISOLATED_NS. Checks normally come sooner, so a long
+ * pause of this node counts only this much. */
 #define LOOK_NS NS_PER_S
 
-/* Packets tell where there is no link to ask for. */
+/* Returns true if the member's link is up or, where no link is maintained, if it answers probes. */
 static bool reaches(const struct swim_member *member)
 {
     return member->link == SWIM_LINK_NONE ? member->answers : member->link == SWIM_LINK_UP;

@@ -1,4 +1,4 @@
-/* Who is known, and what is believed of them.
+/* The table of members, and how rumours and timeouts change a member's state.
  *
  *   ALIVE ──accused──► SUSPECT ──time is over──► DEAD ──72 h──► forgotten
  *     ▲                   │                       │
@@ -11,11 +11,13 @@
 #include "fsm/types.h"
 #include "node/net/gossip/swim_internal.h"
 
-#define RECEIVED_NS      (500 * NS_PER_MS) /* so long a packet proves that its sender lives */
+/* A packet counts as proof that its sender is alive for this long. */
+#define RECEIVED_NS      (500 * NS_PER_MS)
 #define SWIM_LEARN_S_MAX (SWIM_FORGET_S - 3600u)
 
-/* No member comes so far by starts and refutations. A wrong number beyond is ignored, else nothing
- * would be left to refute it with. */
+/* The highest incarnations accepted in a rumour of suspicion or death, and in one of life. No
+ * member gets this far by restarts and refutations. Higher values are ignored, or no larger number
+ * would be left to refute them with. */
 #define SUSPECTED_MAX (UINT64_MAX / 4)
 #define LIVED_MAX     (UINT64_MAX / 2)
 
@@ -106,8 +108,9 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
     struct swim_entry *entry = swim_entry(swim, rumour->member_id);
     bool met = entry == NULL;
     if (met) {
-        /* Without its address nobody could ask whether it is true; and who has forgotten an old
-         * death first is not to hear of it from the others again. */
+        /* An unknown member is added only with its address, without which it cannot be probed. An
+         * old death is ignored, so that a node that has forgotten it does not learn it again from
+         * the others. */
         bool reported = rumour->has_about && rumour->age_s < SWIM_LEARN_S_MAX &&
                         (alive || !node_id_is_ephemeral(rumour->member_id));
         entry = reported ? meet(swim, rumour->member_id, now_ns) : NULL;
@@ -137,7 +140,8 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
     }
 }
 
-/* What the leader chooses voters by. A member sends its table over its links when that changes. */
+/* Copies the fields by which the leader chooses voters. A member sends its table over its links
+ * when they change. */
 static void copy_terms(struct member_about *about, const struct member_about *from)
 {
     about->preference = from->preference;
@@ -267,7 +271,7 @@ void swim_send(struct swim *swim, uint64_t to_id, enum packet_type type, uint32_
     };
 }
 
-/* Where the id is, or would be. */
+/* Returns the index of the member with this id, or the index at which to insert it. */
 static uint32_t place_of(const struct swim *swim, uint64_t id)
 {
     uint32_t low = 0;
@@ -283,7 +287,8 @@ static uint32_t place_of(const struct swim *swim, uint64_t id)
     return low;
 }
 
-/* A doubt is refuted; an earlier life of this node is outdone. */
+/* Handles a rumour about this node. If it is a current suspicion, or has a higher incarnation from
+ * an earlier start, this node announces a higher incarnation still. */
 static void receive_own_rumour(struct swim *swim, const struct rumour *rumour)
 {
     const struct swim_member *self = &swim->self.member;
@@ -296,7 +301,8 @@ static void receive_own_rumour(struct swim *swim, const struct rumour *rumour)
     swim_announce(swim, rumour->incarnation + 1);
 }
 
-/* A new member, alive until somebody says otherwise; NULL when there is no room. */
+/* Adds a member in state ALIVE. If the table is full, evicts the member that has been dead longest,
+ * or returns NULL if none is dead. */
 static struct swim_entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
 {
     if (swim->count + 1 == SWIM_MEMBERS_MAX) {
@@ -311,7 +317,7 @@ static struct swim_entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
         .id = id,
         .state = MEMBER_STATE_ALIVE,
         .since_ns = now_ns,
-        .answers = true, /* nobody has asked yet */
+        .answers = true, /* assumed until a probe fails */
     };
     list_init(&entry->news);
     list_init(&entry->changed);
@@ -319,7 +325,7 @@ static struct swim_entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns)
     uint32_t at = place_of(swim, id);
     memmove(&swim->entries[at + 1], &swim->entries[at], (swim->count - at) * sizeof entry);
     swim->entries[at] = entry;
-    /* Anywhere among those whose turn is still to come. */
+    /* Insert it at a random place among the members not yet probed in this round. */
     uint32_t turn =
         swim->order_at + (uint32_t)rng_below(&swim->rng, swim->count - swim->order_at + 1);
     swim->order[swim->count] = swim->order[turn];
@@ -361,8 +367,9 @@ static void forget(struct swim *swim, struct swim_entry *entry)
     free(entry);
 }
 
-/* Whether there is more than one witness. One node that hears badly finds everybody dead; its word
- * alone makes suspects, who have the time to refute it. */
+/* Returns true if there is a second witness for a rumour of this member's death: our own failed
+ * probe, a broken link or several accusers. A node with bad reception finds every member dead, so
+ * its word alone only makes a member suspect, which leaves time to refute it. */
 static bool has_suspicions(const struct swim_entry *entry)
 {
     return entry->unanswered || entry->member.link == SWIM_LINK_DOWN ||
@@ -397,7 +404,7 @@ static void live(struct swim *swim, struct swim_entry *entry, const struct rumou
                 member->state == MEMBER_STATE_ALIVE ? member->since_ns : now_ns);
 }
 
-/* Suspected for the first time, or by one more. */
+/* Marks the member suspect, or adds `by_id` to its accusers if it already is. */
 static void suspect(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uint64_t now_ns)
 {
     bool first = entry->member.state == MEMBER_STATE_ALIVE;
@@ -432,8 +439,8 @@ static void die(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uin
     enter_state(swim, entry, MEMBER_STATE_DEAD, since_ns);
 }
 
-/* Of one that is known to be dead: a later life has ended too, or the same one earlier than we
- * found. A mere suspicion says nothing new. */
+/* Updates a dead member's time of death, if the rumour reports the death of a later incarnation or
+ * an earlier death of the same one. A mere suspicion changes nothing. */
 static void date_death(struct swim_entry *entry, const struct rumour *rumour, uint64_t now_ns)
 {
     uint64_t age_ns = rumour->age_s * NS_PER_S;
@@ -445,8 +452,8 @@ static void date_death(struct swim_entry *entry, const struct rumour *rumour, ui
     }
 }
 
-/* We hear it, others don't: it is told, and will refute that; and so is the other, to ask us the
- * next time. */
+/* Handles a rumour against a member that this node is in contact with. Notifies the member so that
+ * it can refute the rumour, and sends the accuser an ACK so that it asks this node next time. */
 static void warn(struct swim *swim, struct swim_entry *entry, const struct rumour *rumour)
 {
     if (entry->accused && entry->member.incarnation == rumour->incarnation) {
@@ -471,8 +478,9 @@ static void enter_state(struct swim *swim, struct swim_entry *entry, enum member
     swim_disseminate(swim, entry);
 }
 
-/* Lifeguard, section IV.B: between the longest and the shortest time by the logarithm of how many
- * have confirmed it, of those who can be expected to. */
+/* Returns how long the member may stay suspect before it is declared dead. The time shrinks from
+ * the maximum to the minimum with the logarithm of the number of confirmations, relative to the
+ * number expected (Lifeguard, section IV.B). */
 static uint64_t suspicion_ns(const struct swim *swim, const struct swim_entry *entry)
 {
     static const uint64_t done_per_mille[ACCUSERS_MAX][ACCUSERS_MAX] = {

@@ -14,7 +14,7 @@ struct inquiry;
 struct inquiry_options {
     struct address address;
     const struct tls_secret *secret; /* the shared secret; copied */
-    /* the request; copied; at most LINK_FRAME_HELLO_LEN_MAX bytes */
+    /* The request, at most LINK_FRAME_HELLO_LEN_MAX bytes. Copied. */
     struct slice question;
 
     /* Called at most once, and never inside inquiry_open(). `reply` is empty unless the status is

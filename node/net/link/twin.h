@@ -44,7 +44,8 @@ struct twin_incumbent {
 };
 
 enum twin_verdict {
-    /* the new connection may take the link: the same process, or an older one */
+    /* The new connection may take the link: it comes from the same process, or from an older
+     * one. */
     TWIN_VERDICT_ADMIT,
     TWIN_VERDICT_WAIT,    /* refuse the new process for now; it will dial again */
     TWIN_VERDICT_SUSPECT, /* refuse and warn: probably a twin, but the incumbent cannot prove it */
