@@ -59,7 +59,8 @@ enum op_flag {
     OP_FLAG_EPHEMERAL = 4,
 };
 
-/* The flags of format 3. A later flag needs a later format, in op_format() and command_format(). */
+/* The flags that format 3 can hold. A new flag needs a new format version, and op_format() and
+ * command_format() must then return it. */
 #define OP_FLAGS_FORMAT_3 ((uint32_t)(OP_FLAG_REDIS | OP_FLAG_ADD | OP_FLAG_EPHEMERAL))
 
 static inline uint32_t op_flags(const struct op *op)
@@ -83,8 +84,9 @@ static inline bool op_grant_is_revocable(const struct op *op)
     return !op->redis;
 }
 
-/* True if a lease without an identity does not match the identity that this operation gives.
- * SET NX brings a new identity, and must not be granted a lease that exists already. */
+/* Returns true if this operation's identity must be treated as different from that of a lease that
+ * has no identity. Redis SET NX supplies a new identity, and must not be granted a lease that
+ * already exists. */
 static inline bool op_matches_identity_strictly(const struct op *op)
 {
     return op->redis;

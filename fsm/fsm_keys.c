@@ -32,9 +32,9 @@ enum row {
 enum action {
     ACTION_BEGIN,       /* GRANTED: the key has no lease yet */
     ACTION_REGRANT,     /* GRANTED: the key already has a lease */
-    ACTION_REESTABLISH, /* REESTABLISHED */
-    ACTION_EXTEND,      /* RENEWED */
-    ACTION_RELEASE,     /* RELEASED */
+    ACTION_REESTABLISH, /* REESTABLISHED: create a lapsed lease again */
+    ACTION_EXTEND,      /* RENEWED: extend the caller's lease */
+    ACTION_RELEASE,     /* RELEASED: end the caller's lease */
     ACTION_HELD,
     ACTION_TEARDOWN,
     ACTION_LAPSED,

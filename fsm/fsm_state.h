@@ -30,8 +30,9 @@ struct fsm {
      * Both cutoffs only grow (fsm_forget.c). */
     uint64_t forgotten_before_ms;
     uint64_t silent_before_ms;
-    /* The token counter when the Redis port wrote first and reserved its namespaces; 0: it never
-     * did. Leases there with a larger token are the port's. */
+    /* The value of the token counter when the Redis port first wrote and so reserved its
+     * namespaces, or 0 if it never has. Leases in those namespaces with a larger token belong to
+     * the port. */
     uint64_t redis_token;
     struct lease_table table;
     struct owner_index owners;
@@ -122,7 +123,7 @@ static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease
            redis_namespace(namespace_name(lease_namespace(lease)));
 }
 
-/* Why and when a dead lease ended. */
+/* Returns the reason and time of a dead lease's end, as its tombstone will record them. */
 struct tombstone_end fsm_dead_end(const struct lease *lease);
 
 /* Ends a lease and frees it. Records the change for watchers, the owner's departure and the

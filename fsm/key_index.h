@@ -39,7 +39,7 @@ struct key_index {
     key_index_key_cb key_of;
 };
 
-/* Nothing is allocated before the first insertion. */
+/* Initializes an empty index. Nothing is allocated before the first insertion. */
 void key_index_init(struct key_index *index, const struct hash_key *hash_key,
                     key_index_key_cb key_of);
 void key_index_deinit(struct key_index *index);

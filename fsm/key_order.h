@@ -28,7 +28,7 @@ struct key_order_walk {
     size_t idx;
 };
 
-/* Nothing is allocated before the first insertion. Elements are borrowed. */
+/* Initializes an empty set, without allocating. The set does not own its elements. */
 void key_order_init(struct key_order *order, key_order_key_cb key_of);
 void key_order_deinit(struct key_order *order);
 

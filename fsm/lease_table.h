@@ -26,12 +26,12 @@ struct lease_namespace {
     struct key_index keys; /* hash index of the leases, for lookup by key */
     struct tree tombstones;
     struct tree owners;            /* struct owner, by name */
-    struct expiry due;             /* leases by (expiry, key) */
+    struct expiry due;             /* expiry queue: leases by (expiry, key) */
     struct expiry_node due_node;   /* in lease_table.due while it has leases */
     struct expiry_node floor_node; /* in lease_table.floors while purged_ms > 0 */
     struct list by_token;          /* leases in ascending order of tokens */
     struct list marks;             /* pending purge and release_all marks, oldest first */
-    struct list loose;             /* in lease_table.loose while perhaps empty */
+    struct list loose;             /* in lease_table.loose while it may be empty */
     struct list observers;         /* list of struct namespace_observer */
     uint64_t own_count;            /* leases in state `own` */
     uint64_t del_count;            /* leases in state `del` */
@@ -50,7 +50,7 @@ struct lease_namespace {
 /* The kinds of record in a namespace, in the order of their sections in a snapshot. */
 enum record_kind {
     RECORD_KIND_OWNER,     /* struct owner */
-    RECORD_KIND_DEPARTURE, /* struct departed */
+    RECORD_KIND_DEPARTURE, /* struct departed: a lease that left its owner's set */
     RECORD_KIND_LEASE,
     RECORD_KIND_TOMBSTONE,
     RECORD_KIND_MARK, /* struct mark */

@@ -16,12 +16,12 @@ enum op_field {
     OP_FIELD_GRACE_MS = 1 << 4, /* ? nil unless the claim has `adopt` */
     OP_FIELD_REESTABLISH = 1 << 5,
     OP_FIELD_SET_VERSION = 1 << 6,   /* ? nil if the caller gave no set version */
-    OP_FIELD_KEY = 1 << 7,           /* exactly one key */
+    OP_FIELD_KEY = 1 << 7,           /* the key of an operation on exactly one key */
     OP_FIELD_KEY_IF_TOKEN = 1 << 8,  /* ? the if_token of the key in OP_FIELD_KEY */
     OP_FIELD_KEY_META = 1 << 9,      /* ? the metadata of that key */
     OP_FIELD_KEY_IDENTITY = 1 << 10, /* ? the identity of that key */
-    OP_FIELD_KEYS = 1 << 11,         /* [[key if_token? meta? identity?] ...] */
-    OP_FIELD_BARE_KEYS = 1 << 12,    /* [[key if_token?] ...] */
+    OP_FIELD_KEYS = 1 << 11,         /* a list of keys: [[key if_token? meta? identity?] ...] */
+    OP_FIELD_BARE_KEYS = 1 << 12,    /* a list of keys without metadata: [[key if_token?] ...] */
     /* The rest belong to operations without a namespace. */
     OP_FIELD_INVITE = 1 << 13,
     OP_FIELD_CLUSTER_ID = 1 << 14,
@@ -50,16 +50,18 @@ enum op_forwarder {
 enum op_result {
     OP_RESULT_NONE,
     OP_RESULT_OUTCOMES, /* [outcome ...], one for each key */
-    OP_RESULT_SET,      /* count set_version list_again [[key token reason] ...] */
-    OP_RESULT_COUNT,    /* the single field result.count */
-    OP_RESULT_ORIGIN,   /* the number of the new origin */
-    OP_RESULT_SETTLED,  /* two bools: settled_applied, settled_ended */
+    /* The result of renew_all: count, set_version, list_again, and the departures as [[key token
+     * reason] ...]. */
+    OP_RESULT_SET,
+    OP_RESULT_COUNT,   /* the single field result.count */
+    OP_RESULT_ORIGIN,  /* the number of the new origin */
+    OP_RESULT_SETTLED, /* two bools: settled_applied, settled_ended */
 };
 
 struct op_spec {
     const char *name;
     uint8_t format; /* the oldest format version that has this operation */
-    bool numbered;  /* its command carries origin, sequence and confirmed */
+    bool numbered;  /* true if its commands carry origin, sequence and confirmed */
     enum op_forwarder forwarder;
     enum op_result result;
     uint32_t fields; /* bit mask of enum op_field */

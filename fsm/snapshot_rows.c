@@ -11,8 +11,9 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/mp_codec.h"
 
-#define TOKEN_KEY_LEN  8u
-#define FIELDS_LEN_MAX ((size_t)ENTRY_LEN_MAX) /* a record comes from one command */
+#define TOKEN_KEY_LEN 8u
+/* a record comes from one command, so it fits an entry */
+#define FIELDS_LEN_MAX ((size_t)ENTRY_LEN_MAX)
 
 /* A copy of a record as it was when the snapshot began. */
 struct copy {
@@ -46,7 +47,7 @@ struct snapshot_rows {
     /* The current position of the walk. */
     enum record_kind kind;
     size_t part_idx;
-    struct buf last_key; /* empty at the start of a range */
+    struct buf last_key; /* key of the last row returned; empty at the start of a range */
     bool placed;         /* true while `live` and `walk` are valid */
     const void *live;    /* the first live record after last_key, or NULL */
     struct key_order_walk walk;

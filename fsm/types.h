@@ -130,11 +130,11 @@ enum lease_state {
 enum end_reason {
     END_REASON_RELEASED = 1,
     END_REASON_EXPIRED = 2,
-    END_REASON_TAKEN = 3,    /* another owner took it; departures only */
-    END_REASON_SETTLED = 4,  /* the caller never learned of its grant */
+    END_REASON_TAKEN = 3,    /* another owner took the lease; used only in departures */
+    END_REASON_SETTLED = 4,  /* revoked, because the caller never learned of the grant */
     END_REASON_PURGED = 5,   /* the namespace was purged */
     END_REASON_RESTORED = 6, /* the cluster was restored from a snapshot */
-    END_REASON_TEARDOWN = 7, /* its own owner began the teardown; departures only */
+    END_REASON_TEARDOWN = 7, /* its owner began a teardown; used only in departures */
     /* The value 8 is reserved and must stay unused. */
 };
 
@@ -192,7 +192,7 @@ struct settings {
     uint64_t origin_retention_ms;
     uint64_t removal_slice;
     /* The remaining settings steer membership; they do not affect the result of any command. */
-    uint64_t voters_wanted; /* 1, 3 or 5 */
+    uint64_t voters_wanted; /* the desired number of voters: 1, 3 or 5 */
     uint64_t standbys_wanted;
     uint64_t replace_after_ms; /* a voter that was unreachable for so long is replaced */
 };
@@ -362,7 +362,7 @@ struct lease_view {
     struct slice owner;
     enum lease_state state;
     uint64_t ttl_ms;
-    uint64_t expiry_ms; /* cluster time */
+    uint64_t expiry_ms; /* cluster time at which the lease expires */
     uint64_t token;
     uint64_t since_ms; /* cluster time since which this owner has it without a break */
     struct slice meta;
@@ -373,7 +373,7 @@ struct lease_view {
 enum change_kind {
     CHANGE_KIND_GRANTED = 1,     /* the key had no holder */
     CHANGE_KIND_TRANSFERRED = 2, /* taken from `previous_owner` */
-    CHANGE_KIND_REGRANTED = 3,   /* the same owner, a new token */
+    CHANGE_KIND_REGRANTED = 3,   /* granted again to the same owner, with a new token */
     CHANGE_KIND_REESTABLISHED = 4,
     CHANGE_KIND_TEARDOWN = 5, /* the lease entered state `del`, from `own` or as a new lease */
     CHANGE_KIND_RELEASED = 6,

@@ -20,7 +20,7 @@
 /* The first byte of a MessagePack value, which gives its type and width. */
 enum mp_lead {
     MP_LEAD_FIXINT_LAST = 0x7f,
-    MP_LEAD_FIXARRAY = 0x90, /* up to 0x9f */
+    MP_LEAD_FIXARRAY = 0x90, /* 0x90..0x9f: an array of 0..15 elements */
     MP_LEAD_NIL = 0xc0,
     MP_LEAD_FALSE = 0xc2,
     MP_LEAD_TRUE = 0xc3,

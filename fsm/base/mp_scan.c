@@ -5,7 +5,7 @@
 
 /* What the first byte of a MessagePack value says about its type and length. */
 struct lead {
-    uint8_t len_width; /* bytes of length or count that follow; 0: none */
+    uint8_t len_width; /* width in bytes of the length or count field; 0 if there is none */
     bool refused;
     bool container;
     bool map;
