@@ -210,7 +210,7 @@ void loop_timer_set(struct loop_timer *timer, uint64_t at_ns)
 {
     struct heap *timers = &timer->loop->timers;
     if (timer->round == timer->loop->round && at_ns < timer->loop->round_ns) {
-        at_ns = timer->loop->round_ns; /* after those that are due, or it would starve them */
+        at_ns = timer->loop->round_ns; /* run after the timers that are due, to not starve them */
     }
     if (heap_contains(&timer->node)) {
         if (timer->at_ns == at_ns) {

@@ -81,7 +81,7 @@ void resolver_close(struct resolver *resolver)
         if (!done) {
             (void)pthread_detach(look_up->thread);
         }
-        (void)pthread_mutex_unlock(&look_up->mutex); /* from here on it may be gone */
+        (void)pthread_mutex_unlock(&look_up->mutex); /* the thread may now free look_up */
         if (done) {
             finish(look_up);
         }
