@@ -9,54 +9,60 @@
 /* One call of a client. Embedded in the caller's own struct, which must live until
  * dispatch_delivered has returned. */
 struct dispatch_call {
-    /* Set by the caller. `request` (and all it points to) must stay as it is until on_done. Only
-     * methods with a proto_method_op or that read the table; op_validate has said OK for the
-     * operation with the repeats joined. One with wait_ms is submitted at the clock of that moment,
-     * not of the turn's beginning (router_await). A node that lets another one in submits an
-     * operation ADMIT under the method CLUSTER_INVITE: the reply has the state machine's status. */
+    /* Set by the caller. `request`, and all that it points to, must stay unchanged until on_done.
+     * Its method must have a proto_method_op or read the table, and op_validate() must have
+     * accepted its operation without duplicate keys. The wait of a request with wait_ms counts from
+     * the actual time of submission, not from the start of the loop turn (router_await).
+     *
+     * To admit a joining node, submit an ADMIT operation under the method CLUSTER_INVITE; the reply
+     * carries the state machine's status. */
     const struct proto_request *request;
     uint64_t deadline_ns;
 
-    /* Exactly once, never inside dispatch_submit. The reply and what it points to are valid during
-     * the call. */
+    /* Receives the reply. Called exactly once, and never from inside dispatch_submit(). The reply
+     * and what it points to are valid only during the callback. */
     void (*on_done)(struct dispatch_call *call, const struct proto_reply *reply);
     void *ctx;
 
-    void *internal; /* the dispatcher's own */
+    void *internal; /* private to the dispatcher */
 };
 
-/* One stream of changes (watchers.h) for somebody on a connection of his own. Embedded in the
- * caller's own struct, which must live until dispatch_unwatch or on_end. */
+/* One watch stream (watchers.h) of a client, on a connection of its own. Embedded in the
+ * caller's own struct, which must live until dispatch_unwatch() or on_end. */
 struct dispatch_watch {
-    /* Set by the caller. Both are called inside dispatch_turn only. */
+    /* The caller sets both callbacks. They are called only from inside dispatch_turn(). */
 
-    /* Carry these away; returns how many bytes were queued for that. */
+    /* Sends the part's changes to the client. Returns the number of bytes that it queued for
+     * writing. */
     size_t (*on_changes)(struct dispatch_watch *watch, const struct watch_part *part);
 
-    /* The stream has ended. `slow`: too much of it is not read, and the connection is to end too;
-     * else what comes next is not remembered here, and whoever watches has to list again. */
+    /* Called when the stream has ended. If `slow`, the client left too much unread, and the caller
+     * must close the connection. Otherwise the history lacks the stream's next changes, and the
+     * client has to list again. */
     void (*on_end)(struct dispatch_watch *watch, bool slow);
 
-    bool peer; /* see struct watch */
+    bool peer; /* the watcher is a node without a table, and is exempt from WATCHERS_MAX */
 
-    struct watch_reader reader; /* the dispatcher's own */
+    struct watch_reader reader; /* private to the dispatcher */
 };
 
 struct dispatch_stats {
     uint64_t calls;
-    uint64_t calls_waiting; /* gauge */
-    uint64_t calls_unknown; /* ended UNKNOWN */
+    uint64_t calls_waiting; /* gauge: writes not yet numbered for sending, and unanswered reads */
+    uint64_t calls_unknown; /* calls that ended with the error UNKNOWN */
     uint64_t calls_unavailable;
     uint64_t forwards_sent;
     uint64_t forwards_received;
     uint64_t forwards_refused;
     uint64_t resubmissions;
     uint64_t settles;
-    uint64_t settling; /* gauge */
-    uint64_t origins;  /* opened by this node */
+    uint64_t settling; /* gauge: commands with an unreported outcome, being settled (router.h) */
+    uint64_t origins;  /* origins that this node has opened to number its commands */
     uint64_t reads;
     uint64_t reads_waited_due;
-    uint64_t connectivity_transfers; /* of leadership to a better connected voter, begun here */
+    /* Leadership transfers that this node began because another voter is better connected, or its
+     * own disk is slow. */
+    uint64_t connectivity_transfers;
     struct waiters_stats waiters;
     struct watchers_stats watchers;
 };

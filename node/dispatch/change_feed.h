@@ -10,28 +10,33 @@
 
 struct change_feed;
 
-/* Borrows the hub and becomes its source. Subscriptions are numbered upwards from `ticket`. */
+/* Creates the feed and makes it the source of changes for `hub`, which it borrows. Its
+ * subscriptions are numbered upwards from `ticket`. */
 struct change_feed *change_feed_create(const struct dispatch_deps *deps, struct watch_hub *hub,
                                        uint64_t ticket);
 
-/* Removes its watches from the hub, so destroy it before the hub. */
+/* Frees the feed. This removes its watches from the hub, so call it before destroying the hub. */
 void change_feed_destroy(struct change_feed *feed);
 
-/* On the leader: a QUERY frame whose decoded request is `watch`. Replaces that peer's earlier
- * subscription. Refused as by dispatch_watch(). */
+/* On the leader: starts streaming changes to a peer whose QUERY frame holds the `watch` request
+ * `request`. Replaces that peer's earlier subscription. Fails with the same statuses as
+ * dispatch_watch(). */
 NODISCARD enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
                                         const struct frame_query *frame,
                                         const struct proto_request *request);
 
-/* Frames to and from the peer may be lost: its subscription, or the one at it, has to be renewed.
- */
+/* Reports that the link to a peer broke, so frames may have been lost. Ends the peer's subscription
+ * at this node, or makes this node subscribe again if the peer was its source. */
 void change_feed_peer_down(struct change_feed *feed, uint64_t peer_id);
 
-/* Before watch_hub_turn(): ends expired subscriptions, chooses the source, and subscribes. */
+/* Call in each loop turn, before watch_hub_turn(). Ends peers' expired subscriptions, chooses
+ * between the local table and the leader as the source of changes, and subscribes at the leader if
+ * needed. */
 void change_feed_turn(struct change_feed *feed);
 uint64_t change_feed_next_timer_ns(const struct change_feed *feed);
 
-/* Whether a QUERY_REPLY frame belongs to the current subscription. Only those may be received. */
+/* Returns true if a QUERY_REPLY frame belongs to this node's current subscription. Only such frames
+ * may be passed to change_feed_receive(). */
 bool change_feed_expects(const struct change_feed *feed, const struct frame_query_reply *frame);
 void change_feed_receive(struct change_feed *feed, const struct frame_query_reply *frame);
 

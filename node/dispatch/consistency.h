@@ -12,26 +12,29 @@ struct consistency;
 struct consistency *consistency_create(const struct dispatch_deps *deps);
 void consistency_destroy(struct consistency *consistency);
 
-/* False while this node is quarantined: its state differs, or no majority agrees. */
+/* Returns false while this node is quarantined: its state differs from the majority's, or no
+ * majority of voters agrees on a state. */
 bool consistency_is_ok(const struct consistency *consistency);
 
 /* The last comparison and the digests behind it, for status reports. */
 const struct digest_vote *consistency_vote(const struct consistency *consistency);
 
-/* After view_load_replica(): the voters may have changed, which can end a quarantine. */
+/* Reloads the set of voters, which can end a quarantine. Call it after view_load_replica(). */
 void consistency_update_voters(struct consistency *consistency);
 
-/* From the replica's callback: an entry was applied, or a snapshot has replaced the state. */
+/* Call from the replica's callback when entry `index` was applied or, if `restored`, a snapshot has
+ * replaced the state. */
 void consistency_applied(struct consistency *consistency, uint64_t index, bool restored);
 
-/* At the start of a turn: sends digests and compares. A new verdict invalidates the view. */
+/* Call at the start of a loop turn: sends this node's new digests and compares those received. A
+ * changed verdict invalidates the view. */
 void consistency_turn(struct consistency *consistency);
 uint64_t consistency_next_timer_ns(const struct consistency *consistency);
 
 /* Sends this node's recent digests over the new link. */
 void consistency_peer_up(struct consistency *consistency, uint64_t peer_id);
 
-/* A DIGEST frame. A malformed one is dropped. */
+/* Records a peer's state digest from a DIGEST frame. A malformed frame is dropped. */
 void consistency_receive(struct consistency *consistency, uint64_t peer_id, struct slice payload);
 
 #endif

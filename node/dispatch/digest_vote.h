@@ -1,23 +1,24 @@
-/* Do the replicas agree? What the nodes said of their states, and what follows from it for this
- * one.
+/* Compares the voters' state digests, to decide whether this node's state is consistent with
+ * theirs.
  *
- * Each node tells the others the digest of its whole state at the same indexes of the log: where a
- * multiple of DIGEST_VOTE_STEP was reached and, when nothing was applied for DIGEST_VOTE_QUIET_NS,
- * at the last one, where the others answer at once. Only the voters of the present configuration
- * count, and of them those that have a digest for the index. The finding is one of three:
+ * All nodes compute a digest of their whole state at the same log indexes, and the voters send
+ * theirs to the others. One is computed whenever a multiple of DIGEST_VOTE_STEP is reached. When
+ * nothing was applied for DIGEST_VOTE_QUIET_NS, one is computed at the last index, and the others
+ * answer with theirs at once. Only voters of the current configuration that have a digest for the
+ * index count. There are three verdicts:
  *
- *   EQUAL    this node has what most have, or nobody is known to have anything else
+ *   EQUAL    this node has the majority's digest, or no voter is known to differ
  *   DIFFERS  the majority agrees on another state: this one is wrong
- *   SPLIT    voters differ and no majority agrees: nobody knows who is right
+ *   SPLIT    voters differ and no majority agrees: the correct state is unknown
  *
- * More than half of all voters decide at once. As long as somebody differs and the silent ones
- * could still tip the scales, they have DIGEST_VOTE_TIMEOUT_NS; then those that spoke decide. A
- * node that was found wrong says nothing more, so it counts nowhere. It goes on comparing: once it
- * has what the majority has, by a snapshot or because what differed is gone, its whole state is
- * right again.
+ * If more than half of all voters agree, that decides at once. If a voter differs and those that
+ * have not reported could change the result, they get DIGEST_VOTE_TIMEOUT_NS to report; then the
+ * reported digests decide. A node that was found wrong stops sending digests, so it counts in no
+ * comparison. It goes on comparing, and is consistent again once its digest equals the majority's,
+ * after a snapshot or because the differing data is gone.
  *
- * Pure; memory is bounded: of each voter the DIGEST_VOTE_WORDS_MAX latest digests are kept, also
- * those of indexes that this node has not reached yet. */
+ * Pure. Memory is bounded: the latest DIGEST_VOTE_WORDS_MAX digests of each voter are kept,
+ * including those for indexes that this node has not reached yet. */
 #ifndef NODE_DISPATCH_DIGEST_VOTE_H_
 #define NODE_DISPATCH_DIGEST_VOTE_H_
 
@@ -26,21 +27,25 @@
 
 #include "fsm/base/units.h"
 
-#define DIGEST_VOTE_STEP       256u
-#define DIGEST_VOTE_QUIET_NS   (60000ull * NS_PER_MS)
-#define DIGEST_VOTE_TIMEOUT_NS (1000ull * NS_PER_MS) /* two election time-outs */
+#define DIGEST_VOTE_STEP     256u
+#define DIGEST_VOTE_QUIET_NS (60000ull * NS_PER_MS)
+
+/* How long to wait for the missing voters' digests after a mismatch: two election timeouts. */
+#define DIGEST_VOTE_TIMEOUT_NS (1000ull * NS_PER_MS)
+
 #define DIGEST_VOTE_WORDS_MAX  16u
 #define DIGEST_VOTE_VOTERS_MAX 64u
 
-/* What one node said: the digest of its state once `index` was applied. */
+/* One node's report: the digest of its state after it applied the log entry `index`. */
 struct digest_vote_word {
-    uint64_t index; /* 0: nothing */
+    uint64_t index; /* log index of the digest; 0: this slot is empty */
     uint64_t digest;
 };
 
 struct digest_vote_speaker {
     uint64_t id;
-    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX]; /* in no order */
+    /* The node's latest digests, unordered. */
+    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
 };
 
 enum digest_vote_verdict {
@@ -51,76 +56,83 @@ enum digest_vote_verdict {
 
 struct digest_vote_finding {
     enum digest_vote_verdict verdict;
-    uint64_t index;     /* where it was found; 0: nothing was compared yet */
-    uint64_t digest;    /* of the most voters there */
-    uint32_t reporters; /* voters that had a digest there */
+    uint64_t index;     /* the log index at which digests were compared; 0: no comparison yet */
+    uint64_t digest;    /* the digest that the most voters reported for that index */
+    uint32_t reporters; /* number of voters that reported a digest for that index */
     uint64_t at_ns;
 };
 
 struct digest_vote {
     struct digest_vote_speaker self;
     bool self_votes;
-    struct digest_vote_speaker voters[DIGEST_VOTE_VOTERS_MAX]; /* without this node */
+    /* The digests of each voter except this node. */
+    struct digest_vote_speaker voters[DIGEST_VOTE_VOTERS_MAX];
     uint32_t voter_count;
 
-    uint64_t applied_index; /* 0: none */
-    uint64_t said_index;    /* the last one that this node has a digest of */
-    uint64_t sent_index;    /* and that its peers were told of */
-    uint64_t asked_index;   /* the largest one that a voter has spoken of */
-    bool moved;             /* something was applied since the clock was seen last */
+    uint64_t applied_index; /* the last log index applied on this node; 0: none */
+    uint64_t said_index;    /* the last index for which this node has computed a digest */
+    uint64_t sent_index;    /* the last index whose digest was sent to the peers */
+    uint64_t asked_index;   /* the highest index for which another voter has sent a digest */
+    bool moved;             /* an entry was applied since the last digest_vote_quiet() */
     uint64_t quiet_since_ns;
 
     bool received_news;
-    uint64_t suspect_since_ns; /* somebody differs, and more voters may speak; 0: not so */
+    /* When a mismatch was seen that further voters' digests could still decide; 0: none is
+     * pending. */
+    uint64_t suspect_since_ns;
     struct digest_vote_finding finding;
-    uint64_t comparisons;  /* comparisons so far */
+    uint64_t comparisons;  /* number of comparisons that reached a verdict */
     uint64_t differing_id; /* the last voter that was seen to differ from this node; 0: none */
     uint64_t differing_index;
 };
 
-/* `applied_index`: what the state here holds already. */
+/* Initializes the comparison for a state that has applied the log up to `applied_index`. */
 void digest_vote_init(struct digest_vote *digest_vote, uint64_t applied_index);
 
-/* The voters of the present configuration, at most DIGEST_VOTE_VOTERS_MAX, this node among them or
- * not. What others said is forgotten. */
+/* Sets the voters of the current configuration: at most DIGEST_VOTE_VOTERS_MAX ids, which may
+ * include this node's. Digests from nodes that are no longer voters are dropped. */
 void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, const uint64_t *ids,
                             uint32_t count);
 
-/* An entry was applied here. True: digest_vote_say() is wanted before the next one is. Where an
- * entry of the log that does not concern the state has the index that is divisible, it is the one
- * after it, on every node alike. */
+/* Records that entry `index` was applied. Returns true if the caller must compute a digest and pass
+ * it to digest_vote_say() before applying the next entry. That happens at the first applied entry
+ * at or after each multiple of DIGEST_VOTE_STEP, which is the same entry on every node. */
 bool digest_vote_applied(struct digest_vote *digest_vote, uint64_t index);
 
-/* A snapshot has replaced the state: what this node said of the old one is void. */
+/* Records that a snapshot at `index` has replaced the state. Discards this node's earlier digests
+ * and the verdict. */
 void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index);
 
-/* True: nothing was applied for a while, or a voter has spoken of the last index, and
- * digest_vote_say() is wanted. */
+/* Returns true if the caller must compute a digest now and pass it to digest_vote_say(): the last
+ * applied index has none yet, and either nothing was applied for DIGEST_VOTE_QUIET_NS or a voter
+ * has sent its digest for that index. */
 bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns);
 
-/* The digest of the state as it is now. */
+/* Records the digest of this node's state at the last applied index. */
 void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest);
 
-/* The next word of this node that its peers are to be told; false: none. */
+/* Stores the next digest of this node that has to be sent to its peers. Returns false if there is
+ * none. */
 bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_word *out_word);
 
-/* All that this node says, for a peer that it has just met: at most DIGEST_VOTE_WORDS_MAX, smallest
- * index first; returns how many. */
+/* Stores the digests that this node reports, for sending to a newly connected peer: at most
+ * DIGEST_VOTE_WORDS_MAX, lowest index first. Returns their number, which is 0 if this node is not a
+ * voter or was found wrong. */
 uint32_t digest_vote_words(const struct digest_vote *digest_vote,
                            struct digest_vote_word *out_words);
 
 void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
                          const struct digest_vote_word *word);
 
-/* Compare what was said since the last time. True when the verdict is another than before. */
+/* Compares the digests recorded since the last call. Returns true if the verdict has changed. */
 bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns);
 
-/* When to call digest_vote_quiet() and digest_vote_decide() again; UINT64_MAX: only after an event.
- */
+/* Returns when to call digest_vote_quiet() and digest_vote_decide() again, or UINT64_MAX if only an
+ * event can make that necessary. */
 uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote);
 
-/* After DIFFERS, a voter that has the state of the majority, another one for each `turn` while
- * there are others; 0: none is known. */
+/* After the verdict DIFFERS, returns a voter whose state matches the majority's, or 0 if none is
+ * known. Successive values of `turn` rotate through those voters. */
 uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uint32_t turn);
 
 #endif

@@ -1,13 +1,15 @@
-/* A whole node without its input and output: router, forwarding, reads and replica, wired.
+/* The dispatcher: a whole node without its I/O. It connects the router, forwarding, reads and the
+ * replica.
  *
- * The service (local API) and the simulator's clients hand calls in; frames of peers come in,
- * frames to peers go out through the transport; time is passed in. Decisions about requests live in
- * the pure router; this module carries its effects out on the replica and the transport.
+ * The local API service and the simulator's clients submit calls. The owner passes in peers' frames
+ * and the time, and frames to peers leave through the transport. The pure router makes the
+ * decisions about requests; this module carries them out on the replica and the transport.
  *
- * The life of a call: dispatch_submit -> `on_done` once with the reply -> dispatch_delivered, which
- * says whether the reply was wholly written. Then the number is confirmed, or, for a grant that
- * nobody learned of and for a call that ended UNKNOWN, settled. A call without an answer at its
- * deadline is answered then: UNAVAILABLE if it was certainly not done, else UNKNOWN. */
+ * A call goes through dispatch_submit(), one `on_done` with the reply, and dispatch_delivered(),
+ * which says whether the reply was completely written. Its number is then confirmed, or settled
+ * (router.h) if the client never learned of a grant or the call ended UNKNOWN. A call that is
+ * unanswered at its deadline ends UNAVAILABLE if it certainly was not executed, otherwise
+ * UNKNOWN. */
 #ifndef NODE_DISPATCH_DISPATCH_H_
 #define NODE_DISPATCH_DISPATCH_H_
 
@@ -25,55 +27,61 @@ struct swim;
 struct dispatch_config {
     struct replica *replica;
     struct transport transport;
-    uint64_t seed; /* of back-off and numbering nonces */
-    /* The clock as it is at this very moment: how long the reads of a turn take. */
+    uint64_t seed; /* seeds the random back-off, nonces and first ticket numbers */
+    /* Reads the monotonic clock. Used to measure how long work takes within one loop turn. */
     uint64_t (*clock_ns)(void *ctx);
     void *clock_ctx;
 };
 
 struct dispatch *dispatch_create(const struct dispatch_config *config);
 
-/* The newest format (FORMAT_VERSION) that everybody understands who applies the log; 0: somebody
- * has not said yet. What needs a newer one is refused from now on, here and by this node as the
- * leader: an entry that a member can't read would end it. Until this is called everybody is taken
- * to be of this release. */
+/* Sets the newest log format (FORMAT_VERSION) that all members which apply the log understand; 0
+ * means that one has not reported yet. From now on this node refuses commands that need a newer
+ * format, both its own clients' and forwarded ones, because an entry that a member cannot read
+ * would stop that member. Before the first call, all members are assumed to run this release. */
 void dispatch_set_format(struct dispatch *dispatch, uint32_t format);
 
-/* Keeps this node from proposing commands, its own and forwarded ones, and from being ready.
- * With NOT_SERVING calls wait; with QUARANTINED they are refused at once; OK ends the fence.
+/* Keeps this node from proposing commands, its own and forwarded ones, and from being ready. If
+ * `fence` is NOT_SERVING, calls wait; if QUARANTINED, they are refused at once; OK lifts the fence.
  * Elections, replication and reconfiguration go on. */
 void dispatch_set_fence(struct dispatch *dispatch, enum status fence);
 
-/* Take a call. Refused at once (no on_done): OVERLOADED, CLOSING, UNINITIALISED, INCOMPATIBLE for
- * an operation that some member does not know, HINDERED for one of the Redis port while a member
- * has not reported its format, and QUARANTINED while the state here can't be believed. */
+/* Submits a client's call. Returns OK if on_done will follow. Otherwise the call is refused:
+ * OVERLOADED, CLOSING, UNINITIALISED; INCOMPATIBLE if a member does not know the operation;
+ * HINDERED for an operation of the Redis port while a member has not reported its format;
+ * QUARANTINED while this node's state cannot be trusted. */
 NODISCARD enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call,
                                       uint64_t now_ns);
 
 /* Counts a call that a front end answered as UNAVAILABLE without the dispatcher having taken it. */
 void dispatch_count_unavailable(struct dispatch *dispatch);
 
-/* After on_done: the reply was wholly written to the caller, or never will be. */
+/* Ends a call after its on_done. `wholly` is true if the reply was completely written to the
+ * client, and false if it never will be. */
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,
                         uint64_t now_ns);
 
-/* Before on_done: the caller is gone. No on_done any more; a grant is settled. */
+/* Cancels a call whose client is gone, before its on_done, which is then never called. If the call
+ * may have been granted a lease, the router settles it, which takes a new grant back. */
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns);
 
-/* Watch as `asked` says, a valid request of that method; its names are copied. Refused: OVERLOADED,
- * CLOSING, UNINITIALISED, QUARANTINED; NO_LEADER by a node without a table whose leader has not
- * answered yet, and by a voter that no leader has told since its start what is committed. */
+/* Starts a watch stream for `asked`, a valid `watch` request, whose names are copied. Fails with
+ * OVERLOADED, CLOSING, UNINITIALISED or QUARANTINED. Fails with NO_LEADER on a node without a table
+ * until its leader has answered, and on a restarted voter until a leader has told it what is
+ * committed. */
 NODISCARD enum status dispatch_watch(struct dispatch *dispatch, struct dispatch_watch *watch,
                                      const struct proto_request *asked, uint64_t now_ns);
 
-/* So many bytes of what on_changes has queued are written; 0: some of a message is. */
+/* Reports that `len` of the bytes that on_changes queued were written to the client. A `len` of 0
+ * reports progress within a message, which shows that the client is still reading. */
 void dispatch_watch_written(struct dispatch *dispatch, struct dispatch_watch *watch, size_t len,
                             uint64_t now_ns);
 
-/* Nobody reads it any more; harmless after on_end. */
+/* Ends a watch stream whose client is gone or has cancelled it. Safe to call after on_end. */
 void dispatch_unwatch(struct dispatch *dispatch, struct dispatch_watch *watch);
 
-/* Peers: frames of the types READ_POINT .. LEADER, FORWARD, REPLICA, DIGEST, ORDER .. ROLE. */
+/* Handles a frame from a peer: Raft messages, forwarded commands, reads, leader and role notices,
+ * digests and reconfiguration requests. Frames of other types are ignored. */
 void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_type type,
                       struct slice payload, uint64_t now_ns);
 void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
@@ -81,78 +89,85 @@ void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t no
 void dispatch_peer_silent(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
 void dispatch_peer_resumed(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns);
 
-/* Give it gossip, borrowed until another one or NULL is given: what members say of themselves
- * counts when this node leads and chooses voters. Without gossip the links alone say who is there,
- * and everybody may vote. Tell it again whenever a member has changed. */
+/* Sets the gossip state, which is borrowed until the next call. When this node leads, it uses what
+ * members gossip about themselves to choose voters. With NULL, only the links show which members
+ * are up, and every permanent member may vote. Call it again whenever a member has changed. */
 void dispatch_set_gossip(struct dispatch *dispatch, const struct swim *swim);
 
-/* A leader has added this node, now or before an earlier start. From then on the word that it is no
- * member means that it was removed. A node with a log need not be told. */
+/* Reports that a leader has added this node to the cluster, now or before a restart. From then on,
+ * a leader's notice that this node is not a member means that it was removed. A node with a log
+ * does not need this call. */
 void dispatch_admitted(struct dispatch *dispatch);
 
-/* This node has gone over to another generation of its cluster, or to another id, and is no member
- * yet. Who led is forgotten: terms may be earlier now. */
+/* Reports that this node has switched to another generation of its cluster or to a new id, and is
+ * not a member yet. Forgets the known leader, since terms may now be lower. */
 void dispatch_begin_anew(struct dispatch *dispatch);
 
-/* Have it done by whoever leads (reconfig.h). A node that is still joining leaves once it is a
- * member; HINDERED: it was none by the deadline. Refused at once: OVERLOADED, CLOSING,
- * UNINITIALISED. */
+/* Submits an administrator's reconfiguration (reconfig.h) to the current leader. A node that is
+ * still joining leaves only once it is a member; the call ends HINDERED if it is not one by the
+ * deadline. Returns OVERLOADED, CLOSING or UNINITIALISED if the call is refused at once. */
 NODISCARD enum status dispatch_reconfigure(struct dispatch *dispatch, struct reconfig_call *call);
 
-/* The cluster is full, and somebody would join: whom to remove for it (reconfig_member_to_evict).
- * 0: nobody, or this node does not lead. */
+/* Returns the member to remove from a full cluster so that `joiner_id` can join
+ * (reconfig_member_to_evict). Returns 0 if no member qualifies or this node does not lead. */
 uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t joiner_id);
 
-/* The node closes: what is under way ends UNKNOWN. */
+/* Completes all pending reconfiguration calls because the node is closing: UNKNOWN if a call may
+ * have begun, otherwise CLOSING. */
 void dispatch_end_reconfigs(struct dispatch *dispatch);
 
-/* The replica's callbacks, passed on by the owner. */
+/* The owner calls these two from the replica's callbacks: when the replica's view has changed, and
+ * when it has applied an entry (`changes` is NULL after a snapshot). */
 void dispatch_on_view(struct dispatch *dispatch);
 void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct changes *changes);
 
-/* At the end of every turn: sends what this turn decided, drives replica_turn. */
+/* Call at the end of every loop turn. Carries out the router's effects, delivers replies and watch
+ * changes, and runs replica_turn(). */
 void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns);
 uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch);
 
-/* The loop stalled this long before this turn's input was read: over 500 ms, what other hosts sent
- * and still waits to be read is refused as not done. */
+/* Reports that the event loop stalled for `stall_ns` before this turn's input was read. After more
+ * than 500 ms, peers' requests that were waiting to be read are refused as not executed. */
 void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now_ns);
 
-/* What this node believes about leadership: for status, readiness and spares. */
+/* What this node knows about the leader, and about its own membership and readiness. */
 struct dispatch_view {
-    uint64_t leader_id; /* 0: unknown */
+    uint64_t leader_id; /* the current leader; 0: unknown */
     uint64_t leader_term;
     bool leader_serving;
-    bool spare;   /* the leader says that the log here is no longer kept up */
-    bool removed; /* the leader says that this node is no member any more: stop it */
-    bool left;    /* it is none since it was asked to leave: stop it */
-    bool ready;   /* caught up now, see leadership.h. Never while the state differs */
+    bool spare;   /* the leader says that this node is a spare, so its log is no longer updated */
+    bool removed; /* the leader says that this node was removed; the owner must stop the node */
+    bool left;    /* this node has left the cluster on request; the owner must stop the node */
+    /* This node is caught up with the leader (leadership.h). False while it is quarantined or
+     * fenced. */
+    bool ready;
     uint64_t ready_checked_ns;
-    uint32_t format; /* as it was set */
-    uint64_t now_ns; /* at which this holds: the latest time that the dispatcher was given */
+    uint32_t format; /* the log format last given to dispatch_set_format() */
+    uint64_t now_ns; /* the time of this view: the latest that the dispatcher was given */
 };
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view);
 
-/* What this node has measured, and what its peers report. */
+/* Stores the cluster's health as this node sees it: its own measurements and its peers' reports. */
 void dispatch_health(const struct dispatch *dispatch, struct dispatch_health *out_health);
 
 /* True if that peer is linked and reports that it hears no leader. */
 bool dispatch_peer_is_leaderless(const struct dispatch *dispatch, uint64_t peer_id);
 
-/* For replica_transfer(): of the voters that are fit to lead, the one with most of the log. 0:
- * there is none, or this node does not serve. */
+/* Returns the best target for replica_transfer(): of the voters that are fit to lead, the one with
+ * the longest log. Returns 0 if there is none, or this node is not the serving leader. */
 uint64_t dispatch_transfer_target(struct dispatch *dispatch);
 
-/* How many voters a majority can be made of now, as the leader sees it; on others 0. */
+/* On the serving leader, returns the number of voters that are reachable and caught up, and so can
+ * form a majority. Returns 0 on other nodes. */
 unsigned dispatch_voters_up(struct dispatch *dispatch);
 
-/* How this node's state compares with that of the other voters. */
+/* Returns the comparison of this node's state digest with those of the other voters. */
 const struct digest_vote *dispatch_digest_vote(const struct dispatch *dispatch);
 
 void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_stats);
 
-/* Refuse new calls; `cb` once nothing waits any more or at `deadline_ns`, when the rest is
- * answered. */
+/* Starts a graceful shutdown: refuses new calls, and calls `cb` once no call is pending. At
+ * `deadline_ns` it answers the remaining calls with an error and calls `cb` anyway. */
 void dispatch_drain(struct dispatch *dispatch, uint64_t deadline_ns, void (*cb)(void *ctx),
                     void *ctx);
 void dispatch_destroy(struct dispatch *dispatch);

@@ -1,13 +1,16 @@
-/* The leader's side of forwarding: which frames of other nodes may become proposals here.
+/* The leader's side of forwarding: decides which commands from other nodes may be proposed here.
  *
- * Refused as certainly not done: what is meant for another term, what comes to a node that does not
- * lead or does not serve yet, what is past its deadline, what waited to be read while this node's
- * loop stalled, what is no command that a node may forward, and more than
- * FORWARD_GATE_IN_FLIGHT_MAX of one peer at once. A frame whose number does not grow is a copy that
- * the network made, and is dropped without a word: the sender believes what was said of the first
- * one.
+ * A command is refused, and so certainly not executed, if:
  *
- * An ephemeral node may forward operations on leases, and no administrator's.
+ *   - this node does not lead or does not serve yet, or the frame is meant for another term;
+ *   - its deadline has passed, or it may have waited unread while this node's loop stalled;
+ *   - it is not a command that a node may forward;
+ *   - the peer already has FORWARD_GATE_IN_FLIGHT_MAX commands in flight.
+ *
+ * A frame whose number is not above the peer's previous one is a duplicate. It is dropped without a
+ * reply, since the sender relies on the reply to the original.
+ *
+ * An ephemeral node may forward operations on leases, but no administrative ones.
  *
  * Nothing is ever forwarded again from here. Pure. */
 #ifndef NODE_DISPATCH_FORWARD_GATE_H_
@@ -16,25 +19,34 @@
 #include "fsm/command_codec.h"
 #include "node/net/peer_frame.h"
 
-#define FORWARD_GATE_PEERS_MAX     1024u
-#define FORWARD_GATE_IN_FLIGHT_MAX 4096u /* of one peer: all that its router can have */
-#define FORWARD_GATE_STALL_NS      (500u * NS_PER_MS) /* a longer stall makes what waited suspect */
-#define FORWARD_GATE_SUSPECT_NS    (50u * NS_PER_MS) /* so long after it, all that waited is read */
+#define FORWARD_GATE_PEERS_MAX 1024u
+
+/* Most unanswered commands from one peer: as many as that peer's router can have. */
+#define FORWARD_GATE_IN_FLIGHT_MAX 4096u
+
+/* After a longer stall of the loop, frames that waited in the sockets may be past their
+ * deadline. */
+#define FORWARD_GATE_STALL_NS (500u * NS_PER_MS)
+
+/* How long frames are refused after a loop stall: enough to read all that waited during it. */
+#define FORWARD_GATE_SUSPECT_NS (50u * NS_PER_MS)
 
 struct forward_gate;
 
-/* What this node is when a frame comes. */
+/* This node's own state when a forwarded command arrives, against which the command is
+ * validated. */
 struct forward_gate_self {
     bool leader;
     bool serving;
     uint64_t term;
-    uint32_t format; /* the newest that commands may need */
-    bool unreported; /* a member has not reported its format, so that may rise soon */
+    uint32_t format; /* the newest log format that a command may require */
+    bool unreported; /* a member has not reported its format yet, so `format` may rise soon */
 };
 
 enum forward_verdict {
-    FORWARD_VERDICT_ACCEPT, /* propose it, then forward_gate_done */
-    FORWARD_VERDICT_REFUSE, /* answer with the status */
+    /* Propose the command; call forward_gate_done() when it is answered. */
+    FORWARD_VERDICT_ACCEPT,
+    FORWARD_VERDICT_REFUSE, /* reply with the status from forward_gate_why() */
     FORWARD_VERDICT_DROP,
 };
 
@@ -44,20 +56,22 @@ void forward_gate_destroy(struct forward_gate *gate);
 void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id);
 void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id);
 
-/* The loop stalled for so long before the input of this turn was read. */
+/* Reports that the event loop stalled for `stall_ns` before this turn's input was read. After more
+ * than FORWARD_GATE_STALL_NS, the gate briefly refuses all forwarded commands. */
 void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns);
 
-/* True while what other hosts sent may have waited in a stall: refuse it as not done. */
+/* Returns true shortly after a stall of the loop, while requests from peers may have waited unread
+ * past their deadline. The caller refuses such requests as not executed. */
 bool forward_gate_suspects(const struct forward_gate *gate, uint64_t now_ns);
 
 enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t peer_id,
                                            const struct frame_forward *frame,
                                            const struct forward_gate_self *self, uint64_t now_ns);
 
-/* Why the last one was refused. */
+/* Returns the reason for the last FORWARD_VERDICT_REFUSE from forward_gate_validate(). */
 enum status forward_gate_why(const struct forward_gate *gate);
 
-/* An accepted one of this peer has been answered. */
+/* Reports that an accepted command of this peer was answered, and so is no longer in flight. */
 void forward_gate_done(struct forward_gate *gate, uint64_t peer_id);
 
 #endif

@@ -14,24 +14,27 @@ struct proposer;
 /* FORWARD frames are numbered upwards from `forward_number`, which must leave room to grow. */
 struct proposer *proposer_create(const struct dispatch_deps *deps, uint64_t forward_number);
 
-/* Close the replica first, so that no proposal is pending. */
+/* Frees the proposer. Close the replica first, so that no proposal is pending. */
 void proposer_destroy(struct proposer *proposer);
 
-/* Unless it is OK, every command is refused with this status: see dispatch_set_fence(). */
+/* While `fence` is not OK, every proposal is refused with that status: see dispatch_set_fence(). */
 void proposer_set_fence(struct proposer *proposer, enum status fence);
 enum status proposer_fence(const struct proposer *proposer);
 
-/* The router's PROPOSE and FORWARD effects. */
+/* These two carry out the router's effects: PROPOSE gives the command to the local replica, and
+ * FORWARD sends it to the leader. */
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect);
 void proposer_forward(struct proposer *proposer, const struct router_effect *effect);
 
-/* A router_withdraw_cb that needs no `ctx`. True: the proposal never reached the log. */
+/* Tries to cancel a proposal at the local replica. Returns true if it never reached the log. This
+ * is the router's router_withdraw_cb; `ctx` is unused. */
 bool proposer_withdraw(void *ctx, void *proposal_ctx);
 
-/* The time until a deadline, as frames carry it; UINT64_MAX gives PEER_FRAME_NO_DEADLINE. */
+/* Returns the milliseconds left until a deadline, as frames carry them. A deadline of UINT64_MAX
+ * gives PEER_FRAME_NO_DEADLINE. */
 uint32_t proposer_left_ms(uint64_t deadline_ns, uint64_t now_ns);
 
-/* FORWARD and FORWARD_REPLY frames. Malformed ones are dropped. */
+/* These two handle received FORWARD and FORWARD_REPLY frames. Malformed frames are dropped. */
 void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struct slice payload);
 void proposer_receive_reply(struct proposer *proposer, struct slice payload);
 

@@ -17,17 +17,20 @@ struct reader *reader_create(const struct dispatch_deps *deps,
 /* Close the replica first, so that no read point is pending. Peers' queries get no reply. */
 void reader_destroy(struct reader *reader);
 
-/* Renews the time budget. */
+/* Call at the start of each loop turn: resets the time budget for reading the table. */
 void reader_begin_turn(struct reader *reader);
 
-/* The router's READ effect. */
+/* Carries out a READ effect of the router, such as asking for a read point or answering from the
+ * table. */
 void reader_run_effect(struct reader *reader, const struct read_effect *effect);
 
-/* Completes any call through its on_done. A peer's query is thereby delivered, and freed. */
+/* Passes `content` to the on_done callback of the request's call, whether it is a read or a write.
+ * If the request is a peer's query, also reports it as delivered and frees it. */
 void reader_reply(struct reader *reader, struct request *request,
                   const struct proto_reply *content);
 
-/* READ_POINT and QUERY frames and their replies. Malformed ones are dropped. */
+/* These four handle received READ_POINT and QUERY frames and their replies. Malformed frames are
+ * dropped. */
 void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice payload);
 void reader_receive_point_reply(struct reader *reader, struct slice payload);
 void reader_receive_query(struct reader *reader, uint64_t peer_id, struct slice payload);

@@ -10,15 +10,15 @@
 
 struct watch_hub;
 
-/* Where changes come from. */
+/* Where the watch hub's changes come from: the local table, or a stream from the leader. */
 struct change_source {
-    bool remote; /* from the leader, since there is no table here */
-    bool begun;  /* remote, and the leader has answered: the rest is known */
+    bool remote; /* changes come from the leader, because this node has no table */
+    bool begun;  /* the leader's stream has started, so `next` and `done_index` are valid */
     struct watch_position next;
     uint64_t done_index; /* entries up to this one were delivered */
 };
 
-/* Set a source before the first watch is added. */
+/* Creates the hub. Call watch_hub_set_source() before adding the first watch. */
 struct watch_hub *watch_hub_create(const struct dispatch_deps *deps,
                                    const struct consistency *consistency);
 void watch_hub_destroy(struct watch_hub *hub);
@@ -27,7 +27,8 @@ void watch_hub_destroy(struct watch_hub *hub);
  * the source switches or skips entries. */
 void watch_hub_set_source(struct watch_hub *hub, const struct change_source *source);
 
-/* As dispatch_watch(), dispatch_watch_written() and dispatch_unwatch(). */
+/* These three start a watch stream, report bytes written to its client, and end it. They implement
+ * dispatch_watch(), dispatch_watch_written() and dispatch_unwatch(). */
 NODISCARD enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
                                     const struct proto_request *asked, uint64_t now_ns);
 void watch_hub_written(struct watch_hub *hub, struct dispatch_watch *watch, size_t len,
@@ -37,20 +38,21 @@ void watch_hub_remove(struct watch_hub *hub, struct dispatch_watch *watch);
 /* Counts `len` bytes as queued for an added watch and not yet written. */
 void watch_hub_queued(struct watch_hub *hub, struct dispatch_watch *watch, size_t len);
 
-/* True while somebody watches, and a lease has changed its owner within the last minute. */
+/* Returns true if a watch is open and a lease was transferred to another owner within the last
+ * minute. */
 bool watch_hub_expects_takeovers(const struct watch_hub *hub);
 
 bool watch_hub_has_history(const struct watch_hub *hub);
 
-/* An entry was applied to the local table; NULL: a snapshot replaced it. Ignored while the source
- * is remote. */
+/* Records the changes of an entry that was applied to the local table. NULL `changes` means that a
+ * snapshot replaced the table. Ignored while changes come from the leader. */
 void watch_hub_applied(struct watch_hub *hub, uint64_t index, const struct changes *changes);
 
-/* An entry has arrived from the remote source. */
+/* Records the changes of an entry that the leader has streamed to this node. */
 void watch_hub_received(struct watch_hub *hub, uint64_t index, const struct changes *changes);
 
-/* At the end of a turn: calls on_changes and on_end. Returns true if it ran out of time, and needs
- * another turn at once. */
+/* Call at the end of a loop turn: delivers pending changes through each watch's on_changes and
+ * on_end. Returns true if it ran out of time and needs another turn at once. */
 bool watch_hub_turn(struct watch_hub *hub);
 uint64_t watch_hub_next_timer_ns(const struct watch_hub *hub);
 
