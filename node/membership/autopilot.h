@@ -15,7 +15,8 @@ struct autopilot *autopilot_create(struct replica *replica, struct outbox *outbo
                                    struct view *view);
 void autopilot_destroy(struct autopilot *autopilot);
 
-/* Borrows `swim` until the next call; NULL: no gossip, only the links count. Also wakes. */
+/* Sets the gossip state, borrowed until the next call; with NULL only the links count. The next
+ * turn checks the members again. */
 void autopilot_set_gossip(struct autopilot *autopilot, const struct swim *swim);
 
 /* A member or its link has changed: the next turn checks the members again. */
@@ -23,8 +24,8 @@ void autopilot_wake(struct autopilot *autopilot);
 void autopilot_turn(struct autopilot *autopilot);
 uint64_t autopilot_next_timer_ns(const struct autopilot *autopilot);
 
-/* On the leader: the members now, in the order of replica_members(). `out_view` borrows the array.
- */
+/* On the leader: describes the current members for roles.h, in the order of replica_members().
+ * `out_view` points into `out_members`. */
 void autopilot_members(struct autopilot *autopilot,
                        struct roles_member out_members[CONFIGURED_MEMBERS_MAX],
                        struct roles_view *out_view);

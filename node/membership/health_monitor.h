@@ -13,17 +13,20 @@ struct view;
 
 /* What this node has measured, and what its peers report (health.h). */
 struct dispatch_health {
-    uint64_t leader_id;       /* that this node hears now, or itself; 0: none */
-    uint64_t leader_of_peers; /* that a linked peer hears; 0: none */
+    /* The leader that this node hears from now, which may be itself; 0: none. */
+    uint64_t leader_id;
+    uint64_t leader_of_peers; /* another leader that a linked peer reports following; 0: none */
     bool commit_stalled;      /* the leader cannot commit */
-    bool leader_reports;      /* another node leads, and has reported the next two: */
-    unsigned voters_missing;  /* out of reach, behind or slow */
-    unsigned voters_wanted;   /* 0: its release does not say */
-    bool behind;              /* a follower with a log that lags (lag.h); by so much: */
+    /* Another node leads, and has reported voters_missing and voters_wanted. */
+    bool leader_reports;
+    unsigned voters_missing; /* voters that the leader finds unreachable, lagging or slow */
+    /* The configured number of voters; 0: the leader does not report it. */
+    unsigned voters_wanted;
+    bool behind; /* this node is a follower whose log lags (lag.h), by lag_entries and lag_ms */
     uint64_t lag_entries;
     uint64_t lag_ms;
-    unsigned conditions;        /* of this node: enum frame_condition */
-    const struct health *peers; /* borrowed: their reports */
+    unsigned conditions;        /* this node's own problems, as bits of enum frame_condition */
+    const struct health *peers; /* borrowed: the peers' latest health reports */
 };
 
 /* Borrows its arguments. */
@@ -31,11 +34,13 @@ struct health_monitor *health_monitor_create(struct replica *replica, struct out
                                              struct view *view, struct autopilot *autopilot);
 void health_monitor_destroy(struct health_monitor *monitor);
 
-/* The peers' reports: link events and received frames go there, as in health.h. */
+/* Returns the table of the peers' health reports. The caller passes link events and received
+ * reports directly to it (health.h). */
 struct health *health_monitor_reports(struct health_monitor *monitor);
 
-/* In each turn, after the replica's. `unfit`: the caller has a reason why this node should not
- * lead. Returns true if it began a transfer, which the replica's next turn has to carry out. */
+/* Call in each loop turn, after replica_turn(). Updates this node's lag and sends its health report
+ * when due. Pass `unfit` if this node should not lead for a reason that the caller knows. Returns
+ * true if it began a leadership transfer, which needs another turn of the replica. */
 bool health_monitor_turn(struct health_monitor *monitor, bool unfit);
 
 void health_monitor_summary(const struct health_monitor *monitor,
@@ -48,8 +53,8 @@ void health_monitor_set_fenced(struct health_monitor *monitor, bool fenced);
  * disk is no redundancy, but counts while the majority needs it. */
 unsigned health_monitor_voters_up(struct health_monitor *monitor);
 
-/* Of the voters that are fit to lead, the one with the longest log. 0: there is none, or this node
- * does not serve. */
+/* Returns the best target for a leadership transfer: of the voters that are fit to lead, the one
+ * with the longest log. Returns 0 if there is none, or this node is not the serving leader. */
 uint64_t health_monitor_transfer_target(struct health_monitor *monitor);
 
 #endif

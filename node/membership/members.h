@@ -1,11 +1,12 @@
-/* Who is there: what gossip knows and what the configuration of the log says, seen together.
+/* Combines what gossip, the Raft configuration and the links say about the members.
  *
- * The configuration alone says who has a role; gossip says where members are, what they would like
- * to be and what they understand; the links say whom this node reaches. From the three come
+ * Only the configuration says which nodes have a role. Gossip gives the members' addresses, role
+ * preferences and supported formats. The links show which members this node reaches. From these
+ * three the module derives:
  *
- *   - what roles.h asks, on the leader
- *   - the format that entries may have: one that all who apply the log understand
- *   - the list that people are shown
+ *   - the input for roles.h, on the leader
+ *   - the newest entry format that all members which apply the log understand
+ *   - the list of members that is shown to users
  *
  * Pure. */
 #ifndef NODE_MEMBERSHIP_MEMBERS_H_
@@ -17,100 +18,107 @@
 
 #define CONFIGURED_MEMBERS_MAX 64u
 
-/* How far the log of a member may lie behind for it to count as caught up: what flows in a moment.
- */
+/* Most entries that a member's log may lag behind the leader's while it counts as caught up: about
+ * what a busy cluster writes in a moment. */
 #define MEMBERS_LAG_MAX 1024u
 
-/* Whose log is behind and gets nothing for so long can't write: its disk is full, or stuck. Even a
- * busy one writes something in that time. */
+/* A member whose log is behind and has not grown for this long counts as unable to write: its disk
+ * is full or stuck. Even a busy member stores something in that time. */
 #define MEMBERS_STUCK_NS 1000000000ull
 
-/* An illness is forgotten when the member was well for so long. Until then all its parts count
- * together, less the good time between them, so that a voter that crashes again and again is
- * replaced, and not one that stumbles now and then. */
+/* A voter's unhealthy time is forgotten once it has been healthy for this long. Until then its
+ * unhealthy periods add up, minus the healthy time between them. So a voter that keeps crashing is
+ * replaced, but one with an occasional brief failure is not. */
 #define MEMBERS_HEALED_NS 10000000000ull
 
-/* A listed member takes a vote back from a healthy voter once it has been well for this long. That
- * is less than a move between zones waits for, because the other voter is often about to be
- * stopped.
- */
+/* A member listed in --bootstrap-expect takes a vote back from a healthy, unlisted voter once it
+ * has been healthy for this long. A move between zones waits longer (MEMBERS_HEALED_NS); this wait
+ * is short because the unlisted voter is often about to be stopped. */
 #define MEMBERS_LISTED_WELL_NS 3000000000ull
 
-/* A place in the configuration. */
+/* A member of the Raft configuration, with the state of this node's link to it. */
 struct configured_member {
     uint64_t id;
     enum role role;
-    uint64_t match_index; /* what it has on disk; on the leader, else 0 */
-    bool link_up;         /* true for this node itself */
-    bool one_way;         /* up, but this node does not find it where it says it is */
+    /* The last index on the member's disk; known on the leader only, else 0. */
+    uint64_t match_index;
+    bool link_up; /* this node has a working link to the member, or is that member */
+    bool one_way; /* the link is up, but this node cannot dial the member's advertised address */
 };
 
 struct members_view {
-    const struct swim *swim; /* NULL: no gossip, so that nothing but seats and links is known */
+    const struct swim *swim; /* gossip; NULL: only the configuration and the links are known */
     uint64_t self_id;
     const struct configured_member *configuration;
     unsigned configuration_count; /* at most CONFIGURED_MEMBERS_MAX */
-    uint64_t last_index;          /* of this node's log */
-    uint64_t commit_index;        /* for members_for_roles */
-    uint32_t format;              /* for members_for_roles: that the log and the state here have */
+    uint64_t last_index;          /* the last index of this node's log */
+    uint64_t commit_index;        /* this node's commit index; only members_for_roles() uses it */
+    /* The format of this node's log and state, which a new standby must be able to read. Only
+     * members_for_roles() uses it. */
+    uint32_t format;
     uint64_t now_ns;
 };
 
-/* Since when each seat is as it is; zero at the beginning of a leader's term. */
+/* The leader's record of each member's health over time. Zero it at the start of each term. */
 struct members {
     struct members_note {
         uint64_t id;
         enum role role;
         bool well;
         uint64_t since_ns;
-        uint64_t ill_before_ns; /* until then, and not forgotten */
+        uint64_t ill_before_ns; /* unhealthy time before since_ns that still counts */
         uint64_t match_index;
-        uint64_t behind_since_ns; /* with that index; 0: it has all */
-        struct lag lag;           /* behind the commit index, while its link is up */
-        uint64_t dead_since_ns;   /* 0: it is not */
+        /* Since when the member has lagged at the same match_index; 0: it has the whole log. */
+        uint64_t behind_since_ns;
+        struct lag lag;         /* lag behind the commit index; measured while the link is up */
+        uint64_t dead_since_ns; /* when this leader first saw the member dead; 0: not dead */
     } notes[CONFIGURED_MEMBERS_MAX];
     unsigned count;
 };
 
-/* The members for roles_next(), in the order of the seats. Ask at each change and at least once a
- * second: what is not looked at did not happen. */
+/* Fills `out_members` for roles_next(), in the order of the configuration, and updates the health
+ * record in `members`. Call it after each change and at least once a second: a member's health is
+ * sampled only in this call. */
 void members_for_roles(struct members *members, const struct members_view *view,
                        struct roles_member out_members[CONFIGURED_MEMBERS_MAX]);
 
-/* Whether most others don't reach this node. For them there is no leader while it leads. */
+/* Returns true if gossip says that most other members cannot reach this node. While such a node
+ * leads, those members have no leader. */
 bool members_self_isolated(const struct members_view *view);
 
-/* The newest format that every voter and standby understands; 0: one of them has not been heard of
- * yet. */
+/* Returns the newest log format that every voter and standby understands, or 0 if one of them has
+ * not reported its formats yet. */
 uint16_t members_format(const struct members_view *view);
 
-/* How this node reaches a member. Half a way is a way, and shows what is broken. */
+/* How well this node reaches a member. Partial connectivity has values of its own, which show what
+ * is broken. */
 enum members_reach {
     MEMBERS_REACH_UP,
-    MEMBERS_REACH_ISOLATED, /* it lives, but most of the others don't reach it */
-    MEMBERS_REACH_ONE_WAY,  /* over the link that it has made; it is not where it says it is */
-    MEMBERS_REACH_TCP_ONLY, /* over its link, but packets get lost */
-    MEMBERS_REACH_UDP_ONLY, /* packets, but there is no link: it can't take part */
-    MEMBERS_REACH_SUSPECT,  /* not, or not yet; it may still prove that it lives */
+    MEMBERS_REACH_ISOLATED, /* the member is alive, but most other members cannot reach it */
+    MEMBERS_REACH_ONE_WAY,  /* the member dialled this node, but its advertised address fails */
+    MEMBERS_REACH_TCP_ONLY, /* the link works, but gossip packets get no answer */
+    MEMBERS_REACH_UDP_ONLY, /* gossip works, but without a link the member cannot take part */
+    MEMBERS_REACH_SUSPECT,  /* the member is not reached, but gossip has not declared it dead */
     MEMBERS_REACH_DOWN,
 };
 
-/* One line of the list. Ids rise. */
+/* One row of the member list that users see. Rows are sorted by id. */
 struct members_row {
     uint64_t id;
-    bool configured; /* has a role in the configuration */
+    bool configured; /* the node has a role in the Raft configuration */
     enum role role;
     enum members_reach reach;
-    bool known; /* to gossip; else the rest is empty */
+    bool known; /* gossip knows the node; if not, `state`, `since_ns` and `about` are unset */
     enum member_state state;
-    uint64_t since_ns;                /* in that state */
-    const struct member_about *about; /* borrowed from swim; NULL where it is not known */
+    uint64_t since_ns; /* when the node entered `state` */
+    /* Borrowed from gossip; NULL if the node's details are unknown. */
+    const struct member_about *about;
     bool has_lag;
-    uint64_t lag; /* entries that it does not have yet */
+    uint64_t lag; /* number of log entries that the member lacks; valid if `has_lag` */
 };
 
-/* Whoever has a role or lives: a dead one without a role has left, or was removed. Returns how
- * many, at most `row_max`. */
+/* Lists the nodes that have a role or that gossip has not declared dead; a dead node without a role
+ * has left or was removed. Returns the number of rows, at most `row_max`. */
 unsigned members_list(const struct members_view *view, struct members_row *out_rows,
                       unsigned row_max);
 

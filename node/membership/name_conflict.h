@@ -1,7 +1,8 @@
-/* Members with one name (G8): who keeps it, and whose is shared. Pure.
+/* Detects two members with the same name, and decides which of them keeps it. Pure.
  *
- * The name is for people, who take out the wrong node where two have one. A newcomer is refused;
- * but while a member is away somebody else may come with its name, and both are members then. */
+ * Operators identify nodes by name, and could remove the wrong one if two share it. A joining node
+ * with a taken name is refused. But while a member is down another node can join under its name,
+ * and then both are members. */
 #ifndef NODE_MEMBERSHIP_NAME_CONFLICT_H_
 #define NODE_MEMBERSHIP_NAME_CONFLICT_H_
 
@@ -10,18 +11,21 @@
 
 #include "node/membership/members.h"
 
-/* One of two members that have met and have one name. */
+/* One of two connected members that have the same name, with the facts that decide which keeps
+ * it. */
 struct namesake {
     uint64_t id;
     uint64_t uptime_ms;
     bool votes;
 };
 
-/* True for the one that has to go, where it has only started: the other one votes and it does not,
- * or else the other one runs for longer. Never true for both. */
+/* Returns true if `own` has to give way to `other`, which has the same name; the caller acts on
+ * that only shortly after its start. A non-voter gives way to a voter; otherwise the node with the
+ * shorter uptime does, and then the one with the higher id. Never true for both nodes. */
 bool name_conflict_yields(const struct namesake *own, const struct namesake *other);
 
-/* A name that people gave to two members which have a role and live, or "". Borrowed from a row. */
+/* Returns a user-assigned name that two live, configured members share, or "" if there is none. The
+ * string is borrowed from `rows`. */
 const char *name_conflict_find(const struct members_row *rows, unsigned count);
 
 #endif

@@ -1,10 +1,11 @@
-/* Which nodes are known and where they are reached, and the file that remembers it.
+/* The table of known nodes and their addresses, and the format of the `peers` file that stores it.
  *
- * A node's id never changes, its address may. The address that a node says of itself on its own
- * link counts; what others say of it only fills a gap. Who is gone stays for as long as gossip
- * remembers it, counted while this node runs, so that a long outage of everybody forgets nobody.
- * The file is a hint and no more: without it a node needs one seed, with it it finds its cluster
- * again by itself. Pure: text in, text out. */
+ * A node's id never changes, but its address may. The address that a node reports on its own link
+ * is authoritative; an address from other nodes is used only if none is known. A dead peer stays as
+ * long as gossip remembers it. That time counts only while this node runs, so a long outage of the
+ * whole cluster forgets no peer. The file is only a hint: with it a node finds its cluster again by
+ * itself, and without it the node needs one seed address. Pure: the caller reads and writes the
+ * file. */
 #ifndef NODE_MEMBERSHIP_PEER_TABLE_H_
 #define NODE_MEMBERSHIP_PEER_TABLE_H_
 
@@ -12,64 +13,77 @@
 #include "fsm/base/status.h"
 #include "node/net/gossip/packet.h"
 
-#define PEER_TABLE_MAX              1024u
-#define PEER_ADDRESS_LEN_MAX        128u /* with the NUL */
-#define PEER_TABLE_FILE_LEN_MAX     (512u * 1024u)
-#define PEER_TABLE_BOOT_COUNTER_MAX (1ull << 40) /* the wall clock's 256ths of a second in 2106 */
+#define PEER_TABLE_MAX          1024u
+#define PEER_ADDRESS_LEN_MAX    128u /* bytes, including the final NUL */
+#define PEER_TABLE_FILE_LEN_MAX (512u * 1024u)
+
+/* Largest valid boot counter: the wall clock in the year 2106, in 256ths of a second. */
+#define PEER_TABLE_BOOT_COUNTER_MAX (1ull << 40)
 
 struct peer {
     uint64_t id;
     char address[PEER_ADDRESS_LEN_MAX];
     bool self_reported;
-    char name[MEMBER_NAME_LEN_MAX + 1]; /* empty: not known, as the next two */
+    /* `name`, `version` and `zone` are as the peer gossips them; each is empty if unknown. */
+    char name[MEMBER_NAME_LEN_MAX + 1];
     char version[MEMBER_VERSION_LEN_MAX + 1];
     char zone[MEMBER_ZONE_LEN_MAX + 1];
-    enum member_preference
-        preference; /* this and the next two as in struct member_about; 0: not known */
+    /* The peer's role preference and range of log formats, as it gossips them; 0: unknown. */
+    enum member_preference preference;
     uint16_t format_min;
     uint16_t format_max;
-    uint32_t gone_s;        /* for how long it has been dead; 0: it was alive */
-    int64_t wall_ahead_ms;  /* its wall clock, as seen last; not in the file, as the next three */
-    uint64_t wall_at_0_s;   /* what it showed when our loop's clock was 0; 0: not known */
-    uint64_t trust_version; /* of the cluster's keys that it has taken over, as it said last */
-    bool missed;            /* a frame to it was dropped that nobody will ask for */
+    uint32_t gone_s; /* how long the peer has been dead; 0: it was alive when last described */
+    /* How far the peer's wall clock was ahead of this node's at its last report. This field and
+     * those below are not stored in the file. */
+    int64_t wall_ahead_ms;
+    /* The peer's wall clock at the moment when this node's loop clock was 0; 0: unknown. */
+    uint64_t wall_at_0_s;
+    uint64_t trust_version; /* version of the cluster's keys that the peer last reported having */
+    /* A frame to the peer was dropped, and the peer will not ask for it: resend it. */
+    bool missed;
 };
 
 struct peer_table {
-    uint64_t boot_counter; /* number of the start that wrote this; 0: not known */
-    struct peer *items;    /* owned, in the order of ids */
+    uint64_t boot_counter; /* boot counter of the process that wrote the file; 0: unknown */
+    struct peer *items;    /* owned; sorted by id */
     uint32_t count;
-    char self_address[PEER_ADDRESS_LEN_MAX]; /* where this node listened last; "" at first */
+    /* The address that this node last listened on, or "". */
+    char self_address[PEER_ADDRESS_LEN_MAX];
 };
 
 void peer_table_init(struct peer_table *peers);
 void peer_table_deinit(struct peer_table *peers);
 
-/* Learn an address. True when something changed. Refused (false) for id 0, for an address that is
- * too long, and for a new peer beyond PEER_TABLE_MAX. */
+/* Records a peer's address, adding the peer if it is new. A known address is replaced only if the
+ * new one is `self_reported`. Returns true if a peer was added or its address changed. Ignores id
+ * 0, an address that is malformed or too long, and a new peer beyond PEER_TABLE_MAX. */
 bool peer_table_learn(struct peer_table *peers, uint64_t id, struct slice address,
                       bool self_reported);
 
-/* NULL when unknown. Valid until the next peer_table_learn or peer_table_forget. */
+/* Returns the peer with this id, or NULL. The pointer is valid until the next peer_table_learn() or
+ * peer_table_forget(). */
 const struct peer *peer_table_find(const struct peer_table *peers, uint64_t id);
 
-/* What gossip knows of a peer, beside its address. Nothing happens where the peer is unknown. */
+/* Stores what gossip knows about a peer, except its address, and how long it has been dead. Does
+ * nothing if the peer is unknown. */
 void peer_table_describe(struct peer_table *peers, uint64_t id, const struct member_about *about,
                          uint32_t gone_s);
 
-/* The other way round, for gossip to begin with. */
+/* Converts a stored peer into gossip's description of a member, to seed gossip at startup. */
 void peer_about(const struct peer *peer, struct member_about *out_about);
 
-/* Sets `missed`. Nothing happens where the peer is unknown. */
+/* Sets the peer's `missed` flag, after a frame to it was dropped. Does nothing if the peer is
+ * unknown. */
 void peer_table_note_missed(struct peer_table *peers, uint64_t id);
 
 void peer_table_forget(struct peer_table *peers, uint64_t id);
 
-/* The file's text. Ephemeral nodes are left out: those that live will dial this one. */
+/* Appends the contents of the `peers` file to `out`. Ephemeral nodes are left out, since the live
+ * ones will dial this node. */
 void peer_table_encode(const struct peer_table *peers, struct buf *out);
 
-/* Take over what a file says, also one of the first version, which had nothing but addresses.
- * STATUS_MALFORMED leaves the peers as they were. */
+/* Replaces the table with the contents of a `peers` file. Also reads version 1, which had only
+ * addresses. Returns MALFORMED, and leaves the table unchanged, if the file cannot be parsed. */
 NODISCARD enum status peer_table_decode(struct peer_table *peers, struct slice text);
 
 #endif

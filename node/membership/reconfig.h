@@ -11,16 +11,18 @@
 
 struct reconfig;
 
-/* Something that an administrator wants done to a member (reconfig_plan.h). Embedded in the
- * caller's own struct, which must live until on_done. */
+/* An administrator's pending request to transfer leadership, or to remove, replace or let leave a
+ * member (reconfig_plan.h). Embedded in the caller's own struct, which must live until on_done. */
 struct reconfig_call {
-    /* Set by the caller; of the order kind, id, force and dry_run. */
+    /* The caller sets `deadline_ns`, `on_done`, `ctx`, and the request's kind, id, force and
+     * dry_run. */
     struct reconfig_request request;
     uint64_t deadline_ns;
 
-    /* Exactly once, never inside reconfig_submit(). OK: done, or it can be; INVALID, with the rule
-     * that the member breaks; UNKNOWN: it may have begun, or be done; others: not begun. `text`
-     * is a sentence or empty, valid during the call. */
+    /* Called exactly once with the result, and never from inside reconfig_submit(). OK: the change
+     * is done or, in a dry run, possible. INVALID: `text` is the rule that the member breaks.
+     * UNKNOWN: the change may have begun or be done. Any other status: it has not begun. `text` is
+     * a sentence or empty, and is valid only during the callback. */
     void (*on_done)(struct reconfig_call *request, enum status status, const char *text);
     void *ctx;
 
@@ -28,12 +30,12 @@ struct reconfig_call {
     struct list link;
     uint64_t ticket;
     uint64_t ask_at_ns;
-    uint64_t unanswered; /* so many askings were sent to others and never answered */
+    uint64_t unanswered; /* attempts sent to a remote leader that have got no reply */
     bool answered;
-    struct reconfig_verdict verdict; /* the last one */
+    struct reconfig_verdict verdict; /* the leader's latest answer */
 };
 
-/* All borrowed. */
+/* The modules that reconfig.c uses. All are borrowed and must outlive it. */
 struct reconfig_deps {
     struct replica *replica;
     struct outbox *outbox;
@@ -48,7 +50,8 @@ struct reconfig *reconfig_create(const struct reconfig_deps *deps);
 /* Pending requests are dropped without on_done. */
 void reconfig_destroy(struct reconfig *reconfig);
 
-/* Refused at once, without on_done: OVERLOADED, CLOSING, UNINITIALISED. */
+/* Starts a reconfiguration request. Returns OK if on_done will follow; otherwise the request is
+ * refused with OVERLOADED, CLOSING or UNINITIALISED. */
 NODISCARD enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call);
 
 /* Completes all pending requests: UNKNOWN if one may have begun, else CLOSING. */
@@ -61,18 +64,19 @@ uint64_t reconfig_next_timer_ns(const struct reconfig *reconfig);
 /* The leader changed or its link broke: the next turn resends pending requests. */
 void reconfig_retry_now(struct reconfig *reconfig);
 
-/* This node is no member any more: a pending request to leave is done. */
+/* Reports that this node is no longer a member, which completes its pending request to leave. */
 void reconfig_on_removed(struct reconfig *reconfig);
 
 /* True once a request to leave has completed with OK. */
 bool reconfig_has_left(const struct reconfig *reconfig);
 
-/* ORDER_REPLY and ORDER frames. Malformed ones are dropped. */
+/* These two handle received RECONFIG_REPLY and RECONFIG frames. Malformed frames are dropped. */
 void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload);
 void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload);
 
-/* The member to remove from a full cluster for a joining node (reconfig_member_to_evict). 0: none,
- * or this node does not serve. */
+/* Returns the member to remove from a full cluster so that `joiner_id` can join
+ * (reconfig_member_to_evict). Returns 0 if none qualifies, or this node is not the serving
+ * leader. */
 uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t joiner_id);
 
 #endif

@@ -1,18 +1,18 @@
-/* What people ask to be done to members, as the leader judges it: an enum reconfig_state and a
- * sentence that says what is done or would be, or names what stands against it.
+/* Validates an administrator's reconfiguration request on the leader, and chooses its next step.
+ * The verdict has a sentence for the user that says what is or would be done, or what prevents it.
  *
  *     transfer   another voter leads
- *     remove     a member that is gone is taken out for good
- *     replace    a standby votes in the place of a voter that is gone, without further waiting
- *     leave      a member gives up its vote and goes; it asks for itself
+ *     remove     a member that is down is removed permanently
+ *     replace    a standby replaces a voter that is down, without further waiting
+ *     leave      a member gives up its vote and is removed, at its own request
  *
- * An order is asked again until it is done, so that it survives the leader it was first given to.
- * The leader keeps no list of them: each time it takes the next step from where things are. What
- * it remembers for a moment is whom it was last asked to let go (RECONFIG_STEP_RELIEVE); roles.h
- * finds them a replacement, or sends them without one where the others have a majority.
+ * A request is resent until it is done, so it survives a change of leader. The leader keeps no list
+ * of requests: each time it derives the next step from the current members. It only remembers,
+ * briefly, which members it was asked to demote (RECONFIG_STEP_RELIEVE). roles.h finds a
+ * replacement for them, or demotes them without one if the other voters have a majority.
  *
- * No order costs the cluster its majority, whatever force is used: nothing could be decided after
- * it, not even the order itself. Pure. */
+ * No request may cost the cluster its majority, even with --force: nothing could be committed
+ * afterwards, not even that change itself. Pure. */
 #ifndef NODE_MEMBERSHIP_RECONFIG_PLAN_H_
 #define NODE_MEMBERSHIP_RECONFIG_PLAN_H_
 
@@ -20,39 +20,49 @@
 #include "node/membership/roles.h"
 #include "node/net/peer_frame.h"
 
-/* Whoever is dead for less may only be starting again, and would have to join anew. */
+/* A spare must have been dead this long before it is evicted from a full cluster. One that is dead
+ * for less may only be restarting, and would have to join again. */
 #define RECONFIG_DEAD_NS (3600ull * 1000000000ull)
 
-/* An ephemeral node that is dead for so long loses its seat. It may only be paused. */
+/* An ephemeral member is removed after it has been dead this long. The delay allows for a process
+ * that is only paused. */
 #define RECONFIG_EPHEMERAL_DEAD_NS (10ull * 1000000000ull)
 
 enum reconfig_step {
     RECONFIG_STEP_NONE,
-    RECONFIG_STEP_TRANSFER, /* to order->id; of a leader that leaves: to anybody */
-    RECONFIG_STEP_RELIEVE,  /* the member is to lose its vote */
-    RECONFIG_STEP_TAKE_OUT, /* of the configuration */
-    RECONFIG_STEP_NOTIFY, /* a node that leaves that it is no member, as soon as that is certain */
+    /* Transfer leadership to request->id; to the best voter if that is 0 or the leader itself is
+     * leaving. */
+    RECONFIG_STEP_TRANSFER,
+    RECONFIG_STEP_RELIEVE,  /* demote the member, so that it no longer votes */
+    RECONFIG_STEP_TAKE_OUT, /* remove the member from the Raft configuration */
+    /* Notify a leaving node that it is no longer a member, as soon as that is certain. */
+    RECONFIG_STEP_NOTIFY,
 };
 
 struct reconfig_verdict {
-    enum status status;        /* INVALID: about this member it can't be asked; HINDERED: not now */
-    enum reconfig_state state; /* where status is OK */
+    /* OK: accepted. INVALID: the request is not allowed for this member. HINDERED: it cannot be
+     * done now. */
+    enum status status;
+    enum reconfig_state state; /* how far the request has got; valid if `status` is OK */
     enum reconfig_step step;
-    /* A sentence; where status is INVALID the rule that the member breaks. */
+    /* A sentence for the user. If `status` is INVALID, it is the rule that the named member
+     * breaks. */
     char text[RECONFIG_TEXT_LEN];
 };
 
-/* By the leader of `term`, whose view of the members it is. */
+/* Decides whether a reconfiguration request is allowed, and what its next step is. The leader of
+ * `term` calls it with its own view of the members. */
 void reconfig_validate(const struct reconfig_request *request, const struct roles_view *view,
                        uint64_t term, struct reconfig_verdict *out_verdict);
 
-/* Whom to remove so that a full cluster has room for a newcomer: a dead ephemeral member; or a
- * spare that has been dead for RECONFIG_DEAD_NS; or, unless the newcomer is one itself, an
- * ephemeral member that lives. Of each kind the one that has been dead longest. 0: there is none.
- */
+/* Returns the member to remove so that a full cluster has room for `joiner_id`, or 0 if none
+ * qualifies. In order of preference: a dead ephemeral member; a spare that has been dead for
+ * RECONFIG_DEAD_NS; a live ephemeral member, unless the joining node is ephemeral too. Within each
+ * kind it picks the one that has been dead longest. */
 uint64_t reconfig_member_to_evict(const struct roles_view *view, uint64_t joiner_id);
 
-/* An ephemeral member that loses its seat now, however many are free; 0: none. */
+/* Returns an ephemeral member that has been dead for RECONFIG_EPHEMERAL_DEAD_NS, or 0 if there is
+ * none. The leader removes it even if the cluster is not full. */
 uint64_t reconfig_dead_ephemeral(const struct roles_view *view);
 
 #endif

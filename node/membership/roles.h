@@ -1,31 +1,35 @@
-/* Who should vote, who should stand by, and who is spare.
+/* The leader's policy for roles: which members should be voters, standbys and spares.
  *
- *     spare      a member and no more: it asks others
+ *     spare      has no log, and sends its requests to the leader
  *     standby    has the log, and can become a voter at once
- *     voter      counts for a majority
+ *     voter      has the log, and counts towards the majority
  *
- * The leader asks again after each change; the answer is one step, or that all is well. Whether
- * that step may be taken at this moment (quiet ground, who knows of the last change) is for raft/
- * to say.
+ * The leader calls roles_next() after each change, and gets one role change or none. Whether that
+ * change is safe at this moment is decided in raft/ (change_rules.h). The rules:
  *
- *   - As many voters as the cluster was designed for, or the next smaller odd number that can be
- *     had. An even number is no better than the odd one below it, and lasts only from one step to
- *     the next.
- *   - A member that only the leader and a few others reach is no better than one that is gone: it
- *     could follow no other leader.
- *   - A voter that is gone is kept until somebody can take its place: to take it away alone would
- *     leave the others with a smaller majority, and the last of them with all of it.
- *   - Promote, then demote. While somebody is replaced there is one voter more, never one less.
- *   - Nobody is promoted while too few voters write: a majority has to confirm that, too.
- *   - Nobody gets a vote whom the leader can't reach by itself: it would be lost with its link. Who
- *     has one keeps it. It stands by only where too few others can.
- *   - Voters are spread over zones: what fails together should not be a majority. Whoever would
- *     come for that alone has been well for a while: one that crashes all the time came and went.
+ *   - The cluster has the configured number of voters, or the largest odd number below it that is
+ *     possible. An even number tolerates no more failures than the odd one below, so it lasts only
+ *     from one step to the next.
+ *   - A member that only the leader and a few others reach counts as down, since it could not
+ *     follow another leader.
+ *   - A voter that is down stays a voter until another member can replace it. Demoting it without a
+ *     replacement would shrink the majority, in the end to a single node.
+ *   - The leader promotes first and demotes second, so during a replacement there is one voter too
+ *     many, never one too few.
+ *   - No member is promoted while too few voters store entries, since a majority has to commit the
+ *     promotion.
+ *   - A member that the leader cannot dial is not made a voter, since it would be lost when its
+ *     link breaks. If it is a voter already, it stays one. It becomes a standby only if too few
+ *     others can.
+ *   - Voters are spread over zones, so that nodes which fail together are not a majority. A member
+ *     is promoted for this reason alone only after it has been healthy for a while; otherwise one
+ *     that keeps crashing would be promoted and demoted over and over.
  *   - Votes belong to the members that --bootstrap-expect lists, whatever their zones. Another
  *     member may take over for one that is gone, and gives the vote back when it returns.
- *   - A member that may not vote, because it was told so or wants to leave, is replaced like one
- *     that is gone; where nobody can take its place it goes all the same while the others have a
- *     majority. A leader sees to it that there is another voter, and hands over to it.
+ *   - A member that may not vote, by its configuration or because it is leaving, is replaced like
+ *     one that is down. Without a replacement it is demoted anyway, if the other voters have a
+ *     majority. If it is the leader, it makes sure that there is another voter and transfers
+ *     leadership to it.
  *
  * Pure. */
 #ifndef NODE_MEMBERSHIP_ROLES_H_
@@ -36,16 +40,20 @@
 
 #include "fsm/role.h"
 
-#define ROLES_REPLACE_AFTER_NS (60ull * 1000000000ull) /* by default */
+/* Default for how long a voter may be unhealthy before it is replaced. */
+#define ROLES_REPLACE_AFTER_NS (60ull * 1000000000ull)
 
-/* How long an even number of voters may last while somebody is about to make it odd. */
+/* How long the leader keeps an even number of voters while it waits for a standby to become ready
+ * for promotion. After that it demotes a voter. */
 #define ROLES_PAIR_NS 2000000000ull
 
-/* After that did not come, before the next try. */
+/* After demoting a voter to get back to an odd number, the leader waits this long before it starts
+ * another promotion. */
 #define ROLES_PAUSE_NS 1000000000ull
 
-/* Who was asked to vote for so long and has not come to it is passed over for a while: its disk may
- * be full, or slow. */
+/* A standby whose promotion has not completed within ROLES_ASKED_NS is skipped for ROLES_PASSED_NS,
+ * since its disk may be full or slow. The leader remembers the last ROLES_PASSED_MAX such
+ * standbys. */
 #define ROLES_ASKED_NS   2000000000ull
 #define ROLES_PASSED_NS  10000000000ull
 #define ROLES_PASSED_MAX 4u
@@ -53,71 +61,84 @@
 struct roles_member {
     uint64_t id;
     enum role role;
-    uint32_t zone;         /* equal ones can fail together; 0: not known, alone */
-    bool may_vote;         /* false: started so, or leaving */
-    bool listed;           /* the list of --bootstrap-expect names it */
-    bool there;            /* the leader reaches it */
-    bool isolated;         /* most others don't */
-    bool one_way;          /* there, but not found by the leader where it says it is */
-    bool caught_up;        /* its log is close to the leader's, and does not stand still */
-    bool shaky;            /* well, but not for long yet */
-    uint64_t dead_ns;      /* for how long it has been dead, as far as is known; 0: it is not */
-    uint64_t ill_since_ns; /* as if it had been at one go what it was of late; now: it was not */
+    /* Members with the same zone can fail together; 0: unknown, shared with none. */
+    uint32_t zone;
+    bool may_vote;  /* false if the member must not be a voter: it was started so, or is leaving */
+    bool listed;    /* the member is named in the list given to --bootstrap-expect */
+    bool there;     /* the leader has a working link to the member */
+    bool isolated;  /* most other members cannot reach the member */
+    bool one_way;   /* the member has a link, but the leader cannot dial its advertised address */
+    bool caught_up; /* the member's log is close to the leader's, and is not stuck */
+    bool shaky;     /* the member is healthy, but became so only recently */
+    uint64_t dead_ns; /* how long the member is known to have been dead; 0: it is not dead */
+    /* When the member became unhealthy, moved back by its recent earlier unhealthy periods, so that
+     * now minus this is their total. Equal to now for a member that has been healthy. */
+    uint64_t ill_since_ns;
 };
 
-/* As a voter it counts for a majority now: whatever is written gets to its disk. */
+/* Returns true if the member is reachable and caught up, so that as a voter it would help to commit
+ * entries now. */
 bool roles_keeps_up(const struct roles_member *member);
 
-/* It keeps up, and could lead or go on without this leader. */
+/* Returns true if the member is healthy: it is reachable and caught up, most other members reach
+ * it, and it is a voter or the leader can dial it. Such a member could lead, or follow another
+ * leader. */
 bool roles_well(const struct roles_member *member);
 
 struct roles_view {
-    uint64_t self_id; /* the leader; always there */
-    bool isolated;    /* most others don't reach it either; only roles_transfer_target() asks */
+    uint64_t self_id; /* the leader's own id; it always counts as reachable */
+    bool isolated;    /* most members cannot reach the leader; used by roles_transfer_target() */
     const struct roles_member *members;
     unsigned count;
-    unsigned voters_wanted; /* 1, 3 or 5 */
+    unsigned voters_wanted; /* the configured number of voters: 1, 3 or 5 */
     unsigned standbys_wanted;
     uint64_t replace_after_ns;
     uint64_t now_ns;
 };
 
-/* Whether that member has no vote and may soon be able to: roles_next() waits for it. */
+/* Returns true if the member is a standby or spare that could soon be promoted to voter, so that
+ * roles_next() waits for it. */
 bool roles_may_come(const struct roles_view *view, const struct roles_member *member);
 
 struct roles_step {
-    uint64_t id; /* 0: nothing to do now */
+    uint64_t id; /* the member that is to get `role`; 0: nothing to do now */
     enum role role;
 };
 
-/* What one leader remembers between two steps; zero at the beginning of its term. */
+/* What the leader remembers between calls of roles_next(). Zero it at the start of each term. */
 struct roles {
-    uint64_t even_since_ns; /* 0: the number of voters is odd */
+    uint64_t even_since_ns; /* when the number of voters became even; 0: it is odd */
     uint64_t pause_until_ns;
-    uint64_t asked_id; /* who was to vote by the last step; 0: nobody */
+    uint64_t asked_id; /* the member that the last step tried to promote to voter; 0: none */
     uint64_t asked_since_ns;
+    /* A ring of the standbys that are skipped until `until_ns`, because their promotion did not
+     * complete in time. */
     struct roles_passed {
         uint64_t id;
         uint64_t until_ns;
-    } passed[ROLES_PASSED_MAX]; /* the last ones */
+    } passed[ROLES_PASSED_MAX];
     unsigned passed_next;
 };
 
 struct roles_step roles_next(struct roles *roles, const struct roles_view *view);
 
-/* Whether that member could take leadership over now. */
+/* Returns true if the leader could transfer leadership to the member now: it is another voter, is
+ * healthy, and may keep its vote. */
 bool roles_may_inherit(const struct roles_view *view, const struct roles_member *member);
 
-/* True if the leader is the last voter that is not listed, and a listed member is ready to take its
- * vote. The leader has to hand over first, since it cannot demote itself. */
+/* Returns true if the leader is the last voter that --bootstrap-expect does not list, and a listed
+ * member is ready to take its vote. The leader has to transfer leadership first, since it cannot
+ * demote itself. */
 bool roles_leader_makes_way(const struct roles_view *view);
 
-/* Who is to lead in the place of a leader that may not vote, that most members can't ask, or that
- * makes way; 0: nobody can, or it may go on. Another one at each attempt: a voter with a full disk
- * may pass for well, and never takes over. */
+/* Returns the voter to transfer leadership to if the leader may not vote, is cut off from most
+ * members, or has to give its vote to a listed member. Returns 0 if the leader may stay or no voter
+ * can take over. Successive values of `attempt` rotate through the candidates, because a voter with
+ * a full disk can look healthy and yet never take over. */
 uint64_t roles_transfer_target(const struct roles_view *view, uint32_t attempt);
 
-/* When to ask again though nothing happens, later than now; UINT64_MAX: never. */
+/* Returns the next time, later than now, at which to call roles_next() even if nothing has changed;
+ * UINT64_MAX if there is none. */
 uint64_t roles_timer_ns(const struct roles *roles, const struct roles_view *view);
 
 #endif

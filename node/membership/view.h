@@ -14,7 +14,7 @@
 struct view;
 
 struct view_config {
-    struct replica *replica; /* borrowed, like the outbox */
+    struct replica *replica; /* borrowed, as is `outbox` */
     struct outbox *outbox;
     uint64_t (*clock_ns)(void *ctx);
     void *clock_ctx;
@@ -22,11 +22,12 @@ struct view_config {
     void *refresh_ctx;
 };
 
-/* A new view is stale. */
+/* Creates a view. It starts out stale, so the first view_sync() calls `refresh`. */
 struct view *view_create(const struct view_config *config);
 void view_destroy(struct view *view);
 
-/* The latest time that was passed in; it never goes back. Deadlines and timers use this. */
+/* view_advance() moves the view's time forward to `now_ns`, never back. view_now_ns() returns that
+ * time, which all deadlines and timers use. */
 void view_advance(struct view *view, uint64_t now_ns);
 uint64_t view_now_ns(const struct view *view);
 
@@ -38,23 +39,28 @@ void view_invalidate(struct view *view);
 /* Calls `refresh` if the view is stale. */
 void view_sync(struct view *view);
 
-/* For `refresh`. A spare, or a node whose state is not consistent, answers no read from its own
- * table. view_update_route() returns true if the leader or its term has changed. */
+/* The `refresh` callback calls these two in order. view_load_replica() copies the replica's state.
+ * view_update_route() recomputes where requests go, and returns true if the leader or its term has
+ * changed. A node that is a `spare`, or is not `consistent`, answers no read from its own table. */
 void view_load_replica(struct view *view, bool spare);
 bool view_update_route(struct view *view, bool consistent);
 
-/* As of the last refresh. The pointers stay valid, and the next refresh changes their contents. */
+/* These two return the replica's state and the route to the leader as of the last refresh. The
+ * pointers stay valid, and the next refresh changes their contents. */
 const struct replica_view *view_replica(const struct view *view);
 const struct route *view_route(const struct view *view);
 
-/* Events and questions as in leadership.h. */
+/* Returns the tracker of the leader and of this node's readiness. Callers use leadership.h on it
+ * directly. */
 struct leadership *view_leadership(struct view *view);
 
-/* The newest format that all voters and standbys understand; 0: one has not reported yet. */
+/* These two set and return the newest log format that all voters and standbys understand; 0 means
+ * that one has not reported yet. */
 void view_set_format(struct view *view, uint32_t format);
 uint32_t view_format(const struct view *view);
 
-/* Borrows `swim` until the next call; NULL: there is no gossip. */
+/* view_set_gossip() sets the gossip state, which is borrowed until the next call; NULL means that
+ * there is no gossip. */
 struct swim;
 void view_set_gossip(struct view *view, const struct swim *swim);
 
@@ -65,7 +71,8 @@ uint32_t view_command_format(const struct view *view);
 /* Sends the peer a LEADER frame, unless no leader is known or the peer is the leader. */
 void view_send_leader(struct view *view, uint64_t peer_id);
 
-/* replica_transfer(). If that accepts, the view is invalidated now and when the transfer ends. */
+/* Starts a leadership transfer to `target_id` with replica_transfer(), and returns its status. On
+ * OK the view is invalidated now, and again when the transfer ends. */
 NODISCARD enum status view_transfer_leadership(struct view *view, uint64_t target_id);
 
 /* The role of a node among these members; NONE if it is not one of them. */
