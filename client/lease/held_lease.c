@@ -1,4 +1,4 @@
-/* The newest answer says until when the lease lasts; open writes can only make that earlier. */
+/* The newest answer sets the lease's deadline; unresolved writes can only make it earlier. */
 #include "client/lease/held_lease.h"
 
 #include <string.h>
@@ -6,8 +6,9 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-#define EARLY_PARTS  100u /* a hundredth of the TTL is given up: clocks may differ by that much */
-#define RENEWALS_TTL 3u   /* two may fail before the lease is in danger */
+/* A holder gives up its lease 1/100 of the TTL early, since clock rates may differ by that much. */
+#define EARLY_PARTS  100u
+#define RENEWALS_TTL 3u /* renewals per TTL, so that one failure does not lose the lease */
 
 static bool is_held(const struct held_lease *lease);
 static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms);
@@ -60,8 +61,9 @@ void held_lease_answered(struct held_lease *lease, const struct held_lease_answe
     bool extends = kind == OUTCOME_KIND_GRANTED || kind == OUTCOME_KIND_RENEWED ||
                    kind == OUTCOME_KIND_REESTABLISHED;
     close_open(lease, answer->number, true);
-    /* In one log what is asked later is done later, so there this only settles the order of writes
-     * that were under way together. A lower position of a later one is in a log that began anew. */
+    /* Within one log a later write has a later position, so the position only orders writes that
+     * were in flight together. A later write with a lower position means that the log has started
+     * again. */
     bool newest =
         answer->number > lease->received || held_lease_is_later(answer->position, lease->position);
     if (answer->number <= lease->let_go || !newest) {
@@ -166,7 +168,7 @@ static uint64_t believed_until(uint64_t sent_ns, uint64_t ttl_ms)
     return sent_ns + ttl_ns - ttl_ns / EARLY_PARTS;
 }
 
-/* The first moment of the schedule behind `after_ns`, which is not before the last one. */
+/* Returns the first time on the renewal schedule after both `after_ns` and lease->renew_ns. */
 static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns)
 {
     uint64_t period_ns = ms_to_ns(lease->ttl_ms) / RENEWALS_TTL;
@@ -174,8 +176,9 @@ static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns)
     return lease->renew_ns + periods * period_ns;
 }
 
-/* An answer ends its own write, and what ended UNKNOWN before that was asked: the node holds back
- * what an owner asks until such a write is settled, so this answer has seen all of it. */
+/* Removes write `number` from the unresolved writes. If it was `answered`, also removes the writes
+ * that had ended UNKNOWN before it was sent: the node holds back an owner's requests until such a
+ * write is settled, so this answer reflects them. */
 static void close_open(struct held_lease *lease, uint64_t number, bool answered)
 {
     unsigned retained = 0;
@@ -190,7 +193,8 @@ static void close_open(struct held_lease *lease, uint64_t number, bool answered)
     lease->open_count = retained;
 }
 
-/* Something newer was heard. Whoever is granted it by that answer has to hear that it is over. */
+/* Handles an answer that is older than one already applied. If it is a grant, its caller now
+ * believes that it holds the lease, so a loss must be reported to it. */
 static void overtake(struct held_lease *lease, const struct held_lease_answer *answer)
 {
     if (answer->outcome->kind != OUTCOME_KIND_GRANTED || answer->number <= lease->let_go) {
@@ -201,7 +205,8 @@ static void overtake(struct held_lease *lease, const struct held_lease_answer *a
         lease->is_final = true;
         lease->token = answer->outcome->token;
     } else if (is_held(lease) && lease->reported == HELD_LEASE_STATE_LOST) {
-        lease->reported = HELD_LEASE_STATE_NONE; /* he thinks that he has it again */
+        /* The caller believes that it holds the lease again. */
+        lease->reported = HELD_LEASE_STATE_NONE;
     }
 }
 
@@ -216,10 +221,10 @@ static void extend(struct held_lease *lease, const struct held_lease_answer *ans
     }
     uint64_t sent_ns = answer->sent_ns + ms_to_ns(answer->waited_ms);
     if (granted || lease->state == HELD_LEASE_STATE_NONE || lease->ttl_ms != answer->ttl_ms) {
-        lease->renew_ns = sent_ns; /* another schedule begins */
+        lease->renew_ns = sent_ns; /* restart the renewal schedule */
     }
     lease->state = HELD_LEASE_STATE_SAFE;
-    if (granted) { /* whoever acquired it knows better than what he was told, or was not */
+    if (granted) { /* a new grant supersedes all earlier reports, delivered or not */
         lease->lost_token = 0;
         lease->reported = HELD_LEASE_STATE_NONE;
     }
@@ -232,8 +237,9 @@ static void extend(struct held_lease *lease, const struct held_lease_answer *ans
     }
 }
 
-/* A refusal changes nothing. Where it names this very lease that goes on, for as long as the answer
- * says: an earlier write that ended UNKNOWN may have shortened it. */
+/* Applies a refusal. If it names this very lease as the holder, the lease continues, but no longer
+ * than the answer says: an earlier write that ended UNKNOWN may have shortened it. Otherwise the
+ * lease is permanently lost. */
 static void refuse_lease(struct held_lease *lease, const struct held_lease_answer *answer)
 {
     const struct holder *holder = &answer->outcome->holder;

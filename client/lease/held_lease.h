@@ -1,13 +1,14 @@
-/* What an owner may believe about one of its leases, by its own clock and without asking.
+/* Tracks whether a client still holds one lease, by its own clock and without asking the node.
  *
  * A holder counts from the moment before it sent a request and gives its lease up 1 % of the TTL
  * early (docs/protocol.md, part 3); the node counts from later and to the end. So "is it still
- * mine" needs no round trip, and is never yes when somebody else was granted the key, but for a
- * `take` that the holder has not heard of yet. Three things make it more than a subtraction:
+ * mine" needs no round trip, and the answer is never yes after another owner was granted the key,
+ * except by a `take` that the holder has not learned of yet. Three things make it more than a
+ * subtraction:
  *
  *   answers overtake each other    the one with the higher log position counts, whenever it comes;
- *                                  one that was asked for after the newest answer always counts,
- *                                  for the log may begin anew (restore, recovery, a new cluster)
+ *                                  but one to a write sent after the newest answer always counts,
+ *                                  since the log may restart (restore, recovery, a new cluster)
  *   a write may shorten a lease    while it is unanswered, or ended UNKNOWN and nothing sent after
  *                                  that has been answered, the smaller deadline counts
  *   a renewal may fail             the lease is in jeopardy, and lost when its deadline passes
@@ -16,99 +17,119 @@
  *    NONE ────────────► SAFE ◄────────────────────────► JEOPARDY
  *                        │ ▲        renewed                │
  *              deadline, │ │ RENEWED with the same token,  │ deadline,
- *               verdict  ▼ │ after the deadline only       ▼ verdict
+ *               refusal  ▼ │ after the deadline only       ▼ refusal
  *                        LOST ◄────────────────────────────┘
  *
- * Pure: time comes in. Times are CLOCK_BOOTTIME in nanoseconds, which counts suspend. One thread at
- * a time. Who drives it: the keeper, the simulation and the load of the chaos tests. */
+ * Does no I/O: the caller passes in the time. Times are CLOCK_BOOTTIME in nanoseconds, which counts
+ * suspend. One thread at a time. It is used by the keeper, the simulation and the workload of the
+ * chaos tests. */
 #ifndef CLIENT_LEASE_HELD_LEASE_H_
 #define CLIENT_LEASE_HELD_LEASE_H_
 
 #include "fsm/types.h"
 
-#define HELD_LEASE_OPEN_MAX 8u /* writes that may still shorten it; more are taken together */
+/* The most unresolved writes that are tracked per lease. Beyond it, the two oldest are merged. */
+#define HELD_LEASE_OPEN_MAX 8u
 
 enum held_lease_state {
-    HELD_LEASE_STATE_NONE, /* never had it, or let it go */
+    HELD_LEASE_STATE_NONE, /* the lease was never held, or was released */
     HELD_LEASE_STATE_SAFE,
     HELD_LEASE_STATE_JEOPARDY, /* still held, but the last renewal failed */
     HELD_LEASE_STATE_LOST,
 };
 
-/* A write whose effect is not known yet, and until when the lease would last by it alone. */
+/* A write (an acquire or a renewal) whose effect is not known yet. `until_ns` is when the lease
+ * would end if this write were the last to take effect. */
 struct held_lease_open {
     uint64_t number;
     uint64_t until_ns;
-    uint64_t ended; /* UNKNOWN, when so many writes had been asked; 0: it has not */
+    /* If the write ended UNKNOWN: how many writes had been sent by then (held_lease.asked).
+     * Otherwise 0. */
+    uint64_t ended;
 };
 
 struct held_lease {
     enum held_lease_state state;
-    enum held_lease_state reported; /* by held_lease_news */
-    uint64_t reported_token;        /* with that */
-    uint64_t lost_token;            /* of a loss that was not told yet, but may be over; 0: none */
-    bool is_final;                  /* lost by a verdict: no renewal brings it back */
+    enum held_lease_state reported; /* the state that held_lease_news() last returned */
+    uint64_t reported_token;        /* the token that was reported with that state */
+    /* The token of a loss that has not been reported yet, or 0. The loss is reported even if the
+     * lease has been regained since. */
+    uint64_t lost_token;
+    /* The cluster has confirmed the loss, so no renewal can undo it. */
+    bool is_final;
     uint64_t token;
-    struct position position; /* of the newest answer */
-    uint64_t until_ns;        /* by that answer */
+    struct position position; /* the log position of the newest answer */
+    uint64_t until_ns;        /* the lease's deadline according to the newest answer */
     uint64_t ttl_ms;
     uint64_t renew_ns;
-    uint64_t asked;    /* writes so far */
-    uint64_t received; /* of these, when the newest answer came */
-    uint64_t let_go;   /* answers to writes up to this one bring nothing back */
+    uint64_t asked;    /* the number of writes sent so far; numbers the writes */
+    uint64_t received; /* the value of `asked` when the newest answer arrived */
+    /* The number of the last write sent before the lease was released. Answers to writes up to this
+     * one cannot revive the lease. */
+    uint64_t let_go;
     struct held_lease_open open[HELD_LEASE_OPEN_MAX];
     unsigned open_count;
 };
 
 void held_lease_init(struct held_lease *lease);
 
-/* Has `a` a later place in one log than `b`? */
+/* Returns true if position `a` comes after position `b` in the same log. */
 bool held_lease_is_later(struct position a, struct position b);
 
-/* A take, claim, renewal or heartbeat of this key by this owner is about to be written. Returns the
- * number by which its end is told; each ends exactly once. */
+/* Records that a take, claim, renewal or heartbeat of this lease is about to be sent. Returns the
+ * write's number. The caller must report its end exactly once, with held_lease_answered(),
+ * held_lease_unknown() or held_lease_not_done(). */
 uint64_t held_lease_ask(struct held_lease *lease, uint64_t sent_ns, uint64_t ttl_ms);
 
-/* What was asked, and what came of it. */
+/* A write (an acquire or a renewal) and the node's answer to it. */
 struct held_lease_answer {
     uint64_t number;
     uint64_t sent_ns;
-    uint64_t waited_ms; /* that the node let it wait before it was first submitted; 0: not at all */
+    /* How long the node kept the request waiting before it first submitted it; 0 if it did not
+     * wait. */
+    uint64_t waited_ms;
     uint64_t ttl_ms;
     const struct outcome *outcome;
     struct position position;
-    struct slice owner; /* who asked: a refusal may name it as the holder */
+    /* The owner that sent the write, for recognising a refusal that names this owner as the
+     * holder. */
+    struct slice owner;
 };
 
-/* It was answered with an outcome; UNKNOWN and UNAVAILABLE of a single key count as below. */
+/* Applies the answer to a write. The outcome UNKNOWN is handled as by held_lease_unknown(), and
+ * UNAVAILABLE as by held_lease_not_done(). */
 void held_lease_answered(struct held_lease *lease, const struct held_lease_answer *answer);
 
-/* It ended UNKNOWN: it may have been done, or may still be. */
+/* Records that write `number` ended UNKNOWN: it may have taken effect, or may do so later. A SAFE
+ * lease is then in jeopardy. */
 void held_lease_unknown(struct held_lease *lease, uint64_t number);
 
-/* It was certainly not done. */
+/* Records that write `number` certainly had no effect. A SAFE lease is then in jeopardy. */
 void held_lease_not_done(struct held_lease *lease, uint64_t number);
 
-/* A release is about to be written: from now on it is not ours, whatever comes of it. */
+/* Gives the lease up, for a release. From now on it is not held, however the release ends. */
 void held_lease_let_go(struct held_lease *lease);
 
-/* Until when it may be believed to be ours; 0: it is not. */
+/* Returns the time until which the caller may rely on holding the lease, or 0 if it is not held. */
 uint64_t held_lease_until_ns(const struct held_lease *lease);
 bool held_lease_believes(const struct held_lease *lease, uint64_t now_ns);
 
-/* Looks at the deadline: what can't be believed any more is lost from now on. Before an answer is
- * taken: its owner has stopped believing, and only the token that he knew brings it back. */
+/* Marks the lease LOST if its deadline has passed. Call it before applying an answer: the owner has
+ * stopped relying on an expired lease, so a late renewal may revive it only under the same
+ * token. */
 void held_lease_expire(struct held_lease *lease, uint64_t now_ns);
 
-/* When the next renewal is due, later than `now_ns`: each third of the TTL, on a schedule that does
- * not drift with the answers. UINT64_MAX: there is nothing to renew. */
+/* Returns the time after `now_ns` at which the next renewal is due, or UINT64_MAX if there is
+ * nothing to renew. Renewals come every third of the TTL, on a schedule that slow answers do not
+ * shift. */
 uint64_t held_lease_renew_ns(const struct held_lease *lease, uint64_t now_ns);
 
-/* Is there something that was not told yet? A loss is, also when it is over, and another token. */
+/* Returns true if held_lease_news() has something to report: a new state, a new token, or a loss,
+ * even if the lease has been regained since. */
 bool held_lease_has_news(const struct held_lease *lease);
 
-/* The next state that was not told yet, once each, and in `reported_token` whose; false: there is
- * no news. The deadline is looked at here. */
+/* Checks the deadline, then reports the next change of the lease once: its state in *out_state and
+ * its token in lease->reported_token. Returns false if nothing has changed. */
 bool held_lease_news(struct held_lease *lease, uint64_t now_ns, enum held_lease_state *out_state);
 
 #endif

@@ -1,7 +1,8 @@
 /* Every release is sent with a guard, so the cluster decides whether the token is still current. */
 #include "client/lease/lease_release.h"
 
-/* Also of a lease that was lost: the cluster may still have it. */
+/* Returns the token that the keeper has for this entry, or 0. A lost lease counts too, since the
+ * cluster may still have it. */
 static uint64_t held_token(const struct lease_set_entry *entry)
 {
     if (entry == NULL) {

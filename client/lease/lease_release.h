@@ -4,7 +4,7 @@
  * lease of another keeper under the same owner. A release that names another token leaves the
  * keeper's lease alone, however it ends.
  *
- * Pure, as lease_set.h. */
+ * Like lease_set.h, this module does no I/O. */
 #ifndef CLIENT_LEASE_LEASE_RELEASE_H_
 #define CLIENT_LEASE_LEASE_RELEASE_H_
 
@@ -15,22 +15,28 @@ struct release {
     struct slice ns;
     struct slice key;
     bool named;     /* the caller has given `token` */
-    uint64_t token; /* the guard to send; 0 matches no lease */
+    uint64_t token; /* release only a lease with this token; 0 matches no lease */
 
-    struct lease_set_entry *entry; /* closed until the end; NULL: the keeper's lease is not meant */
-    bool unsettled;                /* an acquire that ended UNKNOWN may have drawn a later token */
+    /* The keeper's entry for the key, closed until release_end(). NULL if the release does not
+     * concern the keeper's lease. */
+    struct lease_set_entry *entry;
+    /* An acquire of this key ended UNKNOWN, so the lease may have a later token than we know. */
+    bool unsettled;
 };
 
-/* Call it when lease_set_busy() is false, or true only through this call's other keys. False: the
- * key has the marker of a reservation; nothing is to be sent, and the release needs no end. */
+/* Chooses the token for a release, and closes the keeper's entry if the release concerns it. Call
+ * it when lease_set_busy() is false, or is true only because of other keys of the same call.
+ * Returns false if no token was named and the key has a reservation's teardown marker; the caller
+ * then sends nothing and does not call release_end(). */
 bool release_begin(struct lease_set *lease_set, struct release *release);
 
-/* True: the outcome names our own lease under a token that we had not heard of. `token` is that one
- * now, and the release is to be sent once more. Touches no table. */
+/* Returns true if the release was refused because our own lease has a later token, from an acquire
+ * that ended UNKNOWN. release->token is then that token, and the caller sends the release once
+ * more. Does not touch the lease set. */
 bool release_retarget(struct release *release, const struct outcome *outcome);
 
-/* An error counts as the outcome UNKNOWN. `answer` NULL: the request was INVALID, and the lease is
- * kept. */
+/* Applies the result of a release to the lease set. The caller passes an error as the outcome
+ * UNKNOWN, or a NULL `answer` if the request was INVALID, in which case the lease is kept. */
 void release_end(struct lease_set *lease_set, const struct release *release,
                  const struct held_lease_answer *answer, uint64_t now_ns);
 

@@ -1,5 +1,6 @@
-/* Renewals and news are apart: who waits for its renewal must not hold up the news that another
- * lease is lost. Whatever happens to an entry ends in settle(), which puts it where it belongs. */
+/* Renewals and events have separate queues, so that a thread waiting for a renewal does not delay
+ * the report that another lease is lost. Every change to an entry ends in settle(), which updates
+ * its place in the heaps and lists. */
 #include "client/lease/lease_set.h"
 
 #include <stdlib.h>
@@ -9,9 +10,11 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define RETRY_PARTS 20u  /* of the TTL */
-#define EARLY_PARTS 100u /* that part of it is given up, as in held_lease.c */
-#define AT_ONCE_NS  1u   /* has always passed */
+/* A failed renewal is retried after TTL / RETRY_PARTS, or LEASE_SET_RETRY_NS_MAX if that is
+ * less. */
+#define RETRY_PARTS 20u
+#define EARLY_PARTS 100u /* a lease is given up TTL / EARLY_PARTS early, as in held_lease.c */
+#define AT_ONCE_NS  1u   /* a time that is always in the past, to make a renewal due at once */
 
 static bool ends_before(const struct heap_node *a, const struct heap_node *b)
 {
@@ -55,7 +58,8 @@ void lease_set_deinit(struct lease_set *lease_set)
     heap_deinit(&lease_set->turns);
 }
 
-/* No namespace and no key has a zero byte. */
+/* Appends an entry's id: the namespace and the key, each followed by NUL, which neither may
+ * contain. */
 static void write_id(struct buf *id, struct slice ns, struct slice key)
 {
     buf_append(id, ns.base, ns.len);
@@ -120,7 +124,7 @@ static uint64_t next_renewal_ns(const struct lease_set_entry *entry)
         return 0;
     }
     uint64_t slot_ns = held_lease_renew_ns(&entry->lease, entry->slot_ns);
-    bool retries = entry->retry_ns != 0 && slot_ns != UINT64_MAX; /* else there is nothing to ask */
+    bool retries = entry->retry_ns != 0 && slot_ns != UINT64_MAX; /* else nothing to renew */
     return retries ? min_u64(slot_ns, entry->retry_ns) : slot_ns;
 }
 
@@ -132,7 +136,7 @@ static void settle(struct lease_set *lease_set, struct lease_set_entry *entry)
         forget(lease_set, entry);
         return;
     }
-    /* While it is closed its owner lets it go by itself. */
+    /* A closed entry has no deadline and no events: the application is giving it up. */
     uint64_t until_ns = entry->closed ? 0 : held_lease_until_ns(&entry->lease);
     entry->end_ns = until_ns != 0 ? until_ns : UINT64_MAX;
     heap_moved(&lease_set->ends, &entry->end);
@@ -147,8 +151,8 @@ static void settle(struct lease_set *lease_set, struct lease_set_entry *entry)
     }
 }
 
-/* What can't be believed any more is lost, whether its owner could be told of it or not: a listener
- * may take longer than a lease lasts, and a process may be stopped for as long. */
+/* Marks every lease past its deadline as lost, whether or not the application has been notified: a
+ * listener may run for longer than a lease lasts, and a process may be stopped for as long. */
 static void expire(struct lease_set *lease_set, uint64_t now_ns)
 {
     struct heap_node *next;
@@ -161,7 +165,7 @@ static void expire(struct lease_set *lease_set, uint64_t now_ns)
     }
 }
 
-/* What was told does not count any more: the same state is news again. */
+/* Makes the lease's current state be reported again. */
 static void resend(struct lease_set_entry *entry)
 {
     entry->lease.reported = HELD_LEASE_STATE_NONE;
@@ -181,16 +185,18 @@ static uint64_t token_in(const struct outcome *outcome)
     return max_u64(outcome->token, outcome->holder.token);
 }
 
-/* Until it is answered a write counts as if it was done at once, but it may wait at the node for
- * longer than its TTL. One that was done before the lease was extended has no effect any more, and
- * one that is done later lasts for its TTL from then on. */
+/* Applies an answer to the lease. If the answer extends the lease, also moves the deadlines of the
+ * unresolved writes forward. Such a write is assumed to take effect when sent, but it may wait at
+ * the node for longer than its TTL. If it ran before this extension, it no longer matters; if it
+ * runs later, the lease lasts for its TTL from then on. */
 static void take_answer(struct lease_set_entry *entry, const struct held_lease_answer *answer)
 {
     enum outcome_kind kind = answer->outcome->kind;
     uint64_t ttl_ns = ms_to_ns(entry->open_ttl_ms);
     struct held_lease_answer placed = *answer;
     if (token_in(answer->outcome) != 0 && token_in(answer->outcome) < entry->named) {
-        placed.position = (struct position){0}; /* maybe of a log that has ended, at a higher one */
+        /* A smaller token may come from an earlier log, in which the positions were higher. */
+        placed.position = (struct position){0};
     }
     held_lease_answered(&entry->lease, &placed);
     if (kind != OUTCOME_KIND_GRANTED && kind != OUTCOME_KIND_RENEWED &&
@@ -210,10 +216,12 @@ static bool is_definite(const struct outcome *outcome)
     return outcome->kind != OUTCOME_KIND_UNKNOWN && outcome->kind != OUTCOME_KIND_UNAVAILABLE;
 }
 
-/* Within one cluster a larger token has a later place in the log. One with an earlier place comes
- * from a cluster that was made anew, where everything begins again but the tokens. Those of others
- * count as well: a grant may be heard of when somebody has taken the key since. An answer that
- * names none, for nobody has the key, says nothing of that: an older grant has a larger one. */
+/* Records the largest token that an answer has named, and detects a recreated cluster. Within one
+ * cluster a larger token has a later log position. A grant with a larger token and an earlier
+ * position comes from a new cluster, where positions restart but tokens do not, so the lease's
+ * position is reset. Other owners' tokens count too, since a grant may arrive after the key was
+ * taken. An answer without a token (the key is free) is ignored, since even an older grant has a
+ * larger one. */
 static void meet(struct lease_set_entry *entry, const struct held_lease_answer *answer)
 {
     const struct outcome *outcome = answer->outcome;
@@ -229,7 +237,8 @@ static void meet(struct lease_set_entry *entry, const struct held_lease_answer *
     }
 }
 
-/* It was not ours any more there: a grant that is not heard of yet may be older. */
+/* Records that the key was not ours at `position`, if an acquire is in flight: its grant may turn
+ * out to be older. */
 static void suspect_grants(struct lease_set_entry *entry, struct position position)
 {
     if (entry->acquires > 0 && held_lease_is_later(position, entry->suspected_at)) {
@@ -245,7 +254,8 @@ static void note_absent(struct lease_set_entry *entry, const struct held_lease_a
     }
 }
 
-/* A definite answer to what was asked after it had ended has seen what an acquire did. */
+/* Clears `unsettled` on a definite answer to a write sent after the UNKNOWN one ended, because that
+ * answer reflects whatever the UNKNOWN write did. */
 static void note_settled(struct lease_set_entry *entry, uint64_t number,
                          const struct outcome *outcome)
 {
@@ -256,7 +266,8 @@ static void note_settled(struct lease_set_entry *entry, uint64_t number,
 
 /* --- acquiring -------------------------------------------------------------------------------- */
 
-/* Who reserved it may be closing it: that is no reason to wait for the same answer. */
+/* A reserved key is refused at once even while its entry is closed: waiting would end in the same
+ * answer. */
 enum lease_set_admission lease_set_admission(const struct lease_set *lease_set, struct slice ns,
                                              struct slice key)
 {
@@ -298,7 +309,7 @@ static void end_acquire(struct lease_set *lease_set, struct lease_set_entry *ent
     CHECK(entry->acquires > 0);
     entry->acquires--;
     if (entry->acquires == 0) {
-        /* Nothing that was granted from here is newer than the newest answer. */
+        /* A grant to our name that is newer than our newest answer went to another process. */
         bool elsewhere = held_lease_is_later(entry->regranted, entry->lease.position);
         entry->retry_ns = elsewhere && is_held(entry) ? AT_ONCE_NS : entry->retry_ns;
         entry->regranted = (struct position){0};
@@ -306,7 +317,7 @@ static void end_acquire(struct lease_set *lease_set, struct lease_set_entry *ent
     }
     entry->epoch = ++lease_set->epoch;
     if (entry->lease.state == HELD_LEASE_STATE_LOST) {
-        resend(entry); /* the verdict of before is of no use */
+        resend(entry); /* the earlier report has an obsolete epoch */
     }
     settle(lease_set, entry);
 }
@@ -320,7 +331,7 @@ static void take_grant(struct lease_set *lease_set, struct lease_set_entry *entr
     bool suspected = is_held(entry) && held_lease_is_later(entry->suspected_at, answer->position);
     entry->retry_ns = suspected ? answer->sent_ns : 0;
     entry->lapsed = false;
-    entry->leftover = 0; /* it was replaced by that */
+    entry->leftover = 0; /* this grant has replaced the leftover lease */
     list_remove(&entry->late);
     if (attached != NULL) {
         replace(&entry->meta, attached->meta);
@@ -343,7 +354,7 @@ void lease_set_acquired(struct lease_set *lease_set, struct lease_set_entry *ent
     note_absent(entry, answer);
     meet(entry, answer);
     if (outcome->kind == OUTCOME_KIND_GRACE && is_held(entry)) {
-        /* Nobody has it: the table has lost it, which its next renewal will find as well. */
+        /* The key has no holder: the cluster has lost our lease, as the next renewal would find. */
         held_lease_not_done(&entry->lease, answer->number);
         entry->lapsed = true;
     } else {
@@ -357,8 +368,8 @@ void lease_set_acquired(struct lease_set *lease_set, struct lease_set_entry *ent
     end_acquire(lease_set, entry);
 }
 
-/* That somebody could not acquire it again says nothing of the lease that there is. Where it may
- * have been done the lease may end earlier than at its next renewal, or be a marker by now. */
+/* A failed acquire says nothing about the existing lease. But one that ended UNKNOWN may have
+ * shortened the lease or turned it into a teardown marker, so the lease is renewed at once. */
 void lease_set_not_acquired(struct lease_set *lease_set, struct lease_set_entry *entry,
                             uint64_t number, bool unknown, uint64_t now_ns)
 {
@@ -398,7 +409,7 @@ void lease_set_released(struct lease_set *lease_set, struct lease_set_entry *ent
     entry->closed = false;
     if (!refused) {
         held_lease_let_go(&entry->lease);
-        entry->unsettled = 0; /* whatever there was of ours went with it */
+        entry->unsettled = 0; /* the release covered any lease of ours */
         entry->leftover = list_linked(&entry->late) ? 0 : entry->leftover;
         list_remove(&entry->late);
     }
@@ -447,7 +458,8 @@ void lease_set_claimed(struct lease_set *lease_set, struct lease_set_entry *entr
     if (kind == OUTCOME_KIND_GRANTED) {
         entry->mark = ENTRY_MARK_CLAIMED;
     } else if (kind != OUTCOME_KIND_UNAVAILABLE) {
-        /* Drawn this late it counts whatever was heard meanwhile: a refusal gives nothing back. */
+        /* Numbered only now, the answer counts as the newest. That is safe, since a refusal cannot
+         * revive a lease. */
         struct held_lease_answer numbered = *answer;
         numbered.number = ask(entry, answer->sent_ns, answer->ttl_ms);
         entry->acquires++;
@@ -488,10 +500,12 @@ unsigned lease_set_due(struct lease_set *lease_set, uint64_t now_ns, unsigned mo
     return more;
 }
 
-/* Is that our own lease under a token that an acquire of ours may have drawn? */
+/* Returns true if the outcome shows our own lease under a later token, which one of our acquires
+ * may have drawn. */
 static bool is_ours_anew(const struct lease_set_entry *entry, const struct outcome *outcome)
 {
-    if (outcome->kind == OUTCOME_KIND_RENEWED) { /* heard of in time, and extended too late */
+    /* The later token was learned in time, but renewed too late. */
+    if (outcome->kind == OUTCOME_KIND_RENEWED) {
         return !is_held(entry) && entry->lease.token != 0 && outcome->token > entry->lease.token;
     }
     return outcome->kind == OUTCOME_KIND_STALE && outcome->holder.state == LEASE_STATE_OWN &&
@@ -499,8 +513,8 @@ static bool is_ours_anew(const struct lease_set_entry *entry, const struct outco
            (entry->acquires > 0 || entry->unsettled != 0);
 }
 
-/* The token of a lease that is ours by that answer, and that nobody here believes in, for it came
- * behind the deadline or behind a drop; 0: there is none. */
+/* Returns the token of a leftover lease, or 0. A leftover is ours according to `outcome`, but this
+ * process no longer relies on it, because the answer came after the deadline or a drop. */
 static uint64_t leftover_of(const struct lease_set_entry *entry, const struct outcome *outcome,
                             bool ours)
 {
@@ -522,12 +536,12 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
     bool ours = is_ours_anew(entry, outcome);
     if (ours && entry->acquires > 0 && (!is_held(entry) || entry->unsettled == 0)) {
         lease_set_not_renewed(lease_set, entry, false,
-                              now_ns); /* the acquire will tell whose it is */
+                              now_ns); /* the acquire's answer will decide */
         return;
     }
     bool anew = is_held(entry) && ours;
     bool was_final = entry->lease.is_final;
-    /* LAPSED to one that was to be established again: somebody had it since. */
+    /* LAPSED in answer to a re-establishment means that another owner had the key meanwhile. */
     entry->lapsed = outcome->kind == OUTCOME_KIND_LAPSED && is_held(entry) && !entry->restoring;
     entry->renewal = 0;
     entry->restoring = false;
@@ -542,7 +556,7 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
     }
     note_settled(entry, answer->number, outcome);
     if (entry->lease.is_final && !was_final) {
-        resend(entry); /* also where it was told lost before */
+        resend(entry); /* report that the loss is now final */
     }
     uint64_t leftover = leftover_of(entry, outcome, ours);
     if (leftover != 0) {
@@ -586,15 +600,15 @@ void lease_set_suspect(struct lease_set *lease_set, struct slice ns, struct slic
                        struct position position, uint64_t now_ns)
 {
     struct lease_set_entry *entry = lease_set_find(lease_set, ns, key);
-    /* What is under way may be answered from a log that began anew, at a lower index. */
+    /* A request in flight may be answered from a restarted log, at a lower index. */
     bool open = entry != NULL && (entry->acquires > 0 || entry->renewal != 0);
     if (open || (entry != NULL && held_lease_is_later(position, entry->lease.position))) {
         suspect_loss(lease_set, entry, position, now_ns);
     }
 }
 
-/* Its answer is numbered as if it was asked for now: it counts whatever is heard of after it from
- * before. */
+/* The loss is applied as the answer to a write sent now, so that answers to earlier writes cannot
+ * override it. */
 void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *loss,
                      uint64_t now_ns)
 {
@@ -619,7 +633,7 @@ void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *l
     };
     meet(entry, &answer);
     take_answer(entry, &answer);
-    resend(entry); /* it may have been told lost before, but not for good */
+    resend(entry); /* an earlier report of the loss was not final */
     entry->lapsed = false;
     entry->retry_ns = 0;
     settle(lease_set, entry);
@@ -644,11 +658,11 @@ void lease_set_regranted(struct lease_set *lease_set, struct slice ns, struct sl
     if (entry->acquires == 0) {
         suspect_loss(lease_set, entry, position, now_ns);
     } else if (held_lease_is_later(position, entry->regranted)) {
-        entry->regranted = position; /* when they have ended it shows whose that was */
+        entry->regranted = position; /* end_acquire() decides whose grant it was */
     }
 }
 
-/* --- telling ---------------------------------------------------------------------------------- */
+/* --- reporting events ------------------------------------------------------------------------- */
 
 bool lease_set_news(struct lease_set *lease_set, uint64_t now_ns, struct lease_set_event *out_event)
 {
@@ -692,7 +706,7 @@ struct lease_set_entry *lease_set_drop(struct lease_set *lease_set, struct slice
         return NULL;
     }
     entry->closed = true;
-    held_lease_let_go(&entry->lease); /* whatever is answered from now on */
+    held_lease_let_go(&entry->lease); /* late answers must not revive it */
     settle(lease_set, entry);
     return entry;
 }

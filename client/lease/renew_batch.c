@@ -137,7 +137,7 @@ uint64_t lease_set_due_ns(const struct lease_set *lease_set)
     return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
 }
 
-/* A key that is being acquired has its turn when that has ended: it may be granted once more. */
+/* A key that is being acquired is skipped until the acquire ends, since it may be granted again. */
 unsigned lease_set_late(struct lease_set *lease_set, struct lease_set_entry **out_entry,
                         unsigned entries_max)
 {
