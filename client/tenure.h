@@ -1,11 +1,13 @@
-/* Tenure: who answers for a sandbox. The client library's public interface.
+/* The public interface of libtenure, the C client of Tenure. Tenure is a lease service: it records
+ * which owner is responsible for a key, such as a sandbox's name.
  *
- * Blocking calls, from any thread, to the node of this host over its unix socket. Creating a client
- * never connects; the first call does. Each call takes a connection for its length and holds no
- * lock while it waits. Every call ends by its deadline (5 s unless said otherwise), whatever the
- * node does. After a fork the child may go on using the client: it opens connections of its own
- * and, if the client makes its owner itself, has another owner. Signals are not touched, SIGPIPE is
- * never raised. What is promised and what outcomes mean: docs/protocol.md.
+ * Calls block, may be made from any thread, and go to this host's node over its Unix socket.
+ * Creating a client never connects; the first call does. Each call has a connection to itself while
+ * it runs, and holds no lock while it waits. Every call ends by its deadline (5 s by default),
+ * whatever the node does. After a fork the child may go on using the client: it opens its own
+ * connections and, if the client generates the owner name, gets a different one. The library
+ * changes no signal handler and never raises SIGPIPE. docs/protocol.md states the guarantees and
+ * the meaning of each outcome.
  *
  *     struct tenure_client *client;
  *     struct tenure_reply *reply;
@@ -37,158 +39,193 @@ extern "C" {
 #define TENURE_DEADLINE_MS_DEFAULT 5000u
 #define TENURE_PROTOCOL_VERSION    1u
 
-/* Errors never mean "not yours". Only UNAVAILABLE, DENIED, INVALID, INCOMPATIBLE and INTERNAL are
- * certainly not done; UNKNOWN may have been: look, through the same node, before trying again. */
+/* Why a call failed. An error never means that the caller does not own a key; only an outcome says
+ * that. After every error except UNKNOWN the request has certainly had no effect. After UNKNOWN it
+ * may have had one: read the key through the same node before trying again. */
 enum tenure_error {
     TENURE_ERROR_NONE = 0,
-    TENURE_ERROR_INVALID = 1,
-    TENURE_ERROR_UNAVAILABLE = 2,
-    TENURE_ERROR_UNKNOWN = 3,
-    TENURE_ERROR_DENIED = 4,
-    TENURE_ERROR_INCOMPATIBLE = 5,
-    TENURE_ERROR_INTERNAL = 6,
+    TENURE_ERROR_INVALID = 1,      /* an argument breaks a rule; retrying does not help */
+    TENURE_ERROR_UNAVAILABLE = 2,  /* not possible now, e.g. no leader; may be retried */
+    TENURE_ERROR_UNKNOWN = 3,      /* the request may or may not have taken effect */
+    TENURE_ERROR_DENIED = 4,       /* this caller may not make the request */
+    TENURE_ERROR_INCOMPATIBLE = 5, /* the versions or clusters cannot work together */
+    TENURE_ERROR_INTERNAL = 6,     /* a bug or a broken disk */
 };
 
-/* "INVALID", "UNAVAILABLE", ...; "NONE". Never NULL. */
+/* Returns the name of the error, such as "INVALID" or "NONE". Never returns NULL. */
 TENURE_API const char *tenure_error_name(enum tenure_error error);
 
-/* Why a call failed, in words. */
+/* The details of a failed call. Every string is NUL-terminated. */
 struct tenure_failure {
     enum tenure_error error;
     char status[32];   /* the exact reason, e.g. "NO_LEADER" */
-    char message[512]; /* one line for people */
-    char field[72];    /* INVALID: what broke which rule; else empty */
+    char message[512]; /* a one-line description for people */
+    /* For INVALID and INCOMPATIBLE, the next three may hold the name of the offending argument, its
+     * value, and the rule that it breaks. Otherwise they are empty. */
+    char field[72];
     char value[104];
     char rule[200];
 };
 
+/* What a call did to one key, or why the cluster refused. A refusal changes nothing. */
 enum tenure_outcome_kind {
-    TENURE_OUTCOME_GRANTED = 1,
-    TENURE_OUTCOME_HELD = 2,
-    TENURE_OUTCOME_TEARDOWN = 3,
-    TENURE_OUTCOME_GRACE = 4,
-    TENURE_OUTCOME_RENEWED = 5,
-    TENURE_OUTCOME_LAPSED = 6,
-    TENURE_OUTCOME_LOST = 7,
-    TENURE_OUTCOME_REESTABLISHED = 8,
-    TENURE_OUTCOME_RELEASED = 9,
-    TENURE_OUTCOME_NOT_OWNER = 10,
-    TENURE_OUTCOME_STALE = 11,
-    TENURE_OUTCOME_MISMATCH = 12,
-    TENURE_OUTCOME_UNAVAILABLE = 13, /* in place of an outcome, for one key of many: a limit */
-    TENURE_OUTCOME_UNKNOWN = 14,     /* likewise: that key's part may have been done */
+    TENURE_OUTCOME_GRANTED = 1,       /* the caller now holds the lease */
+    TENURE_OUTCOME_HELD = 2,          /* refused: another owner holds the key */
+    TENURE_OUTCOME_TEARDOWN = 3,      /* refused: the key is being torn down */
+    TENURE_OUTCOME_GRACE = 4,         /* refused: the key has not been unowned for `grace_ms` */
+    TENURE_OUTCOME_RENEWED = 5,       /* the lease was extended and keeps its token */
+    TENURE_OUTCOME_LAPSED = 6,        /* refused: the key has no lease any more */
+    TENURE_OUTCOME_LOST = 7,          /* refused: the lease has another owner or state */
+    TENURE_OUTCOME_REESTABLISHED = 8, /* a lapsed lease was granted again, with a new token */
+    TENURE_OUTCOME_RELEASED = 9,      /* the caller's lease was ended */
+    TENURE_OUTCOME_NOT_OWNER = 10,    /* refused: the caller has no lease to release */
+    TENURE_OUTCOME_STALE = 11,        /* refused: the lease's token differs from `if_token` */
+    TENURE_OUTCOME_MISMATCH = 12,     /* refused: the lease has a different identity */
+    TENURE_OUTCOME_UNAVAILABLE = 13,  /* not done for this key, because a limit was reached */
+    TENURE_OUTCOME_UNKNOWN = 14,      /* the request may or may not have changed this key */
 };
 
-/* "GRANTED", "HELD", ... Never NULL. */
+/* Returns the name of the outcome, such as "GRANTED" or "HELD". Never returns NULL. */
 TENURE_API const char *tenure_outcome_name(enum tenure_outcome_kind kind);
 
 enum tenure_state {
-    TENURE_STATE_ANY = 0, /* in filters only */
-    TENURE_STATE_OWN = 1, /* responsible for the sandbox */
-    TENURE_STATE_DEL = 2, /* tearing it down */
+    TENURE_STATE_ANY = 0, /* in a filter, matches both states; no lease has it */
+    TENURE_STATE_OWN = 1, /* an ordinary lease: the owner is responsible for the sandbox */
+    TENURE_STATE_DEL = 2, /* a teardown marker: the owner is stopping the sandbox */
 };
 
-/* "own", "del", "any". */
+/* Returns the name of the state: "own", "del" or "any". */
 TENURE_API const char *tenure_state_name(enum tenure_state state);
 
+/* Why a lease left the set of leases that tenure_renew_all() renews for its owner. */
 enum tenure_reason {
     TENURE_REASON_RELEASED = 1,
     TENURE_REASON_EXPIRED = 2,
-    TENURE_REASON_TAKEN = 3,
-    TENURE_REASON_SETTLED = 4,
-    TENURE_REASON_PURGED = 5,
-    TENURE_REASON_RESTORED = 6,
-    TENURE_REASON_TEARDOWN = 7,
+    TENURE_REASON_TAKEN = 3,    /* another owner took the key */
+    TENURE_REASON_SETTLED = 4,  /* the node ended it, since the owner never received the grant */
+    TENURE_REASON_PURGED = 5,   /* an administrator purged the namespace */
+    TENURE_REASON_RESTORED = 6, /* the cluster was restored from a snapshot */
+    TENURE_REASON_TEARDOWN = 7, /* the owner turned the lease into a teardown marker */
 };
 
-/* "released", "expired", ... Never NULL. */
+/* Returns the name of the reason, such as "released" or "expired". Never returns NULL. */
 TENURE_API const char *tenure_reason_name(enum tenure_reason reason);
 
-/* --- The client. All members may be 0 or NULL for the default; texts are copied. */
+/* --- The client.
+ *
+ * Options for tenure_client_create(). A field that is 0 or NULL gets its default. Strings are
+ * copied. */
 struct tenure_options {
-    const char *socket;   /* TENURE_SOCKET_DEFAULT */
-    const char *ns;       /* TENURE_NAMESPACE_DEFAULT */
-    const char *owner;    /* HOST:UUID, made by each process that uses the client */
-    uint64_t deadline_ms; /* 10..60000; of every call that names none */
+    const char *socket;   /* path of the node's socket; default: TENURE_SOCKET_DEFAULT */
+    const char *ns;       /* namespace of the calls; default: TENURE_NAMESPACE_DEFAULT */
+    const char *owner;    /* owner name; default: HOST:UUID, generated for each process */
+    uint64_t deadline_ms; /* timeout of calls that set none, 10..60000; default: 5000 */
 };
 
 struct tenure_client;
 
-/* `options` and `out_failure` may be NULL. */
+/* Creates a client without connecting. `options` and `out_failure` may be NULL. */
 TENURE_API enum tenure_error tenure_client_create(const struct tenure_options *options,
                                                   struct tenure_client **out_client,
                                                   struct tenure_failure *out_failure);
 
-/* No call may be running. Releases no lease. NULL is harmless. */
+/* Closes the client's connections and frees it, but releases no lease. No call on the client may be
+ * running. Does nothing if `client` is NULL. */
 TENURE_API void tenure_client_destroy(struct tenure_client *client);
 
-/* The owner that calls of this process have unless they name one. Lives as long as the client. */
+/* Returns the owner name that this process's calls use unless they set `owner`. The string is valid
+ * until the client is destroyed. */
 TENURE_API const char *tenure_client_owner(struct tenure_client *client);
 
-/* CLOCK_BOOTTIME in nanoseconds: the clock of `deadline_ns` below. */
+/* Returns CLOCK_BOOTTIME in nanoseconds. Every `deadline_ns` in this header is on that clock. */
 TENURE_API uint64_t tenure_now_ns(void);
 
-/* --- What is asked. Zero is "not given" for every member. */
+/* --- Requests. A field that is 0 or NULL counts as not given.
+ *
+ * One key of a call, with the arguments that apply to this key alone. */
 struct tenure_item {
     const char *key;
-    bool has_if_token; /* claim destroy, renew, heartbeat, release */
+    /* If set, the call acts only if the caller's lease has the token `if_token`. For renew,
+     * heartbeat, release, and claim with `destroy`. */
+    bool has_if_token;
     uint64_t if_token;
-    const void *meta; /* take, claim, renew reestablish; NULL: keep what the lease has */
+    /* Up to 1024 opaque bytes to store with the lease, for take, claim, and renew with
+     * `reestablish`. If NULL, the lease keeps the metadata that it has. */
+    const void *meta;
     size_t meta_len;
-    const void *identity; /* likewise */
+    /* Up to 32 opaque bytes that identify what the key stands for, stored like `meta`. Take and
+     * claim answer MISMATCH if the lease has a different identity. */
+    const void *identity;
     size_t identity_len;
 };
 
-/* With `wait_ms` a refused take or claim is asked again by the node when the key has changed, in
- * order of arrival; a refusal is the answer only when that time is over. Whoever wants to end a
- * call early gives it a `cancel_fd` to poll, such as an eventfd or a signalfd. */
+/* The arguments of a call on leases. A comment that begins with names of calls lists the calls that
+ * use the field. */
 struct tenure_call {
-    const char *ns;       /* the client's */
-    const char *owner;    /* the client's; list and count: everybody's */
-    uint64_t deadline_ms; /* the client's */
-    uint64_t ttl_ms;      /* take, claim, renew, heartbeat, renew_all: 10..86400000 */
-    uint64_t wait_ms;     /* take, claim of one key: 0..deadline_ms */
-    int cancel_fd;        /* once this can be read the deadline has come; 0: nothing cancels it */
-    bool destroy;         /* claim */
-    bool adopt;           /* claim: only if unowned for grace_ms */
-    bool reestablish;     /* renew */
-    bool stale;           /* owner, list, count: what this node knows, without asking the leader */
+    const char *ns; /* the namespace; NULL means the client's namespace */
+    /* The owner that makes the call; NULL means the client's owner. For list and count it is a
+     * filter, and NULL matches every owner. */
+    const char *owner;
+    uint64_t deadline_ms; /* timeout of the call, 10..60000; 0 means the client's default */
+    /* take, claim, renew, heartbeat, renew_all: how long the lease lasts, 10..86400000. */
+    uint64_t ttl_ms;
+    /* take, claim of one key: how long the node waits for a refused key, 0..deadline_ms. The node
+     * retries whenever the key changes, serves waiters in order of arrival, and returns a refusal
+     * only when this time is over. */
+    uint64_t wait_ms;
+    /* A descriptor, such as an eventfd or a signalfd, that ends the call early: once it is
+     * readable, the call behaves as if its deadline had passed. 0 means none. */
+    int cancel_fd;
+    bool destroy;     /* claim: ask for a teardown marker instead of an ordinary lease */
+    bool adopt;       /* claim: grant a free key only if it has been unowned for `grace_ms` */
+    bool reestablish; /* renew: grant the lease again if it has lapsed */
+    bool stale;       /* owner, list, count: read this node's table without asking the leader */
     uint64_t grace_ms;
-    bool has_set_version; /* renew_all */
+    /* renew_all: true if `set_version` holds the value from the previous reply. The new reply then
+     * lists the leases that the owner has lost since. */
+    bool has_set_version;
     uint64_t set_version;
-    const struct tenure_item
-        *items; /* take, heartbeat: one; claim, renew, release, owner: 1..10000 */
+    /* The keys: exactly one for take and heartbeat; 1..10000 for claim, renew, release and
+     * owner. */
+    const struct tenure_item *items;
     size_t item_count;
-    const char *prefix;      /* list, count */
-    const char *after;       /* list: only keys greater than this */
-    enum tenure_state state; /* list, count */
-    uint64_t limit;          /* list: 1..1000 */
+    const char *prefix;      /* list, count: only keys that begin with this string */
+    const char *after;       /* list: only keys that sort after this one, in byte order */
+    enum tenure_state state; /* list, count: only leases in this state */
+    uint64_t limit;          /* list: the most leases in one page, 1..1000; 0 means 1000 */
 };
 
-/* --- What is answered. One block of memory; tenure_reply_free frees all of it. */
+/* --- Replies. A reply and all that it points to are one allocation; see tenure_reply_free().
+ *
+ * The lease that caused a refusal, or the lease that a take has replaced. */
 struct tenure_holder {
-    const char *owner; /* NULL: there is none to name */
+    const char *owner; /* NULL if the outcome names no holder */
     enum tenure_state state;
     uint64_t token;
     uint64_t ms_left;
 };
 
 struct tenure_outcome {
-    const char *key; /* as it was asked */
+    const char *key; /* the key, as given in the call */
     enum tenure_outcome_kind kind;
 
-    /* GRANTED, RENEWED, REESTABLISHED. The holder counts until deadline_ns on its own clock and
-     * must not act as owner after it: t_sent + TTL - 1 % (tenure_now_ns), and what it waited. */
+    /* The next three are set for GRANTED, RENEWED and REESTABLISHED. `token` is the fencing token,
+     * and `ms_left` the time until the lease expires in the cluster. The caller must not act as the
+     * owner after `deadline_ns` (see tenure_now_ns()), which is the time when the request was sent,
+     * plus the time it waited at the node, plus 99 % of the TTL. */
     uint64_t token;
     uint64_t ms_left;
     uint64_t deadline_ns;
-    bool held_before; /* GRANTED: this owner had the lease already */
+    bool held_before; /* GRANTED: true if this owner already held the lease */
 
-    struct tenure_holder holder; /* of refusals; of GRANTED by a takeover: from whom */
-    uint64_t grace_ms_left;      /* GRACE */
-    const char *limit;           /* UNAVAILABLE; else NULL */
+    /* For a refusal, the key's current holder. For a takeover, the previous holder. */
+    struct tenure_holder holder;
+    uint64_t grace_ms_left; /* GRACE: time until the key can be adopted */
+    const char *limit;      /* UNAVAILABLE: name of the limit reached; otherwise NULL */
 
-    /* What it is true of; of two answers about one key the higher (index, place) is the later. */
+    /* The log position (the entry's index and the place within it) and the cluster clock at which
+     * this outcome was decided. Of two outcomes for one key, the higher (index, place) is the
+     * later. */
     uint64_t index;
     uint32_t place;
     uint64_t clock_ms;
@@ -196,210 +233,228 @@ struct tenure_outcome {
 
 struct tenure_lease {
     const char *ns;
-    const char *key; /* NULL (owner only): nobody has it */
+    const char *key; /* NULL if the key has no lease, which only tenure_owner() reports */
     const char *owner;
     enum tenure_state state;
     uint64_t ttl_ms;
     uint64_t ms_left;
     uint64_t token;
-    uint64_t since_ms; /* cluster clock since which this owner has it without a break */
-    const void *meta;  /* NULL: none; bytes, not a text */
+    uint64_t since_ms; /* cluster clock when this owner's unbroken hold on the key began */
+    const void *meta;  /* opaque bytes, not a string; NULL if the lease has no metadata */
     size_t meta_len;
     const void *identity;
     size_t identity_len;
 };
 
+/* A lease that its owner has lost or given up, as reported by tenure_renew_all(). */
 struct tenure_departure {
     const char *key;
     uint64_t token;
     enum tenure_reason reason;
 };
 
-/* A named value of status, members or metrics. */
+/* A named string, number or boolean in a reply to calls such as status, members and metrics. */
 struct tenure_field {
     const char *name;
-    const char *text; /* NULL: it is a number or a flag */
+    const char *text; /* the value if it is a string; NULL for a number or a boolean */
     bool is_flag;
-    uint64_t number; /* a flag: 0 or 1 */
+    uint64_t number; /* the value if it is a number; 0 or 1 if `is_flag` is set */
 };
 
 struct tenure_reply {
-    uint64_t index; /* log position and cluster clock that the whole is true of */
+    /* The log position (index, place) and the cluster clock at which this reply was valid. */
+    uint64_t index;
     uint32_t place;
     uint64_t clock_ms;
     bool stale;
 
-    const struct tenure_outcome *outcomes; /* take .. release: one per item, in order */
+    /* take, claim, renew, heartbeat, release: one outcome for each item, in the call's order. */
+    const struct tenure_outcome *outcomes;
     size_t outcome_count;
 
-    uint64_t count;       /* renew_all, release_all, purge, count */
-    uint64_t set_version; /* renew_all: pass it the next time */
-    bool list_again;      /* renew_all: what left is not remembered */
+    uint64_t count;       /* renew_all, release_all, purge, count: the number of leases */
+    uint64_t set_version; /* renew_all: the value to pass to the next renew_all */
+    /* renew_all: true if the cluster no longer remembers which leases the owner has lost, so that
+     * `departures` cannot name them. The caller must list its leases again. */
+    bool list_again;
     const struct tenure_departure *departures;
     size_t departure_count;
 
-    const struct tenure_lease *leases; /* owner: one per item, in order; list: the page */
+    /* owner: one lease for each item, in the call's order. list: one page of leases. */
+    const struct tenure_lease *leases;
     size_t lease_count;
-    bool more; /* list: ask again with `after` = the last key */
+    bool more; /* list: true if more may follow; call again with `after` set to the last key */
 
-    const struct tenure_field *fields; /* status, metrics; members: row_len of them per node */
+    /* The named values of status and metrics. For members, a table with one row of `row_len` fields
+     * for each node. */
+    const struct tenure_field *fields;
     size_t field_count;
     size_t row_len;
 
-    const void *data; /* snapshot: the part; else NULL */
+    const void *data; /* snapshot: the next part of the file; NULL for other calls */
     size_t data_len;
 };
 
-/* NULL is harmless. */
+/* Frees a reply and everything that it points to. Does nothing if `reply` is NULL. */
 TENURE_API void tenure_reply_free(struct tenure_reply *reply);
 
-/* --- The calls. *out_reply is set only when TENURE_ERROR_NONE is returned; out_failure may be
- * NULL. A refusal (HELD, LOST, ...) is an outcome, not an error. */
+/* --- The calls.
+ *
+ * Declares tenure_<name>(). Such a call sets *out_reply only if it returns TENURE_ERROR_NONE, and
+ * the caller frees the reply. `out_failure` may be NULL. A refusal, such as HELD or LOST, is an
+ * outcome in the reply and not an error. */
 #define TENURE_CALL(name)                                                                          \
     TENURE_API enum tenure_error tenure_##name(                                                    \
         struct tenure_client *client, const struct tenure_call *call,                              \
         struct tenure_reply **out_reply, struct tenure_failure *out_failure)
 
-TENURE_CALL(take);
-TENURE_CALL(claim);
-TENURE_CALL(renew);
-TENURE_CALL(heartbeat); /* keeps a teardown marker alive */
-TENURE_CALL(release);
-TENURE_CALL(renew_all);
-TENURE_CALL(release_all);
-TENURE_CALL(owner);
-TENURE_CALL(list);
-TENURE_CALL(count);
-TENURE_CALL(status);
-TENURE_CALL(metrics);
+TENURE_CALL(take);        /* acquires a key even from another owner, except during a teardown */
+TENURE_CALL(claim);       /* acquires keys that no other owner holds */
+TENURE_CALL(renew);       /* extends the caller's leases */
+TENURE_CALL(heartbeat);   /* extends the caller's teardown marker */
+TENURE_CALL(release);     /* ends the caller's leases or teardown markers */
+TENURE_CALL(renew_all);   /* extends all of an owner's leases, but not its teardown markers */
+TENURE_CALL(release_all); /* ends all of an owner's leases, but not its teardown markers */
+TENURE_CALL(owner);       /* reads the lease of each key */
+TENURE_CALL(list);        /* reads one page of leases, in byte order of their keys */
+TENURE_CALL(count);       /* counts the leases that match the filters */
+TENURE_CALL(status);      /* reads the node's status as named fields */
+TENURE_CALL(metrics);     /* reads the node's metrics as named fields */
 
-/* One page of the namespaces that have leases, in byte order: rows of the fields `namespace`,
- * `leases_own` and `leases_del`. While `more` is set, ask again with `after` = the last name. Takes
- * `stale`. INCOMPATIBLE from a node that does not know this call yet. */
+/* Reads one page of the namespaces that have leases, in byte order. Each row has the fields
+ * `namespace`, `leases_own` and `leases_del`. While the reply has `more` set, call again with
+ * `after` set to the last name. Accepts `stale`. An older node that lacks this call answers
+ * INCOMPATIBLE. */
 TENURE_CALL(namespaces);
 
-/* --- Watching: each change of leases as it happens, in the order of the log.
+/* --- Watching: receive each change of a lease as it happens, in log order.
  *
  *     struct tenure_watch_options options = {.prefix = "sandbox-"};
  *
  *     if (tenure_watch_create(client, &options, &watch, &failure) != TENURE_ERROR_NONE) ...
  *     while (tenure_watch_next(watch, 0, &change, &failure) == TENURE_ERROR_NONE) {
  *         if (change == NULL) ... nothing has happened for 5 s
- *         else if (change->kind == TENURE_CHANGE_LIST_AGAIN) ... tenure_list says what there is
+ *         else if (change->kind == TENURE_CHANGE_LIST_AGAIN) ... read the leases with tenure_list
  *         else ...
  *     }
  *
- * Where the connection or the node is lost it goes on where it was, if need be through the node's
- * successor. It begins with LIST_AGAIN, unless it goes on `from` an earlier one, and says that
- * again where changes were missed: whoever lists from then on has missed nothing. A watch has a
- * connection of its own; one thread at a time may use it. In a child process it goes on by itself,
- * as it does in the parent. */
+ * If the connection breaks or the node restarts, the watch reconnects and resumes where it was. Its
+ * first change is LIST_AGAIN, unless it resumes an earlier watch with `from`. LIST_AGAIN comes
+ * again whenever changes were missed. A caller that lists the leases after each LIST_AGAIN misses
+ * nothing. A watch has its own connection, and one thread at a time may use it. After a fork, the
+ * parent's and the child's watch continue independently. */
 enum tenure_change_kind {
-    TENURE_CHANGE_LIST_AGAIN = 0, /* what there is has to be listed */
+    TENURE_CHANGE_LIST_AGAIN = 0, /* changes may have been missed: list the leases */
     TENURE_CHANGE_GRANTED = 1,
-    TENURE_CHANGE_TRANSFERRED = 2, /* taken from previous_owner */
-    TENURE_CHANGE_REGRANTED = 3,   /* to the same owner, with another token */
+    TENURE_CHANGE_TRANSFERRED = 2, /* `owner` took the key from `previous_owner` */
+    TENURE_CHANGE_REGRANTED = 3,   /* granted to the same owner again, with a new token */
     TENURE_CHANGE_REESTABLISHED = 4,
-    TENURE_CHANGE_TEARDOWN = 5, /* its owner tears it down */
+    TENURE_CHANGE_TEARDOWN = 5, /* the owner began to tear the key down */
     TENURE_CHANGE_RELEASED = 6,
     TENURE_CHANGE_EXPIRED = 7,
-    TENURE_CHANGE_SETTLED = 8, /* ended, since nobody had heard of the grant */
+    TENURE_CHANGE_SETTLED = 8, /* ended because the owner never received the grant */
     TENURE_CHANGE_PURGED = 9,
     TENURE_CHANGE_RESTORED = 10,
 };
 
-/* "list", "granted", ... Never NULL. */
+/* Returns the name of the change, such as "list_again" or "granted". Never returns NULL. */
 TENURE_API const char *tenure_change_name(enum tenure_change_kind kind);
 
-/* Of LIST_AGAIN there is only the kind. */
+/* One change of a lease. For LIST_AGAIN only `kind` is set. */
 struct tenure_change {
     enum tenure_change_kind kind;
     const char *ns;
     const char *key;
-    const char *owner;          /* who has the lease, or had it last */
-    const char *previous_owner; /* TRANSFERRED; else NULL */
+    const char *owner;          /* the lease's owner, or its last owner if it has ended */
+    const char *previous_owner; /* TRANSFERRED: the owner that lost the key; otherwise NULL */
     enum tenure_state state;
     uint64_t token;
-    uint64_t index; /* its position in the log: a list at this index or a later one has seen it */
+    /* Log index of the change. A list reply with this index or a higher one already includes it. */
+    uint64_t index;
     uint32_t place;
 };
 
-/* Zero is "not given" for every member; texts are copied. */
+/* Options for tenure_watch_create(). A field that is 0 or NULL counts as not given. Strings are
+ * copied. */
 struct tenure_watch_options {
-    const char *ns;      /* the client's */
-    bool all_namespaces; /* instead of one */
-    const char *key;     /* this one only; excludes `prefix` */
+    const char *ns;      /* the namespace to watch; NULL means the client's namespace */
+    bool all_namespaces; /* watch every namespace, and ignore `ns` */
+    const char *key;     /* watch only this key; must not be combined with `prefix` */
     const char *prefix;
-    const char *owner; /* changes by which this one gains or loses a lease; everybody's */
-    const char *from;  /* what tenure_watch_resume has said; from now on */
-    int cancel_fd;     /* once this can be read tenure_watch_next returns at once */
+    const char *owner; /* only changes by which this owner gains or loses a lease; NULL: all */
+    const char *from;  /* a result of tenure_watch_resume(); NULL starts from now */
+    int cancel_fd;     /* once this descriptor is readable, tenure_watch_next() stops waiting */
 };
 
 struct tenure_watch;
 
-/* Never connects. The client must live on. `options` and `out_failure` may be NULL. */
+/* Creates a watch without connecting. The client must outlive the watch. `options` and
+ * `out_failure` may be NULL. */
 TENURE_API enum tenure_error tenure_watch_create(struct tenure_client *client,
                                                  const struct tenure_watch_options *options,
                                                  struct tenure_watch **out_watch,
                                                  struct tenure_failure *out_failure);
 
-/* The next change, valid until the next call; NULL: there was none within `deadline_ms` (0: the
- * client's). An error says that there are none to be seen: no node has shown any for that long, or
- * it never will. A node that hangs is noticed in 10 s: it is asked whether it is there when it has
- * said nothing for 5 s. The next call goes on all the same. */
+/* Waits up to `deadline_ms` (0 means the client's default) for the next change. Sets *out_change to
+ * the change, which is valid until the next call, or to NULL if none came.
+ *
+ * An error means that the watch is not working: it has had no stream from the node for that long,
+ * or the node has refused it for a reason that retrying does not fix. The next call tries again
+ * either way. A node that hangs is noticed within 10 s, because the watch probes it after 5 s of
+ * silence. */
 TENURE_API enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadline_ms,
                                                const struct tenure_change **out_change,
                                                struct tenure_failure *out_failure);
 
-/* What a later watch, also of another process, needs in order to go on behind the last change that
- * was returned. It may repeat some, with the same index and place. NULL: it could not yet.
- * Valid until the next call. */
+/* Returns a string to pass as `from` to a later watch, even in another process, so that it resumes
+ * after the last change returned here. That watch may repeat some changes, with the same index and
+ * place. Returns NULL if there is no resume point yet. The string is valid until the next call. */
 TENURE_API const char *tenure_watch_resume(struct tenure_watch *watch);
 
-/* NULL is harmless. */
+/* Closes the watch's connection and frees the watch. Does nothing if `watch` is NULL. */
 TENURE_API void tenure_watch_destroy(struct tenure_watch *watch);
 
-/* --- Ids that are derived from what they stand for, such as a user and a thread.
+/* --- Keys derived from several strings, such as a user name and a thread id.
  *
- * Equal parts give equal ids in every process and language (docs/protocol.md, part 3). The key is
- * half of a digest, short enough for a container's name; the whole of it goes with the lease as its
- * identity, so that whoever comes to the same key from other parts is answered MISMATCH instead of
- * getting somebody else's sandbox. */
+ * Equal strings give the same id in every process and language (docs/protocol.md, part 3). The id
+ * is half of a SHA-256 digest, short enough for a container's name. Pass the whole digest as the
+ * lease's identity: a caller that derives the same id from different strings then gets MISMATCH
+ * instead of another caller's sandbox. */
 struct tenure_derived_id {
-    char id[33];          /* 32 hexadecimal digits */
-    uint8_t identity[32]; /* for tenure_item.identity */
+    char id[33];          /* the key: 32 hexadecimal digits and a NUL */
+    uint8_t identity[32]; /* the whole digest, to pass as tenure_item.identity */
 };
 
-/* `parts` are texts, none of them NULL. Where one ends and the next begins counts, as does their
- * order. */
+/* Derives an id from the strings in `parts`, none of which may be NULL. The order of the strings
+ * and the boundaries between them both affect the result. */
 TENURE_API void tenure_derive_id(const char *const *parts, size_t part_count,
                                  struct tenure_derived_id *out_derived);
 
 /* --- The keeper: holds leases for as long as this process lives.
  *
- * What is acquired through it is renewed by a thread of its own, each third of the TTL; what a
- * table has lost is established again, with its metadata. Another thread watches, so that it hears
- * of a takeover when that happens. Whoever asks it whether a lease is still held gets an answer
- * without a round trip, and never yes once somebody else can have been granted the key, but for a
- * `take` that the keeper has not heard of yet. Leases of one namespace and TTL share a request, and
- * the requests of all namespaces and TTLs are in flight together.
+ * A background thread renews each lease acquired through the keeper after every third of its TTL.
+ * If the cluster has lost a lease, the thread re-establishes it with its metadata. Another thread
+ * watches for takeovers, so that they are reported at once. The keeper answers whether a lease is
+ * held without a round trip. It never answers yes once another owner could have been granted the
+ * key, except after a `take` of which the keeper has not yet been notified. Leases with the same
+ * namespace and TTL share a request, and all requests are in flight together.
  *
  *     acquired ──► SAFE ◄──► JEOPARDY (a renewal failed) ──► LOST
  *
- * LOST comes when its deadline has passed, whether the node answers or not, or when the cluster
- * says that somebody else has it. After a deadline alone it may be SAFE again; if it can not, LOST
- * comes once more and is `final`. SAFE comes once more when the lease has another token, by which
- * whatever it guards knows its holder.
+ * A lease is LOST when its local deadline passes, whether or not the node answers, or when the
+ * cluster reports another owner. If only the deadline has passed, the lease may become SAFE again;
+ * once it cannot, LOST is reported again with `final` set. SAFE is also reported again when the
+ * lease gets a new fencing token.
  *
- * A child process inherits no lease: there every call is refused. */
+ * A child process inherits no lease, and the keeper refuses every call there. */
 enum tenure_event_kind {
     TENURE_EVENT_SAFE = 1,
     TENURE_EVENT_JEOPARDY = 2,
     TENURE_EVENT_LOST = 3,
 };
 
-/* What was decided about a lease, and upon which of its acquisitions. Copy what it points to if it
- * is to outlive the event. */
+/* Identifies the lease that an event is about. `epoch` tells this acquisition of the key from later
+ * ones; see tenure_keeper_drop(). The strings are valid only during the event's callback. */
 struct tenure_verdict {
     const char *ns;
     const char *key;
@@ -409,46 +464,50 @@ struct tenure_verdict {
 
 struct tenure_event {
     enum tenure_event_kind kind;
-    bool final; /* LOST: it will not be SAFE again */
+    bool final; /* LOST: true if the lease will never be SAFE again */
     struct tenure_verdict verdict;
-    /* Final LOST: the later token that the cluster has named for the key, such as a peer's or that
-     * of another process under our name; 0: none. */
+    /* For a final LOST, the newer token that the cluster has reported for the key, or 0 if none. It
+     * may belong to another owner, or to another process that uses the same owner name. */
     uint64_t present_token;
 };
 
-/* Events come on a thread of the keeper, one after the other. Anything may be called from there; an
- * event in which the keeper is destroyed or shut down is the last. A lease that was lost for good
- * stays known until it is dropped, released or acquired again; without a listener it is forgotten.
- */
+/* Options for tenure_keeper_create(). One of the keeper's threads calls `on_event` for one event at
+ * a time. The callback may call any function of the library; if it destroys or shuts down the
+ * keeper, no more events follow. The keeper remembers a permanently lost lease until it is dropped,
+ * released or acquired again. Without a callback it forgets such a lease at once. */
 struct tenure_keeper_options {
-    void (*on_event)(void *ctx, const struct tenure_event *event); /* NULL: nobody listens */
+    void (*on_event)(void *ctx, const struct tenure_event *event); /* may be NULL */
     void *ctx;
 };
 
 struct tenure_keeper;
 
-/* The client must live on. `options` and `out_failure` may be NULL. */
+/* Creates a keeper and starts its threads. The client must outlive the keeper. `options` and
+ * `out_failure` may be NULL. */
 TENURE_API enum tenure_error tenure_keeper_create(struct tenure_client *client,
                                                   const struct tenure_keeper_options *options,
                                                   struct tenure_keeper **out_keeper,
                                                   struct tenure_failure *out_failure);
 
-/* Waits for the keeper's call, if one is under way; no call of yours may be, and no reservation may
- * be left. Releases nothing: leases end with their TTL. NULL is harmless. */
+/* Stops the keeper's threads, waiting for a renewal in progress, and frees the keeper. No other
+ * call on the keeper may be running, and all reservations must have ended. Releases nothing: the
+ * leases expire with their TTL. Does nothing if `keeper` is NULL. */
 TENURE_API void tenure_keeper_destroy(struct tenure_keeper *keeper);
 
-/* As tenure_take, tenure_claim and tenure_release, for the client's owner. `destroy` is refused:
- * markers are no leases to be kept. A release and an acquire of one key wait for each other, a
- * release until its deadline. A lease is the process's, not a thread's: two threads that acquire
- * one key both have it. Metadata that an acquire does not name is that of the last one here which
- * did.
+/* Declares tenure_keeper_take(), tenure_keeper_claim() and tenure_keeper_release(). They work like
+ * the plain calls, for the client's owner, and the keeper renews what they acquire. `destroy` is
+ * refused, because the keeper does not hold teardown markers. A release and an acquire of the same
+ * key wait for each other, until their deadline. A lease belongs to the process: two threads that
+ * acquire one key both hold it. An acquire without metadata keeps the metadata last given to this
+ * keeper for the key.
  *
- * A release without `if_token` releases only the token that this keeper holds. Whatever else the
- * owner has under the key, such as a teardown marker, stays: NOT_OWNER. The keeper gives its lease
- * up even if the call fails, unless that is INVALID. A release that names another token is sent as
- * asked and leaves the keeper's lease alone.
+ * A release without `if_token` releases only the token that this keeper holds. Anything else that
+ * the owner has under the key, such as a teardown marker, stays, and the outcome is NOT_OWNER. The
+ * keeper gives up its lease even if the call fails, unless the error is INVALID. A release with a
+ * different token is sent as given and leaves the keeper's lease alone.
  *
- * These calls are no cancellation points of pthread_cancel: use `cancel_fd`. */
+ * These calls are not cancellation points for pthread_cancel(). Use `cancel_fd` to end them
+ * early. */
 #define TENURE_KEEPER_CALL(name)                                                                   \
     TENURE_API enum tenure_error tenure_keeper_##name(                                             \
         struct tenure_keeper *keeper, const struct tenure_call *call,                              \
@@ -458,115 +517,130 @@ TENURE_KEEPER_CALL(take);
 TENURE_KEEPER_CALL(claim);
 TENURE_KEEPER_CALL(release);
 
-/* Is it ours at this moment? `ns` NULL: the client's. */
+/* Returns true if the keeper holds the lease on `key` at this moment. A NULL `ns` means the
+ * client's namespace. */
 TENURE_API bool tenure_keeper_holds(struct tenure_keeper *keeper, const char *ns, const char *key);
 
-/* Until when (tenure_now_ns) it is ours if no renewal comes through any more; 0: it is not. */
+/* Returns the time (see tenure_now_ns()) until which the lease stays valid if no further renewal
+ * succeeds. Returns 0 if the keeper does not hold the lease. */
 TENURE_API uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns,
                                            const char *key);
 
-/* Act upon a LOST verdict, unless the key was acquired here since: closing the connection to a
- * sandbox that an acquire has just handed out would hurt its new user. While `drop` runs, acquires
- * of the key wait: one that it makes itself ends at its deadline. False: it did not run. */
+/* Calls `drop` to clean up after the LOST event that carried `verdict`, unless this keeper has
+ * acquired the key again since. That check keeps `drop` from closing a sandbox that another thread
+ * has just acquired. Acquires of the key wait while `drop` runs, so an acquire made by `drop`
+ * itself times out. Returns true if `drop` was called. */
 TENURE_API bool tenure_keeper_drop(struct tenure_keeper *keeper,
                                    const struct tenure_verdict *verdict, void (*drop)(void *ctx),
                                    void *ctx);
 
-/* --- A held teardown: nobody gets the key while its sandbox is being stopped, however long that
- * takes. A thread refreshes the marker each third of its TTL, and releases it when you say so. It
- * dies with the process: then the others may go on when the TTL has passed. */
+/* --- A held teardown: keeps every owner from acquiring a key while its sandbox is being stopped,
+ * however long that takes. A background thread refreshes the teardown marker after every third of
+ * its TTL, until tenure_teardown_end() releases it. If the process dies, the marker expires with
+ * its TTL. */
 struct tenure_teardown;
 
-/* Claims the key of the call's one item for its destruction (`destroy` is understood). Where the
- * answer was lost it is asked again until the deadline. *out_teardown is NULL when it was refused,
- * and the outcome in *out_reply says why. UNKNOWN: there may be a marker, which ends with its TTL.
+/* Claims a teardown marker for the call's single key; `destroy` is implied. If a reply is lost, the
+ * claim is repeated until the deadline. If the claim is refused, *out_teardown is NULL and the
+ * outcome in *out_reply says why. After UNKNOWN a marker may exist, and expires with its TTL.
  *
- * Teardowns exclude each other, also under one owner and in different processes: the second is
- * refused with TEARDOWN, or waits for `wait_ms`. So does the marker of one that was killed, until
- * its TTL has passed. For that a marker has a random identity, unless the lease had one; the item's
- * identity is only compared with the lease's. A marker without any identity, which tenure_claim or
- * an older library made, is taken over. */
+ * Teardowns of one key exclude each other, even under the same owner name and across processes. The
+ * second one is refused with TEARDOWN, or waits for `wait_ms`. The marker of a killed process has
+ * that effect until its TTL has passed. To tell teardowns apart, each marker gets a random
+ * identity, unless the lease already had one; the item's identity is only compared with the
+ * lease's. A marker without an identity, made by tenure_claim() or an older library, is taken
+ * over. */
 TENURE_API enum tenure_error tenure_teardown_begin(struct tenure_client *client,
                                                    const struct tenure_call *call,
                                                    struct tenure_teardown **out_teardown,
                                                    struct tenure_reply **out_reply,
                                                    struct tenure_failure *out_failure);
 
-/* Is everybody else still kept out? Answered without a round trip. */
+/* Returns true if the teardown marker is still valid, so that no owner can acquire the key. Needs
+ * no round trip. */
 TENURE_API bool tenure_teardown_holds(struct tenure_teardown *teardown);
 
-/* Until when (tenure_now_ns) they are if no refresh comes through any more; 0: they are not. */
+/* Returns the time (see tenure_now_ns()) until which the marker stays valid if no further refresh
+ * succeeds. Returns 0 if the marker is no longer valid. */
 TENURE_API uint64_t tenure_teardown_until_ns(struct tenure_teardown *teardown);
 
-/* Let the others in, whether the sandbox is gone or not, and free it. Within `deadline_ms` (0: the
- * client's), behind a refresh that is under way, which is given up then; what can't be done by then
- * the TTL does. UNKNOWN: perhaps only that will. NULL is harmless. */
+/* Releases the marker, whether or not the sandbox is gone, and frees the teardown. The release
+ * follows any refresh in progress, and both are abandoned after `deadline_ms` (0 means the client's
+ * default). After an error, including UNKNOWN, the marker may remain until its TTL has passed. Does
+ * nothing if `teardown` is NULL. */
 TENURE_API enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown,
                                                  uint64_t deadline_ms,
                                                  struct tenure_failure *out_failure);
 
-/* --- Reserving: a process against itself.
+/* --- Reservations: exclusion between the threads of one process.
  *
- * To the cluster a process is one owner. It lets the reaper of a gateway stop what an acquire of
- * the same gateway has just returned. A key that is reserved here can't be acquired through the
- * keeper: that is answered TEARDOWN, by ourselves, and the node is not asked. A key that is being
- * acquired can't be reserved.
+ * The cluster sees a process as one owner, so it would let the process's reaper (the thread that
+ * stops idle sandboxes) stop a sandbox that another thread has just acquired. A reservation
+ * prevents that. The keeper answers an acquire of a reserved key with TEARDOWN, without asking the
+ * node, and a key that is being acquired cannot be reserved.
  *
- * Whether a sandbox is idle stands in the books of the process. Whoever wants to use one counts
- * itself in there first. Then it asks tenure_keeper_reusable(), and acquires the key where that
- * says no; if it is refused it counts itself out again. The reaper reserves, and `is_idle` looks
- * into the books. So one of the two sees the other, whoever was first.
+ * The application counts the users of each sandbox. A thread that wants to use one first adds
+ * itself to that count. It then calls tenure_keeper_reusable(), and acquires the key if the result
+ * is false. If the acquire is refused, it removes itself from the count. The reaper reserves the
+ * key with an `is_idle` that reads the count. In either order, one thread sees the other.
  *
- *     reservation = tenure_keeper_reserve(keeper, NULL, "sandbox-1", is_idle, &books);
+ *     reservation = tenure_keeper_reserve(keeper, NULL, "sandbox-1", is_idle, &users);
  *     if (reservation == NULL) ... it is in use
  *     tenure_reservation_promote(&reservation, &call, &teardown, &reply, &failure);
  *     if (teardown != NULL) ... stop the sandbox, then tenure_teardown_end(teardown, 0, &failure)
  *     tenure_reservation_end(reservation); */
 struct tenure_reservation;
 
-/* NULL: it is not idle, or it is being acquired, or reserved already. Meanwhile acquires of the key
- * wait: `is_idle` must not make one, nor take a lock that somebody holds who does. NULL: it is. */
+/* Reserves `key` if `is_idle` returns true or is NULL. Returns NULL if the key is not idle, is
+ * being acquired, or is already reserved. Acquires of the key wait while `is_idle` runs, so
+ * `is_idle` must neither acquire the key nor take a lock that an acquiring thread holds. */
 TENURE_API struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper,
                                                             const char *ns, const char *key,
                                                             bool (*is_idle)(void *ctx), void *ctx);
 
-/* Is it ours, and not reserved? Answered without a round trip; waits while an `is_idle` is asked.
- */
+/* Returns true if the keeper holds `key` and the key is not reserved. Needs no round trip, but
+ * waits while an `is_idle` callback runs for the key. */
 TENURE_API bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns,
                                        const char *key);
 
-/* As tenure_teardown_begin, for the key that is reserved; `call` names none. The keeper lets the
- * lease go, if it has it. Where a teardown begins it takes the reservation, which ends with it, and
- * *reservation is NULL. Where it is refused the key stays reserved, and a lease that somebody else
- * has by now is LOST. */
+/* Like tenure_teardown_begin(), for the reserved key; `call` must have no items. The keeper stops
+ * renewing the key's lease, if it holds one. If the teardown begins, it takes over the reservation
+ * and ends it when it ends itself, and *reservation is set to NULL. If the claim is refused, the
+ * key stays reserved, and a lease that another owner now holds is reported as LOST. */
 TENURE_API enum tenure_error tenure_reservation_promote(struct tenure_reservation **reservation,
                                                         const struct tenure_call *call,
                                                         struct tenure_teardown **out_teardown,
                                                         struct tenure_reply **out_reply,
                                                         struct tenure_failure *out_failure);
 
-/* The key may be acquired again. NULL is harmless. */
+/* Ends and frees the reservation, so that the key can be acquired again. Does nothing if
+ * `reservation` is NULL. */
 TENURE_API void tenure_reservation_end(struct tenure_reservation *reservation);
 
-/* --- The end of a gateway. */
+/* --- Shutdown.
+ *
+ * Options for tenure_client_shutdown(). */
 struct tenure_shutdown {
-    uint64_t deadline_ms; /* for everything; 0: the client's */
+    uint64_t deadline_ms; /* timeout of the whole shutdown; 0 means the client's default */
 
-    /* Stops the sandbox of a key that the keeper held. Nobody else gets it meanwhile, however long
-     * that takes; it should be done by `deadline_ns` (tenure_now_ns). NULL: the leases are released
-     * and the sandboxes left to others. */
+    /* Called to stop the sandbox of each key that the keeper held. No owner can acquire the key
+     * while the callback runs, however long that takes, but it should return by `deadline_ns` (see
+     * tenure_now_ns()). If NULL, the leases are released and the sandboxes are left to other
+     * owners. */
     void (*stop)(void *ctx, const char *ns, const char *key, uint64_t deadline_ns);
     void *ctx;
 };
 
-/* Stops the keeper, then stops one sandbox after the other, each under a marker of its teardown,
- * then frees both and sets the pointers to NULL. What a peer has by now is left alone. Returns how
- * many leases or markers had to be left to their TTL: no time or no node for them.
+/* Stops the keeper, then stops its sandboxes one at a time, each under a teardown marker. Then
+ * frees the keeper and the client and sets both pointers to NULL. Skips keys that another owner
+ * holds by now. Returns the number of leases and markers that were left to expire, because the time
+ * ran out or the node was unavailable.
  *
- * Where a call or a listener of the keeper hangs beyond the deadline, nothing is freed and the
- * pointers stay: the process may end, or try again. No other call of the two may be under way, your
- * reaper has ended, and no reservation is left. Not for signal handlers, which set a flag. `keeper`
- * may be NULL or point to NULL. A child process only frees what is its own. */
+ * If one of the keeper's requests or callbacks hangs past the deadline, nothing is freed and the
+ * pointers are unchanged; the process may exit or try again. No other call on the client or the
+ * keeper may be running, and all reservations must have ended. Not safe in a signal handler: set a
+ * flag there instead. `keeper` may be NULL or point to NULL. In a child process this only frees
+ * what belongs to the child. */
 TENURE_API size_t tenure_client_shutdown(struct tenure_client **client,
                                          struct tenure_keeper **keeper,
                                          const struct tenure_shutdown *how);

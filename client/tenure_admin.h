@@ -1,5 +1,6 @@
-/* Tenure: calls of administrators, on the cluster and on whole namespaces. Root and the node's own
- * user may make them; everybody else is DENIED, except for members and cluster_settings. */
+/* The administrative calls of libtenure, which act on the cluster or on whole namespaces. Only root
+ * and the node's own user may make them. Other users get DENIED, except from tenure_members() and
+ * tenure_cluster_settings(). */
 #ifndef CLIENT_TENURE_ADMIN_H_
 #define CLIENT_TENURE_ADMIN_H_
 
@@ -9,135 +10,149 @@
 extern "C" {
 #endif
 
-/* One of those that tenure_cluster_settings shows. */
+/* A cluster setting to change. `name` is one of the names that tenure_cluster_settings()
+ * returns. */
 struct tenure_setting {
     const char *name;
     uint64_t value;
 };
 
-/* Zero is "not given" for every member. */
+/* The arguments of an administrative call. A field that is 0 or NULL counts as not given. A comment
+ * that begins with names of calls lists the calls that use the field. */
 struct tenure_cluster_call {
-    uint64_t deadline_ms; /* the client's */
-    uint64_t voters;      /* init: voters wanted, 1, 3 or 5 */
-    bool has_token_floor; /* init: tokens start at least here */
+    uint64_t deadline_ms; /* timeout of the call; 0 means the client's default */
+    uint64_t voters;      /* init: the number of voters that the cluster should have: 1, 3 or 5 */
+    bool has_token_floor; /* init: true if fencing tokens must start at `token_floor` or above */
     uint64_t token_floor;
-    const char *ca_cert; /* init: certificate and key, in PEM, of an authority that there is */
+    /* init: the certificate and the key, in PEM, of an existing CA to use instead of a new one. */
+    const char *ca_cert;
     const char *ca_key;
-    uint64_t node_id; /* transfer: who shall lead; 0: whoever is best. remove, replace: whom */
-    bool force;       /* remove: below */
-    bool dry_run;     /* transfer .. leave: only say what would be done */
-    const struct tenure_setting *settings; /* set */
+    /* transfer: the voter that should become the leader; 0 lets the cluster choose. remove,
+     * replace: the member to remove or replace. */
+    uint64_t node_id;
+    bool force; /* remove: skip the checks that tenure_cluster_remove() describes */
+    /* transfer, remove, replace, leave: change nothing, and only report what would be done. */
+    bool dry_run;
+    const struct tenure_setting *settings; /* set: the settings to change */
     size_t setting_count;
-    uint64_t uses;      /* invite: how many nodes it lets in, 1..1024; 0: one */
-    uint64_t ttl_ms;    /* invite: for how long, 1 s .. 30 days; 0: 1 h */
-    uint64_t invite_id; /* revoke */
-    uint64_t snapshot;  /* snapshot: the field of that name in the first reply; 0: begin */
-    uint64_t offset;    /* snapshot: how many bytes are here already */
+    uint64_t uses;      /* invite: how many nodes may join with it, 1..1024; 0 means 1 */
+    uint64_t ttl_ms;    /* invite: how long it is valid, 1 s to 30 days; 0 means 1 h */
+    uint64_t invite_id; /* revoke: the id of the invitation to revoke */
+    /* snapshot: 0 to begin a new snapshot; after that, the field `snapshot` of the first reply. */
+    uint64_t snapshot;
+    uint64_t offset; /* snapshot: how many bytes the caller has received so far */
 };
 
-/* Make a cluster of this node alone. Succeeds when it is on the node's disk, and again on a node
- * that is in a cluster. UNKNOWN: it has begun and goes on as it was asked for first; ask again. */
+/* Bootstraps a cluster with this node as its only member. Succeeds once that is on the node's disk,
+ * and also if the node already is in a cluster. UNKNOWN means that the bootstrap has begun and
+ * continues with the arguments of the first call; call again to wait for it. */
 TENURE_API enum tenure_error tenure_cluster_init(struct tenure_client *client,
                                                  const struct tenure_cluster_call *call,
                                                  struct tenure_reply **out_reply,
                                                  struct tenure_failure *out_failure);
 
-/* The next four go to whoever leads, from any node. They succeed when it is done, with a sentence
- * that says what was done in the field `text`, or with `dry_run` what would be. INVALID names the
- * rule that the member breaks, UNAVAILABLE what stands against it now. UNKNOWN: it has begun; ask
- * again. Give them time: a standby may have to take a vote over first.
+/* Transfers leadership to the voter `node_id`.
  *
- * Hand leadership over. */
+ * This call and the next three (remove, replace, leave) may be sent to any node, which forwards
+ * them to the leader. They succeed once the change is complete, and the reply's field `text` says
+ * what was done, or with `dry_run` what would be done. INVALID names the rule that the request
+ * breaks, and UNAVAILABLE the current obstacle. UNKNOWN means that the change has begun; call
+ * again. Allow a long deadline, since a standby may first have to be promoted to voter. */
 TENURE_API enum tenure_error tenure_cluster_transfer(struct tenure_client *client,
                                                      const struct tenure_cluster_call *call,
                                                      struct tenure_reply **out_reply,
                                                      struct tenure_failure *out_failure);
 
-/* Take a member out that is gone, for good: its id never comes back, and if it does run somewhere
- * it stops. With `force` also one that is there, or without which fewer voters remain than a
- * majority of the design. */
+/* Permanently removes the member `node_id`, which must be unreachable. Its id is never used again,
+ * and if the node still runs somewhere, it stops. With `force`, also removes a reachable member, or
+ * one whose removal leaves fewer voters than a majority of the configured number. */
 TENURE_API enum tenure_error tenure_cluster_remove(struct tenure_client *client,
                                                    const struct tenure_cluster_call *call,
                                                    struct tenure_reply **out_reply,
                                                    struct tenure_failure *out_failure);
 
-/* Let a standby vote in the place of a voter that is gone. */
+/* Promotes a standby to voter in place of the unreachable voter `node_id`. */
 TENURE_API enum tenure_error tenure_cluster_replace(struct tenure_client *client,
                                                     const struct tenure_cluster_call *call,
                                                     struct tenure_reply **out_reply,
                                                     struct tenure_failure *out_failure);
 
-/* Take the node out that is asked; it stops afterwards. */
+/* Removes the node that receives this call from the cluster. The node then stops. */
 TENURE_API enum tenure_error tenure_cluster_leave(struct tenure_client *client,
                                                   const struct tenure_cluster_call *call,
                                                   struct tenure_reply **out_reply,
                                                   struct tenure_failure *out_failure);
 
-/* The design of the cluster and the limits of its table, as fields. */
+/* Reads the cluster's settings, such as the number of voters and the limits on leases, as
+ * fields. */
 TENURE_API enum tenure_error tenure_cluster_settings(struct tenure_client *client,
                                                      const struct tenure_cluster_call *call,
                                                      struct tenure_reply **out_reply,
                                                      struct tenure_failure *out_failure);
 
-/* Change all settings that are named, or none: INVALID says which one breaks which rule. */
+/* Changes all the given settings, or none of them: INVALID names the setting and the broken
+ * rule. */
 TENURE_API enum tenure_error tenure_cluster_set(struct tenure_client *client,
                                                 const struct tenure_cluster_call *call,
                                                 struct tenure_reply **out_reply,
                                                 struct tenure_failure *out_failure);
 
-/* Let new nodes in. The field `join_token` is a secret that each of them is started with; nobody
- * can ask for it again. */
+/* Creates an invitation for new nodes. The reply's field `join_token` is the secret to start each
+ * joining node with. It cannot be retrieved again. */
 TENURE_API enum tenure_error tenure_cluster_invite(struct tenure_client *client,
                                                    const struct tenure_cluster_call *call,
                                                    struct tenure_reply **out_reply,
                                                    struct tenure_failure *out_failure);
 
-/* The same for any number of ephemeral nodes and no others, until it is revoked: `uses` and
- * `ttl_ms` must be 0. Ask a voter or a standby. */
+/* Like tenure_cluster_invite(), but the invitation admits only ephemeral nodes, any number of them,
+ * until it is revoked. `uses` and `ttl_ms` must be 0. Send this call to a voter or a standby. */
 TENURE_API enum tenure_error tenure_cluster_invite_ephemeral(struct tenure_client *client,
                                                              const struct tenure_cluster_call *call,
                                                              struct tenure_reply **out_reply,
                                                              struct tenure_failure *out_failure);
 
-/* The invitations that there are: row_len fields each, without the token. */
+/* Lists the invitations, as one row of `row_len` fields each. The join tokens are not included. */
 TENURE_API enum tenure_error tenure_cluster_invites(struct tenure_client *client,
                                                     const struct tenure_cluster_call *call,
                                                     struct tenure_reply **out_reply,
                                                     struct tenure_failure *out_failure);
 
-/* End an invitation; `count` is 0 where there is none of that id. Who has joined by it stays. */
+/* Revokes the invitation `invite_id`. The reply's `count` is 0 if there is no such invitation.
+ * Nodes that have already joined with it stay members. */
 TENURE_API enum tenure_error tenure_cluster_revoke(struct tenure_client *client,
                                                    const struct tenure_cluster_call *call,
                                                    struct tenure_reply **out_reply,
                                                    struct tenure_failure *out_failure);
 
-/* The next part of a snapshot: the whole table at one moment, with everything in it that was
- * answered before the first part was asked for. Its bytes, joined, are the snapshot file; the field
- * `bytes` says how many there are. A node keeps it for some seconds between two parts. */
+/* Fetches the next part of a snapshot of the whole lease table. The snapshot includes every change
+ * that was acknowledged before the first part was requested. The parts, concatenated, are the
+ * snapshot file, and the field `bytes` is its size. The node keeps the snapshot for only a few
+ * seconds after each part. */
 TENURE_API enum tenure_error tenure_snapshot(struct tenure_client *client,
                                              const struct tenure_cluster_call *call,
                                              struct tenure_reply **out_reply,
                                              struct tenure_failure *out_failure);
 
-/* Give gossip another key. Succeeds when every member that is there has it and the old one counts
- * no more; who is away gets it with its first link. UNKNOWN: it has begun and goes on; ask again.
- */
+/* Replaces the gossip key. Succeeds once every reachable member has the new key and the old one is
+ * no longer accepted. An unreachable member receives the key when it next connects. UNKNOWN means
+ * that the rotation has begun and continues; call again to wait for it. */
 TENURE_API enum tenure_error tenure_cluster_rotate_keys(struct tenure_client *client,
                                                         const struct tenure_cluster_call *call,
                                                         struct tenure_reply **out_reply,
                                                         struct tenure_failure *out_failure);
 
-/* Give certificates another authority. Succeeds when every member has a certificate of the new one
- * and the old one counts no more; who is away is waited for. UNKNOWN: it has begun and goes on;
- * UNAVAILABLE: so does the last change. */
+/* Replaces the cluster's CA. Succeeds once every member has a certificate from the new CA and the
+ * old one is no longer accepted, so it waits for unreachable members. UNKNOWN means that the
+ * rotation has begun and continues. Fails with UNAVAILABLE while an earlier rotation is running. */
 TENURE_API enum tenure_error tenure_cluster_rotate_authority(struct tenure_client *client,
                                                              const struct tenure_cluster_call *call,
                                                              struct tenure_reply **out_reply,
                                                              struct tenure_failure *out_failure);
 
+/* Lists the cluster's members, as one row of `row_len` fields each. */
 TENURE_CALL(members);
 
-/* End every lease of a namespace, markers too. */
+/* Ends every lease in a namespace, including teardown markers. */
 TENURE_CALL(purge);
 
 #ifdef __cplusplus
