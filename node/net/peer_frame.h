@@ -17,8 +17,10 @@
 /* The maximum size in bytes of a forwarded command: one part of a request, which fits a log
  * entry. */
 #define PEER_FRAME_COMMAND_LEN_MAX ENTRY_LEN_MAX
-#define PEER_FRAME_MESSAGE_LEN_MAX MESSAGE_LEN_MAX /* a query's request, a reply, a result */
-#define PEER_FRAME_ADDRESS_LEN_MAX 127u            /* host:port */
+
+/* The maximum size in bytes of a query's request, its reply, or a forwarded command's result. */
+#define PEER_FRAME_MESSAGE_LEN_MAX MESSAGE_LEN_MAX
+#define PEER_FRAME_ADDRESS_LEN_MAX 127u /* host:port */
 #define PEER_FRAME_PEERS_MAX       1024u
 #define PEER_FRAME_TABLE_LEN_MAX   (256u * 1024u)
 

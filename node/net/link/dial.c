@@ -232,7 +232,7 @@ static struct link *create_link(struct links *links, enum link_state state, stru
     return link;
 }
 
-/* Best effort: a socket without one of these still works. */
+/* Sets the link's TCP options. Failures are ignored, since the socket works without them. */
 static void set_socket_options(struct link *link)
 {
     uv_tcp_t *tcp = (uv_tcp_t *)channel_stream(link->channel);

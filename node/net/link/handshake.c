@@ -456,7 +456,8 @@ static void meet_generation(struct link *link, const struct link_hello *hello)
         link_close(link, true);
     }
     report_refusal(link, hello->address, why);
-    if (!node_id_is_ephemeral(hello->node_id)) { /* it has no table, and could stop this node */
+    /* An ephemeral node holds no lease table, and must not be able to stop this node. */
+    if (!node_id_is_ephemeral(hello->node_id)) {
         links->callbacks.on_generation(links->callbacks.ctx, &hello->identity);
     }
 }

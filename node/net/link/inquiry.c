@@ -122,7 +122,8 @@ static void on_end(void *ctx, enum status status)
     }
 }
 
-/* A node that does not know the decoded key fails in several ways; the first denial stands. */
+/* Finishes an inquiry with the result of its second attempt. Any failure counts as STATUS_DENIED,
+ * like the first, because a node that does not know the decoded key fails in several ways. */
 static void on_retry_reply(void *ctx, enum status status, struct slice reply)
 {
     finish(ctx, status == STATUS_OK ? STATUS_OK : STATUS_DENIED, reply);

@@ -195,7 +195,8 @@ static void yield_to_probed(struct links *links)
     yield_to_twin(links, why);
 }
 
-/* A peer that sends challenges and reads nothing must not make the queue grow without end. */
+/* Queues a TWIN frame, or drops it if the queue is far over its limit: a peer that sends challenges
+ * and never reads must not make the queue grow without bound. */
 static void send_twin_frame(struct link *link, const struct link_twin_frame *frame)
 {
     struct links *links = link->links;

@@ -34,8 +34,10 @@
 #include "node/os/loop.h"
 
 #define LINK_ADDRESS_LEN_MAX 128u
-#define LINK_QUEUE_LEN_MAX   (64u * 1024u * 1024u) /* bytes per peer; beyond: send says false */
-#define LINK_PEERS_MAX       1024u
+
+/* The most bytes queued for one peer. A frame that would exceed it is dropped. */
+#define LINK_QUEUE_LEN_MAX (64u * 1024u * 1024u)
+#define LINK_PEERS_MAX     1024u
 
 struct links;
 struct tls;

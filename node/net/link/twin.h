@@ -27,7 +27,7 @@
 
 /* What a hello says about the process that sent it. */
 struct twin_process {
-    uint64_t instance; /* random, drawn at each start */
+    uint64_t instance; /* a random id of the process, new at each start */
     bool has_uptime;   /* false if the sender is an earlier release, which sends no uptime */
     uint64_t uptime_ns;
 };
@@ -37,8 +37,10 @@ struct twin_process {
 struct twin_incumbent {
     struct twin_process process;
     uint64_t hello_ns;
-    uint64_t challenged_ns;  /* when the open challenge was sent; 0: none is open */
-    uint64_t alive_ns;       /* when the last challenge that it answered was sent; 0: never */
+    uint64_t challenged_ns; /* when the open challenge was sent; 0: none is open */
+    /* When the last answered challenge was sent, so the process was alive then; 0: none was
+     * answered. */
+    uint64_t alive_ns;
     uint64_t rival_instance; /* the instance id of the last process that was refused the link */
     uint64_t rival_since_ns; /* when that refused process first sent a hello; 0: there is none */
 };

@@ -494,7 +494,8 @@ bool certificate_has_key(struct slice text, struct slice key_text)
     return fits;
 }
 
-/* A certificate that was signed long before its CA became valid ends before it begins. */
+/* The subtraction saturates: a certificate that was signed long before its CA became valid ends
+ * before it begins. */
 uint64_t certificate_renewal_s(const struct certificate_about *about)
 {
     return about->from_s + sub_or_zero_u64(about->until_s, about->from_s) / 3 * 2;

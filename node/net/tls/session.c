@@ -178,8 +178,8 @@ static int on_server_name(SSL *ssl, int *out_alert, void *ctx) /* NOLINT: OpenSS
     return SSL_TLSEXT_ERR_NOACK;
 }
 
-/* OpenSSL reports each certificate and each error here. The dates of a generated CA do not count
- * (certificate.h). */
+/* OpenSSL's callback for each certificate and each error in a chain. It overrides date errors of a
+ * generated CA, whose dates are ignored (certificate.h). */
 static int on_verify_step(int good, X509_STORE_CTX *store)
 {
     int error = X509_STORE_CTX_get_error(store);
@@ -647,8 +647,8 @@ void tls_secret_derive_decoded(struct slice text, struct tls_secret *secret)
           len == sizeof secret->decoded_key);
 }
 
-/* OpenSSL takes a pre-shared key as a session to resume. Of its cipher only the hash counts, which
- * is SHA-256 in both of ours. */
+/* Wraps the shared secret in a session to resume, which is how OpenSSL takes a pre-shared key. Only
+ * the hash of that session's cipher matters, and it is SHA-256 in both of our ciphers. */
 static SSL_SESSION *new_secret_session(SSL *ssl, bool decoded)
 {
     static const uint8_t aes_128_gcm_sha256[] = {0x13, 0x01};
@@ -697,7 +697,7 @@ void tls_session_use_secret(struct tls_session *session, const struct tls_secret
     }
 }
 
-/* There are no tickets and no cache, so nothing else is ever resumed. */
+/* A resumed session proves the secret: without tickets or a cache, nothing else can be resumed. */
 bool tls_session_proves_secret(const struct tls_session *session)
 {
     return session->ready && session->secret_offered && SSL_session_reused(session->ssl) == 1;
