@@ -1,5 +1,6 @@
-/* Linear probing with counts. A slot whose count fell to 0 keeps its hash, so that chains stay
- * whole; when the last hold ends the table is emptied, and growing drops such slots. */
+/* A hash table with linear probing and a count per slot. A slot whose count has dropped to 0 keeps
+ * its hash, so that probe chains stay intact. Growing the table drops such slots, and the table is
+ * freed when the last hold ends. */
 #include "node/router/barriers.h"
 
 #include <stdlib.h>
@@ -10,7 +11,7 @@
 
 #define CAP_FIRST 64u
 
-/* Seeds that keep the kinds of names apart. */
+/* Hash seeds, so that an owner, a namespace and a key with the same bytes get different hashes. */
 enum name_kind {
     NAME_KIND_OWNER = 1,
     NAME_KIND_NS = 2,
@@ -112,7 +113,8 @@ bool barriers_block_read(const struct barriers *holds, struct slice ns, const st
     return false;
 }
 
-/* Never 0, which marks an unused slot. */
+/* Hashes a name of the given kind within a namespace. Never returns 0, which marks an unused
+ * slot. */
 static uint64_t name_hash(enum name_kind kind, struct slice ns, struct slice name)
 {
     uint64_t hash = hash64(hash64((uint64_t)kind, ns.base, ns.len), name.base, name.len);
@@ -164,7 +166,8 @@ static bool set_has(const struct hold_set *set, uint64_t hash)
     return slot->hash == hash && slot->count > 0;
 }
 
-/* Twice the room for what is counted; a table mostly of slots at 0 keeps its size. */
+/* Rebuilds the table without the slots whose count is 0, doubling its size until it is less than a
+ * quarter full. */
 static void set_grow(struct hold_set *set)
 {
     struct hold_set old = *set;
@@ -187,7 +190,8 @@ static void set_grow(struct hold_set *set)
     free(old.slots);
 }
 
-/* The slot of the hash, or the unused one where it would go. At most half of the slots are used. */
+/* Returns the slot that holds `hash`, or the unused slot where it would go. The search ends because
+ * at most half of the slots are used. */
 static struct hold_slot *slot_of(const struct hold_set *set, uint64_t hash)
 {
     uint32_t at = (uint32_t)hash & (set->cap - 1);

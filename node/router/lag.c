@@ -1,4 +1,5 @@
-/* One mark at a time is enough: a position that misses it misses every later one. */
+/* Tracks one noted target (the mark) at a time. That is enough, since a position that has not
+ * reached it has not reached any later target either. */
 #include "node/router/lag.h"
 
 void lag_update(struct lag *lag, uint64_t target_index, uint64_t index, uint64_t now_ns)

@@ -1,8 +1,9 @@
-/* Nothing is derived ahead: what is believed is computed from the last words of both sources each
- * time it is asked for. */
+/* Caches nothing: each query computes the leader from the latest state of the local replica and the
+ * latest LEADER frame. */
 #include "node/router/leadership.h"
 
-/* The source that counts now. */
+/* The leader and term according to the better source: the local replica or the last LEADER
+ * frame. */
 struct belief {
     uint64_t leader_id;
     uint64_t term;
@@ -96,7 +97,8 @@ struct route leadership_route(const struct leadership *leadership)
         route.kind = belief.serving ? ROUTE_KIND_SELF : ROUTE_KIND_NONE;
         return route;
     }
-    /* A leader that does not serve yet refuses by itself and says LEADER when it does. */
+    /* Route to a peer even if it does not serve yet: it refuses requests itself, and sends a LEADER
+     * frame once it serves. */
     route.kind = ROUTE_KIND_PEER;
     route.peer_id = belief.leader_id;
     return route;
@@ -164,8 +166,8 @@ bool leadership_wants_probe(const struct leadership *leadership)
 static struct belief believe(const struct leadership *leadership)
 {
     const struct leadership_replica *replica = &leadership->replica;
-    /* In one term the replica of a member knows better: when it has lost its leader, an earlier
-     * frame of that leader says nothing. */
+    /* Within one term, a node with a log trusts its own replica: once that has lost its leader, an
+     * earlier frame from the leader is out of date. */
     bool received_more = leadership->received_term > replica->term || !replica->has_table;
     if (received_more && leadership->received_id != replica->node_id) {
         return (struct belief){

@@ -1,5 +1,5 @@
-/* A request is in exactly one list: wanting, due, querying, answering, failing, or that of a round.
- * Whatever goes wrong brings it back to the front of `wanting`, in its old order. */
+/* A read is in exactly one list: wanting, due, querying, answering, failing, or that of a round.
+ * After a failure it returns to the front of `wanting`, to be tried again. */
 #include "node/router/read_queue.h"
 
 #include "fsm/base/check.h"
@@ -320,7 +320,8 @@ uint64_t read_queue_next_timer_ns(const struct read_queue *reads)
     return next_ns;
 }
 
-/* What the replica here has to be told of a round. */
+/* Stores the next WAIT or CANCEL effect that a round needs from the local replica. Returns false if
+ * there is none. */
 static bool next_round_effect(struct read_queue *reads, struct read_effect *out_effect)
 {
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
@@ -342,7 +343,8 @@ static bool next_round_effect(struct read_queue *reads, struct read_effect *out_
     return false;
 }
 
-/* Begin a round for all that want one. */
+/* Starts a round for all reads that need a read point, and stores the effect that asks for the
+ * point. Returns false if no round is free, or one is already waiting for a remote leader. */
 static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     bool here = reads->route.kind == ROUTE_KIND_SELF;
@@ -364,7 +366,8 @@ static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *o
     return true;
 }
 
-/* Ask the leader for one whole read. */
+/* On a node without a table: stores a QUERY effect that sends the oldest waiting read to the
+ * leader. Returns false if no read waits or too many are in flight. */
 static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     reads->probe = false;
@@ -453,7 +456,8 @@ static void query_end(struct read_queue *reads, struct request *request)
     list_prepend(&reads->wanting, &request->link);
 }
 
-/* Back to where they began, before those that came later. */
+/* Moves the reads of a failed round back to the front of `wanting`, in order, with `status` as the
+ * reason. A peer's read fails instead of being retried. */
 static void give_back(struct read_queue *reads, struct list *list, enum status status)
 {
     while (!list_empty(list)) {
@@ -481,14 +485,16 @@ static void see_answered(struct read_queue *reads, uint64_t took_ns)
         min_u64(max_u64(2 * took_ns, READ_QUEUE_SILENCE_NS_MIN), READ_QUEUE_SILENCE_NS_MAX);
 }
 
-/* Many may be lost at once, and count as one: they were all given as long. */
+/* Raises the timeout to twice `silence_ns`, the timeout of the request that was lost. Several
+ * requests lost with the same timeout therefore double it only once. */
 static void see_unanswered(struct read_queue *reads, uint64_t silence_ns)
 {
     reads->silence_ns =
         max_u64(reads->silence_ns, min_u64(2 * silence_ns, READ_QUEUE_SILENCE_NS_MAX));
 }
 
-/* If its deadline comes first, then because too many others are answered before it. */
+/* Queues a read to be answered from the table. If its deadline passes first, too many reads were
+ * ahead of it, so it fails as OVERLOADED. */
 static void answer(struct read_queue *reads, struct request *request)
 {
     request->last_status = STATUS_OVERLOADED;

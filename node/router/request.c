@@ -1,8 +1,8 @@
-/* Most requests have one key: one part, one outcome, a result of a few hundred bytes, all of which
- * have their place inside the struct. Only requests of many keys allocate.
+/* Most requests have one key, and so one part, one outcome and a result of a few hundred bytes. All
+ * of these fit inside struct request. Only requests with several keys allocate.
  *
- * A result is decoded once, when it arrives, from a copy that does not move: its outcomes point
- * into the copy until the reply is carried away. */
+ * A result is copied and decoded once, when it arrives. Its outcomes point into the copy until the
+ * reply is delivered. */
 #include "node/router/request.h"
 
 #include <stdlib.h>
@@ -20,19 +20,22 @@
 #define BYTES_HEAD_LEN_MAX 3u /* keys, metadata and identities are shorter than 64 KiB */
 #define ABSENT_LEN         1u
 
-#define JOIN_BY_HASH_FROM 8u /* fewer keys are compared one by one */
-#define NOWHERE           UINT32_MAX
+/* The table that finds duplicate keys is sized for at least this many keys. */
+#define JOIN_BY_HASH_FROM 8u
 
-/* The bytes of a result go when the next one comes; what a refusal says is in here. */
+#define NOWHERE UINT32_MAX
+
+/* A copy of a waiting request's last refusal. The copy is needed because the next result overwrites
+ * the bytes that the refusal points into. */
 struct refusal {
     struct keyed_outcome keyed;
     uint64_t waited_ms;
     uint8_t holder[OWNER_LEN_MAX];
 };
 
-/* Keys by hash while repeats are joined. */
+/* A temporary hash table of a request's keys, used to find duplicates. */
 struct joiner {
-    uint32_t *slots; /* owned; place in `joined` or NOWHERE */
+    uint32_t *slots; /* owned; each is an index into the array of keys, or NOWHERE */
     uint32_t mask;
 };
 
@@ -230,7 +233,8 @@ void request_error_reply(const struct request *request, enum status status,
     };
 }
 
-/* True when a key is named twice; then `joiner` is as large as joining needs. */
+/* Returns true if a key appears twice in `keys`. Allocates `joiner`, large enough for join_keys();
+ * the caller frees its slots. */
 static bool keys_repeat(const struct key_item *keys, uint32_t count, struct joiner *joiner)
 {
     if (count < JOIN_BY_HASH_FROM) {
@@ -267,7 +271,8 @@ static void join_keys(struct request *request, const struct op *op, struct joine
     request->key_count = count;
 }
 
-/* Where the key is among `keys` (all those added), or `place` after adding it there. */
+/* Returns the index in `keys` of an equal key that was added earlier. If there is none, adds `key`
+ * with the index `place` and returns that. */
 static uint32_t joiner_find_or_add(struct joiner *joiner, const struct key_item *keys,
                                    struct slice key, uint32_t place)
 {
@@ -316,7 +321,8 @@ static uint32_t count_parts(const struct request *request)
     return parts;
 }
 
-/* The end of the part that begins with this key: as many as fit, at least one. */
+/* Returns the index after the last key of the part that starts at key `first`. A part takes as many
+ * keys as fit, and at least one. */
 static uint32_t part_end(const struct request *request, uint32_t first)
 {
     const struct key_item *keys = request->keys;
@@ -340,7 +346,8 @@ static size_t item_len_max(const struct key_item *item)
     return len;
 }
 
-/* A copy that stays where it is; the part keeps it. */
+/* Copies an encoded result into memory that part `idx` owns, replacing its previous result. Returns
+ * the copy. */
 static struct slice keep_bytes(struct request *request, uint32_t idx, struct slice bytes)
 {
     struct request_part *part = &request->parts[idx];
@@ -362,7 +369,8 @@ static struct slice keep_bytes(struct request *request, uint32_t idx, struct sli
     return slice_from(part->bytes, bytes.len);
 }
 
-/* What the state machine says of the operation and not of its number. */
+/* Returns true if a result's status is the state machine's decision on the operation itself, and
+ * not a problem with the command's number. */
 static bool is_verdict(enum status status)
 {
     return status == STATUS_OK || status == STATUS_INVALID || status == STATUS_LIMIT ||
@@ -401,8 +409,8 @@ static void take_departures(struct request *request, const struct result *result
     request->merged.departure_count = result->departure_count;
 }
 
-/* A result of this very operation: its kind, an outcome for each key, and only kinds that a state
- * machine makes. */
+/* Returns true if `result` can belong to part `idx`: it is for the same kind of operation, has one
+ * outcome per key, and has no UNKNOWN outcome, which the state machine never produces. */
 static bool result_fits(const struct request *request, uint32_t idx, const struct result *result)
 {
     if (result->kind != request->asked->op.kind ||
@@ -424,7 +432,8 @@ static void part_done(struct request *request, uint32_t idx, enum status status)
     request->parts_done++;
 }
 
-/* True when no part has an answer and all say the same of it, or there is only one key. */
+/* Returns true if every part failed with the same API error, and then stores the first part's
+ * status. */
 static bool all_failed_alike(const struct request *request, enum status *out_status)
 {
     enum api_error error = status_api_error(request->parts[0].status);
@@ -440,7 +449,8 @@ static bool all_failed_alike(const struct request *request, enum status *out_sta
     return true;
 }
 
-/* A result has a status and no words. For each operation it has only one cause. */
+/* Adds an explanation to an INVALID or DENIED reply. The state machine's result carries only the
+ * status, but for each operation that status has only one cause. */
 static void explain_verdict(const struct op *op, struct proto_reply *reply)
 {
     if (reply->status == STATUS_INVALID && op->adopt) {
@@ -452,7 +462,8 @@ static void explain_verdict(const struct op *op, struct proto_reply *reply)
     }
 }
 
-/* Outcomes of the keys whose part failed. */
+/* Sets the outcome of each key in a failed part: UNKNOWN if the part may have been executed,
+ * otherwise UNAVAILABLE. */
 static void fill_failed(struct request *request)
 {
     for (uint32_t i = 0; i < request->part_count; i++) {

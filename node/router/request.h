@@ -50,7 +50,7 @@ struct refusal; /* a copy of the last refusal that a waiting request got */
 struct request_part {
     uint32_t first; /* index of the part's first key in request.keys */
     uint32_t count;
-    /* borrowed; NULL before the part is numbered and after its number is released */
+    /* Borrowed; NULL before the part is numbered and after its number is released. */
     struct job *job;
     bool done;
     bool granted;       /* the part granted a key that the owner did not hold before */
@@ -79,7 +79,7 @@ struct request {
     const struct key_item *keys;
     uint32_t key_count;
     struct key_item *joined; /* owned: the keys without duplicates; NULL if none repeats */
-    /* owned: index in `joined` of each requested key; NULL if none repeats */
+    /* Owned: index in `joined` of each requested key; NULL if none repeats. */
     uint32_t *joined_of;
 
     struct request_part *parts; /* owned, or points to `part_one` */
@@ -89,7 +89,7 @@ struct request {
     uint32_t part_next;      /* index of the next part to release for sending */
     uint64_t result_len_max; /* upper bound on the encoded results of all parts, in bytes */
 
-    /* one per entry of `keys`; owned, or points to `outcome_one` */
+    /* One per entry of `keys`; owned, or points to `outcome_one`. */
     struct keyed_outcome *outcomes;
     /* Owned: the reply's outcomes, one per requested key, if keys repeat. Otherwise NULL. */
     struct keyed_outcome *expanded;

@@ -1,8 +1,8 @@
-/* Requests: queue, holds, numbering, deadlines, replies. Numbers are in router_jobs.c, reads in
- * read_queue.c.
+/* The router's handling of requests: queueing, holding back, numbering, deadlines and replies.
+ * Sending numbered commands is in router_jobs.c, and reads are in read_queue.c.
  *
- * Effects are not stored: each list whose elements want something done is one kind of effect, and
- * router_next_effect takes the next element out of the first list that has one. */
+ * Effects are not stored. Each kind of effect has a list of the requests or jobs that need it, and
+ * router_next_effect() takes the next element from the first list that is not empty. */
 #include "node/router/router.h"
 
 #include <stdlib.h>
@@ -307,7 +307,8 @@ void router_expire(struct router *router, struct request *request, bool closing)
     answered(router, request);
 }
 
-/* What is common to both kinds of submission. */
+/* Checks that the router can accept another request, and allocates it. Shared by router_submit()
+ * and router_submit_query(). */
 static enum status submit(struct router *router, const struct proto_request *asked,
                           struct request **out_request)
 {
@@ -335,7 +336,8 @@ static struct request *request_take(struct router *router)
     return request;
 }
 
-/* Back into the pool; the request may have been live. */
+/* Clears a request and returns it to the pool, or frees it if the pool is full. A delivered request
+ * leaves the `live` gauge here. */
 static void request_put(struct router *router, struct request *request)
 {
     if (request->state == REQUEST_STATE_DELIVERING) {
@@ -368,7 +370,8 @@ static void start(struct router *router, struct request *request)
     }
 }
 
-/* A stale read says itself that it may be old; everything else waits for what is being settled. */
+/* Returns true if the request has to wait for a number that is being settled. A stale read never
+ * waits, since its client accepts old data. */
 static bool is_held(const struct router *router, const struct request *request)
 {
     const struct op *op = &request->asked->op;
@@ -379,8 +382,8 @@ static bool is_held(const struct router *router, const struct request *request)
            barriers_block_read(&router->holds, op->ns, op->keys, op->key_count);
 }
 
-/* Some number was settled: whatever does not wait for another one goes on, in its old order and
- * before what came later. */
+/* Resumes the held requests that no settle blocks any more. Writes keep their order, and go ahead
+ * of those that arrived later. */
 static void release_held(struct router *router)
 {
     router->holds_shrunk = false;
@@ -415,7 +418,7 @@ static struct list *queue_of(struct router *router, const struct request *reques
     return large ? &router->queue_large : &router->queue;
 }
 
-/* Give numbers to whoever is next, as long as all of its parts fit. */
+/* Numbers the queued writes in turn, as long as all parts of the next one fit into the window. */
 static void number_queue(struct router *router)
 {
     struct request *request;
@@ -431,7 +434,8 @@ static void number_queue(struct router *router)
     }
 }
 
-/* Whoever came first. While that is a large one that does not fit, a small one that may pass it. */
+/* Returns the queued write to number next, or NULL if none can be numbered now. That is the oldest
+ * one or, if the oldest is large and does not fit, a small one that may overtake it. */
 static struct request *next_to_number(struct router *router)
 {
     struct request *small = first_free(router, &router->queue);
@@ -449,7 +453,8 @@ static struct request *next_to_number(struct router *router)
     return !large_first || may_pass(router, small, large) ? small : NULL;
 }
 
-/* The first one whose owner is not held back; those before it are put aside. */
+/* Returns the first write in `queue` whose owner is not held back by a settle, or NULL. Moves the
+ * held writes before it to the `held` list. */
 static struct request *first_free(struct router *router, struct list *queue)
 {
     struct list *link;
@@ -471,7 +476,8 @@ static bool fits(const struct router *router, const struct request *request)
            window_fits(&router->window, request->part_count, request->result_len_max);
 }
 
-/* Whoever passes takes from what the large one leaves free, not from what it waits for. */
+/* Returns true if `small` may be numbered ahead of `large`, and then counts it. All requests that
+ * overtake `large` must fit into the window together with it, so that they cannot starve it. */
 static bool may_pass(struct router *router, const struct request *small,
                      const struct request *large)
 {
@@ -512,7 +518,8 @@ static void feed(struct router *router, struct request *request)
     }
 }
 
-/* The reply can be made. The request is in no list. */
+/* Marks a request as answered and queues it for a REPLY effect. The request must not be in any
+ * list. */
 static void answered(struct router *router, struct request *request)
 {
     forget_deadline(router, request);
@@ -554,8 +561,9 @@ static bool next_reply(struct router *router, struct router_effect *out_effect)
     return true;
 }
 
-/* What was asked is gone when a reply turns out not to be written, so its names are kept now where
- * a grant would have to be settled then. */
+/* Stores the hashed names of each part that granted a key, in case the grant has to be settled.
+ * This must happen now: by the time the reply turns out to be undelivered, the client's request is
+ * gone. */
 static void make_holds(struct request *request)
 {
     for (uint32_t i = 0; i < request->part_count; i++) {
@@ -594,7 +602,8 @@ static struct request *first_deadline(const struct router *router)
     return node == NULL ? NULL : CONTAINER_OF(node, struct request, timer);
 }
 
-/* True while it counts as waiting. */
+/* Returns true if the request counts in the `waiting` gauge: it is an unnumbered write or an
+ * unanswered read. */
 static bool unsent(const struct request *request)
 {
     switch (request->state) {

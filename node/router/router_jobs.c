@@ -1,11 +1,11 @@
-/* Numbers: sending, sending again, settling, and the origin that they belong to. router.h draws the
- * life of one.
+/* Jobs: sends numbered commands, resends and settles them, and opens the origin that their numbers
+ * belong to. router.h has a diagram of a job's states.
  *
- * `open` is the heart of it: one bit for each sending whose fate is not known to be "not done",
- * counted from the oldest such sending. A refusal clears the bit of its own sending and no other.
- * Zero means that no copy can ever take effect; anything else means that only the state machine can
- * tell. A sending that is still open after 63 further ones is told apart from them no more: the
- * number stays `untold`, which is "may have been done" for good. */
+ * The central field is job.open. It has one bit for each attempt that is not known to have failed
+ * without effect, counted from the oldest such attempt. A refusal clears only the bit of its own
+ * attempt. Zero means that no copy of the command can ever take effect; otherwise only the state
+ * machine can tell. An attempt that is still open after 63 later ones no longer fits. The job is
+ * then `untracked`, and permanently counts as possibly executed. */
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
@@ -57,7 +57,8 @@ void jobs_init(struct router *router)
     list_init(&router->answered_jobs);
     heap_init(&router->retries, retry_before);
     window_init(&router->window);
-    /* Tickets of an earlier life of this node must not fit: their replies may be under way. */
+    /* Start at a random value, so that replies to this node's previous process, which may still be
+     * under way, match no ticket. */
     router->generation = rng_next(&router->rng) / (2 * ROUTER_JOBS_MAX);
 }
 
@@ -174,7 +175,7 @@ void jobs_set_route(struct router *router)
     LIST_FOR_EACH(link, after, &router->sent)
     {
         struct job *job = CONTAINER_OF(link, struct job, link);
-        /* What the replica here was given it will complete, whatever happens. */
+        /* Only forwards are resent: the local replica completes every proposal that it accepted. */
         if (job->sent_peer != 0 && sent_elsewhere(router, job)) {
             job->silence_ns = 0;
             job_again(router, job, 0);
@@ -191,7 +192,7 @@ void jobs_tick(struct router *router, uint64_t now_ns)
             return;
         }
         if (job->state == JOB_STATE_SENT) {
-            /* Nobody answers: taken for lost, and it may have been done. */
+            /* The forward timed out. It counts as lost, but may have been executed. */
             job->silence_ns = min_u64(2 * job->silence_ns, ROUTER_SILENCE_NS_MAX);
         }
         if (job->kind == JOB_KIND_PART && job->origin != router->origin) {
@@ -266,7 +267,8 @@ void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns)
     read_queue_peer_down(&router->reads, peer_id);
 }
 
-/* One sending ended without the state machine's answer. */
+/* Handles an attempt that ended with `status` instead of a result from the state machine: schedules
+ * a resend, renumbers the job, or fails its part. */
 static void sending_failed(struct router *router, struct job *job, uint32_t attempt,
                            enum status status, uint64_t now_ns)
 {
@@ -278,8 +280,8 @@ static void sending_failed(struct router *router, struct job *job, uint32_t atte
     }
     if (job->kind == JOB_KIND_PART && !may_be_done(job) &&
         status_class(status) == STATUS_CLASS_NEVER) {
-        /* Valid when it left: whoever refuses it for good is broken, or knows a member that could
-         * not read it. */
+        /* The command was valid when it was sent. A leader that refuses it permanently is broken,
+         * or knows of a member that could not read it. */
         part_fail(router, job, status == STATUS_INCOMPATIBLE ? status : STATUS_INTERNAL);
         return;
     }
@@ -341,7 +343,8 @@ static struct job *job_find(struct router *router, uint64_t id)
     return job->state != JOB_STATE_FREE && job->id == id ? job : NULL;
 }
 
-/* Its last sending is of no use any more. What the replica here has not submitted it never will. */
+/* Tries to take the job's last attempt back from the local replica. If the replica has not
+ * submitted it yet, it certainly will not be executed. */
 static void job_withdraw(struct router *router, struct job *job)
 {
     void *proposal = job->proposal;
@@ -351,7 +354,7 @@ static void job_withdraw(struct router *router, struct job *job)
     }
 }
 
-/* Answers to whatever was sent under the old ticket find nobody any more. */
+/* Gives the job a new id, so that answers to its earlier attempts are ignored. */
 static void job_renew_id(struct router *router, struct job *job)
 {
     job->proposal = NULL;
@@ -381,7 +384,7 @@ static struct list *list_of(struct router *router, enum job_state state)
     return NULL;
 }
 
-/* Into another state, without a timer. */
+/* Moves the job to `state` and that state's list, and cancels its timer. */
 static void job_move(struct router *router, struct job *job, enum job_state state)
 {
     job_timer(router, job, UINT64_MAX);
@@ -402,7 +405,8 @@ static void job_timer(struct router *router, struct job *job, uint64_t at_ns)
     }
 }
 
-/* Nothing can happen under this number any more. */
+/* Confirms the job's number, if it belongs to the current origin, and frees the job. Call it only
+ * when no command with that number can take effect any more. */
 static void job_confirm(struct router *router, struct job *job)
 {
     if (job->origin == router->origin && job->state != JOB_STATE_RENUMBER) {
@@ -434,7 +438,8 @@ static void settle_done(struct router *router, struct job *job)
     job_confirm(router, job);
 }
 
-/* The part ends without the state machine's answer; its number is done with. */
+/* Fails the job's part with `status`, without a result from the state machine, and confirms its
+ * number. */
 static void part_fail(struct router *router, struct job *job, enum status status)
 {
     struct request *request = job->request;
@@ -469,21 +474,23 @@ static void part_answered(struct router *router, struct job *job, struct router_
         origin_lost(router, job->origin);
         part_not_done(router, job, STATUS_UNKNOWN);
     } else if (st == STATUS_MALFORMED) {
-        /* No answer of ours: as if it had been lost. */
+        /* The bytes are not a result for this part, so treat the answer as lost. */
         sending_failed(router, job, ticket.attempt, STATUS_UNKNOWN, now_ns);
     } else if (st == STATUS_OVERLOADED || st == STATUS_UNINITIALISED) {
-        /* Neither carried out nor kept: the number may still be. */
+        /* The state machine neither executed the command nor stored a result, so the number can
+         * still be executed. */
         sending_failed(router, job, ticket.attempt, st, now_ns);
     } else {
-        /* VOID: settled before it was applied. FORGOTTEN: at or below the mark. Neither is executed
-         * from now on. */
+        /* VOID: the number was settled before it was applied. FORGOTTEN: it is at or below the
+         * confirmed mark. In both cases it will not be executed from now on. */
         part_fail(router, job, st);
     }
 }
 
-/* One sending met a forgotten origin. Alone it was not executed, and the part starts afresh; of
- * several, one may have been executed before the origin was forgotten. origin_lost may have seen to
- * it already. */
+/* Handles a part after one of its attempts was refused because the state machine has forgotten the
+ * origin. If no other attempt may have been executed, the part gets a new number. Otherwise it
+ * fails with `status`, since that attempt may have run before the origin was forgotten. Does
+ * nothing if origin_lost() has already marked the job for renumbering. */
 static void part_not_done(struct router *router, struct job *job, enum status status)
 {
     if (job->state == JOB_STATE_RENUMBER) {
@@ -518,8 +525,9 @@ static void open_answered(struct router *router, struct job *job, struct slice b
     job_put(router, job);
 }
 
-/* Done when the number cannot take effect afterwards: it is settled, confirmed, or of an origin
- * that is forgotten. What could not be kept is asked again. */
+/* Handles the result of a settle. The settle is done if the number can no longer take effect: it is
+ * settled, was already confirmed, or belongs to a forgotten origin. Otherwise the settle is sent
+ * again. */
 static void settle_answered(struct router *router, struct job *job, struct slice bytes,
                             uint64_t now_ns)
 {
@@ -535,8 +543,9 @@ static void settle_answered(struct router *router, struct job *job, struct slice
     }
 }
 
-/* No number of this origin is executed any more. A part none of whose sendings can have been done
- * starts afresh; what is under way waits for its own answer; what is being settled is settled. */
+/* Handles an origin that the state machine has forgotten, none of whose numbers will be executed
+ * any more. Parts that certainly were not executed get new numbers, parts in flight wait for their
+ * own answer, and pending settles are done. */
 static void origin_lost(struct router *router, uint64_t origin)
 {
     if (router->origin != origin) {
@@ -559,7 +568,8 @@ static void origin_lost(struct router *router, uint64_t origin)
     }
 }
 
-/* The last sending came to nothing: at once where there is another leader, else after a pause. */
+/* Schedules a resend after the job's last attempt failed: at once if the leader has changed,
+ * otherwise after a back-off. */
 static void job_again(struct router *router, struct job *job, uint64_t now_ns)
 {
     if (router->route.kind != ROUTE_KIND_NONE && sent_elsewhere(router, job)) {
@@ -570,19 +580,20 @@ static void job_again(struct router *router, struct job *job, uint64_t now_ns)
     job->pause_ns =
         job->pause_ns == 0 ? ROUTER_PAUSE_NS_MIN : min_u64(2 * job->pause_ns, ROUTER_PAUSE_NS_MAX);
     job_move(router, job, JOB_STATE_PAUSED);
-    /* Apart by chance, so that what was refused together does not come back together. */
+    /* Add jitter, so that jobs which were refused together are not resent together. */
     uint64_t jitter_ns = rng_below(&router->rng, job->pause_ns / 2 + 1);
     job_timer(router, job, now_ns + job->pause_ns - jitter_ns);
 }
 
-/* True when its last sending went to another leader than the present one. */
+/* Returns true if the job's last attempt went to another leader or term than the current one. */
 static bool sent_elsewhere(const struct router *router, const struct job *job)
 {
     uint64_t peer = router->route.kind == ROUTE_KIND_PEER ? router->route.peer_id : 0;
     return job->sent_peer != peer || job->sent_term != router->route.term;
 }
 
-/* The next one that may go out. A part whose deadline has passed is not sent any more. */
+/* Returns the next job to send, or NULL. Settles and the opening of an origin come first. A part
+ * whose deadline has passed, or whose origin is forgotten, is ended instead of sent. */
 static struct job *next_sending(struct router *router, uint64_t now_ns)
 {
     struct list *link = list_first(&router->ready_settles);
@@ -659,7 +670,7 @@ static struct command command_of(const struct router *router, const struct job *
     return (struct command){0};
 }
 
-/* True when a sending of this number may have been done, or may yet be. */
+/* Returns true if some attempt of this job may have been executed, or still may be. */
 static bool may_be_done(const struct job *job)
 {
     return job->open != 0 || job->untracked;
@@ -680,7 +691,7 @@ static void sending_begins(struct job *job)
     job->attempts++;
 }
 
-/* It is certain that this one was not and will not be done. */
+/* Records that the given attempt of the job certainly was not and will not be executed. */
 static void sending_not_done(struct router *router, struct job *job, uint32_t attempt)
 {
     if (attempt >= job->open_first) {
@@ -691,7 +702,7 @@ static void sending_not_done(struct router *router, struct job *job, uint32_t at
     }
 }
 
-/* Of the number that it had, or for another purpose. */
+/* Resets the job's attempts and back-off, before the job gets a new number or becomes a settle. */
 static void forget_sendings(struct job *job)
 {
     job->attempts = 0;

@@ -1,7 +1,8 @@
-/* Requests that have wait_ms: waiters.h knows whose turn it is, the router submits and answers.
+/* Connects requests that have wait_ms to waiters.h, which decides when the router resubmits or
+ * answers them.
  *
- * A refused request leaves the lists of the router, and its number is confirmed: nobody will ever
- * ask for that outcome again. When its turn has come it is queued like a new one. */
+ * A refused request leaves the router's lists, and its number is confirmed, since that result will
+ * never be needed again. When its turn comes it is queued like a new request. */
 #include "node/router/router_internal.h"
 
 void router_await(struct router *router, struct request *request, uint64_t now_ns)

@@ -1,18 +1,20 @@
-/* Each key that somebody waits for has a queue, found by name. A waiter that was refused is parked
- * there, in the order of the refusals' places in the log; a change takes out those that were
- * refused before it and makes them ready, in order of arrival. So each refusal is paid for once,
- * and looking for whose turn it is costs the same however many have no chance.
+/* Each key with waiters has a queue, found by name. A refused waiter is parked there, sorted by the
+ * log position of its refusal. A change to the key moves the waiters that were refused before it to
+ * the ready set, sorted by arrival. So each refusal is processed once, and finding the next waiter
+ * costs the same however many cannot get the key.
  *
  *   ASKING ──refused──► PARKED ──change, end of the grace──► READY ──its turn──► ASKING
  *      │                   └───────────── wait_ms ends ────────┴────► DONE
  *      └── any other answer, or refused after wait_ms ──────────────► DONE
  *
- * Who can have a key depends on who holds it, which is known from the last change or refusal. While
- * it is free everybody is asked in turn. While an owner has it, takes may still transfer it, and
- * other claims of that very owner would be granted; while it tears it down, only its own `claim`
- * destroy. The ready claims are therefore ordered by owner as well.
+ * Which waiters can get a key depends on its holder, which is known from the last change or
+ * refusal. While the key is free, every waiter is resubmitted in turn. While an owner holds it,
+ * takes may still transfer it, and that owner's own claims would be granted. While it is being torn
+ * down, only that owner's claims with `destroy` would be. The ready claims are therefore also
+ * indexed by owner.
  *
- * All orders are trees over bytes, whose links live in the waiter: a queue allocates nothing. */
+ * All indexes are trees with byte-string keys, whose links are embedded in the waiter, so queueing
+ * allocates nothing. */
 #include "node/router/waiters.h"
 
 #include <stdlib.h>
@@ -22,10 +24,10 @@
 #include "fsm/base/list.h"
 #include "fsm/base/tree.h"
 
-#define ORDER_LEN    8u  /* the number of an arrival */
-#define SEEN_LEN     12u /* a place in the log */
+#define ORDER_LEN    8u  /* bytes of a waiter's arrival number in a tree key */
+#define SEEN_LEN     12u /* bytes of a log position in a tree key */
 #define NAME_LEN_MAX (KEY_LEN_MAX + 1u + NAMESPACE_LEN_MAX)
-#define KIN_LEN_REST (1u + 1u + ORDER_LEN) /* beside the owner */
+#define KIN_LEN_REST (1u + 1u + ORDER_LEN) /* bytes of kin_name other than the owner */
 
 enum waiter_state {
     WAITER_STATE_ASKING,
@@ -35,22 +37,22 @@ enum waiter_state {
 };
 
 struct queue {
-    struct tree_node node; /* among all queues, by name */
-    struct list changed;   /* in the list of those where it may be somebody's turn */
-    struct tree parked;    /* by place of the refusal, then arrival */
-    struct tree takes;     /* ready ones, by arrival */
-    struct tree claims;    /* likewise */
-    struct tree kin;       /* the same claims by destroy, owner, arrival */
-    struct waiter *asking; /* borrowed; who was submitted again and has no answer yet */
-    struct list waiters;   /* all of them */
+    struct tree_node node; /* in waiters.queues, keyed by `name` */
+    struct list changed;   /* in waiters.changed while a waiter may be due for resubmission */
+    struct tree parked;    /* refused waiters, by log position of the refusal, then arrival */
+    struct tree takes;     /* takes that are ready for resubmission, by arrival */
+    struct tree claims;    /* claims that are ready for resubmission, by arrival */
+    struct tree kin;       /* the ready claims again, by destroy flag, owner and arrival */
+    struct waiter *asking; /* borrowed: the resubmitted waiter that has no answer yet, or NULL */
+    struct list waiters;   /* all waiters for this key, in any state */
 
-    struct position changed_at; /* the last change */
-    struct position known_at;   /* what is known of the holder is true of this place */
-    enum lease_state state;     /* 0: it is free, or nothing is known */
+    struct position changed_at; /* log position of the key's last change */
+    struct position known_at;   /* log position at which `state` and `holder` were true */
+    enum lease_state state;     /* state of the key's lease; 0: free or unknown */
     uint32_t holder_len;
     uint8_t holder[OWNER_LEN_MAX];
 
-    uint8_t name[]; /* key, 0, namespace: neither has a 0 */
+    uint8_t name[]; /* the key, a 0 byte, and the namespace; neither contains a 0 */
 };
 
 struct waiter {
@@ -63,22 +65,24 @@ struct waiter {
     uint64_t timer_ns;
     uint64_t arrived_ns;
     uint64_t until_ns;
-    uint64_t sent_ns; /* of the present submission, where it was sent */
+    uint64_t sent_ns; /* when the current submission was first sent; valid if `sent` */
     bool sent;
     bool refused;
     bool take;
     enum waiter_state state;
-    uint8_t order[SEEN_LEN + ORDER_LEN]; /* parked by all of it, ready by the end */
+    /* Tree key: the log position of the refusal, then the arrival number. `parked` uses all of it,
+     * `takes` and `claims` only the arrival number. */
+    uint8_t order[SEEN_LEN + ORDER_LEN];
     uint32_t owner_len;
-    uint8_t kin_name[]; /* destroy, owner, 0, arrival */
+    uint8_t kin_name[]; /* key in queue.kin: destroy flag, owner, a 0 byte, arrival number */
 };
 
 struct waiters {
     struct tree queues;
-    struct list changed; /* queues */
+    struct list changed; /* queues in which a waiter may be due for resubmission */
     struct heap timers;
     uint64_t order_last;
-    uint32_t asking; /* queues with somebody who is */
+    uint32_t asking; /* number of queues with a resubmission in flight */
     bool closing;
     struct waiters_stats stats;
 };
@@ -200,7 +204,7 @@ bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
     }
     uint64_t again_ns = UINT64_MAX;
     if (answer->outcome.kind == OUTCOME_KIND_GRACE) {
-        /* No grace is longer, whatever a peer says. */
+        /* No grace outlasts the longest retention, so cap the value that a peer sent. */
         uint64_t left_ms = min_u64(answer->outcome.grace_ms_left, TOMBSTONE_RETENTION_MS_MAX);
         again_ns = now_ns + ms_to_ns(left_ms);
     }
@@ -256,7 +260,8 @@ void waiters_changed_all(struct waiters *waiters, uint64_t index)
     for (struct tree_node *node = tree_first(&waiters->queues); node != NULL;
          node = tree_next(node)) {
         struct queue *queue = CONTAINER_OF(node, struct queue, node);
-        /* Of another generation of the cluster an index may be lower than what was known. */
+        /* Set these directly: in another generation of the cluster the index may be lower than the
+         * one known so far. */
         queue->known_at = position;
         queue->changed_at = position;
         queue_learn(queue, position, 0, nobody);
@@ -353,7 +358,7 @@ static struct slice queue_name(struct slice ns, struct slice key, uint8_t *out_b
     return slice_from(out_bytes, key.len + 1 + ns.len);
 }
 
-/* Somebody's turn may have come. */
+/* Marks the queue, so that waiters_next() checks whether one of its waiters can be resubmitted. */
 static void queue_look(struct waiters *waiters, struct queue *queue)
 {
     if (!list_linked(&queue->changed)) {
@@ -361,8 +366,9 @@ static void queue_look(struct waiters *waiters, struct queue *queue)
     }
 }
 
-/* Changes and answers come in any order between each other: the last place counts. Several changes
- * at one place come in their own order. */
+/* Records the key's state and holder as of `position`, unless they are already known for a later
+ * one: changes and answers can arrive out of order. Among changes at one position, the last call
+ * wins. */
 static void queue_learn(struct queue *queue, struct position position, enum lease_state state,
                         struct slice holder)
 {
@@ -407,15 +413,15 @@ static void learn_answer(const struct waiter *waiter, const struct keyed_outcome
     }
 }
 
-/* What a later state of the key may turn into a grant. A guard that has failed never holds again:
- * STALE and LAPSED are for ever. */
+/* Returns true if the outcome is worth waiting on, because a later state of the key may turn it
+ * into a grant. STALE and LAPSED are final, since a guard that has failed never holds again. */
 static bool is_refusal(enum outcome_kind kind)
 {
     return kind == OUTCOME_KIND_HELD || kind == OUTCOME_KIND_TEARDOWN ||
            kind == OUTCOME_KIND_GRACE || kind == OUTCOME_KIND_MISMATCH;
 }
 
-/* 0: the key is free. */
+/* Returns the state of the key's lease after the change, or 0 if the key is free. */
 static enum lease_state state_after(const struct change *change)
 {
     switch (change->kind) {
@@ -436,7 +442,8 @@ static enum lease_state state_after(const struct change *change)
     return 0;
 }
 
-/* The first in order of arrival who may be granted the key as it is, as far as is known. */
+/* Returns the earliest ready waiter that could be granted the key in its last known state, or
+ * NULL. */
 static struct waiter *queue_next(const struct queue *queue)
 {
     if (queue->state == 0) {
@@ -454,7 +461,8 @@ static struct waiter *first_of(const struct tree *tree)
     return node == NULL ? NULL : CONTAINER_OF(node, struct waiter, place);
 }
 
-/* The first claim of the owner who has the key. */
+/* Returns the earliest ready claim with this `destroy` flag from the key's current holder, or
+ * NULL. */
 static struct waiter *first_kin(const struct queue *queue, bool destroy)
 {
     uint8_t bytes[1 + OWNER_LEN_MAX + 1];
@@ -476,7 +484,7 @@ static struct waiter *earlier(struct waiter *a, struct waiter *b)
     return tree_node_before(&a->place, &b->place) ? a : b;
 }
 
-/* Whoever was refused before this place has a new chance. */
+/* Makes all parked waiters ready that were refused before log position `position`. */
 static void wake(struct queue *queue, struct position position)
 {
     uint8_t limit[SEEN_LEN];
@@ -510,7 +518,7 @@ static void make_ready(struct waiter *waiter)
     }
 }
 
-/* Out of the order that it stands in. */
+/* Removes the waiter from the queue's trees of parked or ready waiters, if it is in one. */
 static void take_out(struct waiter *waiter)
 {
     struct queue *queue = waiter->queue;
@@ -524,7 +532,8 @@ static void take_out(struct waiter *waiter)
     }
 }
 
-/* A first submission was not one of those who take turns. */
+/* Frees the queue's slot for a resubmission if this waiter holds it. A first submission never holds
+ * it. */
 static void stop_asking(struct waiters *waiters, const struct waiter *waiter)
 {
     if (waiter->queue->asking == waiter) {
@@ -533,7 +542,8 @@ static void stop_asking(struct waiters *waiters, const struct waiter *waiter)
     }
 }
 
-/* It waits no more; if it was asking, the next one may. */
+/* Ends the waiter's wait. If its resubmission was in flight, the queue's next waiter may be
+ * resubmitted. */
 static void retire(struct waiters *waiters, struct waiter *waiter)
 {
     take_out(waiter);
@@ -550,7 +560,7 @@ static bool is_over(const struct waiters *waiters, const struct waiter *waiter, 
     return waiters->closing || now_ns >= waiter->until_ns;
 }
 
-/* UINT64_MAX: none. */
+/* Sets the waiter's timer to `at_ns`; UINT64_MAX cancels it. */
 static void set_timer(struct waiters *waiters, struct waiter *waiter, uint64_t at_ns)
 {
     if (heap_contains(&waiter->timer)) {
@@ -569,7 +579,8 @@ static struct waiter *next_due(const struct waiters *waiters, uint64_t now_ns)
     return waiter != NULL && (waiters->closing || waiter->timer_ns <= now_ns) ? waiter : NULL;
 }
 
-/* Of one time, whoever arrived first. */
+/* Returns true if timer `a` fires before `b`. Of equal timers, that of the earlier arrival fires
+ * first. */
 static bool timer_before(const struct heap_node *a, const struct heap_node *b)
 {
     const struct waiter *left = CONTAINER_OF_CONST(a, struct waiter, timer);
@@ -590,7 +601,7 @@ static void put_position(uint8_t *out, struct position position)
     put_big_endian(out + 8, position.place, 4);
 }
 
-/* So that the order of the bytes is that of the numbers. */
+/* Writes `value` as `len` big-endian bytes, so that comparing the bytes compares the numbers. */
 static void put_big_endian(uint8_t *out, uint64_t value, unsigned len)
 {
     for (unsigned i = 0; i < len; i++) {

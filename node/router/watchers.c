@@ -1,55 +1,60 @@
-/* The history is a ring of entries, numbered as they come; a watcher's place in it is such a number
- * and a change in that entry. Places that lie before the first entry are lost, which is how
- * forgetting, beginning anew and a position that never was good all end in LIST_AGAIN.
+/* The history is a ring of log entries, numbered consecutively. A watcher's position is such a
+ * number and the index of a change in that entry. A position before the first entry is lost. So
+ * trimming the history, restarting it, and resuming from an invalid position all end in LIST_AGAIN.
  *
- * A watcher is busy while there may be something for it, idle when it has seen all, and in neither
- * list while its reader has to read first. */
+ * A watcher is in the `busy` list while it may have changes to get, in `idle` when it has seen all,
+ * and in neither while its reader's backlog is full. */
 #include "node/router/watchers.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
 
-#define LOOK_MAX     16384u /* changes that one step compares; well below a millisecond */
-#define PROGRESS_PER 4u     /* told how far the log is after this part of the history */
+/* Most changes that one watchers_next() compares with filters: well below a millisecond of work. */
+#define LOOK_MAX 16384u
+
+/* A watcher without matching changes gets an empty part with the current position each time
+ * 1/PROGRESS_PER of the history's capacity has been added. */
+#define PROGRESS_PER 4u
 
 struct history_entry {
     uint64_t index;
-    uint32_t count;          /* at least 1 */
-    size_t len;              /* of all this */
-    struct change changes[]; /* their names stand behind the last one */
+    uint32_t count;          /* number of changes, at least 1 */
+    size_t len;              /* bytes of the whole allocation, including the names */
+    struct change changes[]; /* their names are stored after the last change */
 };
 
 struct watcher {
-    struct list link;      /* busy or idle */
+    struct list link;      /* in watchers.busy or watchers.idle */
     struct list of_reader; /* in its reader's watchers */
     struct watch_reader *reader;
     void *stream;
-    uint64_t at;         /* the entry that it sees next */
-    uint32_t place;      /* and the change in it */
-    uint64_t from_index; /* nothing before it */
-    bool sent;           /* it was given a part */
-    uint64_t sent_count; /* what the history had seen then */
+    uint64_t at;         /* number of the next history entry to examine */
+    uint32_t place;      /* index of the next change in that entry */
+    uint64_t from_index; /* changes with a lower log index are not reported */
+    bool sent;           /* the watcher has been given at least one part */
+    uint64_t sent_count; /* watchers.count_total when the last part was given */
     uint64_t sent_len;
-    struct slice ns; /* these point behind this struct */
+    struct slice ns; /* the filter; its three names are stored right after this struct */
     struct slice prefix;
     struct slice owner;
 };
 
 struct watchers {
     struct cluster_identity cluster;
-    uint64_t since_index; /* every change from this entry on is remembered */
-    uint64_t last_index;  /* of the last entry that was applied */
+    uint64_t since_index; /* the history has every change from this log index on */
+    uint64_t last_index;  /* log index of the last applied entry */
 
-    struct history_entry *entries[WATCHERS_HISTORY_MAX]; /* owned; by number */
-    uint64_t first;                                      /* numbers, from 1 on */
+    /* Owned: a ring, indexed by the entry's number modulo its size. */
+    struct history_entry *entries[WATCHERS_HISTORY_MAX];
+    uint64_t first; /* number of the oldest entry in the ring; numbers start at 1 */
     uint64_t next;
-    uint64_t count_total; /* changes, also forgotten ones */
+    uint64_t count_total; /* changes ever added, including those dropped since */
     uint64_t len_total;
 
     struct list busy;
     struct list idle;
-    struct list full; /* readers, in the order of their time */
+    struct list full; /* readers whose backlog is full, the earliest timeout first */
     struct change part[WATCHERS_PART_MAX];
     struct watchers_stats stats;
 };
@@ -333,7 +338,8 @@ static struct history_entry *entry_create(uint64_t index, const struct changes *
     return entry;
 }
 
-/* An absent name stays absent. */
+/* Copies `name` to *names, advances that pointer, and returns the copy. An absent name stays
+ * absent. */
 static struct slice keep_name(uint8_t **names, struct slice name)
 {
     if (name.base == NULL) {
@@ -345,7 +351,7 @@ static struct slice keep_name(uint8_t **names, struct slice name)
     return slice_from(base, name.len);
 }
 
-/* The number of the first entry whose index is at least this. */
+/* Returns the number of the first history entry whose log index is at least `index`. */
 static uint64_t entry_find(struct watchers *watchers, uint64_t index)
 {
     uint64_t low = watchers->first;
@@ -372,7 +378,8 @@ static void forget_first(struct watchers *watchers)
     *slot = NULL;
 }
 
-/* Also what comes next: whoever has seen all until now has missed something. */
+/* Empties the history. Also skips one entry number, so that even a watcher that had seen everything
+ * gets LIST_AGAIN. */
 static void forget_all(struct watchers *watchers, uint64_t since_index)
 {
     while (watchers->first < watchers->next) {
@@ -392,7 +399,9 @@ static void wake_idle(struct watchers *watchers)
     }
 }
 
-/* Move the watcher on, and put what is for it into the part. */
+/* Advances the watcher through the history and copies the changes that match its filter into
+ * watchers->part. Examines at most *budget changes, and subtracts them. Returns the number
+ * copied. */
 static uint32_t look(struct watchers *watchers, struct watcher *watcher, uint32_t *budget)
 {
     uint32_t count = 0;

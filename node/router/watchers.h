@@ -94,7 +94,7 @@ bool watch_cluster_equal(const struct cluster_identity *a, const struct cluster_
 struct watch {
     struct slice ns;     /* report only this namespace; absent: all namespaces */
     struct slice prefix; /* report only keys with this prefix; absent: all keys */
-    /* report only leases that this owner gains or loses; absent: all owners */
+    /* Report only leases that this owner gains or loses; absent: all owners. */
     struct slice owner;
     /* The first log entry to report; NULL: start with the next entry that is applied. */
     const struct watch_position *from;

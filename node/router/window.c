@@ -1,5 +1,5 @@
-/* A ring over the numbers above the mark; confirming the lowest one moves the mark over all that
- * follow it confirmed. */
+/* The window is a ring of the numbers above the mark. Confirming the lowest one advances the mark
+ * past all consecutive confirmed numbers. */
 #include "node/router/window.h"
 
 #include "fsm/base/check.h"
