@@ -1,17 +1,17 @@
-/* Changes for a node without a table: both ends.
+/* Both ends of the stream of changes from the leader to a node without a table.
  *
- * While somebody waits or watches there it asks the leader for all of them, by a query whose
- * request is `watch` and which is answered many times. What comes is fed, entry by entry, to its
- * own waiters and watchers, as if it had been applied there.
+ * While a client waits or watches on such a node, the node subscribes to all changes at the leader,
+ * with a QUERY whose request is `watch` and which gets many replies. It passes each entry to its
+ * own waiters and watchers, as if it had applied it.
  *
- * A stream lasts STREAM_TIMES as long as its first answer is waited for. Before that it is asked
- * for anew from where it was, at another leader as well; so no frame that is lost and no end that
- * nobody hears of does any harm. While changes come it is left alone for longer: what is on its way
- * when the spare asks again does not count, and comes twice.
+ * A subscription lasts STREAM_TIMES times the timeout for its first reply. Before it ends the node
+ * renews it from its last position, also at a new leader, so a lost frame or an unnoticed end does
+ * no harm. While changes arrive, the node renews later, because replies that are in flight during a
+ * renewal are discarded and sent twice.
  *
- * How long the answer is waited for follows from how long the last one took, since behind a slow or
- * far link an impatient spare would pass over all that it is sent. The leader counts what waits for
- * the link over all streams of a peer, so that asking again does not fill it up. */
+ * The timeout follows from how long the last first reply took. With too short a timeout, a node
+ * behind a slow or distant link would discard everything that it is sent. The leader carries a
+ * peer's backlog over from one subscription to the next, so that renewals do not flood the link. */
 #include "node/dispatch/change_feed.h"
 
 #include <stdlib.h>
@@ -20,29 +20,34 @@
 
 #define TIMEOUT_NS_MIN (500u * NS_PER_MS)
 #define TIMEOUT_NS_MAX (8000ull * NS_PER_MS)
-#define TIMEOUT_FACTOR 4u /* as long as the last answer took */
-#define STREAM_TIMES   4u /* as long as the first answer is waited for */
+
+/* The timeout for a subscription's first reply is this many times what the previous first reply
+ * took. */
+#define TIMEOUT_FACTOR 4u
+
+/* A subscription lasts this many times the timeout for its first reply. */
+#define STREAM_TIMES 4u
 
 struct change_feed {
     struct dispatch_deps deps;
     struct watch_hub *hub;
-    struct list feedings; /* peers without a table, for this leader to feed */
+    struct list feedings; /* on the leader: the subscriptions of peers without a table */
 
-    /* What a node without a table hears of the leader's changes. */
+    /* On a node without a table: its subscription at the leader. */
     struct change_source source;
-    uint64_t ticket;  /* of the last asking */
-    uint64_t peer_id; /* who was asked; 0: nobody */
+    uint64_t ticket;  /* ticket of the current subscription */
+    uint64_t peer_id; /* the leader at which this node subscribed; 0: none */
     uint64_t term;
     uint64_t asked_ns;
-    uint64_t timeout_ns; /* the first answer is waited for so long */
+    uint64_t timeout_ns; /* how long to wait for the subscription's first reply */
     bool answered;
-    uint64_t took_ns;      /* until it came */
-    uint64_t ask_at_ns;    /* again */
-    uint64_t entry_index;  /* of the one that is not whole yet; 0: none */
-    struct changes *entry; /* owned: its changes so far */
+    uint64_t took_ns;      /* how long the first reply took; valid if `answered` */
+    uint64_t ask_at_ns;    /* when to renew the subscription */
+    uint64_t entry_index;  /* log index of the partly received entry; 0: none */
+    struct changes *entry; /* owned: the changes of that entry received so far */
 };
 
-/* At the leader: the stream of one peer. */
+/* On the leader: one peer's subscription to the stream of changes. */
 struct feeding {
     struct dispatch_watch watch;
     struct list link;
@@ -50,7 +55,7 @@ struct feeding {
     uint64_t peer_id;
     uint64_t ticket;
     uint64_t until_ns;
-    bool lost; /* a frame of it was not sent: the peer asks again */
+    bool lost; /* a frame of this stream was dropped, so it ends and the peer subscribes again */
 };
 
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part);
@@ -204,7 +209,8 @@ void change_feed_turn(struct change_feed *feed)
             route->kind != ROUTE_KIND_SELF) {
             feeding_end(feeding);
         } else if (unread_len > 0) {
-            /* A slow link is not a peer that does not read: whether it lives the link knows. */
+            /* Report progress even on a backlogged link, so that the stream is not ended as slow.
+             * The link itself detects a dead peer. */
             bool waits = outbox_is_backlogged(feed->deps.outbox, feeding->peer_id);
             watch_hub_written(feed->hub, &feeding->watch, waits ? 0 : unread_len,
                               view_now_ns(feed->deps.view));
@@ -255,7 +261,8 @@ void change_feed_receive(struct change_feed *feed, const struct frame_query_repl
     if (proto_decode_changes(feed->deps.decoder, frame->reply, &changes) != STATUS_OK) {
         enum status st =
             proto_decode_reply(feed->deps.decoder, frame->reply, PROTO_METHOD_WATCH, &ended);
-        if (st == STATUS_OK) { /* it does not know any more what was missed here */
+        /* A reply without changes is LIST_AGAIN: the leader no longer has the missed ones. */
+        if (st == STATUS_OK) {
             feed->source.begun = false;
             feed->ask_at_ns = view_now_ns(feed->deps.view);
         }
@@ -280,7 +287,8 @@ void change_feed_receive(struct change_feed *feed, const struct frame_query_repl
     feed->source.next = next;
 }
 
-/* Where changes come from here: the table, or the leader. */
+/* Switches the hub's source between the local table and the leader when this node gains or loses
+ * its table. */
 static void see_source(struct change_feed *feed)
 {
     if (feed->source.remote != view_route(feed->deps.view)->has_table) {
@@ -305,7 +313,7 @@ static void ask(struct change_feed *feed)
     feed->term = view_route(feed->deps.view)->term;
     feed->asked_ns = view_now_ns(feed->deps.view);
     feed->ask_at_ns = view_now_ns(feed->deps.view) + feed->timeout_ns;
-    feed->entry_index = 0; /* it comes again whole */
+    feed->entry_index = 0; /* a partly received entry is sent again in full */
     changes_clear(feed->entry);
     struct buf *message = outbox_message(feed->deps.outbox);
     proto_encode_request(&request, message);
@@ -318,11 +326,11 @@ static void ask(struct change_feed *feed)
     frame_query_encode(&frame, outbox_frame(feed->deps.outbox));
     if (!outbox_send(feed->deps.outbox, feed->peer_id, FRAME_TYPE_QUERY, false)) {
         feed->ask_at_ns = view_now_ns(feed->deps.view) + TIMEOUT_NS_MIN;
-        feed->timeout_ns = 0; /* that says nothing of the leader */
+        feed->timeout_ns = 0; /* a failed send must not lengthen the next timeout */
     }
 }
 
-/* How long the next first answer is waited for. */
+/* Returns the timeout for the first reply to the next subscription. */
 static uint64_t next_timeout_ns(const struct change_feed *feed)
 {
     if (feed->term != view_route(feed->deps.view)->term) {
@@ -332,7 +340,8 @@ static uint64_t next_timeout_ns(const struct change_feed *feed)
     return min_u64(max_u64(wanted_ns, TIMEOUT_NS_MIN), TIMEOUT_NS_MAX);
 }
 
-/* This entry is the first that is heard of. */
+/* Restarts the stream at `position`, the first entry that this node receives. Wakes all waiters and
+ * restarts the watch history, since earlier changes were missed. */
 static void begin(struct change_feed *feed, const struct watch_position *position)
 {
     feed->source.begun = true;
@@ -351,13 +360,14 @@ static void take(struct change_feed *feed, const struct change *change)
         finish_entry(feed, feed->entry_index);
     }
     if (index <= feed->source.done_index || changes_count(feed->entry) >= WATCHERS_HISTORY_MAX) {
-        return; /* it was sent before; or no leader remembers an entry like this */
+        return; /* a duplicate, or an entry larger than any leader's history */
     }
     feed->entry_index = index;
     changes_add(feed->entry, change);
 }
 
-/* What has come of an entry is all of it, and nothing else has changed up to this index. */
+/* Delivers the buffered entry, which is now complete, to the waiters and watchers. Then records
+ * that nothing else has changed up to `index`. */
 static void finish_entry(struct change_feed *feed, uint64_t index)
 {
     if (feed->entry_index != 0) {

@@ -8,7 +8,8 @@
 
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
 
-/* Several tries before a peer that waits for this node's word gives up and stops serving. */
+/* Delay before resending digests after one was dropped. It allows several tries before a peer that
+ * waits for this node's digest times out and stops serving. */
 #define RESEND_NS (DIGEST_VOTE_TIMEOUT_NS / 5)
 
 _Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter is heard");
@@ -16,10 +17,11 @@ _Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter is he
 struct consistency {
     struct dispatch_deps deps;
     struct digest_vote digest_vote;
-    bool standing_changed; /* the state was replaced */
+    bool standing_changed; /* a snapshot replaced the state: set the replica's standing again */
     uint64_t hand_over_at_ns;
     uint32_t hand_overs;
-    uint64_t digests_at_ns; /* when they are told again, since one was dropped; UINT64_MAX: never */
+    /* When to resend the digests after one was dropped; UINT64_MAX: never. */
+    uint64_t digests_at_ns;
 };
 
 static void say(struct consistency *consistency);
@@ -114,7 +116,8 @@ uint64_t consistency_next_timer_ns(const struct consistency *consistency)
     return leads_wrongly ? min_u64(next_ns, consistency->hand_over_at_ns) : next_ns;
 }
 
-/* Either of the two may have been away when the other one said it. */
+/* Either node may have been down when the other sent its digests, so all recent ones are sent
+ * again. */
 void consistency_peer_up(struct consistency *consistency, uint64_t peer_id)
 {
     struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
@@ -153,7 +156,8 @@ static void send_digest(struct consistency *consistency, uint64_t peer_id,
     }
 }
 
-/* Whoever keeps the log compares, whether it votes or not. */
+/* Sends a digest to all other voters and standbys. Every member with a log compares its state,
+ * whether it votes or not. */
 static void notify_members(struct consistency *consistency, const struct digest_vote_word *word)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
@@ -166,7 +170,8 @@ static void notify_members(struct consistency *consistency, const struct digest_
     }
 }
 
-/* A word found a queue full, and may be the last: a leader in doubt appends nothing. */
+/* Sends all recent digests again after a full queue dropped one. No later digest may follow to
+ * replace it, since a leader whose state is suspect appends nothing. */
 static void resend(struct consistency *consistency)
 {
     consistency->digests_at_ns = UINT64_MAX;
@@ -191,7 +196,9 @@ static enum replica_standing standing_of(enum digest_vote_verdict verdict)
     return REPLICA_STANDING_WRONG;
 }
 
-/* To one voter after the other, since the first may be away; each has an election time-out. */
+/* If this node leads although its state differs, transfers leadership to a voter of the majority.
+ * Tries those voters in turn, since one may be down; each attempt lasts up to an election
+ * timeout. */
 static void hand_over(struct consistency *consistency)
 {
     CHECK(!consistency_is_ok(consistency));

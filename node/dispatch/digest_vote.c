@@ -1,27 +1,27 @@
-/* Every index that this node has a digest of is weighed anew when something was said; there are few
- * of them, and few voters. The latest finding stands until one of a later index, or one at the same
- * index that heard more voters, takes its place. */
+/* Whenever a digest arrives, every index for which this node has a digest is evaluated again; there
+ * are few indexes and few voters. A finding stands until one for a later index, or for the same
+ * index with more reporting voters, replaces it. */
 #include "node/dispatch/digest_vote.h"
 
 #include <string.h>
 
 #include "fsm/base/check.h"
 
-/* What is known of one index, in the order in which it counts. */
+/* How conclusive the reported digests for one index are, the most conclusive first. */
 enum weight {
-    WEIGHT_STRONG,  /* more than half of all voters agree, or all have spoken */
-    WEIGHT_SUSPECT, /* somebody differs, and who is silent could tip the scales */
-    WEIGHT_WEAK,    /* nobody differs so far */
-    WEIGHT_NONE,    /* no other voter has spoken */
+    WEIGHT_STRONG,  /* more than half of all voters agree, or all have reported */
+    WEIGHT_SUSPECT, /* a voter differs, and the missing reports could change the verdict */
+    WEIGHT_WEAK,    /* no voter differs so far, but too few have reported */
+    WEIGHT_NONE,    /* no other voter has reported */
 };
 
 struct tally {
     uint64_t index;
     uint64_t own;    /* this node's digest */
-    uint64_t digest; /* the most frequent one among voters */
+    uint64_t digest; /* the digest that the most voters reported */
     uint32_t digest_count;
-    uint32_t reporters;    /* voters that spoke */
-    bool self_counts;      /* this node is among them */
+    uint32_t reporters;    /* voters that reported a digest for this index */
+    bool self_counts;      /* this node is counted in `reporters` */
     uint64_t differing_id; /* a voter that differs from this node; 0: none */
 };
 
@@ -75,7 +75,7 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
     digest_vote->received_news = true;
     digest_vote->finding.reporters = 0;
     if (digest_vote->finding.verdict == DIGEST_VOTE_VERDICT_SPLIT) {
-        /* It may have been one who votes no more; if not, it is found again. */
+        /* The differing node may no longer be a voter. If it is, the split is found again. */
         digest_vote->finding = (struct digest_vote_finding){0};
     }
 }
@@ -195,7 +195,7 @@ bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
     if (latest[WEIGHT_STRONG].index != 0) {
         conclude(digest_vote, &latest[WEIGHT_STRONG], now_ns);
     } else if (before == DIGEST_VOTE_VERDICT_DIFFERS) {
-        /* What a majority has found takes another majority. */
+        /* Only another majority can overturn the verdict DIFFERS. */
         digest_vote->suspect_since_ns = 0;
     } else if (latest[WEIGHT_SUSPECT].index != 0) {
         if (timeout_ended) {
@@ -206,7 +206,7 @@ bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
     } else {
         digest_vote->suspect_since_ns = 0;
         const struct tally *weak = &latest[WEIGHT_WEAK];
-        /* Few that agree don't outweigh more that did not. */
+        /* A few voters that agree do not overturn a split found among more voters. */
         if (weak->index != 0 && (before == DIGEST_VOTE_VERDICT_EQUAL ||
                                  weak->reporters >= digest_vote->finding.reporters)) {
             conclude(digest_vote, weak, now_ns);
@@ -242,7 +242,8 @@ uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uin
     return consistent > 0 ? ids[turn % consistent] : 0;
 }
 
-/* In the place of what was said of the same index, or else of the smallest. */
+/* Stores a node's digest, replacing the one for the same index or else the one with the lowest
+ * index. A digest older than all stored ones is dropped if no slot is free. */
 static void keep(struct digest_vote_speaker *speaker, const struct digest_vote_word *word)
 {
     struct digest_vote_word *place = &speaker->words[0];
@@ -270,7 +271,7 @@ static const struct digest_vote_word *word_at(const struct digest_vote_speaker *
     return NULL;
 }
 
-/* What the voters say of an index that this node has a digest of. */
+/* Counts the voters' digests for the index of `own`, which is one of this node's digests. */
 static struct tally count(const struct digest_vote *digest_vote, const struct digest_vote_word *own)
 {
     struct tally tally = {.index = own->index, .own = own->digest};
@@ -341,7 +342,8 @@ static void conclude(struct digest_vote *digest_vote, const struct tally *tally,
     }
 }
 
-/* What this node had while it was wrong is of no interest to anybody. */
+/* Drops this node's digests from before the index at which it was found consistent again, so that
+ * it never sends the wrong ones. */
 static void absolve(struct digest_vote *digest_vote)
 {
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
@@ -351,7 +353,8 @@ static void absolve(struct digest_vote *digest_vote)
     }
 }
 
-/* Who was found wrong has nothing to say that counts. */
+/* Returns true if this node may send its digests, which it may not while its state differs from the
+ * majority's. */
 static bool speaks(const struct digest_vote *digest_vote)
 {
     return digest_vote->finding.verdict != DIGEST_VOTE_VERDICT_DIFFERS;

@@ -1,9 +1,9 @@
-/* The router decides; here its effects become calls of the replica and frames of the transport, and
- * what comes back becomes its events.
+/* Turns the router's effects into calls of the replica and frames on the transport, and turns their
+ * results into the router's events.
  *
- * Replies are handed out only while effects are carried out, at the end of a turn, so that a caller
- * may submit again from inside on_done. The replica's callbacks only write down; whatever they
- * cause happens in the same turn's end.
+ * Replies are delivered only while effects are carried out, at the end of a turn, so a caller may
+ * submit again from inside on_done. The replica's callbacks only record what happened; the
+ * consequences follow at the end of the same turn.
  *
  * This file owns the modules, gives each frame and effect to the one that it is for, and sets their
  * order in a turn. A module calls only those that stand before it in struct dispatch. */
@@ -20,11 +20,12 @@
 
 #define PROBE_NS (100u * NS_PER_MS)
 
-/* Effects that cause effects within one turn; the rest waits for the next. */
+/* Most passes over the effects in one turn. An effect can cause further ones; those left after the
+ * last pass wait for the next turn. */
 #define PASSES_MAX 4u
 
 struct dispatch {
-    struct replica *replica; /* borrowed; all that follows is owned */
+    struct replica *replica; /* borrowed; the modules below are owned */
     struct router *router;
     struct forward_gate *gate;
     struct proto_decoder *decoder;
@@ -42,8 +43,8 @@ struct dispatch {
     struct change_feed *feed;
     struct reader *reader;
 
-    bool applied;    /* an entry, since the reads were last told */
-    bool unfinished; /* the last turn left something to do */
+    bool applied;    /* an entry was applied since the last read_queue_applied() */
+    bool unfinished; /* the last turn left work, so the next one is due at once */
     uint64_t probe_at_ns;
     void (*drain_cb)(void *ctx);
     void *drain_ctx;
@@ -79,7 +80,7 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
         .stats = &dispatch->stats,
     };
     dispatch->consistency = consistency_create(&deps);
-    /* Half of the range: it only grows, and must not wrap. */
+    /* Start in the lower half of the range: the number only grows, and must not wrap. */
     dispatch->proposer = proposer_create(&deps, rng_next(&rng) / 2);
     dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
     dispatch->feed = change_feed_create(&deps, dispatch->hub, rng_next(&rng) / 2);
@@ -121,7 +122,7 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
         bool unreported = call->request->op.redis && view_format(dispatch->view) == 0;
         return unreported ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
     }
-    /* Who watches wants to hear of a takeover at once, also beside his own renewals. */
+    /* A watching client must learn of a takeover at once, even during its own large renewals. */
     router_cut_finely(dispatch->router, watch_hub_expects_takeovers(dispatch->hub));
     struct request *request = NULL;
     enum status st =
@@ -275,7 +276,8 @@ void dispatch_peer_silent(struct dispatch *dispatch, uint64_t peer_id, uint64_t 
     autopilot_wake(dispatch->autopilot);
 }
 
-/* A spare sends no message of a replica that would say so. */
+/* Reports the link as up to the replica explicitly, because a spare sends no Raft message that
+ * would show that it is back. */
 void dispatch_peer_resumed(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
@@ -518,7 +520,8 @@ static void create_membership(struct dispatch *dispatch, const struct dispatch_c
     });
 }
 
-/* Ask the replica again what it is, and tell the router where the leader is. */
+/* The view's refresh callback: reloads the replica's state, and passes the new route to the router
+ * and the other modules. */
 static void refresh_view(void *ctx)
 {
     struct dispatch *dispatch = ctx;
@@ -532,7 +535,7 @@ static void refresh_view(void *ctx)
     role_notice_on_view(dispatch->notice);
 }
 
-/* True when there was anything to do. */
+/* Carries out all of the router's pending effects. Returns true if there was at least one. */
 static bool carry_out(struct dispatch *dispatch)
 {
     bool worked = false;
@@ -579,14 +582,16 @@ static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct s
     }
 }
 
-/* How far the table is says nothing while it is not to be believed. */
+/* Returns true if this node needs a read point to become ready. A quarantined node does not ask for
+ * one, since catching up would not make it ready. */
 static bool wants_probe(const struct dispatch *dispatch)
 {
     return consistency_is_ok(dispatch->consistency) &&
            leadership_wants_probe(view_leadership(dispatch->view));
 }
 
-/* Not ready yet: is the table as far as the leader's? */
+/* While this node is not known to be caught up, asks for a read point every PROBE_NS to find
+ * out. */
 static void probe(struct dispatch *dispatch)
 {
     if (wants_probe(dispatch) && view_now_ns(dispatch->view) >= dispatch->probe_at_ns) {

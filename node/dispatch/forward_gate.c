@@ -1,5 +1,5 @@
-/* A table of peers in the order of their ids; a peer stays in it until its place is needed, since
- * what it has in flight outlives its link. */
+/* Keeps a table of peers, sorted by id. A peer stays in it after its link has broken, until the
+ * slot is needed, because its commands in flight outlive the link. */
 #include "node/dispatch/forward_gate.h"
 
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 
 struct gate_peer {
     uint64_t id;
-    uint64_t number; /* of its last frame since its link came up */
+    uint64_t number; /* number of the peer's last FORWARD frame since its link came up */
     uint32_t in_flight;
     bool down;
 };
@@ -135,7 +135,7 @@ static void forget_departed(struct forward_gate *gate)
     gate->peer_count = retained;
 }
 
-/* NULL when there is no room for another one. */
+/* Returns the peer's record, adding one if needed. Returns NULL if the table is full. */
 static struct gate_peer *find_or_add(struct forward_gate *gate, uint64_t peer_id)
 {
     struct gate_peer *peer = find(gate, peer_id);
@@ -156,7 +156,7 @@ static struct gate_peer *find_or_add(struct forward_gate *gate, uint64_t peer_id
     return peer;
 }
 
-/* Where the peer is, or would be: at most FORWARD_GATE_PEERS_MAX. */
+/* Returns the index at which the peer is in the sorted table, or would be inserted. */
 static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id)
 {
     uint32_t low = 0;
@@ -172,8 +172,9 @@ static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id)
     return low;
 }
 
-/* Only what a router makes: numbered operations, the opening of an origin, settles. The cluster's
- * own commands (birth and the like) are never forwarded. */
+/* Returns OK if the peer may forward this encoded command. Only what a router sends is allowed:
+ * numbered operations, the opening of an origin, and settles. The cluster's own commands, such as
+ * its bootstrap, are never forwarded. */
 static enum status validate_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
                                     const struct forward_gate_self *self)
 {

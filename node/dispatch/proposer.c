@@ -1,5 +1,5 @@
-/* Commands: what the router wants done is proposed to the replica here or forwarded to the leader,
- * and what peers forward is proposed for them. */
+/* Proposes the router's commands to the local replica or forwards them to the leader, and proposes
+ * the commands that peers forward. */
 #include "node/dispatch/proposer.h"
 
 #include <stdlib.h>
@@ -7,22 +7,22 @@
 #include "fsm/base/alloc.h"
 #include "fsm/command_codec.h"
 
-#define POOL_MAX 4096u /* free proposals that are kept */
+#define POOL_MAX 4096u /* most freed proposals kept for reuse */
 
-/* One command handed to the replica: of this node's router, or of a peer's. */
+/* One command given to the local replica, from this node's router or forwarded by a peer. */
 struct proposal {
     struct replica_proposal replica;
     struct list link; /* in the pool */
     struct proposer *proposer;
     struct router_ticket ticket;
-    uint64_t peer_id; /* 0: of this node */
+    uint64_t peer_id; /* the peer that forwarded the command; 0: it is this node's own */
 };
 
 struct proposer {
     struct dispatch_deps deps;
     struct list free_proposals;
     uint32_t free_proposal_count;
-    uint32_t proposals; /* with the replica */
+    uint32_t proposals; /* number of proposals that the replica has not completed */
     uint64_t forward_number;
     struct buf command;
     enum status fence;
@@ -126,7 +126,7 @@ bool proposer_withdraw(void *ctx, void *proposal_ctx)
     return gone;
 }
 
-/* Fractions are cut, so that nobody has more time than there is. */
+/* Rounds down, so that the receiver never assumes more time than is left. */
 uint32_t proposer_left_ms(uint64_t deadline_ns, uint64_t now_ns)
 {
     if (deadline_ns == UINT64_MAX) {
@@ -197,7 +197,8 @@ void proposer_receive_reply(struct proposer *proposer, struct slice payload)
     }
 }
 
-/* The proposal is in the pool again unless the replica took it. */
+/* Proposes an encoded command to the local replica, unless this node is fenced. On any status but
+ * OK, `proposal` is returned to the pool. */
 static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal)
 {
@@ -213,7 +214,7 @@ static enum status propose_bytes(struct proposer *proposer, struct slice command
     return st;
 }
 
-/* Counted from receipt. */
+/* Converts the milliseconds left in a received frame into a deadline on this node's clock. */
 static uint64_t deadline_ns_of(uint32_t left, uint64_t now_ns)
 {
     return left == PEER_FRAME_NO_DEADLINE ? UINT64_MAX : now_ns + ms_to_ns(left);
@@ -242,7 +243,8 @@ static void on_proposal(struct replica_proposal *replica, enum status status, st
     send_forward_reply(proposer, peer_id, &frame);
 }
 
-/* A reply that cannot be sent is lost, as if the network had lost it: the asker asks again. */
+/* Sends a FORWARD_REPLY. If it cannot be sent it is dropped, as if the network had lost it, and the
+ * peer resends its command. */
 static void send_forward_reply(struct proposer *proposer, uint64_t peer_id,
                                const struct frame_forward_reply *frame)
 {

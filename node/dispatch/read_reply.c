@@ -1,5 +1,5 @@
-/* Views are collected into one array; a list asks for one lease more than its page holds, which
- * tells whether there are more. */
+/* Collects the leases of a reply into one array. A list reads one lease more than its page holds,
+ * to learn whether more follow. */
 #include "node/dispatch/read_reply.h"
 
 #include <stdio.h>
@@ -134,7 +134,8 @@ static void make_settings(struct read_reply *answer, const struct fsm *fsm,
     out_reply->field_count = SETTINGS_COUNT;
 }
 
-/* Those too whose time is over by now: it is not known here, and nobody is let in by them. */
+/* Lists the invitations, including expired ones: the wall clock is not known here, and an expired
+ * invitation admits no node. */
 static void make_invites(struct read_reply *answer, const struct fsm *fsm,
                          struct proto_reply *out_reply)
 {

@@ -1,5 +1,5 @@
-/* Reads: this node's own, by a point of the log reached here or as a whole at the leader, and the
- * points and whole reads that peers ask this leader for. */
+/* Carries out this node's reads, from its table after a read point or by a query to the leader. On
+ * the leader it also serves peers' requests for read points, and their queries. */
 #include "node/dispatch/reader.h"
 
 #include <stdlib.h>
@@ -8,35 +8,37 @@
 #include "node/dispatch/proposer.h"
 #include "node/dispatch/read_reply.h"
 
-#define POINTS_MAX      1024u            /* read points that peers wait for */
-#define QUERIES_MAX     1024u            /* whole reads of peers */
-#define QUERIES_LEN_MAX (64u * MIB)      /* their bytes together */
-#define READS_TURN_NS   (5u * NS_PER_MS) /* reading the table in one turn; the rest waits */
+#define POINTS_MAX      1024u       /* most pending read points for peers */
+#define QUERIES_MAX     1024u       /* most pending queries from peers */
+#define QUERIES_LEN_MAX (64u * MIB) /* most bytes in those queries together */
 
-/* A read point that a peer waits for. */
+/* Time for reading the table in one loop turn. Further reads wait for the next turn. */
+#define READS_TURN_NS (5u * NS_PER_MS)
+
+/* On the leader: a peer's pending request for a read point. */
 struct remote_point {
     struct replica_read read;
-    struct list link; /* in the pool, or among those that wait */
+    struct list link; /* in reader.points while pending, else in reader.free_points */
     struct reader *reader;
     uint64_t peer_id;
     uint64_t ticket;
 };
 
-/* A round of this node's own reads. */
+/* The replica's read operation for one round (read_queue.h) of this node's own reads. */
 struct own_point {
     struct replica_read read;
     struct reader *reader;
     uint32_t round;
 };
 
-/* A whole read of a node without a table. */
+/* On the leader: a read that a node without a table sent in a QUERY frame. */
 struct remote_query {
     struct list link;
     struct dispatch_call call;
     struct reader *reader;
     struct proto_request request;
     struct key_item *keys; /* owned */
-    uint8_t *bytes;        /* owned: what the request borrows from */
+    uint8_t *bytes;        /* owned: the encoded request, which `request` points into */
     size_t len;
     uint64_t peer_id;
     uint64_t ticket;
@@ -46,7 +48,7 @@ struct reader {
     struct dispatch_deps deps;
     const struct consistency *consistency;
     struct change_feed *feed;
-    uint64_t reading_ns; /* what reads of the table took in this turn */
+    uint64_t reading_ns; /* time spent reading the table in this loop turn */
     struct read_reply answer;
     struct own_point own_points[READ_QUEUE_ROUNDS_MAX];
     struct list free_points;
@@ -151,7 +153,8 @@ void reader_run_effect(struct reader *reader, const struct read_effect *effect)
     }
 }
 
-/* The request has been handed over to whoever asked; a peer's read is delivered by that. */
+/* A client's call is reported as delivered by its caller. A peer's query has no such caller, so
+ * that happens here. */
 void reader_reply(struct reader *reader, struct request *request, const struct proto_reply *content)
 {
     struct dispatch_call *call = request->owner;
@@ -285,7 +288,7 @@ static void query_peer(struct reader *reader, const struct read_effect *effect)
 {
     /* The deadline travels as milliseconds left; the clock of another host means nothing there. */
     struct proto_request request = *effect->request->asked;
-    request.id = 1; /* 0 would speak of a whole connection */
+    request.id = 1; /* id 0 would refer to the whole connection */
     request.deadline_ns = 0;
     struct buf *message = outbox_message(reader->deps.outbox);
     proto_encode_request(&request, message);
@@ -320,8 +323,8 @@ static void answer_read(struct reader *reader, const struct read_effect *effect)
     } else if (!consistent) {
         request_error_reply(request, STATUS_QUARANTINED, &content);
     } else {
-        /* Nothing was committed for so long: the cluster's clock stands still, and by the clock of
-         * the table the lease is alive. */
+        /* If the lease is still due, nothing was committed during the wait. The cluster clock then
+         * stands still, so answer by the table's clock, at which the lease is alive. */
         uint64_t clock_ms = due ? 0 : request->read_clock_ms;
         read_reply_make(&reader->answer, fsm, request->asked, clock_ms, &content);
     }
@@ -374,7 +377,8 @@ static void on_query_done(struct dispatch_call *call, const struct proto_reply *
     send_query_reply(reader, query->peer_id, &frame);
 }
 
-/* A whole read of a peer becomes a call of our own that may not be passed on. */
+/* Decodes a peer's QUERY and submits it to the router as a read that must not be forwarded. A
+ * `watch` goes to the change feed instead. Returns the status to refuse the query with, or OK. */
 static enum status query_start(struct reader *reader, uint64_t peer_id,
                                const struct frame_query *frame)
 {
@@ -433,7 +437,8 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
     return st;
 }
 
-/* Whether a read of a peer, meant for the leader of that term, may be served here and now. */
+/* Returns OK if this node may now serve a peer's read that is meant for the leader of `term`;
+ * otherwise the status to refuse it with. */
 static enum status leads(const struct reader *reader, uint64_t term)
 {
     const struct replica_view *view = view_replica(reader->deps.view);
@@ -458,7 +463,8 @@ static void send_point_reply(struct reader *reader, uint64_t peer_id,
     (void)outbox_send(reader->deps.outbox, peer_id, FRAME_TYPE_READ_POINT_REPLY, false);
 }
 
-/* Pages are large and may wait behind everything else. */
+/* Sends a QUERY_REPLY as bulk traffic: a page of leases is large, and may wait behind all other
+ * frames. */
 static void send_query_reply(struct reader *reader, uint64_t peer_id,
                              const struct frame_query_reply *frame)
 {

@@ -1,4 +1,5 @@
-/* Streams of changes: watchers.h decides who gets what, here it is carried to them. */
+/* Feeds changes into watchers.h, which decides what each watch gets, and delivers the resulting
+ * parts. */
 #include "node/dispatch/watch_hub.h"
 
 #include <stdlib.h>
@@ -6,18 +7,23 @@
 #include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
 
-#define RETAINED_NS (600u * NS_PER_S) /* the history, while nobody watches */
-#define TURN_NS     (5u * NS_PER_MS)  /* for streams in one turn; the rest waits */
+/* How long the history of changes is kept after the last watch has ended. */
+#define RETAINED_NS (600u * NS_PER_S)
 
-/* Takeovers come in bursts: after one, more are expected for so long. */
+/* Time for delivering changes in one loop turn. The rest waits for the next turn. */
+#define TURN_NS (5u * NS_PER_MS)
+
+/* Takeovers come in bursts. After a lease was transferred to another owner, more transfers are
+ * expected for this long. */
 #define TAKEOVERS_NS (60u * NS_PER_S)
 
 struct watch_hub {
     struct dispatch_deps deps;
     const struct consistency *consistency;
     const struct change_source *source;
-    struct watchers *watchers; /* owned; NULL: nobody has watched for long */
-    uint64_t watched_ns;       /* when somebody did last */
+    /* Owned; NULL before the first watch, and RETAINED_NS after the last. */
+    struct watchers *watchers;
+    uint64_t watched_ns; /* when a watch was last open or requested */
     uint64_t takeovers_until_ns;
 };
 
@@ -64,7 +70,7 @@ enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
         begin_history(hub);
     }
     if (hub->source->remote && !hub->source->begun) {
-        return STATUS_NO_LEADER; /* that has answered; it is asked from now on */
+        return STATUS_NO_LEADER; /* the leader has not answered yet; the feed now subscribes */
     }
     struct watch_position from;
     bool resumes = asked->from.base != NULL && watch_position_read(asked->from, &from);
@@ -189,7 +195,8 @@ static void record(struct watch_hub *hub, uint64_t index, const struct changes *
     }
 }
 
-/* The history begins with the state that there is. */
+/* Restarts the history at the current position of the local table, or of the leader's stream if
+ * that has begun. */
 static void begin_history(struct watch_hub *hub)
 {
     const struct change_source *source = hub->source;
@@ -214,8 +221,8 @@ static enum status may_watch(struct watch_hub *hub)
     if (!consistency_is_ok(hub->consistency)) {
         return STATUS_QUARANTINED;
     }
-    /* A voter that was started again has a log, and a table once a leader has told it what of that
-     * is committed. */
+    /* A restarted voter has a log, but has a table only once a leader has told it how much of that
+     * log is committed. */
     return fsm_bootstrapped(fsm) || !view_route(hub->deps.view)->has_table ? STATUS_OK
                                                                            : STATUS_NO_LEADER;
 }
