@@ -1,6 +1,6 @@
-/* Members: while this node leads, it takes one step after the other towards the voters and standbys
- * that the cluster was designed for. roles.h says which, the replica whether now; here is when to
- * ask. */
+/* While this node leads, moves the cluster step by step towards the configured numbers of voters
+ * and standbys. roles.h chooses each step, the replica decides whether it is safe now, and this
+ * file decides when to check. */
 #include "node/membership/autopilot.h"
 
 #include <stdlib.h>
@@ -9,28 +9,34 @@
 #include "fsm/fsm.h"
 #include "node/membership/reconfig_plan.h"
 
-/* What is not looked at did not happen, as members.h has it. */
+/* Longest interval between checks of the members. members_for_roles() has to sample their health at
+ * least this often. */
 #define LOOK_NS (1000u * NS_PER_MS)
 
-/* While something is about to be well: a change under way, a log that catches up. */
+/* The interval between checks while a step should soon be possible: a change is under way, or a
+ * standby is catching up. */
 #define LOOK_SOON_NS (20u * NS_PER_MS)
 
-/* Between two attempts to hand leadership over: nobody is served for the time of an election while
- * one of them fails. */
+/* Least time between two attempts to transfer leadership away from a leader that may not vote.
+ * During a failed attempt no client is served for the length of an election. */
 #define TRANSFER_TARGET_NS (2000u * NS_PER_MS)
 
-/* The same for a leader that may keep its vote, such as an isolated one: it serves meanwhile. */
+/* Least time between attempts to transfer leadership if the leader may keep its vote, such as an
+ * isolated one. It goes on serving in between. */
 #define TRANSFER_TARGET_ISOLATED_NS (20ull * NS_PER_S)
 
-/* Who did not catch up within this is not waited for. */
+/* The leader checks at the short interval for a lagging standby only until it has lagged this
+ * long. */
 #define SOON_NS (10ull * NS_PER_S)
 
-/* A member keeps its vote unless the leader is asked again within this. */
+/* How long autopilot_demote() takes effect. The member keeps its vote unless the request is
+ * repeated within this time. */
 #define RELIEF_NS (1000u * NS_PER_MS)
 
 _Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "every member has a seat");
 
-/* A member that is asked to give up its vote, for a moment. */
+/* A member that counts as unable to vote until `until_ns`, because autopilot_demote() was called
+ * for it. */
 struct relief {
     uint64_t id;
     uint64_t until_ns;
@@ -43,10 +49,10 @@ struct autopilot {
     const struct swim *swim; /* borrowed; NULL: no gossip */
     struct members members;
     struct roles roles;
-    uint64_t look_term; /* in which members and roles began */
+    uint64_t look_term; /* the term in which `members` and `roles` were last reset */
     uint64_t look_at_ns;
-    uint32_t transfer_targets; /* that leadership was offered to, because this node may not vote */
-    uint64_t transfer_target_at_ns; /* not again before */
+    uint32_t transfer_targets;      /* transfers begun so far; rotates the choice of the target */
+    uint64_t transfer_target_at_ns; /* earliest time for the next leadership transfer */
     struct relief reliefs[REPLICA_MEMBERS_MAX];
 };
 
@@ -151,7 +157,8 @@ void autopilot_members(struct autopilot *autopilot,
     see_design(autopilot, out_view);
 }
 
-/* In its own place, or in the first that is free or over: there is one for each member. */
+/* Reuses the member's slot in `reliefs`, or else the first free or expired one. There is a slot for
+ * each member. */
 void autopilot_demote(struct autopilot *autopilot, uint64_t id)
 {
     struct relief *found = &autopilot->reliefs[0];
@@ -165,7 +172,8 @@ void autopilot_demote(struct autopilot *autopilot, uint64_t id)
     autopilot->look_at_ns = 0;
 }
 
-/* Take a step if there is one, and say when to look again. */
+/* Checks the members, starts a leadership transfer or a role change if one is due, and schedules
+ * the next check. */
 static void look(struct autopilot *autopilot)
 {
     struct roles_member members[CONFIGURED_MEMBERS_MAX];
@@ -204,7 +212,8 @@ static bool is_relieved(const struct autopilot *autopilot, uint64_t id)
     return false;
 }
 
-/* What the cluster was designed for, the same on every node that comes to lead it. */
+/* Copies the cluster's settings for roles into `out_view`. They are replicated, so every leader
+ * uses the same ones. */
 static void see_design(const struct autopilot *autopilot, struct roles_view *out_view)
 {
     const struct settings *settings = fsm_settings(replica_fsm(autopilot->replica));
@@ -224,7 +233,9 @@ static bool waits_for_standby(const struct roles_view *view)
     return waits;
 }
 
-/* A voter becomes a spare by way of standby, so that its log tells it. */
+/* Asks the replica for the role change `step`, and returns true if it accepts. A voter that is to
+ * become a spare is made a standby first, so that it learns from its own log that it no longer
+ * votes. */
 static bool take_step(struct autopilot *autopilot, const struct roles_view *view,
                       const struct roles_step *step)
 {
@@ -238,7 +249,8 @@ static bool take_step(struct autopilot *autopilot, const struct roles_view *view
     return replica_assign(autopilot->replica, step->id, role, on_changed, autopilot) == STATUS_OK;
 }
 
-/* Whether it was done shows in the members. */
+/* Called when a role change has ended; schedules a check at once. The status is ignored, since that
+ * check sees the resulting roles. */
 static void on_changed(void *ctx, enum status status)
 {
     struct autopilot *autopilot = ctx;

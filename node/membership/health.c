@@ -7,7 +7,7 @@
 
 #define TICK_NS   (100u * NS_PER_MS)
 #define REPEAT_NS (2 * NS_PER_S)
-#define PEERS_MAX 128u /* 64 members, and nodes that are joining */
+#define PEERS_MAX 128u /* room for 64 members and for nodes that are joining */
 
 struct peer_report {
     uint64_t peer_id;
@@ -24,7 +24,8 @@ struct health {
     struct frame_health published;
 
     uint64_t better_term;
-    uint64_t better_since_ns; /* 0: no voter is better connected than this leader */
+    /* Since when a voter is better connected than this leader; 0: none is. */
+    uint64_t better_since_ns;
     uint64_t attempt_ns;
     unsigned attempts;
 };
@@ -160,7 +161,7 @@ uint64_t health_better_leader(struct health *health, const struct roles_view *vi
     return better_id;
 }
 
-/* `peer_count` for a peer without a report. */
+/* Returns the index of the peer's report in health->peers, or `peer_count` if it has none. */
 static unsigned peer_idx(const struct health *health, uint64_t peer_id)
 {
     unsigned idx = 0;
@@ -183,9 +184,10 @@ static unsigned connectivity(unsigned voters_linked, unsigned members_linked)
     return voters_linked * (UINT8_MAX + 1u) + members_linked;
 }
 
-/* The best connected voter that may lead, if it is better connected than the leader. Failing that,
- * while a member lives that the leader does not reach, a voter that sends no reports: it may reach
- * that member, and its release does not pass leadership on for this reason. */
+/* Returns the best connected voter that may lead, if it is better connected than the leader;
+ * otherwise 0 or a guess, with *out_guessed set. The guess is a voter that sends no reports, chosen
+ * if the leader's disk is slow or the leader cannot reach a live member. That voter may reach the
+ * member, and its release does not transfer leadership for this reason. */
 static uint64_t best_connected(const struct health *health, const struct roles_view *view,
                                bool disk_slow, bool *out_guessed)
 {

@@ -1,7 +1,7 @@
 /* Builds this node's health report and acts on those of its peers.
  *
- * It has no timer. The replica's tick brings a turn every 300 ms at the latest, and a wake-up of
- * its own would cost an idle node more than all the rest. */
+ * The monitor has no timer. The replica's tick causes a turn at least every 300 ms, and an extra
+ * wake-up would cost an idle node more than all its other work. */
 #include "node/membership/health_monitor.h"
 
 #include <stdlib.h>
@@ -194,7 +194,8 @@ static uint16_t own_conditions(const struct health_monitor *monitor,
                       (behind ? FRAME_CONDITION_BEHIND : 0));
 }
 
-/* `disk_slow` is this node's own condition; the other voters report theirs. */
+/* Returns the count that health_monitor_voters_up() describes, and stores the number of all voters.
+ * `disk_slow` is this node's own condition; the other voters report theirs. */
 static unsigned count_voters_up(const struct health_monitor *monitor, const struct roles_view *view,
                                 bool disk_slow, unsigned *out_voters)
 {

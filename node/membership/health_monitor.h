@@ -46,11 +46,13 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit);
 void health_monitor_summary(const struct health_monitor *monitor,
                             struct dispatch_health *out_health);
 
-/* While it is fenced, a leader reports to its peers that it cannot commit. */
+/* Sets whether this node is fenced (dispatch_set_fence). A fenced leader reports to its peers that
+ * it cannot commit. */
 void health_monitor_set_fenced(struct health_monitor *monitor, bool fenced);
 
-/* How many voters store entries in time; 0 unless this node leads and serves. A voter with a slow
- * disk is no redundancy, but counts while the majority needs it. */
+/* Returns how many voters are reachable and store entries in time; 0 unless this node leads and
+ * serves. A voter with a slow disk adds no redundancy, so it counts only while the majority needs
+ * it. */
 unsigned health_monitor_voters_up(struct health_monitor *monitor);
 
 /* Returns the best target for a leadership transfer: of the voters that are fit to lead, the one

@@ -1,4 +1,5 @@
-/* Two lists in the order of ids are merged; everything else looks single members up. */
+/* members_list() merges gossip's members and the configuration in the order of their ids. The other
+ * functions look up single members. */
 #include "node/membership/members.h"
 
 #include <string.h>
@@ -16,7 +17,8 @@ static const struct swim_member *find_known(const struct members_view *view, uin
     return view->swim == NULL ? NULL : swim_find(view->swim, id);
 }
 
-/* Equal names get equal numbers, others others; 0 for none. */
+/* Maps a zone's name to a number that is the same for equal names and differs otherwise. Returns 0
+ * for an empty or unknown name. */
 static uint32_t zone_of(const struct members_view *view, const char *name)
 {
     for (uint32_t idx = 0; name[0] != '\0' && idx < known_count(view); idx++) {
@@ -27,7 +29,8 @@ static uint32_t zone_of(const struct members_view *view, const char *name)
     return 0;
 }
 
-/* Also of one that is ahead: it is the leader's log that counts. */
+/* Returns how many entries of this node's log the member lacks; 0 for this node and for a member
+ * that is ahead. */
 static uint64_t lag_of(const struct members_view *view,
                        const struct configured_member *configured_member)
 {
@@ -36,8 +39,10 @@ static uint64_t lag_of(const struct members_view *view,
     return behind ? view->last_index - configured_member->match_index : 0;
 }
 
-/* Nobody gets a log before it was heard what it wants, nor one that it can't read: that would end
- * it. Whoever has one keeps it. */
+/* Returns true if the member may be a voter or standby. An ephemeral node may not, nor one whose
+ * preference forbids it. A spare also must have gossiped its preference, and be able to read the
+ * log's format, or the log would stop it. A member that already has the log is spared that
+ * check. */
 static bool may_vote(const struct members_view *view,
                      const struct configured_member *configured_member,
                      const struct swim_member *known)
@@ -50,7 +55,8 @@ static bool may_vote(const struct members_view *view,
     return reads || configured_member->role != ROLE_SPARE || view->swim == NULL;
 }
 
-/* Its note, made anew where the seat was nobody's, or another role's. */
+/* Returns the member's health record, starting a fresh one if the member is new or its role has
+ * changed. */
 static struct members_note *
 note_of(struct members *members, const struct configured_member *configured_member, uint64_t now_ns)
 {
@@ -72,8 +78,8 @@ note_of(struct members *members, const struct configured_member *configured_memb
     return found;
 }
 
-/* Whether its log is close to the leader's, in entries and in time, and was written to since it
- * last lacked something. */
+/* Returns true if the member's log is close to the leader's, in entries and in time, and is not
+ * stuck. Updates the measurements in `note`. */
 static bool has_caught_up(const struct members_view *view,
                           const struct configured_member *configured_member,
                           struct members_note *note)
@@ -92,15 +98,17 @@ static bool has_caught_up(const struct members_view *view,
     return lag <= MEMBERS_LAG_MAX && !stuck && !note->lag.behind;
 }
 
-/* Earlier than it is by what it was ill for before, of a voter. Others are of use whenever they are
- * there, and would change between standby and spare for ever. */
+/* Updates the member's health record and returns its ill_since_ns (roles.h). Only a voter's earlier
+ * unhealthy periods are added. Other members are useful whenever they are up, and would otherwise
+ * alternate between standby and spare forever. */
 static uint64_t ill_since_ns(struct members_note *note, bool well, uint64_t now_ns)
 {
     uint64_t lasted_ns = now_ns - note->since_ns;
     if (note->well && lasted_ns >= MEMBERS_HEALED_NS) {
         note->ill_before_ns = 0;
     }
-    if (note->well && !well) { /* good time has healed as much as it lasted */
+    /* Healthy time cancels as much unhealthy time. */
+    if (note->well && !well) {
         note->ill_before_ns = sub_or_zero_u64(note->ill_before_ns, lasted_ns);
     }
     if (note->well != well) {
@@ -111,15 +119,17 @@ static uint64_t ill_since_ns(struct members_note *note, bool well, uint64_t now_
     return (well ? now_ns : note->since_ns) - note->ill_before_ns;
 }
 
-/* `since_ns` may lie before 0, modulo 2^64; and behind now, which is the time of the last turn,
- * while news are read in the next. */
+/* Returns the time since `since_ns`, which may lie before the clock's 0, modulo 2^64. Returns 0 if
+ * it is after `now_ns`: that is the time of the last turn, and gossip may have been read since. */
 static uint64_t passed_ns(uint64_t since_ns, uint64_t now_ns)
 {
     uint64_t passed = now_ns - since_ns;
     return passed > INT64_MAX ? 0 : passed;
 }
 
-/* Gossip knows it from before this leader's term, and forgets it after three days. */
+/* Returns how long the member has been dead, or 0 if it is not. Takes the longer of gossip's time
+ * and this leader's own: gossip also knows of deaths before this term, but forgets a member after
+ * three days. */
 static uint64_t dead_ns(const struct members_view *view,
                         const struct configured_member *configured_member,
                         const struct swim_member *known, struct members_note *note)
@@ -241,7 +251,8 @@ static bool is_configured(const struct members_view *view, uint64_t id)
     return configured;
 }
 
-/* The next one of gossip's that is listed, from `idx` on; NULL at the end. */
+/* Advances *idx to the next of gossip's members that belongs in the list, because it is not dead or
+ * has a role, and returns it. Returns NULL at the end. */
 static const struct swim_member *listed_from(const struct members_view *view, uint32_t *idx)
 {
     for (; *idx < known_count(view); ++*idx) {

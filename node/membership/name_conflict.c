@@ -1,5 +1,5 @@
-/* A name that nobody gave is the host's with the port, and has a colon, which none can have that
- * people give: such names decide nothing, and may be equal. */
+/* A node without an assigned name is called host:port. Assigned names cannot contain a colon, so
+ * default names are recognized by it. They may be equal, and never count as a conflict. */
 #include "node/membership/name_conflict.h"
 
 #include <string.h>
@@ -23,7 +23,7 @@ const char *name_conflict_find(const struct members_row *rows, unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
         for (unsigned k = 0; k < i && has_given_name(&rows[i]); k++) {
-            /* Who is where another one was is the same machine without its old disk. */
+            /* Two members with the same address are one machine that has lost its old disk. */
             if (has_given_name(&rows[k]) && strcmp(rows[i].about->name, rows[k].about->name) == 0 &&
                 strcmp(rows[i].about->address, rows[k].about->address) != 0) {
                 return rows[i].about->name;

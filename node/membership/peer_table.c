@@ -1,5 +1,6 @@
-/* A sorted array: there are few peers and they are looked up rarely. The text has one line a peer,
- * after a first line with the format's version, so that a person can read and mend it:
+/* The table is a sorted array, since there are few peers and lookups are rare. The file has a line
+ * with the format's version and then one line per peer, so that an operator can read and fix it.
+ * `life` is the boot counter, and `wish` the role preference:
  *
  *   tenure-peers 2
  *   life 17
@@ -20,7 +21,7 @@
 #define FIRST_LINE     "tenure-peers 2"
 #define FIRST_LINE_OLD "tenure-peers 1"
 #define ID_DIGITS      16u
-#define DIGITS_MAX     20u /* of any number */
+#define DIGITS_MAX     20u /* most decimal digits of a 64-bit number */
 
 static uint32_t place_of(const struct peer_table *peers, uint64_t id, bool *out_found);
 static struct slice line_take(struct slice *text);
@@ -185,7 +186,8 @@ enum status peer_table_decode(struct peer_table *peers, struct slice text)
     return STATUS_OK;
 }
 
-/* Where the id is, or would be. */
+/* Returns the index at which `id` is in the sorted table, or would be inserted. Sets *out_found if
+ * it is there. */
 static uint32_t place_of(const struct peer_table *peers, uint64_t id, bool *out_found)
 {
     uint32_t low = 0;
@@ -266,7 +268,7 @@ static bool peer_decode(struct peer_table *peers, struct slice line, bool old)
     return true;
 }
 
-/* Up to the next blank, which goes with it. */
+/* Returns the next word of `line`, and removes it and the space after it from the line. */
 static struct slice word_take(struct slice *line)
 {
     const uint8_t *end = line->len == 0 ? NULL : memchr(line->base, ' ', line->len);
@@ -277,7 +279,9 @@ static struct slice word_take(struct slice *line)
     return word;
 }
 
-/* The next word must be that name and a text, which may be empty. */
+/* Consumes the next word of `line`, which must be `name` followed by a printable string of at most
+ * `len_max` bytes, possibly empty. Stores that string, and returns false if the word does not
+ * match. */
 static bool text_take(struct slice *line, const char *name, size_t len_max, char *out_text)
 {
     struct slice word = word_take(line);
@@ -330,7 +334,8 @@ static bool id_decode(struct slice digits, uint64_t *out_id)
     return true;
 }
 
-/* Printable ASCII without blanks, so that it stays one word of one line. */
+/* Returns true if `address` is printable ASCII without spaces, so that it stays one word on one
+ * line of the file. */
 static bool address_plain(struct slice address)
 {
     for (size_t i = 0; i < address.len; i++) {

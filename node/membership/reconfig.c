@@ -1,4 +1,5 @@
-/* A struct reconfig_call is one request; each sending of it is an asking. */
+/* Sends reconfiguration requests to the leader, and handles them on the leader. A struct
+ * reconfig_call is one request, which may take several attempts. */
 #include "node/membership/reconfig.h"
 
 #include <inttypes.h>
@@ -13,8 +14,9 @@
 #define RECONFIGS_MAX 64u
 #define ASK_NS        (100u * NS_PER_MS)
 
-/* So long an answer is waited for. It is dropped where the leader's queue is full; what else may
- * keep it, a link that breaks or a leader that is none any more, is known at once. */
+/* How long to wait for the leader's reply before resending a request that has not begun. A reply is
+ * lost unnoticed only if the leader's queue is full; a broken link or a change of leader causes a
+ * resend at once. */
 #define ANSWER_NS (2000u * NS_PER_MS)
 
 #define TEXT_JOINS "this node was still joining: repeat the command when it is a member"
@@ -24,10 +26,10 @@
 
 struct reconfig {
     struct reconfig_deps deps;
-    struct list calls; /* given here */
+    struct list calls; /* the pending requests that were submitted on this node */
     uint32_t call_count;
     uint64_t last_ticket;
-    bool left; /* this node, by its own wish */
+    bool left; /* this node has left the cluster at its own request */
 };
 
 static void advance_call(struct reconfig *reconfig, struct reconfig_call *call);
@@ -58,7 +60,7 @@ void reconfig_destroy(struct reconfig *reconfig)
     free(reconfig);
 }
 
-/* --- where it is given */
+/* --- the node that takes the request */
 
 enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call)
 {
@@ -115,9 +117,10 @@ uint64_t reconfig_next_timer_ns(const struct reconfig *reconfig)
     return next_ns;
 }
 
-/* Where an answer was late, a second asking is on its way before the first is known to have been
- * accepted. It is judged as if nothing had begun, and may be refused for what has changed since. So
- * what is asked from then on has a ticket of its own. */
+/* If a reply is late, a second attempt may be sent before the first is known to be accepted. The
+ * leader validates that attempt as if nothing had begun, and may refuse it because of what has
+ * changed since. So once an attempt is accepted the call gets a new ticket, and replies to older
+ * attempts are ignored. */
 void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload)
 {
     struct frame_reconfig_reply frame;
@@ -129,7 +132,7 @@ void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload)
     LIST_FOR_EACH(link, after, &reconfig->calls)
     {
         struct reconfig_call *call = CONTAINER_OF(link, struct reconfig_call, link);
-        bool ended = call->answered && is_final(call); /* by ROLE, in this same turn */
+        bool ended = call->answered && is_final(call); /* by a ROLE frame in this turn */
         if (call->ticket == frame.ticket && !ended) {
             call->answered = true;
             call->unanswered -= call->unanswered > 0 ? 1 : 0;
@@ -191,8 +194,9 @@ static void advance_call(struct reconfig *reconfig, struct reconfig_call *call)
     }
 }
 
-/* Another asking may have been accepted, and be carried out, though this one is refused. Not so of
- * a transfer: who is asked still leads, or leads now, and that is what became of it. */
+/* Completes the call with its final verdict. A refusal becomes UNKNOWN if an unanswered attempt may
+ * have been accepted. A transfer is exempt: the node that answers leads, which shows how the
+ * transfer ended. */
 static void end_with_verdict(struct reconfig *reconfig, struct reconfig_call *call)
 {
     bool refused = call->verdict.status != STATUS_OK;
@@ -204,8 +208,9 @@ static void end_with_verdict(struct reconfig *reconfig, struct reconfig_call *ca
     finish(reconfig, call, call->verdict.status);
 }
 
-/* A newcomer joins before it leaves. It may be no member when the leader is asked, and one when the
- * answer comes: its admission is under way, and would outlast it. */
+/* Makes one attempt: validates the request here if this node leads, or sends it to the leader. A
+ * node that is still joining does not ask to leave yet. The leader might answer that it is no
+ * member while its admission is under way, and the membership would then outlive the node. */
 static void ask(struct reconfig *reconfig, struct reconfig_call *call)
 {
     call->ask_at_ns = view_now_ns(reconfig->deps.view) + ASK_NS;
@@ -226,8 +231,9 @@ static void ask(struct reconfig *reconfig, struct reconfig_call *call)
         frame_reconfig_encode(&frame, outbox_frame(reconfig->deps.outbox));
         bool sent = outbox_send(reconfig->deps.outbox, route->peer_id, FRAME_TYPE_RECONFIG, false);
         call->unanswered += sent ? 1 : 0;
-        /* Of two askings one may be refused and the other accepted. What has begun is not refused
-         * any more, and has to be asked for often: autopilot_demote(). */
+        /* Resend slowly until the request has begun, since of two attempts one may be refused and
+         * the other accepted. A begun request is no longer refused, and has to be repeated often:
+         * see autopilot_demote(). */
         call->ask_at_ns += sent && !call->request.begun ? ANSWER_NS - ASK_NS : 0;
     }
     if (route->kind != ROUTE_KIND_NONE && call->request.term == 0) {
@@ -235,7 +241,8 @@ static void ask(struct reconfig *reconfig, struct reconfig_call *call)
     }
 }
 
-/* Who does not lead is no judge; and what has begun is not given up for what may be a moment. */
+/* Returns true if the last verdict ends the call. A refusal by a node that does not lead is not
+ * final. Nor is HINDERED once a change of members has begun, since the obstacle may be brief. */
 static bool is_final(const struct reconfig_call *call)
 {
     const struct reconfig_verdict *verdict = &call->verdict;
@@ -247,7 +254,8 @@ static bool is_final(const struct reconfig_call *call)
             (!call->request.begun || call->request.kind == RECONFIG_KIND_TRANSFER));
 }
 
-/* A leader acts on what it is asked before it answers, and its answer may be lost. */
+/* Returns true if a leader may have started the change: it accepted an attempt, or an attempt is
+ * unanswered. A leader acts before it replies, and its reply can be lost. */
 static bool may_have_begun(const struct reconfig_call *call)
 {
     return !call->request.dry_run && (call->request.begun || call->unanswered > 0);
@@ -265,7 +273,7 @@ static void finish(struct reconfig *reconfig, struct reconfig_call *call, enum s
     call->on_done(call, status, call->verdict.text);
 }
 
-/* --- where it is judged */
+/* --- the leader */
 
 void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload)
 {
@@ -321,7 +329,8 @@ static void validate_request(struct reconfig *reconfig, const struct reconfig_re
     }
 }
 
-/* Members are shown with the change that is under way, and the next leader may never hear of it. */
+/* Turns the verdict DONE into UNDER_WAY while a configuration change is uncommitted. The list of
+ * members already includes that change, but the next leader may never learn of it. */
 static void await_majority(const struct reconfig *reconfig, const struct reconfig_request *request,
                            struct reconfig_verdict *verdict)
 {
@@ -334,8 +343,9 @@ static void await_majority(const struct reconfig *reconfig, const struct reconfi
     }
 }
 
-/* What the replica refuses now is asked again, like everything that is under way; a transfer that
- * it refuses has not begun, since it is tried once. */
+/* Carries out the verdict's step on the leader. If the replica refuses the step, the request's next
+ * attempt tries again. A requested transfer is tried only once, so its refusal is reported as not
+ * begun. */
 static void take_step(struct reconfig *reconfig, const struct reconfig_request *request,
                       struct reconfig_verdict *verdict)
 {

@@ -1,4 +1,5 @@
-/* One function for each kind of order, each a list of what may stand against it. */
+/* Has one function for each kind of request, which checks in turn everything that could prevent
+ * it. */
 #include "node/membership/reconfig_plan.h"
 
 #include <inttypes.h>
@@ -17,13 +18,16 @@
     "--force"
 #define RULE_WELL "must be unreachable or far behind: this one is neither"
 
-/* What would be if that member did not vote. */
+/* The voters and possible replacements that would remain if one member lost its vote. */
 struct rest {
     unsigned voters;
     unsigned well;
-    const struct roles_member *replacement; /* standby that would vote in its place; NULL: none */
-    const struct roles_member *next;        /* one that has to catch up before; NULL: none */
-    const struct roles_member *lost;        /* a voter that is missed */
+    /* A standby that can be promoted at once; NULL: none. */
+    const struct roles_member *replacement;
+    /* A member that can be promoted after catching up; NULL: none. */
+    const struct roles_member *next;
+    /* One of the remaining voters that is unhealthy; NULL: none. */
+    const struct roles_member *lost;
 };
 
 static void validate_transfer(const struct reconfig_request *request, const struct roles_view *view,
@@ -72,7 +76,8 @@ void reconfig_validate(const struct reconfig_request *request, const struct role
     }
 }
 
-/* The spare of that kind that has been dead longest, if for at least so long. */
+/* Returns the ephemeral or permanent spare, as `ephemeral` says, that has been dead longest and for
+ * at least `dead_ns`. Returns 0 if there is none. */
 static uint64_t longest_dead(const struct roles_view *view, bool ephemeral, uint64_t dead_ns)
 {
     const struct roles_member *found = NULL;
@@ -98,7 +103,8 @@ uint64_t reconfig_dead_ephemeral(const struct roles_view *view)
     return longest_dead(view, true, RECONFIG_EPHEMERAL_DEAD_NS);
 }
 
-/* NULL: there is none. */
+/* Returns a sentence that says why leadership cannot go to the voter `replacement`. NULL stands for
+ * no suitable voter at all. */
 static const char *why_not_transfer_target(const struct roles_member *replacement)
 {
     if (replacement == NULL) {
@@ -111,8 +117,9 @@ static const char *why_not_transfer_target(const struct roles_member *replacemen
                                  : "that voter is behind: it has just come back, or can't write";
 }
 
-/* The first leader that is not the one that was asked is its end. So is the one that was asked,
- * where it serves again: nobody is served while leadership is handed over in vain. */
+/* Validates a request to transfer leadership. The request ends as soon as a leader of a new term
+ * answers it. It also ends, as failed, if the original leader serves again: the transfer is not
+ * retried, because no client is served during an attempt. */
 static void validate_transfer(const struct reconfig_request *request, const struct roles_view *view,
                               uint64_t term, struct reconfig_verdict *out)
 {
@@ -199,8 +206,9 @@ static void validate_replace(const struct reconfig_request *request, const struc
     }
 }
 
-/* Never done by this word: a leader that was replaced may not know of a member, which would end and
- * stay one for ever (hazard M11). */
+/* Validates a member's request to leave. The verdict is never DONE; only the confirmed notice of
+ * role_notice.h ends the request. A deposed leader may not know of a member, which would then stop
+ * and yet stay in the configuration permanently. */
 static void validate_leave(const struct reconfig_request *request, const struct roles_view *view,
                            struct reconfig_verdict *out)
 {
@@ -222,7 +230,8 @@ static void validate_leave(const struct reconfig_request *request, const struct 
     }
 }
 
-/* The next step of one that goes, or why it can't. */
+/* Chooses the next step for a member that is being removed, replaced or is leaving: demote it if it
+ * votes, otherwise remove it. Refuses with HINDERED if too few voters would remain. */
 static void let_go(const struct reconfig_request *request, const struct roles_view *view,
                    struct reconfig_verdict *out)
 {
@@ -300,14 +309,14 @@ static void see_rest(const struct roles_view *view, uint64_t without_id, struct 
     }
 }
 
-/* It can never be asked of this member. */
+/* Refuses the request as INVALID, because the named member breaks `rule`. */
 static void refuse_reconfig(struct reconfig_verdict *out, const char *rule)
 {
     out->status = STATUS_INVALID;
     (void)snprintf(out->text, sizeof out->text, "%s", rule);
 }
 
-/* It can't be done as things are. */
+/* Refuses the request as HINDERED, which means not possible now, with a formatted explanation. */
 static void hinder(struct reconfig_verdict *out, const char *format, ...)
 {
     out->status = STATUS_HINDERED;

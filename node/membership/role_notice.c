@@ -1,4 +1,5 @@
-/* LEADER and ROLE frames for those who don't hear it from the log. */
+/* Sends LEADER and ROLE frames to the peers that do not receive the log, and handles ROLE frames on
+ * those peers. */
 #include "node/membership/role_notice.h"
 
 #include <stdlib.h>
@@ -6,12 +7,14 @@
 #include "fsm/base/alloc.h"
 #include "node/net/peer_frame.h"
 
-/* A spare hears of its leader this often; below LEADERSHIP_RECEIVED_NS / 2. */
+/* Interval at which the leader announces itself to peers without a log; below
+ * LEADERSHIP_RECEIVED_NS / 2. */
 #define SEND_NS (400u * NS_PER_MS)
 
 #define NON_MEMBERS_MAX 16u
 
-/* Peers that are no members, while it is made sure that this node leads. */
+/* The peers to notify that they are not members, once a quorum has confirmed that this node still
+ * leads. */
 struct non_members {
     struct replica_read read;
     bool reading;
@@ -24,13 +27,14 @@ struct role_notice {
     struct outbox *outbox;
     struct view *view;
 
-    uint64_t sent_term;  /* the last term of its own that this node told its peers of */
-    uint64_t send_at_ns; /* spares are told again; UINT64_MAX: there are none */
+    uint64_t sent_term;  /* the last term in which this node announced itself as leader */
+    uint64_t send_at_ns; /* when to notify peers without a log again; UINT64_MAX: never */
     struct non_members non_members;
 
-    bool admitted;        /* a leader has added this node */
-    bool removed;         /* and one has said since that it is no member */
-    uint64_t spare_index; /* where its log ended when it was told that it is a spare; 0: not */
+    bool admitted; /* a leader has added this node */
+    bool removed;  /* a leader has said, after the admission, that this node is no member */
+    /* The last log index plus 1 when a leader last said that this node is a spare; 0: none has. */
+    uint64_t spare_index;
 };
 
 static void notify_peers(struct role_notice *notice);
@@ -77,7 +81,8 @@ void role_notice_peer_up(struct role_notice *notice, uint64_t peer_id)
     }
 }
 
-/* It may come back as somebody's new member. */
+/* Drops the peer's pending "not a member" notice: another leader may add it before it
+ * reconnects. */
 void role_notice_peer_down(struct role_notice *notice, uint64_t peer_id)
 {
     struct non_members *non_members = &notice->non_members;
@@ -107,9 +112,9 @@ void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id)
     prove_non_members(notice);
 }
 
-/* Of two leaders the one of the later term is right. After a start this node has heard of none, but
- * an entry in its log says that there was one. Its own term says that only while it has a leader:
- * it may have stood for election in vain. */
+/* Ignores a notice if this node knows of a leader with a later term. Right after a start it has
+ * received no LEADER frame, but the last entry of its log shows that its term had a leader. The
+ * node's own term counts only while it has a leader, since failed elections raise the term too. */
 bool role_notice_receive(struct role_notice *notice, struct slice payload)
 {
     struct frame_role_notice frame;
@@ -163,8 +168,8 @@ bool role_notice_is_removed(const struct role_notice *notice)
     return notice->removed;
 }
 
-/* Peers without a log hear of their leader in no other way, nor of what they are to the cluster;
- * members do by their log. */
+/* Sends LEADER and ROLE frames to linked spares and non-members. They have no other way to learn
+ * the leader and their own role; voters and standbys learn both from the log. */
 static void notify_peers(struct role_notice *notice)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
@@ -182,9 +187,10 @@ static void notify_peers(struct role_notice *notice)
     prove_non_members(notice);
 }
 
-/* A spare may have been more before; then it has a log that says so, and ends there. While a change
- * is under way spares are told nothing: it may be lost with this leader, and would leave a standby
- * that takes itself for a spare. */
+/* Notifies a peer that it is a spare (`member`), or queues it for the notice that it is not a
+ * member. A spare needs the notice because its log may end while it still had another role. None is
+ * sent during a configuration change: the change may be lost with this leader, which would leave a
+ * standby that believes it is a spare. */
 static void send_role(struct role_notice *notice, uint64_t peer_id, bool member)
 {
     struct non_members *non_members = &notice->non_members;
@@ -202,10 +208,10 @@ static void send_role(struct role_notice *notice, uint64_t peer_id, bool member)
     }
 }
 
-/* Whoever is told that it is no member ends for good, so this must be true. A leader that was
- * replaced may not know of somebody whom the next one has added. A round that confirms this one,
- * begun when the peer's link was there, and without a change under way, shows that there was no
- * next one before. */
+/* Starts a quorum check that this node still leads, before on_leads() notifies the queued
+ * non-members. A node that gets that notice stops permanently, and a deposed leader may not know of
+ * a member that its successor added. The check rules out a successor, provided that it began after
+ * the peer's link was up and no change is under way. */
 static void prove_non_members(struct role_notice *notice)
 {
     struct non_members *non_members = &notice->non_members;

@@ -1,4 +1,5 @@
-/* Count, then take the first rule that applies. */
+/* Counts the members by role and health (struct role_census), then applies the first rule of
+ * roles.h that matches. */
 #include "node/membership/roles.h"
 
 #include <stddef.h>
@@ -6,23 +7,24 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
+/* Counts of the members by role and health, and the best member for each possible step. */
 struct role_census {
-    bool leaves;          /* the leader itself */
+    bool leaves;          /* the leader itself may not vote, and has to hand over */
     bool listed_may_come; /* a listed member has no vote, and could have one soon */
     unsigned voters;
     unsigned voters_well;
     unsigned voters_unlisted;
-    unsigned voters_up;                   /* that a majority can be made of now */
-    unsigned failing;                     /* voters that should be replaced */
-    unsigned standbys;                    /* that are of use, now or soon */
-    unsigned candidates;                  /* those that can become voters at once */
-    unsigned astray;                      /* standbys that could if the leader found them */
-    const struct roles_member *worst;     /* of the voters but the leader: the first to go */
-    const struct roles_member *leaver;    /* one of them that may not vote */
-    const struct roles_member *candidate; /* the first to be promoted */
-    const struct roles_member *spare;     /* likewise */
-    const struct roles_member *idle;      /* standby that is of no use */
-    const struct roles_member *surplus;   /* standby that is needed least */
+    unsigned voters_up;  /* voters that are reachable and caught up */
+    unsigned failing;    /* voters other than the leader that should be replaced */
+    unsigned standbys;   /* standbys that may vote and have not been unhealthy for long */
+    unsigned candidates; /* standbys that can be promoted to voter at once */
+    unsigned astray;     /* long-unhealthy standbys that the leader cannot dial */
+    const struct roles_member *worst;     /* the voter to demote first; never the leader */
+    const struct roles_member *leaver;    /* a voter, not the leader, that may not vote */
+    const struct roles_member *candidate; /* the standby to promote to voter first */
+    const struct roles_member *spare;     /* the spare to promote to standby first */
+    const struct roles_member *idle;      /* a standby that may not vote or is long down */
+    const struct roles_member *surplus;   /* the standby to demote first if there are too many */
 };
 
 static void pass_over(struct roles *roles, const struct roles_view *view);
@@ -60,7 +62,8 @@ bool roles_well(const struct roles_member *member)
     return roles_keeps_up(member) && !member->isolated && !is_astray(member);
 }
 
-/* Not only for a moment; it may be well between two crashes. */
+/* Returns true if the member's recent unhealthy time adds up to replace_after_ns. It may be healthy
+ * right now, between two crashes. */
 static bool sickly(const struct roles_view *view, const struct roles_member *member)
 {
     return view->now_ns - member->ill_since_ns >= view->replace_after_ns;
@@ -83,7 +86,8 @@ bool roles_may_come(const struct roles_view *view, const struct roles_member *me
     return (standby || spare) && member->may_vote && !is_astray(member);
 }
 
-/* Those who remain must have a majority without it; and who wants to go takes nobody along. */
+/* Returns true if the voter `member` may be demoted: the remaining healthy voters must be a
+ * majority. While the leader itself is leaving, it demotes no voter that is willing to stay. */
 static bool may_demote(const struct role_census *census, const struct roles_member *member)
 {
     if (member == NULL || (census->leaves && member->may_vote)) {
@@ -93,7 +97,8 @@ static bool may_demote(const struct role_census *census, const struct roles_memb
     return remaining_well > (census->voters - 1) / 2;
 }
 
-/* Who becomes a voter counts from its entry on, and a majority of all has to confirm it. */
+/* Returns true if a standby is ready and its promotion could be committed. A new voter counts as
+ * soon as its entry is appended, so that takes a majority of the enlarged set of voters. */
 static bool may_promote(const struct role_census *census)
 {
     return census->candidates > 0 && census->voters_up + 1 > (census->voters + 1) / 2;
@@ -121,7 +126,8 @@ struct roles_step roles_next(struct roles *roles, const struct roles_view *view)
     return step;
 }
 
-/* Also of one whose promotion the log refuses, or gives up each time. */
+/* Skips for ROLES_PASSED_NS a standby that is still no voter ROLES_ASKED_NS after it was chosen.
+ * This includes one whose promotion the replica refuses or abandons each time. */
 static void pass_over(struct roles *roles, const struct roles_view *view)
 {
     bool late = view->now_ns - roles->asked_since_ns >= ROLES_ASKED_NS;
@@ -185,7 +191,8 @@ uint64_t roles_transfer_target(const struct roles_view *view, uint32_t attempt)
     return 0;
 }
 
-/* The earlier of the two, unless it has passed. */
+/* Returns the earlier of `at_ns` and `other_ns`, but ignores `other_ns` if it is not in the
+ * future. */
 static uint64_t earlier(const struct roles_view *view, uint64_t at_ns, uint64_t other_ns)
 {
     return other_ns > view->now_ns ? min_u64(at_ns, other_ns) : at_ns;
@@ -212,7 +219,8 @@ uint64_t roles_timer_ns(const struct roles *roles, const struct roles_view *view
     return at_ns;
 }
 
-/* On the way from one odd number to the next, or from one voter to its replacement. */
+/* Chooses the step for an even number of voters, which occurs while the cluster grows or shrinks or
+ * a voter is being replaced: promotes a standby, waits for one, or demotes the worst voter. */
 static struct roles_step step_even(struct roles *roles, const struct roles_view *view,
                                    const struct role_census *census)
 {
@@ -229,7 +237,7 @@ static struct roles_step step_even(struct roles *roles, const struct roles_view 
     return demote(census->worst);
 }
 
-/* Voters in the zone of that member beside it. */
+/* Returns the number of other voters in the member's zone; 0 if its zone is unknown. */
 static unsigned neighbours(const struct roles_view *view, const struct roles_member *member)
 {
     unsigned count = 0;
@@ -240,7 +248,8 @@ static unsigned neighbours(const struct roles_view *view, const struct roles_mem
     return count;
 }
 
-/* Whether that member would stand more alone than the voter that would go for it. */
+/* Returns true if replacing the worst voter with `member` would spread the voters better over the
+ * zones. All voters must be healthy, and an unlisted member never replaces a listed one. */
 static bool spreads(const struct roles_view *view, const struct role_census *census,
                     const struct roles_member *member)
 {
@@ -249,8 +258,8 @@ static bool spreads(const struct roles_view *view, const struct role_census *cen
            neighbours(view, census->worst) > neighbours(view, member);
 }
 
-/* Whether that member is listed and can take the vote of a voter that is not. A sole voter promotes
- * it in order to have a voter to hand over to. */
+/* Returns true if --bootstrap-expect lists `member` and it can take the vote of an unlisted voter.
+ * A sole voter promotes it in order to have a voter to transfer leadership to. */
 static bool takes_vote_back(const struct role_census *census, const struct roles_member *member)
 {
     bool unlisted = census->worst != NULL ? !census->worst->listed : census->voters_unlisted > 0;
@@ -273,15 +282,16 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
         view->now_ns >= roles->pause_until_ns) {
         return make(census->candidate, ROLE_VOTER);
     }
-    /* Nobody can take its place, now or soon, but it does not want to stay. */
+    /* A voter that may not vote is demoted without a replacement if none is in sight. */
     if (census->standbys == 0 && census->spare == NULL && may_demote(census, census->leaver)) {
         return demote(census->leaver);
     }
     return step_standbys(view, census);
 }
 
-/* As many standbys as wished, or as voters are missing. A listed member that is to get its vote
- * back has to be a standby first. */
+/* Returns how many standbys the cluster needs: the configured number, or the number of missing
+ * voters if that is larger. A listed member that is to get its vote back needs a place as a standby
+ * first. */
 static unsigned standbys_needed(const struct roles_view *view, const struct role_census *census)
 {
     unsigned voting = census->voters - census->failing;
@@ -316,8 +326,10 @@ static struct roles_step step_standbys(const struct roles_view *view,
 
 /* --- counting --------------------------------------------------------------------------------- */
 
-/* Whether the one should go before the other: astray, gone or unwilling, then ill, or was lately,
- * then not listed, then crowded. */
+/* Returns true if `one` should be demoted before `other`, or promoted after it. The criteria, in
+ * order: it is a non-voter that cannot be dialled; it should be replaced; it is unhealthy now; it
+ * was unhealthy for long recently; it is not listed; more voters share its zone; its id is
+ * higher. */
 static bool is_worse(const struct roles_view *view, const struct roles_member *one,
                      const struct roles_member *other)
 {
@@ -368,7 +380,7 @@ static void count_voter(const struct roles_view *view, const struct roles_member
     out->voters_up += roles_keeps_up(member) ? 1 : 0;
     if (member->id == view->self_id) {
         out->leaves = !member->may_vote;
-        return; /* who leads hands over first */
+        return; /* the leader is never demoted; it transfers leadership first */
     }
     out->failing += failing(view, member) ? 1 : 0;
     take_worse(view, member, &out->worst);
@@ -398,7 +410,7 @@ static void count_standby(const struct roles *roles, const struct roles_view *vi
     }
     if (ill(view, member)) {
         out->astray += is_astray(member) ? 1 : 0;
-        return; /* it may still catch up, but nobody waits for it */
+        return; /* it may still catch up, but the leader does not wait for it */
     }
     out->standbys++;
     if (out->surplus == NULL || is_needed_less(view, member, out->surplus)) {
@@ -425,7 +437,9 @@ static void take_census(const struct roles *roles, const struct roles_view *view
             take_better(view, member, &out->spare);
         }
     }
-    /* Another one that can't vote would only have the log; then the next one, up to the last. */
+    /* Promote a spare that cannot be dialled only while standbys are lacking, counting those that
+     * cannot be dialled either. Otherwise every such spare would get the log in turn, and none
+     * could vote. */
     if (out->spare != NULL && is_astray(out->spare) &&
         out->standbys + out->astray >= standbys_needed(view, out)) {
         out->spare = NULL;

@@ -88,7 +88,7 @@ bool view_update_route(struct view *view, bool consistent)
     CHECK(!view->stale);
     struct route old = view->route;
     view->route = leadership_route(&view->leadership);
-    /* What was asked before is answered by the leader, as for a node without a table. */
+    /* A quarantined node sends its pending reads to the leader, like a node without a table. */
     view->route.has_table = view->route.has_table && consistent;
     return view->route.kind != old.kind || view->route.peer_id != old.peer_id ||
            view->route.term != old.term;
@@ -124,9 +124,9 @@ void view_set_gossip(struct view *view, const struct swim *swim)
     view->swim = swim;
 }
 
-/* A member that cannot read the state's format is out already, so refusing commands of that format
- * would protect nobody. A node without the log does not know the state's format: it forwards
- * whatever the leader can decode, and the leader decides. */
+/* A member that cannot read the state's format has already stopped, so refusing commands of that
+ * format would protect no member. A node without the log does not know the state's format: it
+ * forwards whatever the leader can decode, and the leader decides. */
 uint32_t view_command_format(const struct view *view)
 {
     if (!view->keeps_log) {
@@ -157,7 +157,8 @@ enum status view_transfer_leadership(struct view *view, uint64_t target_id)
     return st;
 }
 
-/* The next refresh shows how it ended. */
+/* Called when a leadership transfer has ended. The status is ignored, since the next refresh shows
+ * which node leads. */
 static void on_transferred(void *ctx, enum status status)
 {
     (void)status;
