@@ -1,17 +1,17 @@
-/* The data directory: how.
+/* Runs raft_uv on the data directory, with background jobs for the watermark, the reserve and old
+ * files.
  *
- * Two halves. disk_files.c works on the directory with plain file calls and needs no loop: lock,
- * identity, watermark. This one runs raft_uv and, one at a time in libuv's pool, the jobs that
- * keep watermark and reserve as they should be; disk_tick() decides which job is next.
+ * The jobs run one at a time in libuv's thread pool, and disk_tick() decides which is next.
+ * disk_files.c has the parts that need no loop: the lock, the identity and the watermark file.
  *
- * Libraft's tracer is called on the loop and in the pool. What it says of failures is put aside
- * under a mutex and told to the owner from the loop, outside of libraft. Libraft itself takes no
- * notice of them: behind a segment that it could not close it stores the snapshot that was to come
- * next, and a directory with both does not start again. So a thread of the pool on which a step
- * failed is held there, and what would follow never does.
+ * Libraft calls its tracer both on the loop and in the pool. A failure that the tracer reveals is
+ * stored under a mutex and reported to the owner from the loop, outside libraft. Libraft itself
+ * ignores such failures: after failing to close a segment it still stores the next snapshot, and a
+ * directory with both does not start again. So a pool thread on which a step failed is blocked, and
+ * the next step never runs.
  *
- * While libraft closes nobody calls disk_tick(); a timer listens to the tracer for signs of life.
- */
+ * While libraft closes, disk_tick() is not called; a timer watches the tracer for activity
+ * instead. */
 #include "raft/disk/disk_internal.h"
 
 #include <errno.h>
@@ -28,17 +28,24 @@
 #include "raft/wire/message_codec.h"
 #include "raft/wrap/last_error.h"
 
-#define SPACE_LOW_LEN       (3ull * SEGMENT_LEN) /* two prepared segments and some */
-#define RESERVE_ROOM_LEN    (64ull * MIB)        /* must stay free when the reserve is made again */
-#define CAPACITY_LOW_KIB    (8u * 1024u)  /* of prepared segments; libraft refuses below 4 MiB */
-#define SPACE_PERIOD_NS     1000000000ull /* between two looks at the free space */
-#define WATERMARK_PERIOD_NS 500000000ull  /* half of what it may be behind */
+/* With less free space than this the disk counts as nearly full. It is room for two prepared
+ * segments and a margin. */
+#define SPACE_LOW_LEN (3ull * SEGMENT_LEN)
+/* The reserve is created only if this many bytes stay free afterwards. */
+#define RESERVE_ROOM_LEN (64ull * MIB)
+/* Prepared segments are running low below this capacity. Entries are refused below 4 MiB. */
+#define CAPACITY_LOW_KIB (8u * 1024u)
+/* The interval between two checks of the free space. */
+#define SPACE_PERIOD_NS 1000000000ull
+/* The watermark is written once it has lagged this long, which is half the lag that
+ * disk_note_durable() allows. */
+#define WATERMARK_PERIOD_NS 500000000ull
 #define WATERMARK_ENTRIES   256u
 
 #define FAILED_RETRY_MS 86400000u
 
-/* Of a libraft that closes: between two looks; how long a write to the log may take, as the
- * watchdog has it; and how long anything else. */
+/* While libraft closes: how often to check for progress, how long a log write may stall (the same
+ * limit as the watchdog's), and how long any other work may stall. */
 #define CLOSE_LOOK_MS       500u
 #define CLOSE_WRITE_MS_MAX  2000u
 #define CLOSE_SILENT_MS_MAX 4000u
@@ -48,7 +55,7 @@ _Static_assert(DISK_WRITE_LEN_MAX >= MESSAGE_ENTRIES_MAX * (ENTRY_LEN_MAX + 32u)
 
 static void disk_continue_close(struct disk *disk);
 
-/* --- what libraft's tracer tells -------------------------------------------------------------- */
+/* --- events from libraft's tracer ------------------------------------------------------------- */
 
 static void on_failure_async(uv_async_t *async)
 {
@@ -62,7 +69,8 @@ static void on_failure_async(uv_async_t *async)
     }
 }
 
-/* Libraft ends the text of a failed write with the negative errno. */
+/* Reports a failed log write. Libraft's message ends with the negative errno, which this turns into
+ * its description. */
 static void meet_write_failure(struct disk *disk, const char *what, const char *text)
 {
     static const char before[] = "write failed: -";
@@ -86,13 +94,15 @@ static void meet_snapshot_failure(struct disk *disk, const char *what)
     disk_meet_failure(disk, what, why.text);
 }
 
-/* The text has the file and the error, for people. With two nodes that fail alike in one process it
- * may be the other one's. */
+/* Acts on a trace message from a known place in libraft. `text` names the file and the error, and
+ * is used only in messages: if two nodes of one process fail at once, it may be the other
+ * node's. */
 static void take_trace(struct disk *disk, const struct trace_place *place, const char *text)
 {
     switch (place->kind) {
     case TRACE_KIND_WRITE_FAILURE:
-        /* Libraft is about to start the timer of its retry, and the node to end. */
+        /* Libraft is about to start its faulty retry timer (L6). Delay it, since the node will
+         * stop. */
         raft_uv_set_disk_retry(&disk->io, FAILED_RETRY_MS);
         meet_write_failure(disk, place->what, text);
         return;
@@ -133,7 +143,8 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
     }
 }
 
-/* Writes are submitted and completed on the loop; the rest comes from anywhere. */
+/* libraft's tracer callback. Write events arrive on the loop thread; diagnostics may arrive on any
+ * thread. */
 static void on_trace(struct raft_tracer *tracer, int type, const void *info)
 {
     struct disk *disk = tracer->impl;
@@ -173,7 +184,8 @@ static int job_space(struct disk *disk)
     return 0;
 }
 
-/* Under another name until it is whole, so that half a reserve is none. */
+/* Allocates the reserve file under a temporary name and then renames it, so that a partial reserve
+ * never counts. Returns 0, or -1 with errno. */
 static int job_reserve_make(struct disk *disk)
 {
     int fd = openat(disk->dir_fd, "reserve.new", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
@@ -319,14 +331,14 @@ static void job_start(struct disk *disk, enum job_kind job)
     CHECK(uv_queue_work(disk->loop, &disk->work, on_work, on_work_done) == 0);
 }
 
-/* The job that is due. The reserve's and the removal of old files come first: they are rare, while
- * a busy log always has a watermark to write and one that waits for a segment always wants the
- * probe. */
+/* Returns the next job to run, or JOB_NONE. The reserve and the removal of old files come first
+ * because they are rare, whereas a busy log always has a watermark to write, and a log that waits
+ * for a segment always needs the probe write. */
 static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool append_waits)
 {
     bool low = disk->io.capacity < CAPACITY_LOW_KIB;
     if (disk->options.reserve_len > 0 && disk->space_known) {
-        disk->space_known = false; /* acted upon once */
+        disk->space_known = false; /* each measurement is acted on once */
         if (low && disk->reserve_present && disk->free_len < SPACE_LOW_LEN) {
             return JOB_RESERVE_FREE;
         }
@@ -347,14 +359,16 @@ static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool append_
         disk->watermark.index < min_u64(disk->noted, disk->configuration_index) ||
         (watermark_behind(disk) && now_ns - disk->behind_since_ns >= WATERMARK_PERIOD_NS) ||
         (append_waits && disk->log_ticket == 0)) {
-        disk->behind_since_ns = now_ns; /* for what is noted while it is written */
+        /* Restart the lag for indexes that are noted during this write. */
+        disk->behind_since_ns = now_ns;
         return JOB_WATERMARK;
     }
     return JOB_NONE;
 }
 
-/* Call it before new work is started, so that each piece of work is timed from its own start. Work
- * that waits for room, or fails and is retried, has a warning of its own. */
+/* Passes the work in progress to disk_pace, and logs when the disk becomes slow or recovers. Call
+ * it before new work is started, so that each piece of work is timed from its own start. Work that
+ * waits for space, or fails and is retried, has its own warning and is left out. */
 static void time_work(struct disk *disk, uint64_t now_ns, bool append_waits)
 {
     const bool busy[DISK_WORK_COUNT] = {
@@ -477,7 +491,7 @@ static int transport_listen(struct raft_uv_transport *transport, raft_uv_accept_
     return 0;
 }
 
-/* raft_uv connects when it sends, and the guard sends in its place. */
+/* Never called: raft_uv connects only in order to send, and the guard does all sending. */
 static int transport_connect(struct raft_uv_transport *transport, struct raft_uv_connect *req,
                              raft_id id, const char *address, raft_uv_connect_cb cb)
 {
@@ -503,7 +517,8 @@ void disk_options_init(struct disk_options *options)
     };
 }
 
-/* Without a little space libraft can't even start; the reserve is there for that. */
+/* Deletes the reserve file if the disk is nearly full, because libraft needs some space even to
+ * start. */
 static void make_room_to_start(struct disk *disk)
 {
     disk->reserve_present = faccessat(disk->dir_fd, "reserve", F_OK, 0) == 0;
@@ -517,7 +532,8 @@ static void make_room_to_start(struct disk *disk)
     }
 }
 
-/* Libraft and the watch use the path again and again, and a host process may change directory. */
+/* Makes disk->dir absolute. Libraft and the file watch keep using the path, and a host process may
+ * change its working directory. */
 static void make_path_absolute(struct disk *disk)
 {
     char path[PATH_MAX];
@@ -572,13 +588,15 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
     disk_snapshot_init(disk);
     disk->retries = disk_retries_create(&disk->options);
     disk->pace = disk_pace_create();
-    atomic_store(&disk->segment_closed, true); /* libraft closes those that it finds open */
+    /* libraft closes the open segments that it finds */
+    atomic_store(&disk->segment_closed, true);
     disk->started = true;
     *out_io = &disk->io;
     return STATUS_OK;
 }
 
-/* A stopped process is no silent disk: it wakes up to one look, not to all that it has missed. */
+/* Reports a failure if libraft's close has made no progress for too long. It counts timer calls
+ * rather than elapsed time, so that a paused process is not mistaken for a hung disk. */
 static void on_close_timer(uv_timer_t *timer)
 {
     struct disk *disk = timer->data;
@@ -621,7 +639,8 @@ static void on_timer_closed(uv_handle_t *handle)
     uv_close((uv_handle_t *)&disk->failure_async, on_async_closed);
 }
 
-/* When the pool has nothing of ours: a last watermark, then the handles. */
+/* Takes the next step of disk_close() once none of this disk's work is in the pool: writes a last
+ * watermark, then closes the handles. */
 static void disk_continue_close(struct disk *disk)
 {
     if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != NULL ||
@@ -629,7 +648,8 @@ static void disk_continue_close(struct disk *disk)
         return;
     }
     if (disk->keep_from > 0 && disk->sole.index > disk->job_sole.index && !disk->failure_met) {
-        job_start(disk, JOB_REMOVE_OLD); /* the next start would refuse the damaged snapshot */
+        /* Remove the damaged snapshot that was replaced, or the next start would refuse it. */
+        job_start(disk, JOB_REMOVE_OLD);
         return;
     }
     if (watermark_behind(disk) && !disk->failure_met) {

@@ -1,20 +1,20 @@
 /* A node's data directory, with raft_uv on it.
  *
  *   <dir>/lock       a kernel lock while the directory is in use; holds the pid for the message
- *   <dir>/identity   who the cluster and the node are; text with a checksum
+ *   <dir>/identity   the cluster's and the node's ids; text with a checksum
  *   <dir>/watermark  up to which index the log was certainly on this disk (fsck.h)
- *   <dir>/incomplete, <dir>/contradicted   marks of the log, as a rule absent
+ *   <dir>/incomplete, <dir>/contradicted   marks about the log, normally absent
  *   <dir>/reserve    space to give back when the disk is full, so that releases go on
  *   <dir>/raft/      libraft's own files
  *   <dir>/owner-*, <dir>/raft/owner-*   which node wrote raft/ (disk_owner.c)
  *
- * Life: disk_open() locks; identity is loaded or stored; disk_verify() looks the log over;
- * disk_start() gives the raft_io for the guard; after raft_close() disk_close(). The kernel lock
+ * Life cycle: disk_open() locks; the identity is loaded or stored; disk_verify() checks the log;
+ * disk_start() gives the raft_io for the guard; disk_close() follows raft_close(). The kernel lock
  * goes with the process, whatever ends it, so a killed node starts again at once.
  *
  * While started, small files are written in libuv's pool, one job at a time; the loop never waits.
- * Libraft's tracer tells of its writes, which are counted, and of failures, which end the node
- * (disk_trace.h): libraft's own error marks are read by nobody. So does the loss of a file
+ * Libraft's tracer reveals its writes, which are counted, and its failures, which stop the node
+ * (disk_trace.h): nothing reads libraft's own error flags. The loss of a file also stops the node
  * (disk_watch.h).
  *
  * A snapshot that is stored with a trailing of UINT_MAX replaces a damaged one: the log stays as it
@@ -35,37 +35,41 @@ _Static_assert(RAFT_VERSION_NUMBER == 2201, "files and failure texts are those o
 
 struct uv_loop_s;
 
-/* Which one a file has: whether it says what a cluster was founded for, and by whom. */
+/* The versions of the identity file. Version 1 has only the ids, version 2 adds the bootstrap
+ * settings, and version 3 adds the ids of the initial voters. */
 #define DISK_IDENTITY_VERSION                1u
 #define DISK_IDENTITY_VERSION_INITIAL_VOTER  2u
 #define DISK_IDENTITY_VERSION_INITIAL_VOTERS 3u
 
 #define DISK_INITIAL_VOTERS_MAX 5u
 
-/* What a cluster was asked to be when it was founded here: kept with the identity until, and after,
- * the birth entry says it, so that whoever finishes an interrupted founding knows. */
+/* The settings with which this node bootstrapped its cluster. They are stored with the identity, so
+ * that a restart can complete an interrupted bootstrap, and they stay there afterwards. */
 struct disk_bootstrap {
-    uint64_t voters; /* 0: nothing is kept, as on a node that joined */
+    /* How many voters the cluster should have; 0 if no settings are stored, as on a node that
+     * joined. */
+    uint64_t voters;
     uint64_t token_floor;
-    uint64_t
-        ids[DISK_INITIAL_VOTERS_MAX]; /* of the first voters, then zeros; none: this node alone */
+    /* The ids of the initial voters, then zeros. All are zero if this node bootstrapped alone. */
+    uint64_t ids[DISK_INITIAL_VOTERS_MAX];
 };
 
 struct disk_identity {
     struct cluster_identity cluster;
-    uint64_t node_id; /* never 0 */
+    uint64_t node_id; /* This node's id; never 0. */
     struct disk_bootstrap bootstrap;
 };
 
 struct disk_options {
-    /* The disk failed: the owner calls guard_fail(), and stops. Called on the loop. `detail` is
-     * valid during the call. */
+    /* Called on the loop when the disk has failed. The owner must call guard_fail() and stop the
+     * node. `detail` is valid during the call. */
     void (*on_failure)(void *ctx, enum status status, const char *detail);
-    /* A line for the log. May be NULL. */
+    /* Logs one line for the operator. May be NULL. */
     void (*on_report)(void *ctx, const char *line);
     void *ctx;
-    uint64_t reserve_len; /* 0: no reserve */
-    unsigned retry_ms;    /* between two tries of libraft to find room on a full disk */
+    uint64_t reserve_len; /* The size of the reserve file in bytes; 0 for no reserve. */
+    /* How long libraft waits before it retries an operation that found the disk full. */
+    unsigned retry_ms;
 };
 
 #define DISK_RESERVE_LEN (64ull * 1024ull * 1024ull)
@@ -73,116 +77,131 @@ struct disk_options {
 
 /* Work that may fail without stopping the node, and is retried. */
 enum disk_task {
-    DISK_TASK_SNAPSHOT, /* storing one */
-    DISK_TASK_SEGMENT,  /* creating the next one */
-    DISK_TASK_PRUNE,    /* removing what a snapshot has made obsolete */
-    DISK_TASK_RESERVE,  /* creating or removing the reserve */
-    DISK_TASK_SPACE,    /* asking how much space is free */
-    DISK_TASK_SCAN,     /* listing the files for disk_watch.h */
+    DISK_TASK_SNAPSHOT, /* storing a snapshot */
+    DISK_TASK_SEGMENT,  /* creating the next log segment */
+    DISK_TASK_PRUNE,    /* removing files that a snapshot has made obsolete */
+    DISK_TASK_RESERVE,  /* creating or removing the reserve file */
+    DISK_TASK_SPACE,    /* measuring the free disk space */
+    DISK_TASK_SCAN,     /* listing the files, to detect lost ones (disk_watch.h) */
     DISK_TASK_COUNT,
 };
 
 struct disk;
 
-/* Everything but the callbacks. */
+/* Sets `options` to the defaults. The caller must still set the callbacks. */
 void disk_options_init(struct disk_options *options);
 
-/* Lock the directory, made if absent (mode 0700). STATUS_IN_USE (names the pid), STATUS_IO; for
- * want of space that is STATUS_DISK_FULL, here and below. */
+/* Opens and locks the data directory, and creates it with mode 0700 if needed. Returns
+ * STATUS_IN_USE if it is locked already (the detail names the pid), or STATUS_IO. This and the
+ * following functions return STATUS_DISK_FULL instead of STATUS_IO for lack of space. */
 NODISCARD enum status disk_open(const char *dir, struct disk **out_disk,
                                 struct disk_detail *out_detail);
 
-/* The lock's descriptor, borrowed, and open until disk_close(). */
+/* Returns the descriptor of the lock file. The disk owns it and keeps it open until
+ * disk_close(). */
 int disk_lock_fd(const struct disk *disk);
 
-/* STATUS_UNINITIALISED: there is none yet. STATUS_CORRUPT (also when there is a log without one),
- * STATUS_INCOMPATIBLE, STATUS_IO. */
+/* Reads the identity file. Returns STATUS_UNINITIALISED if there is none yet, STATUS_CORRUPT if it
+ * is damaged or a log exists without it, STATUS_INCOMPATIBLE for an unknown version, or
+ * STATUS_IO. */
 NODISCARD enum status disk_identity_load(struct disk *disk, struct disk_identity *out_identity,
                                          struct disk_detail *out_detail);
 
-/* Atomically and durably, before it returns: for birth, joining and a raised generation. STATUS_IO:
- * certainly not there. STATUS_UNKNOWN: there, but perhaps not after a power cut: whoever stored it
- * must stop, since only the next start can tell. */
+/* Replaces the identity file atomically and durably; used to bootstrap, to join and to move to a
+ * new generation. After STATUS_IO the new identity is certainly not stored. After STATUS_UNKNOWN it
+ * is in place but may not survive a power cut; the node must then stop, since only the next start
+ * can tell. */
 NODISCARD enum status disk_identity_store(struct disk *disk, const struct disk_identity *identity,
                                           struct disk_detail *out_detail);
 
-/* fsck() on the log, with the stored watermark in place of options->watermark. Before
- * disk_start(). Marks the log as incomplete before it cuts anything. Once the identity is known,
- * files that another node wrote are STATUS_CORRUPT. */
+/* Checks and repairs the log with fsck(), using the stored watermark instead of options->watermark.
+ * Call it before disk_start(). It marks the log as incomplete before it truncates anything. If the
+ * identity is known, files that another node wrote are STATUS_CORRUPT. */
 NODISCARD enum status disk_verify(struct disk *disk, const struct fsck_options *options,
                                   struct disk_state *out_state, struct disk_detail *out_detail);
 
-/* Records that raft/ is this node's. After disk_verify(), with an identity. STATUS_IO. */
+/* Creates the files that mark raft/ as written by this node. Call it after disk_verify(), once the
+ * node has an identity. May return STATUS_IO. */
 NODISCARD enum status disk_owner_record(struct disk *disk, struct disk_detail *out_detail);
 
-/* Up to which index the file says that the log is durable and committed. */
+/* Returns the stored watermark: the index up to which the log is known to be on disk and
+ * committed. */
 uint64_t disk_watermark(const struct disk *disk);
 
-/* What a node has to remember of its log (log_audit.h), each by an empty file of that name. */
+/* Facts about its log that a node must remember across restarts (log_audit.h). Each is stored as an
+ * empty file of that name. */
 enum disk_mark {
-    DISK_MARK_INCOMPLETE,   /* it may lack entries that were acknowledged */
-    DISK_MARK_CONTRADICTED, /* a leader lacked entries that are committed in it */
+    DISK_MARK_INCOMPLETE,   /* The log may lack entries that this node acknowledged. */
+    DISK_MARK_CONTRADICTED, /* A leader lacked entries that are committed in this node's log. */
 };
 
-/* Whether the mark is there; and sets or removes it, durably. STATUS_IO. */
+/* disk_marked() returns true if the mark's file exists, or if that can't be determined.
+ * disk_mark_store() durably sets or clears the mark, and may return STATUS_IO. */
 bool disk_marked(const struct disk *disk, enum disk_mark mark);
 NODISCARD enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
                                       struct disk_detail *out_detail);
 
-/* The raft_io for guard_create(), on `loop` (borrowed until disk_close()'s callback). Also starts
- * to make the reserve. STATUS_IO. */
+/* Starts libraft's disk backend on `loop`, and stores the raft_io for guard_create() in *out_io.
+ * The loop is borrowed until disk_close() calls back. The reserve file is then created in the
+ * background. May return STATUS_IO. */
 NODISCARD enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
                                  const struct disk_options *options, struct raft_io **out_io,
                                  struct disk_detail *out_detail);
 
-/* The log is durable and committed up to `index` (guard_durable_index()); cheap, at any time. The
- * file follows at most one second or 256 entries behind. */
+/* Records that the log is on disk and committed up to `index` (guard_durable_index()). The call is
+ * cheap and allowed at any time. The watermark file lags by at most one second or 256 entries. */
 void disk_note_durable(struct disk *disk, raft_index index);
 
-/* The last committed configuration is at `index`. The file follows that far at the next tick: a
- * node that cut a configuration from its log would wait for the wrong voters, or for none. */
+/* Records that the last committed configuration is at `index`, so that the next tick advances the
+ * watermark that far. A node that truncated a configuration from its log would wait for the wrong
+ * voters, or for none. */
 void disk_note_configuration(struct disk *disk, raft_index index);
 
-/* At every tick. `append_waits`: libraft has entries that are not persisted yet
- * (guard_pending_entries() > 0). If none of them was handed to the disk, because a segment is
- * awaited, a small write of our own tells a full disk from a hanging one. */
+/* Starts the background work that is due; call it at every tick. `append_waits` is true if libraft
+ * has entries that are not on disk yet (guard_pending_entries() > 0). If they all wait for a new
+ * segment, a small probe write distinguishes a full disk from a hung one. */
 void disk_tick(struct disk *disk, uint64_t now_ns, bool append_waits);
 
-/* For guard_watch(): the oldest write in flight, libraft's or our own; 0 for none. */
+/* Returns a number that identifies the oldest unfinished log or watermark write, or 0 if there is
+ * none. It is the input of guard_watch(). */
 uint64_t disk_oldest_write(const struct disk *disk);
 
-/* How long libraft's last write to the log took, and its longest one, in microseconds. */
+/* Reports the duration of libraft's last log write and of its longest one, in microseconds. */
 void disk_write_times(const struct disk *disk, uint64_t *out_last_us, uint64_t *out_max_us);
 const struct histogram *disk_write_histogram(const struct disk *disk);
 
-/* The disk is full, or nearly: the reserve was given back and is not there again yet, or libraft
- * has less than 8 MiB of prepared segments and no room for more. */
+/* Returns true if the disk is full or nearly so: the reserve file was released and is not restored
+ * yet, or libraft has less than 8 MiB of prepared segments and no room for more. */
 bool disk_low(const struct disk *disk);
 
-/* Whether writes to the log are slow; and a sentence about that, or about other work that hangs,
- * else NULL. See disk_pace.h. */
+/* disk_slow() returns true while writes to the log are slow. disk_slow_work() returns a sentence
+ * that describes slow writes or other work that hangs, or NULL if there is neither. See
+ * disk_pace.h. */
 bool disk_slow(const struct disk *disk);
 const char *disk_slow_work(const struct disk *disk);
 
-/* The reserve is there, so the disk had room to spare when it was looked at last. */
+/* Returns true if the reserve file exists, which means that the disk had room to spare at the last
+ * check. */
 bool disk_has_reserve(const struct disk *disk);
 
-/* A sentence with the reason while that task fails, else NULL. Valid until the loop runs again. */
+/* Returns a sentence that says why `task` is failing, or NULL if it is not. The string is valid
+ * until the loop runs again. */
 const char *disk_task_failure(const struct disk *disk, enum disk_task task);
 
-/* A snapshot at `index` or later has been stored; 0: none. If the one of an earlier call has been
- * found missing or unreadable since, returns why, once; else NULL. The text is valid until the loop
- * runs again. */
+/* Records that a snapshot at `index` or later is stored (0 if none is). If the snapshot recorded by
+ * an earlier call has since been found missing or unreadable, returns the reason, once; otherwise
+ * NULL. The string is valid until the loop runs again. */
 const char *disk_snapshot_lost(struct disk *disk, raft_index index);
 
-/* Before raft_close(), if disk_start() was called: it waits for the disk, maybe for ever. When
- * nothing is heard of libraft for seconds, on_failure is called. */
+/* Starts a watchdog for raft_close(), which may wait for the disk forever: on_failure is called if
+ * libraft shows no activity for some seconds. Call it before raft_close(), and only after
+ * disk_start(). */
 void disk_closing(struct disk *disk);
 
-/* After raft_close()'s callback, or when raft_init() failed, or before disk_start(): writes the
- * watermark, ends with the directory unlocked and `disk` freed, then calls back. Never of a disk
- * whose guard failed: that one keeps its lock until the process ends. `cb` may be NULL; it is
- * called from the loop, or at once if the disk was never started. */
+/* disk_close() writes the watermark, unlocks the directory, frees `disk` and then calls `cb`, which
+ * may be NULL. `cb` runs on the loop, or at once if the disk was never started. Call it after
+ * raft_close() has called back, after raft_init() has failed, or before disk_start(). A disk whose
+ * guard failed must not be closed; it keeps its lock until the process ends. */
 typedef void (*disk_close_cb)(void *ctx);
 void disk_close(struct disk *disk, disk_close_cb cb, void *ctx);
 

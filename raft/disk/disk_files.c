@@ -1,12 +1,14 @@
-/* The data directory: lock, identity and watermark, with plain file calls and without a loop.
+/* The lock, identity and watermark files of the data directory. They are handled with plain file
+ * calls, without a loop.
  *
  * The watermark file has two slots that are written in turn, each with a sequence number and a
- * checksum. A torn write damages the slot with the older of the two values, and a full disk is no
+ * checksum. A torn write damages only the slot with the older value, and a full disk is no
  * obstacle, since the file never grows.
  *
- * Beside the index up to which the log was safe it says how much of that was in closed segments. An
- * open one does not say where it begins: libraft counts on from the closed ones, and if the last of
- * them went missing it would give its entries' numbers to those behind. */
+ * Beside the index up to which the log is safe, a slot records how much of that is in closed
+ * segments. An open segment does not say at which index it begins: libraft counts on from the
+ * closed ones. If the last closed segment went missing, libraft would give its indexes to the later
+ * entries. */
 #include "raft/disk/disk_internal.h"
 
 #include <dirent.h>
@@ -28,11 +30,13 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
-#define WATERMARK_MAGIC       0x4B4D5754u /* "TWMK" */
-#define WATERMARK_VERSION     2u
-#define WATERMARK_SLOT_LEN    40u
-#define WATERMARK_TAG_AT      36u   /* disk_owner_tag(); earlier releases write 0 and ignore it */
-#define WATERMARK_SLOT_STEP   4096u /* each slot in a block of its own */
+#define WATERMARK_MAGIC    0x4B4D5754u /* "TWMK" */
+#define WATERMARK_VERSION  2u
+#define WATERMARK_SLOT_LEN 40u
+/* The offset of disk_owner_tag() in a slot. Earlier releases write 0 there and ignore it. */
+#define WATERMARK_TAG_AT 36u
+/* The distance between the two slots, so that each has its own disk block. */
+#define WATERMARK_SLOT_STEP   4096u
 #define IDENTITY_TEXT_LEN_MAX 512u
 
 int disk_write_all(int fd, const void *bytes, size_t len, off_t offset)
@@ -58,7 +62,7 @@ static int write_synced(int fd, const void *bytes, size_t len, off_t offset)
     return disk_write_all(fd, bytes, len, offset) == 0 ? fdatasync(fd) : -1;
 }
 
-/* Up to `len` bytes from the start; the number read, or -1. */
+/* Reads up to `len` bytes from the start of the file. Returns the number read, or -1. */
 static ssize_t read_start(int fd, void *bytes, size_t len)
 {
     size_t got = 0;
@@ -101,7 +105,7 @@ static enum status lock_take(struct disk *disk, struct disk_detail *detail)
                      : "");
         return STATUS_IN_USE;
     }
-    /* Always as long as the last one, so that a full disk is no obstacle. */
+    /* The line has a fixed length, so overwriting it needs no space on a full disk. */
     int len = snprintf(text, sizeof(text), "%-20ld\n", (long)getpid());
     if (disk_write_all(disk->lock_fd, text, (size_t)len, 0) != 0) {
         return disk_failed(detail, "write", "lock");
@@ -166,8 +170,8 @@ static void initial_voters_decode(const char *text, uint64_t out_ids[DISK_INITIA
     }
 }
 
-/* Only the very bytes that identity_encode() makes are accepted, so that a version comes with its
- * own fields alone. */
+/* Parses the identity file. It accepts only the exact bytes that identity_encode() would produce,
+ * so each version has exactly its own fields. */
 static enum status identity_decode(const char *text, size_t len, struct disk_identity *out_identity,
                                    struct disk_detail *detail)
 {
@@ -188,7 +192,7 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
     unsigned long long voters = 0;
     unsigned long long token_floor = 0;
     struct disk_identity identity = {0};
-    /* The last two are a founder's. */
+    /* The last two fields exist only on a node that bootstrapped the cluster. */
     if (sscanf(text,
                "tenure_identity=%*u cluster_id=%32[0-9a-f] generation=%llu "
                "generation_random=%llx node_id=%llu founding_voters=%llu "
@@ -211,7 +215,8 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
     return STATUS_CORRUPT;
 }
 
-/* Libraft makes no file before the identity is on disk. */
+/* For a directory without an identity: returns STATUS_CORRUPT if raft/ has files or a recovery was
+ * interrupted. Libraft creates no file before the identity is on disk. */
 static enum status expect_no_log(const struct disk *disk, struct disk_detail *detail)
 {
     if (faccessat(disk->dir_fd, "raft-new", F_OK, 0) == 0) {
@@ -286,7 +291,8 @@ enum status disk_identity_store(struct disk *disk, const struct disk_identity *i
         return disk_failed(out_detail, "rename", "identity");
     }
     disk->owner.cluster = identity->cluster;
-    if (!disk->started) { /* afterwards the id stays, and the pool reads it */
+    /* Once started, the node id does not change, and pool threads read it. */
+    if (!disk->started) {
         disk->owner.node_id = identity->node_id;
     }
     if (fsync(disk->dir_fd) != 0) {
@@ -298,7 +304,8 @@ enum status disk_identity_store(struct disk *disk, const struct disk_identity *i
 
 /* --- watermark -------------------------------------------------------------------------------- */
 
-/* Magic, version, sequence, the two indexes, checksum of these. */
+/* Encodes one watermark slot: magic, version, sequence number, the two indexes, and a checksum of
+ * these. */
 static void watermark_encode(uint64_t sequence, const struct watermark *watermark,
                              uint8_t out_slot[WATERMARK_SLOT_LEN])
 {
@@ -311,10 +318,10 @@ static void watermark_encode(uint64_t sequence, const struct watermark *watermar
     bytes_store_u32(out_slot + 32, crc32c(0, out_slot, 32));
 }
 
-/* Where the closed segments end, by their names; 0 for none, and what was known before if there is
- * no handle left to look with. A name is there for good only when the directory is synced, and
- * libraft may be about to do that; it would not hear of a failure that this call has heard of. 0,
- * or -1 with errno. */
+/* Stores in *out_end the last index in closed segments, going by their file names: 0 if there are
+ * none, or the previous value if the directory can't be opened. It syncs the directory, because a
+ * new name is durable only then. A failure of that sync must be reported here, as libraft's own
+ * sync would not see it again. Returns 0, or -1 with errno. */
 static int closed_end(struct disk *disk, uint64_t *out_end)
 {
     *out_end = disk->watermark.closed;
@@ -322,7 +329,7 @@ static int closed_end(struct disk *disk, uint64_t *out_end)
     disk_raft_path(disk, path);
     DIR *dir = opendir(path);
     if (dir == NULL) {
-        atomic_store(&disk->segment_closed, true); /* look again */
+        atomic_store(&disk->segment_closed, true); /* try again with the next write */
         return 0;
     }
     uint64_t end = 0;
@@ -351,8 +358,9 @@ int disk_watermark_write(struct disk *disk)
     if (closed_end(disk, &end) != 0) {
         return -1;
     }
-    end = max_u64(end, disk->watermark.closed);         /* a segment may have been lost */
-    watermark->closed = min_u64(end, watermark->index); /* the rest may still be cut back */
+    end = max_u64(end, disk->watermark.closed); /* a segment may have been lost */
+    /* Entries after the watermark may still be truncated. */
+    watermark->closed = min_u64(end, watermark->index);
     uint64_t sequence = disk->watermark_sequence + 1;
     uint8_t slot[WATERMARK_SLOT_LEN];
     watermark_encode(sequence, watermark, slot);
@@ -366,7 +374,8 @@ uint64_t disk_watermark(const struct disk *disk)
     return disk->watermark.index;
 }
 
-/* Whether slot and checksum agree; an empty slot does not, and is not damaged. */
+/* Returns true if the slot's magic and checksum are correct. A slot that was never written is not
+ * valid, but not damaged either. */
 static bool watermark_valid(const uint8_t *slot)
 {
     return bytes_load_u32(slot) == WATERMARK_MAGIC &&
@@ -407,7 +416,8 @@ static enum status watermark_load(struct disk *disk, struct disk_detail *detail)
     return STATUS_OK;
 }
 
-/* The file is made at its full length, so that writing it never needs space. */
+/* Opens and loads the watermark file. A new one is allocated at its full length, so that writing it
+ * never needs space. */
 static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
 {
     disk->watermark_fd = openat(disk->dir_fd, "watermark", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
@@ -419,7 +429,8 @@ static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
         return disk_failed(detail, "stat", "watermark");
     }
     if (info.st_size < (off_t)(2 * WATERMARK_SLOT_STEP)) {
-        /* It is made before the log. Without it nothing shows where the log has to reach. */
+        /* The file is created before the log. If a log exists without it, nothing shows how far
+         * that log should reach. */
         struct disk_detail ignored;
         if (expect_no_log(disk, &ignored) == STATUS_CORRUPT) {
             enum status status = disk_mark_store(disk, DISK_MARK_INCOMPLETE, true, detail);
@@ -472,7 +483,8 @@ static enum status on_loss(void *ctx, struct disk_detail *out_detail)
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
-/* A new directory's name is data of the one above it. */
+/* Creates the directory if needed, and syncs its parent so that the new name is durable. Returns 0
+ * or -1. */
 static int make_dir(const char *dir)
 {
     if (mkdir(dir, 0700) != 0) {
@@ -509,7 +521,8 @@ int disk_lock_fd(const struct disk *disk)
     return disk->lock_fd;
 }
 
-/* A child that was forked may have a copy of the lock, which would keep it. */
+/* Unlocks explicitly, because a forked child may have a copy of the descriptor, which would keep
+ * the lock. */
 void disk_free(struct disk *disk)
 {
     if (disk->lock_fd >= 0) {
@@ -595,7 +608,8 @@ enum status disk_verify(struct disk *disk, const struct fsck_options *options,
 
 /* --- failure ---------------------------------------------------------------------------------- */
 
-/* For ever, if this is not the loop and the owner is about to stop. */
+/* Blocks the calling pool thread forever after a failure, which is about to stop the node. Returns
+ * at once on the loop thread, or before the first tick. */
 static void hold_thread(struct disk *disk)
 {
     uv_thread_t self = uv_thread_self();

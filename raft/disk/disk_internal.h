@@ -1,4 +1,4 @@
-/* What the files of the data directory share. */
+/* The structs and functions that the source files of raft/disk share. */
 #ifndef RAFT_DISK_DISK_INTERNAL_H_
 #define RAFT_DISK_DISK_INTERNAL_H_
 
@@ -17,21 +17,22 @@
 
 enum job_kind {
     JOB_NONE,
-    JOB_WATERMARK,    /* write the watermark; also the probe of a disk that may hang */
-    JOB_SPACE,        /* how much is free? */
-    JOB_RESERVE_MAKE, /* allocate the reserve */
-    JOB_RESERVE_FREE, /* give it back */
-    JOB_REMOVE_OLD,   /* files that a snapshot has made superfluous */
+    JOB_WATERMARK,    /* Writes the watermark. This also serves to probe a disk that may hang. */
+    JOB_SPACE,        /* measures the free disk space */
+    JOB_RESERVE_MAKE, /* allocates the reserve file */
+    JOB_RESERVE_FREE, /* deletes the reserve file, to free space */
+    JOB_REMOVE_OLD,   /* removes files that a snapshot has made obsolete */
 };
 
-/* Where a stored snapshot supersedes all earlier ones: the numbers in its name. */
+/* Identifies, by the numbers in its file name, a snapshot that replaces a damaged one and so
+ * supersedes all earlier snapshots. */
 struct sole_snapshot {
-    uint64_t index; /* 0: it does not */
+    uint64_t index; /* The snapshot's index; 0 if there is no such snapshot. */
     uint64_t time;
 };
 
-/* What the file says of the log: safe on this disk up to `index`, in closed segments up to
- * `closed`, which is no more. */
+/* The content of the watermark file. The log is committed and on this disk up to `index`, and in
+ * closed segments up to `closed`, which is at most `index`. */
 struct watermark {
     uint64_t index;
     uint64_t closed;
@@ -42,15 +43,23 @@ struct disk {
     int dir_fd;
     int lock_fd;
     int watermark_fd;
-    struct disk_identity owner; /* as loaded or stored; its node id is 0 before that */
-    uint32_t watermark_tags[2]; /* of the valid slots, as found at the start; 0: none */
+    /* The identity that was loaded or stored. Its node id is 0 until then. */
+    struct disk_identity owner;
+    /* The owner tag (disk_owner_tag()) of each watermark slot at startup; 0 if the slot is invalid
+     * or has no tag. */
+    uint32_t watermark_tags[2];
 
-    struct watermark watermark;   /* as stored */
-    uint64_t watermark_sequence;  /* of the slot written last */
-    uint64_t noted;               /* the index that the next write will store */
-    atomic_bool segment_closed;   /* since the last write */
-    uint64_t behind_since_ns;     /* 0: not behind */
-    uint64_t configuration_index; /* the watermark follows up to here at once */
+    struct watermark watermark; /* The watermark that is on disk. */
+    /* The sequence number of the watermark slot that was written last. */
+    uint64_t watermark_sequence;
+    uint64_t noted; /* The index that the next watermark write will store. */
+    /* True if libraft may have closed a segment since the last watermark write. */
+    atomic_bool segment_closed;
+    /* Since when the stored watermark has been out of date; 0 if it is current. */
+    uint64_t behind_since_ns;
+    /* The index of the last committed configuration. The watermark is advanced to it without
+     * delay. */
+    uint64_t configuration_index;
 
     bool started;
     bool closing;
@@ -60,127 +69,154 @@ struct disk {
     struct raft_uv_transport transport;
     struct raft_tracer tracer;
 
-    /* To be called when the pool has finished something of ours: a close may wait for that. */
+    /* Called when one of this disk's tasks in the thread pool has finished, because a close may be
+     * waiting for that. */
     void (*on_pool_done)(struct disk *disk);
     uv_mutex_t failure_mutex;
     uv_async_t failure_async;
-    bool failure_met; /* under the mutex, like the text */
+    /* True once a failure was detected. failure_mutex protects it and failure_text. */
+    bool failure_met;
     char failure_text[DISK_DETAIL_LEN];
     bool failure_reported;
     uv_thread_t loop_thread;
-    atomic_bool runs; /* since the first tick: a failure ends the node */
+    /* True from the first tick on. A pool thread that detects a failure is then blocked. */
+    atomic_bool runs;
 
-    uv_timer_t close_timer; /* while libraft closes */
-    atomic_ulong signs;     /* of life that libraft has given */
+    uv_timer_t close_timer; /* Checks for a hung disk while libraft closes. */
+    /* Counts libraft's tracer calls, which show that it is making progress. */
+    atomic_ulong signs;
     unsigned long signs_seen;
     unsigned silent_ms;
 
-    /* Libraft's way of storing a snapshot, and the one that is being stored. */
+    /* libraft's own snapshot_put function, which disk_prune.c wraps. The put fields below describe
+     * the snapshot being stored. */
     int (*raft_snapshot_put)(struct raft_io *io, unsigned trailing,
                              struct raft_io_snapshot_put *req, const struct raft_snapshot *snapshot,
                              raft_io_snapshot_put_cb cb);
     struct raft_io_snapshot_put put;
     struct raft_io_snapshot_put *put_outer;
-    bool put_installs;            /* it replaces the log */
-    uint64_t put_keeps_from;      /* index of the first entry to be kept behind it */
-    atomic_bool put_retained_old; /* it is stored, and one before it could not be removed */
-    uint64_t keep_from;           /* segments that end before are to be removed; 0: none */
+    /* True if the snapshot being stored came from the leader and replaces the log. */
+    bool put_installs;
+    uint64_t put_keeps_from; /* The first log index to keep once the snapshot is stored. */
+    /* True if the snapshot was stored but libraft could not remove an older one. */
+    atomic_bool put_retained_old;
+    /* Segments that end before this index are due for removal; 0 if none are. */
+    uint64_t keep_from;
     uint64_t job_keep_from;
-    struct disk_detail retained; /* the first file that could not be removed, and why */
+    /* Describes the first old file that the last job could not remove, and why. */
+    struct disk_detail retained;
     unsigned retained_count;
-    struct sole_snapshot put_sole; /* likewise: while it is stored, after that, and for the job */
+    /* The replacement for a damaged snapshot: while it is being stored (put_sole), once it is
+     * stored (sole), and as passed to the removal job (job_sole). */
+    struct sole_snapshot put_sole;
     struct sole_snapshot sole;
     struct sole_snapshot job_sole;
 
-    uint64_t snapshot_index; /* these two: disk_snapshot_lost() */
+    /* The index of the stored snapshot; and, in snapshot_loss, why it was found unusable, or NULL.
+     * See disk_snapshot_lost(). */
+    uint64_t snapshot_index;
     const char *snapshot_loss;
-    struct snapshot_read *snapshot_read; /* in the pool; NULL: none */
+    /* The snapshot read that is running in the thread pool, or NULL. */
+    struct snapshot_read *snapshot_read;
     void (*close_after_read)(struct raft_io *io, raft_io_close_cb cb);
     struct disk_retries *retries;
     struct disk_watch *watch;
     struct disk_pace *pace;
 
-    bool cutting; /* the log; the pool has it */
+    bool cutting; /* True while the thread pool truncates the log. */
     void (*raft_close)(struct raft_io *io, raft_io_close_cb cb);
-    raft_io_close_cb close_waits; /* for the cut to end; NULL: libraft is not to be closed yet */
+    /* The callback of a close that waits for the truncation to end; NULL if no close is waiting. */
+    raft_io_close_cb close_waits;
 
     uv_work_t work;
-    enum job_kind job; /* running; JOB_NONE: the pool has nothing of ours */
-    int job_error;     /* errno of it; 0: done */
+    enum job_kind job; /* The job that is running in the thread pool, or JOB_NONE. */
+    int job_error;     /* The errno with which the last job failed; 0 if it succeeded. */
     struct watermark job_watermark;
     uint64_t job_free_len;
     disk_close_cb close_cb;
     void *close_ctx;
 
-    uint64_t ticket;     /* drawn last */
-    uint64_t log_ticket; /* libraft's write in flight, or 0 */
+    /* The last number given to a write. The numbers identify writes for disk_oldest_write(). */
+    uint64_t ticket;
+    uint64_t log_ticket; /* The number of libraft's unfinished log write; 0 if there is none. */
     unsigned log_in_flight;
-    uint64_t log_submitted_ns; /* of the one in flight; these four are for metrics and the pace */
+    /* When the current log write began. This and the next three fields feed the metrics and
+     * disk_pace. */
+    uint64_t log_submitted_ns;
     uint64_t log_last_ns;
     uint64_t log_max_ns;
     struct histogram log_writes;
-    uint64_t probe_ticket; /* our write in flight, or 0 */
+    /* The number of the unfinished watermark write; 0 if there is none. */
+    uint64_t probe_ticket;
     bool reserve_present;
-    bool reserve_given; /* back to the file system, for want of space */
-    uint64_t free_len;  /* when we looked last */
+    /* True if the reserve file was deleted for lack of space and is not restored yet. */
+    bool reserve_given;
+    uint64_t free_len; /* The free disk space in bytes at the last measurement. */
     bool space_known;
     uint64_t space_looked_ns;
 };
 
 /* --- disk_snapshot.c */
 
-/* Replace libraft's reading of snapshots. */
+/* Replaces libraft's function for reading a snapshot with the one in disk_snapshot.c. */
 void disk_snapshot_init(struct disk *disk);
 
-/* Remove what a closed libraft has left of a snapshot that it was storing. */
+/* Removes the temporary files of a snapshot that libraft was storing when it closed. */
 void disk_snapshot_remove_temp(const struct disk *disk);
 
 /* --- disk_truncate.c */
 
-/* Stand in front of libraft's closing, which then waits for a cut. */
+/* Wraps libraft's close function, so that a close waits for a running log truncation. */
 void disk_cut_init(struct disk *disk);
 
-/* This thread of the pool cuts a segment of that disk. */
+/* Notes that the calling pool thread is about to truncate the log of `disk`, so that an error is
+ * reported to that disk. */
 void disk_cut_begin(struct disk *disk);
 
-/* On the loop: the pool is done with the cut. */
+/* Called on the loop when a log truncation has finished. Starts a close that was waiting for it. */
 void disk_cut_end(struct disk *disk);
 
 /* --- disk_prune.c */
 
-/* Stand in front of libraft's storing of snapshots. */
+/* Wraps libraft's function for storing a snapshot, so that disk_prune.c removes the old files
+ * instead of libraft. */
 void disk_old_init(struct disk *disk);
 
-/* In the pool: remove what lies before job_keep_from; 0, or -1 with errno if the directory can't be
- * read or synced. And on the loop: tell of what stayed, if that has changed. */
+/* disk_old_remove() runs in the pool, and removes old snapshots and the segments that end before
+ * job_keep_from. It returns 0, or -1 with errno if the directory can't be read or synced.
+ * disk_old_report() then runs on the loop, and logs any change in which files could not be
+ * removed. */
 int disk_old_remove(struct disk *disk);
 void disk_old_report(struct disk *disk);
 
 /* --- disk_files.c */
 
-/* On whatever thread: tell the owner, once. A thread of the pool does not come back while the node
- * runs, so that nothing follows what has failed. */
+/* Reports a fatal disk failure to the owner; only the first is reported. Any thread may call it.
+ * While the node runs, it never returns to a pool thread, so that no work follows the failed
+ * step. */
 void disk_meet_failure(struct disk *disk, const char *what, const char *why);
 
-/* In the pool: write job_watermark, of which `index` is given, into the slot whose turn it is,
- * durably; 0, or -1 with errno. */
+/* Durably writes job_watermark to the next slot of the watermark file. The caller sets its `index`;
+ * this function computes `closed`. Runs in the pool. Returns 0, or -1 with errno. */
 int disk_watermark_write(struct disk *disk);
 
-/* Where libraft's own files are. */
+/* Stores the path of the raft/ subdirectory, which holds libraft's files, in `out_path`. */
 void disk_raft_path(const struct disk *disk, char out_path[PATH_LEN_MAX + 8]);
 
-/* All bytes, at that offset; 0, or -1 with errno. */
+/* Writes all `len` bytes at `offset`, and continues after short writes. Returns 0, or -1 with
+ * errno. */
 int disk_write_all(int fd, const void *bytes, size_t len, off_t offset);
 
-/* Close what disk_open() has opened; the lock goes with it. */
+/* Releases the lock, closes the files that disk_open() opened, and frees `disk`. */
 void disk_free(struct disk *disk);
 
 /* --- disk_owner.c */
 
-/* What this node writes into each slot of the watermark; 0 while it has no identity. */
+/* Returns the tag, derived from the node id, that this node writes into each watermark slot; 0
+ * while it has no identity. */
 uint32_t disk_owner_tag(const struct disk *disk);
 
-/* STATUS_CORRUPT if another node wrote raft/ or the watermark. Writes nothing. */
+/* Returns STATUS_CORRUPT if another node wrote raft/ or the watermark. It changes no file. */
 NODISCARD enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_detail);
 
 #endif

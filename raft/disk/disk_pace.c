@@ -1,5 +1,5 @@
 /* A slow write raises a score and a quick one lowers it. The disk becomes slow at the top of the
- * range and recovers at its bottom, so that the verdict does not flap. */
+ * range and recovers at its bottom, so that the result does not flap. */
 #include "raft/disk/disk_pace.h"
 
 #include <inttypes.h>
@@ -8,21 +8,25 @@
 
 #include "fsm/base/alloc.h"
 
-#define SCORE_PER_SLOW_WRITE 2u /* a quick one takes 1 off: every other write slow is too many */
+/* A slow write adds this much to the score and a quick one subtracts 1, so a disk on which every
+ * other write is slow counts as slow. */
+#define SCORE_PER_SLOW_WRITE 2u
 #define SCORE_MAX            6u
 #define PROBLEM_LEN          96u
 
-/* The most that one tick counts. The work stood still with a process that was paused. */
+/* The most time that one tick counts. A longer gap means that the process was paused, and its work
+ * with it. */
 #define STEP_NS_MAX (500 * NS_PER_MS)
 
 struct disk_pace {
     unsigned score;
     bool writes_slow;
-    uint64_t slow_write_ns; /* the duration of the last slow one */
-    uint64_t unwritten_ns;  /* since the last write ended */
+    uint64_t slow_write_ns; /* The duration of the last slow write. */
+    uint64_t unwritten_ns;  /* The time since the last log write ended. */
     uint64_t busy_ns[DISK_WORK_COUNT];
     uint64_t tick_ns;
-    char problem[PROBLEM_LEN]; /* empty: none */
+    /* The description of the current problem; empty if there is none. */
+    char problem[PROBLEM_LEN];
 };
 
 static const char *const work_names[DISK_WORK_COUNT] = {

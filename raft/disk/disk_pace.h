@@ -1,4 +1,4 @@
-/* Judges whether the disk does its work in time, for work that is slow or hangs without an error.
+/* Decides whether the disk does its work in time, for work that is slow or hangs without an error.
  *
  * The watchdog ends a node whose write to the log takes 2 s. Below that, a disk is *slow* while
  * its writes keep taking as long as an election timeout; a single such write may be a pause of the
@@ -13,16 +13,19 @@
 
 #include "fsm/base/units.h"
 
-#define DISK_PACE_SLOW_NS   (500 * NS_PER_MS)
-#define DISK_PACE_HANG_NS   (10 * NS_PER_S)
-#define DISK_PACE_FORGET_NS (10 * NS_PER_S) /* without a write; then nothing is known any more */
+#define DISK_PACE_SLOW_NS (500 * NS_PER_MS)
+#define DISK_PACE_HANG_NS (10 * NS_PER_S)
+/* After this long without a log write, earlier slow writes are forgotten. */
+#define DISK_PACE_FORGET_NS (10 * NS_PER_S)
 
 enum disk_work {
-    DISK_WORK_SEGMENT, /* entries wait, and no write to the log is under way */
+    /* Entries are waiting for a new segment: some are pending, but no log write is in progress. */
+    DISK_WORK_SEGMENT,
     DISK_WORK_SNAPSHOT_STORE,
     DISK_WORK_SNAPSHOT_READ,
     DISK_WORK_TRUNCATE,
-    DISK_WORK_UPKEEP, /* the reserve, the free space, and the removal of old files */
+    /* Managing the reserve, measuring the free space, or removing old files. */
+    DISK_WORK_UPKEEP,
     DISK_WORK_SCAN,
     DISK_WORK_COUNT,
 };
@@ -32,16 +35,18 @@ struct disk_pace;
 struct disk_pace *disk_pace_create(void);
 void disk_pace_destroy(struct disk_pace *pace);
 
-/* A write to the log has ended, and took so long. */
+/* Records that a write to the log has completed after `took_ns`. */
 void disk_pace_note_write(struct disk_pace *pace, uint64_t took_ns);
 
-/* At each tick, with the work that is under way. True if a problem has begun or ended. */
+/* Updates the timers at each tick; `busy` says which kinds of work are in progress. Returns true if
+ * a problem has begun or ended. */
 bool disk_pace_tick(struct disk_pace *pace, uint64_t now_ns, const bool busy[DISK_WORK_COUNT]);
 
 /* True while entries reach the log too late for this node to lead. */
 bool disk_pace_is_slow(const struct disk_pace *pace);
 
-/* A sentence while the disk is slow or other work hangs, else NULL. Valid until the next tick. */
+/* Returns a sentence that describes slow writes or hanging work, or NULL if there is neither. The
+ * string is valid until the next tick. */
 const char *disk_pace_problem(const struct disk_pace *pace);
 
 #endif

@@ -1,15 +1,16 @@
-/* The data directory, old files: what a snapshot has made superfluous, and nobody can remove.
+/* Removes the segments and snapshots that a new snapshot has made obsolete, and tolerates files
+ * that can't be removed.
  *
- * Libraft stores a snapshot and removes older snapshots and segments in one go. A file that can't
- * be removed, because it is immutable, or damaged on the disk below, makes it call the whole
- * snapshot failed; the node would stop, and stop again at the next snapshot after each start. So
- * libraft is told to keep all segments, its word that an old snapshot stays means only that,
- * and the removing is done here, as a job of the pool: what can't be removed is reported once, and
- * does not hinder what comes behind it.
+ * Libraft stores a snapshot and removes older snapshots and segments in one step. If a file can't
+ * be removed, because it is immutable or damaged, libraft reports the whole snapshot as failed; the
+ * node would stop, and stop again at the first snapshot after each start. So libraft is told to
+ * keep all segments, and its failure to remove an old snapshot is not treated as an error. A job in
+ * the pool removes the files instead. It reports a file that it can't remove once, and continues
+ * with the others.
  *
- * A snapshot that replaces the log is another matter. There the segments must go, and libraft
- * removes them. If it can't the node ends, and does not start again before they are gone: libraft
- * would count on from their end. */
+ * A snapshot that replaces the log is different. There the segments must go, and libraft removes
+ * them. If it can't, the node stops, and does not start again until they are gone, because libraft
+ * would number new entries from their end. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -88,7 +89,7 @@ static void remove_old_of(struct disk *disk, const struct check *check)
             remove_old(disk, check->dir, segment->name);
         }
     }
-    /* A half may be one that is being stored. */
+    /* A snapshot with only one of its two files may be the one that is being stored. */
     unsigned retained = 0;
     for (size_t idx = check->snapshot_count; idx > 0; idx--) {
         const struct snapshot_file *snapshot = &check->snapshots[idx - 1];

@@ -1,4 +1,4 @@
-/* One sentence for each task; it is empty while the task succeeds. */
+/* Keeps one failure message for each task, which is empty while the task succeeds. */
 #include "raft/disk/disk_retry.h"
 
 #include <stdlib.h>

@@ -9,15 +9,18 @@
 
 struct disk_retries;
 
-/* `options` is borrowed, for on_report. CHECKs for memory. */
+/* Creates the record of failing tasks. It borrows `options`, to log through on_report. Aborts if
+ * memory runs out. */
 struct disk_retries *disk_retries_create(const struct disk_options *options);
 void disk_retries_destroy(struct disk_retries *retries);
 
-/* The task failed with this error, and will be tried again. */
+/* Records that `task` failed for the reason `why` and will be retried. Logs that unless the reason
+ * is unchanged. */
 void disk_retries_fail(struct disk_retries *retries, enum disk_task task, const char *why);
 void disk_retries_succeed(struct disk_retries *retries, enum disk_task task);
 
-/* A sentence while the task fails, else NULL. Valid until the next of the two calls above. */
+/* Returns a sentence that says why `task` is failing, or NULL if it is not. The string is valid
+ * until the next disk_retries_fail() or disk_retries_succeed(). */
 const char *disk_retries_text(const struct disk_retries *retries, enum disk_task task);
 
 #endif

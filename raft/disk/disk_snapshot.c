@@ -25,22 +25,27 @@
 #define TEMP_DATA "tmp-snapshot"
 #define TEMP_META "tmp-snapshot.meta"
 
-/* Of a .meta file: format, CRC, configuration index, configuration length (fsck.c). */
+/* The header size of a snapshot's .meta file: format, CRC, configuration index and configuration
+ * length (fsck.c). */
 #define META_HEADER_LEN 32u
 
-/* A write to the log waits behind whatever the disk has queued: no more than this of a snapshot. */
+/* A snapshot is flushed in pieces of this size, because a log write waits behind whatever the disk
+ * has queued. */
 #define PIECE_LEN ((size_t)512 * 1024)
 
 struct snapshot_read {
     uv_work_t work;
     struct disk *disk;
-    struct raft_io_snapshot_get *request; /* NULL: cancelled */
-    struct raft_snapshot *snapshot;       /* owned until the request completes */
+    /* libraft's request; NULL if the read was cancelled. */
+    struct raft_io_snapshot_get *request;
+    /* The snapshot being read, owned until the request completes. */
+    struct raft_snapshot *snapshot;
     enum status status;
     struct disk_detail why;
 };
 
-/* The linker's names. */
+/* The linker substitutes these functions for libraft's UvFsCreateTempFile and
+ * UvFsFinalizeTempFile. */
 int on_create_temp(const char *dir, struct raft_buffer *parts, unsigned count, int *out_fd,
                    char *errmsg) __asm__("__wrap_UvFsCreateTempFile");
 int on_finalize_temp(int fd, const char *dir, const char *name,
@@ -77,8 +82,9 @@ void disk_snapshot_remove_temp(const struct disk *disk)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/* The .meta file comes in two parts, the data in one. The file is closed here, where NFS reports
- * its errors; libraft only passes the descriptor on, or closes it. */
+/* Writes a snapshot's data (one part) or its .meta file (two parts) to a temporary file. It closes
+ * the file itself, because NFS reports errors on close; libraft only passes the descriptor on or
+ * closes it. */
 __attribute__((used)) int on_create_temp(const char *dir, struct raft_buffer *parts, unsigned count,
                                          int *out_fd, char *errmsg)
 {
@@ -113,7 +119,8 @@ __attribute__((used)) int on_finalize_temp(int fd, const char *dir, const char *
     return rename(from, to) == 0 ? 0 : store_failed("rename to", name, errno, errmsg);
 }
 
-/* Durably; 0 or an errno. Space is allocated first, so that a full disk fails at once. */
+/* Writes the parts to `fd` and syncs it. Returns 0 or an errno. Space is allocated first, so that a
+ * full disk fails at once. */
 static int write_parts(int fd, const struct raft_buffer *parts, unsigned count)
 {
     size_t len = 0;
@@ -129,8 +136,9 @@ static int write_parts(int fd, const struct raft_buffer *parts, unsigned count)
     return error == 0 && fsync(fd) != 0 ? errno : error;
 }
 
-/* Each piece but the last reaches the device before the next is written; 0 or an errno. An error
- * of that write-back is reported only once, so the fsync would not repeat it. */
+/* Writes `part` at `offset`, and flushes each piece to the device before it writes the next.
+ * Returns 0 or an errno. A flush error must be returned here, because the kernel reports it only
+ * once and the fsync would not repeat it. */
 static int write_in_pieces(int fd, const struct raft_buffer *part, off_t offset)
 {
     const unsigned flush =
@@ -159,7 +167,8 @@ static int store_failed(const char *what, const char *name, int error, char *err
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-/* The guard asks for one at a time. */
+/* Replaces libraft's snapshot_get: reads the newest snapshot in the pool. The guard asks for one at
+ * a time. */
 static int get_snapshot(struct raft_io *io, struct raft_io_snapshot_get *request,
                         raft_io_snapshot_get_cb cb)
 {
@@ -180,7 +189,8 @@ static int get_snapshot(struct raft_io *io, struct raft_io_snapshot_get *request
     return 0;
 }
 
-/* Every request must complete before libraft has closed. disk_close() waits for the pool. */
+/* Cancels a running snapshot read and closes libraft's backend, since every request must complete
+ * before libraft has closed. disk_close() waits for the pool thread. */
 static void cancel_read_and_close(struct raft_io *io, raft_io_close_cb cb)
 {
     struct disk *disk = CONTAINER_OF(io, struct disk, io);
@@ -236,7 +246,8 @@ static void on_read_done(uv_work_t *work, int status)
     }
 }
 
-/* None older than snapshot->index. One that lacks one of its two files may be being stored. */
+/* Reads the newest complete snapshot that is not older than snapshot->index. It skips a snapshot
+ * that lacks one of its two files, which may still be being stored. */
 static enum status read_newest(struct check *check, struct raft_snapshot *snapshot)
 {
     for (size_t idx = check->snapshot_count; idx > 0; idx--) {
@@ -275,7 +286,8 @@ static enum status read_meta(struct check *check, const char *name, struct raft_
     return valid ? STATUS_OK : check_corrupt(check, name, 0, "format or checksum differs");
 }
 
-/* Libraft frees the bytes. Its heap is that of malloc, since nobody sets another. */
+/* Reads a whole file into `out_bytes`. Libraft may free the bytes, because its heap frees them with
+ * free(). */
 static enum status read_whole(struct check *check, const char *name, struct raft_buffer *out_bytes)
 {
     struct content content;

@@ -1,5 +1,6 @@
-/* The places are those of libraft 0.22.1; the build takes no other version. A test compares lines
- * behind them with what is linked, so that a changed build of the same version tells us. */
+/* The source lines of libraft 0.22.1 whose trace messages matter; the build accepts no other
+ * version. A test compares line numbers with the linked library, to detect a changed build of the
+ * same version. */
 #include "raft/disk/disk_trace.h"
 
 #include <string.h>
@@ -38,7 +39,7 @@ const struct trace_place *trace_place_find(const struct raft_tracer_info *info)
     const char *slash = strrchr(path, '/');
     const char *file = slash == NULL ? path : slash + 1;
     for (size_t idx = 0; idx < sizeof(places) / sizeof(places[0]); idx++) {
-        /* A call of two lines is at its first one to gcc, and at its last one to clang. */
+        /* For a call that spans two lines, gcc reports the first line and clang the last. */
         int behind = info->diagnostic.line - places[idx].line;
         if ((behind == 0 || behind == 1) && strcmp(file, places[idx].file) == 0) {
             return &places[idx];

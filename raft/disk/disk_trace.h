@@ -1,25 +1,35 @@
-/* What libraft's tracer tells a disk: failures that libraft takes no notice of, and steps that it
- * tells nobody else.
+/* Recognises libraft's trace messages about failures that libraft ignores, and about steps that it
+ * reports in no other way.
  *
- * Known by the place in libraft that tells it, not by the text. The text is in memory that all
- * nodes of the process share, and another one may be writing to it. */
+ * A message is identified by the source file and line that emit it, not by its text. The text is in
+ * a buffer that all nodes of the process share, and another node may be writing to it. */
 #ifndef RAFT_DISK_DISK_TRACE_H_
 #define RAFT_DISK_DISK_TRACE_H_
 
 #include <raft.h>
 
 enum trace_kind {
-    TRACE_KIND_FAILURE,          /* libraft goes on behind it all the same */
-    TRACE_KIND_WRITE_FAILURE,    /* so it does here, by a retry that crashes (L6) */
-    TRACE_KIND_SNAPSHOT_RETRY,   /* no file could be made for one; it tries for ever */
-    TRACE_KIND_SNAPSHOT_STAYS,   /* an old one can't be removed */
-    TRACE_KIND_SNAPSHOT_FAILURE, /* a failure whose text is a number */
-    TRACE_KIND_SEGMENT_RETRY,    /* none could be made; told on the loop, like the next */
+    TRACE_KIND_FAILURE, /* A disk operation failed, and libraft would continue regardless. */
+    /* A log write failed, and libraft would retry it in a way that crashes (L6). */
+    TRACE_KIND_WRITE_FAILURE,
+    /* A snapshot file could not be created. Libraft retries forever. */
+    TRACE_KIND_SNAPSHOT_RETRY,
+    TRACE_KIND_SNAPSHOT_STAYS, /* An old snapshot could not be removed. */
+    /* Storing a snapshot failed. The trace has only an error number, so the reason comes from
+     * last_error.h. */
+    TRACE_KIND_SNAPSHOT_FAILURE,
+    /* A segment could not be created, and libraft will retry. This and SEGMENT_MADE arrive on the
+     * loop thread. */
+    TRACE_KIND_SEGMENT_RETRY,
     TRACE_KIND_SEGMENT_MADE,
-    TRACE_KIND_SEGMENT_CLOSING, /* told in the pool, before the file is shortened and renamed */
+    /* A segment is about to be shortened and renamed in order to close it. This arrives on a pool
+     * thread. */
+    TRACE_KIND_SEGMENT_CLOSING,
     TRACE_KIND_SEGMENT_CLOSED,
-    TRACE_KIND_SEGMENT_CUT, /* by the next call of this thread */
-    TRACE_KIND_CUT_BEGUN,   /* of the log; told on the loop, like its end */
+    /* This pool thread is about to list or truncate segments, as part of a log truncation. */
+    TRACE_KIND_SEGMENT_CUT,
+    /* A log truncation has begun. This and CUT_ENDED arrive on the loop thread. */
+    TRACE_KIND_CUT_BEGUN,
     TRACE_KIND_CUT_ENDED,
 };
 
@@ -27,10 +37,11 @@ struct trace_place {
     const char *file;
     int line;
     enum trace_kind kind;
-    const char *what; /* has happened, for people */
+    const char *what; /* What has happened, as a phrase for log messages. */
 };
 
-/* NULL: nothing that matters to the disk. On whatever thread. */
+/* Returns the known place in libraft that emitted this trace message, or NULL if the message does
+ * not matter to the disk. Any thread may call it. */
 const struct trace_place *trace_place_find(const struct raft_tracer_info *info);
 
 #endif

@@ -1,22 +1,24 @@
-/* The data directory, a log that is cut: a follower drops what the next leader does not have.
+/* Makes log truncation safe. A follower truncates its log to drop entries that the new leader does
+ * not have.
  *
- * Libraft lists the segments and writes the one anew in which it cuts, in the pool. Where it can't
- * read the directory or that segment it tells nobody, and the log goes on behind entries that
- * should be gone. The next start would count it from their end, and the node have entries under
- * false numbers. So the linker has libraft call this in between (`--wrap`, CMakeLists.txt), and a
- * failure ends the node before anything is written.
+ * In the pool, libraft lists the segments and rewrites the one that contains the truncation point.
+ * If it can't read the directory or that segment, it reports nothing, and appends after entries
+ * that should be gone. The next start would then give the later entries wrong indexes. So the
+ * linker routes those calls through this file (`--wrap`, CMakeLists.txt), and a failure stops the
+ * node before anything is written.
  *
- * Whose log it is the tracer is told, on the same thread.
+ * A trace message on the same thread, just before the call, identifies the disk.
  *
- * Libraft that closes waits for a cut, but a snapshot that is given up meanwhile ends this wait.
- * The cut would go on in memory that is free, and in a directory that the next start may have. So
- * libraft is not told to close before the cut is over. */
+ * Libraft's close waits for a truncation, but a snapshot that is abandoned meanwhile ends that
+ * wait. The truncation would continue in freed memory, and in a directory that the next start may
+ * already use. So libraft's close is delayed until the truncation is over. */
 #include <raft.h>
 
 #include "fsm/base/list.h"
 #include "raft/disk/disk_internal.h"
 
-/* The linker's names: ours, and that of libraft's own, whose structs are its affair. */
+/* The wrappers that the linker substitutes, and the original functions. libraft's structs are
+ * private, hence the void pointers. */
 int on_cut(void *uv, void *segment, raft_index index) __asm__("__wrap_uvSegmentTruncate");
 int real_cut(void *uv, void *segment, raft_index index) __asm__("__real_uvSegmentTruncate");
 int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
@@ -24,7 +26,8 @@ int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
 int real_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
               uv_fs_cb cb) __asm__("__real_uv_fs_scandir");
 
-/* The tracer says it right before the call that it is for, which takes it. */
+/* The disk whose log this thread is truncating. The tracer sets it just before a wrapped call,
+ * which clears it. */
 static _Thread_local struct disk *cut_disk;
 
 static void end_call(int code, const char *why)
@@ -57,8 +60,8 @@ void disk_cut_begin(struct disk *disk)
     cut_disk = disk;
 }
 
-/* Libraft tells this before it goes on to the next cut or write, which are not to begin any more.
- * It never ends its closing inside the call. */
+/* Libraft traces this before it starts the next truncation or write, so closing here keeps those
+ * from starting. Libraft never completes its close inside the call. */
 void disk_cut_end(struct disk *disk)
 {
     disk->cutting = false;

@@ -1,6 +1,7 @@
-/* A scan takes what the loop knows when it starts, and lists the directory afterwards, so whatever
- * it expects was stored before. Libraft renames and removes files meanwhile, and a listing may miss
- * a file that is being renamed: what only a listing shows must be missing in two scans in a row. */
+/* A scan first copies what the loop knows and then lists the directory, so everything that it
+ * expects was stored before the listing. Libraft renames and removes files meanwhile, and a listing
+ * may miss a file that is being renamed. So a loss that only a listing shows must appear in two
+ * scans in a row. */
 #include "raft/disk/disk_watch.h"
 
 #include <errno.h>
@@ -19,7 +20,7 @@
 
 #define SCANS_TO_CONFIRM 2u
 
-/* Files that stay once they have been there. */
+/* Files that must never disappear once they exist. */
 static const char *const lasting_names[] = {"identity", "raft/metadata1", "raft/metadata2"};
 
 #define LASTING_COUNT (sizeof lasting_names / sizeof lasting_names[0])
@@ -36,19 +37,22 @@ struct file_lens {
     size_t count;
 };
 
-/* Belongs to the pool while a scan runs. */
+/* The state of the scans. While one runs, only its pool thread may touch this. */
 struct scan {
-    struct watermark stored; /* what the log held at least when the scan began */
-    uint64_t snapshot_index; /* likewise */
+    struct watermark stored; /* How far the log was known to be stored when the scan began. */
+    /* The index of the snapshot that was known to be stored when the scan began. */
+    uint64_t snapshot_index;
     bool lasting_seen[LASTING_COUNT];
-    uint64_t written_counter; /* of an open segment that is known to have entries; 0: none */
-    unsigned log_misses;      /* scans in a row that did not find the whole log */
+    /* The number of an open segment that is known to have entries; 0 if none is known. */
+    uint64_t written_counter;
+    unsigned log_misses; /* scans in a row that did not find the whole log */
     unsigned snapshot_misses;
-    unsigned list_failures; /* likewise, that could not list raft/; the last one says why: */
+    /* Scans in a row that could not list raft/. list_failure has the last reason. */
+    unsigned list_failures;
     struct disk_detail list_failure;
-    struct file_lens lens;      /* of the last scan */
-    struct file_lens lens_next; /* of this one */
-    struct disk_detail loss;    /* empty: none */
+    struct file_lens lens;      /* The file lengths that the previous scan recorded. */
+    struct file_lens lens_next; /* The file lengths that the running scan is recording. */
+    struct disk_detail loss;    /* Describes the lost file; empty if none is lost. */
 };
 
 struct disk_watch {
@@ -57,7 +61,7 @@ struct disk_watch {
     uv_work_t work;
     bool scanning;
     uint64_t scanned_ns;
-    atomic_ulong closings_begun; /* of segments */
+    atomic_ulong closings_begun; /* How many segments libraft has begun to close. */
     atomic_ulong closings_ended;
     struct scan scan;
 };
@@ -171,7 +175,8 @@ static bool is_gone(int error)
     return error == ENOENT || error == ENOTDIR || error == ESTALE;
 }
 
-/* False: something is lost. */
+/* Checks that the directory, raft/, and the lock, watermark, identity and metadata files are still
+ * in place. Returns false, and describes the loss in scan.loss, if one is not. */
 static bool scan_names(struct disk_watch *watch)
 {
     const struct disk *disk = watch->disk;
@@ -191,7 +196,8 @@ static bool scan_names(struct disk_watch *watch)
     return whole;
 }
 
-/* If false, errno says why: ENOENT also for an empty file. */
+/* Returns true if the file exists and is not empty. Otherwise errno says why; an empty file gives
+ * ENOENT. */
 static bool has_content(int dir_fd, const char *name)
 {
     struct stat about;
@@ -202,7 +208,8 @@ static bool has_content(int dir_fd, const char *name)
     return about.st_size > 0;
 }
 
-/* Whether the name in the data directory still leads to the open file. */
+/* Returns false, and records the loss, if `name` in the data directory is gone or no longer refers
+ * to the open file `fd`. */
 static bool still_named(struct disk_watch *watch, const char *name, int fd)
 {
     char path[PATH_LEN_MAX + 16];
@@ -221,7 +228,8 @@ static bool still_named(struct disk_watch *watch, const char *name, int fd)
     return loss == NULL;
 }
 
-/* The newest snapshot, the closed segments behind it and an open one must cover the stored log. */
+/* Checks that the newest snapshot, the closed segments after it and an open segment together cover
+ * the stored log, and records a loss if they do not. */
 static void scan_log(struct disk_watch *watch, const struct check *listing)
 {
     struct scan *scan = &watch->scan;
@@ -256,8 +264,9 @@ static void scan_log(struct disk_watch *watch, const struct check *listing)
     }
 }
 
-/* False if that closed segment or snapshot is empty, or shorter than an earlier scan found it. Both
- * get their names only when they are complete. Notes the length for the next scan. */
+/* Returns false if a closed segment or snapshot file is empty, or shorter than an earlier scan
+ * found it; such files get their names only when they are complete. Records the length for the next
+ * scan. */
 static bool keeps_len(struct scan *scan, int dir_fd, const char *name, const char *suffix)
 {
     struct file_len *file = &scan->lens_next.items[scan->lens_next.count];
@@ -278,8 +287,9 @@ static bool keeps_len(struct scan *scan, int dir_fd, const char *name, const cha
     return about.st_size > 0 && about.st_size >= file->len;
 }
 
-/* Whether an open segment has entries, or may have, and has not been truncated. Each is read only
- * until it has some: a read through the page cache slows down the next direct write. */
+/* Returns true if an open segment has entries, or may have, and was not truncated. A segment is
+ * read only until it is known to have entries, because a read through the page cache slows down the
+ * next direct write. */
 static bool open_segment_written(struct disk_watch *watch, const struct check *listing)
 {
     struct scan *scan = &watch->scan;
@@ -307,8 +317,9 @@ static bool open_segment_written(struct disk_watch *watch, const struct check *l
     return false;
 }
 
-/* Libraft allocates an open segment in full before it writes, and shortens it only to close it. So
- * a shorter file was truncated by somebody else, unless a closing overlaps this look at it. */
+/* Returns true if something other than libraft truncated this open segment. Libraft allocates an
+ * open segment in full and shortens it only to close it, so a shorter file counts unless a segment
+ * was being closed during this check. */
 static bool is_open_segment_cut(struct disk_watch *watch, const char *name)
 {
     unsigned long ended = atomic_load(&watch->closings_ended);

@@ -20,21 +20,23 @@
 struct disk;
 struct disk_watch;
 
-/* Between two scans, while the log grows and while it does not. */
+/* The interval between two scans while the log grows (BUSY) and while it does not (IDLE). */
 #define DISK_WATCH_BUSY_NS 250000000ull
 #define DISK_WATCH_IDLE_NS 2000000000ull
 
-/* Borrows `disk`, which has its loop. NULL with errno if raft/ can't be opened. */
+/* Creates the watch for `disk`, which it borrows and whose loop must be set. Returns NULL with
+ * errno if raft/ can't be opened. */
 struct disk_watch *disk_watch_create(struct disk *disk);
 
-/* Not while it scans. */
+/* Frees the watch. No scan may be running. */
 void disk_watch_destroy(struct disk_watch *watch);
 
 /* Starts a scan if one is due. At its end the watch calls the disk's on_pool_done. */
 void disk_watch_tick(struct disk_watch *watch, uint64_t now_ns);
 bool disk_watch_scanning(const struct disk_watch *watch);
 
-/* Libraft begins to close a segment, which shortens the file, and has finished. On any thread. */
+/* These notify the watch that libraft begins, and has finished, closing a segment. Closing shortens
+ * the file, which must not count as a loss. Any thread may call them. */
 void disk_watch_segment_closing(struct disk_watch *watch);
 void disk_watch_segment_closed(struct disk_watch *watch);
 

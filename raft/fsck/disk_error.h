@@ -7,7 +7,8 @@
 __attribute__((format(printf, 2, 3))) void disk_say(struct disk_detail *detail, const char *format,
                                                     ...);
 
-/* Say what could not be done to which file, with errno; STATUS_IO, or STATUS_DISK_FULL. */
+/* Writes "WHAT NAME: error" to `detail`, with the error taken from errno. Returns STATUS_DISK_FULL
+ * for lack of space, otherwise STATUS_IO. */
 enum status disk_failed(struct disk_detail *detail, const char *what, const char *name);
 
 #endif

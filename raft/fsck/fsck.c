@@ -1,8 +1,8 @@
-/* The check: how.
+/* Checks and repairs libraft's directory (see fsck.h).
  *
  * Three passes. Listing sorts the names by kind, as libraft reads them. Reading goes through
- * metadata, snapshots and segments in the order of their indexes and only decides; what shall be
- * cut or removed goes into a plan. The plan is carried out when everything was found sound.
+ * metadata, snapshots and segments in the order of their indexes and changes nothing; what must be
+ * truncated or removed goes into a plan. The plan is carried out only if no corruption was found.
  *
  * Formats (libraft 0.22.1, uv_metadata.c, uv_segment.c, uv_encoding.c, uv_snapshot.c), all
  * little-endian:
@@ -13,7 +13,7 @@
  *   FIRST-LAST    a closed segment, exactly as long as its batches
  *   open-N        an open one, zeros to the end; entries follow those of the closed ones
  *   snapshot-TERM-INDEX-TIME       the bytes that the state machine gave
- *   snapshot-TERM-INDEX-TIME.meta  format 1, CRC, configuration index, configuration length; it
+ *   snapshot-TERM-INDEX-TIME.meta  format 1, CRC, the configuration's index, length and bytes
  *
  * How a segment can be damaged by a power cut: one write is in flight at a time, on the last
  * segment that has data, of whole blocks from the one after the last full block on. Any of its
@@ -36,21 +36,23 @@
 #include "fsm/base/units.h"
 #include "raft/wrap/crc32.h"
 
-/* Messages carry no higher term (message_codec.c). */
+/* The highest plausible term. The message decoder accepts no higher one (message_codec.c). */
 #define TERM_MAX (UINT64_MAX / 4)
 
-/* Elections that a node may have missed in a row: twelve days of one a second. */
+/* A term this far above what the other files show counts as damaged. To get there, a node would
+ * have to miss one election a second for twelve days. */
 #define TERM_STEP_MAX (1ull << 20)
 
 #define METADATA_LEN             32u
 #define SNAPSHOT_META_HEADER_LEN 32u
 #define CONFIGURATION_LEN_MAX    (1024u * 1024u)
 
-/* --- small things ----------------------------------------------------------------------------- */
+/* --- helpers ---------------------------------------------------------------------------------- */
 
 /* --- metadata --------------------------------------------------------------------------------- */
 
-/* Whether there is nothing but zeros: what a power cut can leave of a file that was being made. */
+/* Returns true if the file holds only zeros, which a power cut can leave of a file that was being
+ * created. */
 static bool is_zero(const struct content *content)
 {
     for (size_t at = 0; at < content->len; at++) {
@@ -61,7 +63,8 @@ static bool is_zero(const struct content *content)
     return true;
 }
 
-/* One of the two files. One that is short or empty was being made when the process died. */
+/* Reads and validates metadata1 or metadata2. A short or zeroed file was being created when the
+ * process died, and is scheduled for removal. */
 static enum status read_metadata_file(struct check *check, unsigned number)
 {
     char name[NAME_LEN_MAX];
@@ -96,8 +99,9 @@ static enum status read_metadata_file(struct check *check, unsigned number)
     return status;
 }
 
-/* Versions alternate between the files, so from the second write on both are there and one apart.
- * With one of them gone libraft would take the older and could vote twice in a term. */
+/* Reads the term and the vote from the two metadata files, and checks that the files agree. Libraft
+ * writes them alternately, so after the second write both exist and their versions differ by one.
+ * If one were gone, libraft would use the older and could vote twice in a term. */
 static enum status read_metadata(struct check *check)
 {
     for (unsigned number = 1; number <= 2; number++) {
@@ -115,7 +119,8 @@ static enum status read_metadata(struct check *check)
         return check_corrupt(check, newest == one ? "metadata2" : "metadata1", 0,
                              "missing, or out of sequence with the other metadata file");
     }
-    /* Half a write, or damage: the files have no checksum. */
+    /* A term that decreases or a vote that changes means a torn write or damage; the files have no
+     * checksum. */
     size_t older = one > two ? 1 : 0;
     uint64_t term = check->metadata_term[older];
     uint64_t vote = check->metadata_vote[older];
@@ -124,7 +129,7 @@ static enum status read_metadata(struct check *check)
         return check_corrupt(check, older == 1 ? "metadata1" : "metadata2", 16,
                              "its term or vote contradicts the older metadata file");
     }
-    /* A node that has joined prepares segments before it hears of a term. */
+    /* A node that has joined prepares empty segments before it learns of a term. */
     bool has_log = check->snapshot_count > 0;
     enum status status =
         newest == 0 && !has_log ? check_data_follows(check, 0, &has_log) : STATUS_OK;
@@ -134,9 +139,10 @@ static enum status read_metadata(struct check *check)
     return status;
 }
 
-/* A flipped bit that raises the term breaks no order. But libraft writes the vote right after each
- * term, so both files have the same one unless the node died in between; and only one that has been
- * away for long takes a large step. A smaller flip costs the cluster an election and no more. */
+/* Returns STATUS_CORRUPT if the stored term is implausibly high, since a flipped bit that raises
+ * the term passes the other checks. Libraft writes the vote right after each term, so both files
+ * have the same term unless the node died in between, and only a node that was away for long takes
+ * a large step. A smaller flip costs the cluster only an election. */
 static enum status check_term_plausible(struct check *check)
 {
     size_t newer = check->metadata_version[0] > check->metadata_version[1] ? 0 : 1;
@@ -201,7 +207,8 @@ static enum status read_snapshot_data(struct check *check, const char *name, boo
     return status;
 }
 
-/* A half without the other was being written or removed when the process died. */
+/* Verifies all snapshots. One that lacks its data or its .meta file was being written or removed
+ * when the process died, and is scheduled for removal. */
 static enum status read_snapshots(struct check *check)
 {
     size_t newest = 0;
@@ -237,8 +244,9 @@ static enum status read_snapshots(struct check *check)
 
 /* --- repairing -------------------------------------------------------------------------------- */
 
-/* The first write of a birth is the term, the second the log. A node that died in between, and one
- * that has merely heard of term 1, have nothing that could be lost: both are new. */
+/* Resets a node whose only write was term 1, so that it counts as new. A bootstrap writes the term
+ * first and then the log. A node that died in between has nothing to lose, and neither has one that
+ * merely learned of term 1. */
 static void forget_unfinished_bootstrap(struct check *check)
 {
     if (check->metadata_version[0] == 1 && check->metadata_version[1] == 0 &&
@@ -266,7 +274,7 @@ static enum status carry_out_cut(struct check *check, const struct step *step)
     return status;
 }
 
-/* One line for the log: `done` to which file, and why. */
+/* Logs one line about a repair: what was `done` to which file, and why. */
 static void check_report(const struct check *check, const char *done, const struct step *step)
 {
     if (check->options->on_report != NULL) {
@@ -276,7 +284,8 @@ static void check_report(const struct check *check, const char *done, const stru
     }
 }
 
-/* Libraft would take a file that should have gone for a part of the log. */
+/* Removes a file as planned. A failure is an error unless the step is harmless, because libraft
+ * would take the file for a part of the log. */
 static enum status carry_out_unlink(struct check *check, const struct step *step,
                                     const char **out_done)
 {
@@ -321,9 +330,9 @@ void check_deinit(struct check *check)
     free(check->steps);
 }
 
-/* What a killed node was writing to its log the kernel may still be writing: io_uring does not end
- * with its process (log_write.c). Asking for room in a file waits for that, on ext4 and xfs, and
- * here there is room already. What the call answers says nothing. */
+/* Waits for log writes of a killed process, which io_uring may still be performing (log_write.c).
+ * On ext4 and xfs, fallocate() waits for them; the space is already allocated, so it changes
+ * nothing. Its result is ignored. */
 static void wait_for_writes(const struct check *check)
 {
     for (size_t idx = 0; idx < check->segment_count; idx++) {

@@ -1,4 +1,4 @@
-/* What the files of the check share. */
+/* The structs and functions that the source files of raft/fsck share. */
 #ifndef RAFT_FSCK_FSCK_INTERNAL_H_
 #define RAFT_FSCK_FSCK_INTERNAL_H_
 
@@ -15,14 +15,17 @@ _Static_assert(RAFT_VERSION_NUMBER == 2201, "these are the formats of libraft 0.
 struct segment {
     char name[NAME_LEN_MAX];
     bool open;
-    bool dropped;     /* planned to be removed, or of no use any more */
-    uint64_t counter; /* open */
-    uint64_t first;   /* closed: by its name */
+    /* True if the segment is not part of the log: it will be removed, or libraft skips it. */
+    bool dropped;
+    uint64_t counter; /* For an open segment, the N in its name open-N. */
+    /* For a closed segment, its first index according to its name; `last` is its last. */
+    uint64_t first;
     uint64_t last;
 };
 
 struct snapshot_file {
-    char name[NAME_LEN_MAX]; /* of the data */
+    /* The name of the data file. The metadata file has ".meta" appended. */
+    char name[NAME_LEN_MAX];
     uint64_t term;
     uint64_t index;
     uint64_t time;
@@ -32,7 +35,7 @@ struct snapshot_file {
 
 enum step_kind {
     STEP_UNLINK,
-    STEP_CUT, /* to cut_len, then renamed if new_name is set */
+    STEP_CUT, /* Truncates the file to cut_len bytes, then renames it if new_name is set. */
 };
 
 struct step {
@@ -40,11 +43,12 @@ struct step {
     char name[NAME_LEN_MAX];
     char new_name[NAME_LEN_MAX];
     uint64_t cut_len;
-    bool harmless; /* libraft does not look at the file: it may stay if it must */
+    /* True if libraft ignores the file, so that a failure to remove it is no error. */
+    bool harmless;
     char why[DISK_DETAIL_LEN / 2];
 };
 
-/* A file as it was read. */
+/* The bytes of a whole file, as read by check_read_file(). */
 struct content {
     uint8_t *base;
     size_t len;
@@ -66,53 +70,63 @@ struct check {
     uint64_t metadata_term[2];
     uint64_t metadata_vote[2];
     struct disk_state state;
-    uint64_t last_term;        /* of the entry read last */
-    const struct segment *end; /* where the log ends; NULL: no segment has been written to */
+    uint64_t last_term; /* The term of the entry that was read last. */
+    /* The segment in which the log ends; NULL if no segment has been written to. */
+    const struct segment *end;
     size_t end_offset;
-    bool contradicted; /* the log has another entry where the snapshot ends */
-    bool lossy;        /* entries that were acknowledged may be missing at its end */
+    /* True if the log's entry at the snapshot's index has another term than the snapshot. */
+    bool contradicted;
+    bool lossy; /* True if acknowledged entries may be missing at the end of the log. */
 };
 
 /* --- fsck.c */
 
-/* Free what the fields point to. */
+/* Frees the segment, snapshot and step arrays of `check`, but not the struct itself. */
 void check_deinit(struct check *check);
 
 /* --- fsck_plan.c */
 
-/* Say it; STATUS_CORRUPT. */
+/* Writes "NAME: offset N: WHY" to check->detail and returns STATUS_CORRUPT. */
 enum status check_corrupt(struct check *check, const char *name, uint64_t offset, const char *why);
 
-/* Say it, with errno; STATUS_IO. */
+/* Writes a message about a failed file operation, with errno, to check->detail. Returns STATUS_IO,
+ * or STATUS_DISK_FULL for lack of space. */
 enum status check_failed(struct check *check, const char *what, const char *name);
 
-/* What a verifier of the owner's said of the bytes at `offset`. */
+/* Handles the `status` that a verify callback returned for the bytes at `offset` of the file
+ * `name`. On failure, writes the location and `why` to check->detail, and returns
+ * STATUS_INCOMPATIBLE or STATUS_CORRUPT. */
 enum status check_verified(struct check *check, const char *name, uint64_t offset,
                            enum status status, const struct disk_detail *why);
 
-/* Room for one more element; `count` elements of `size` are there. */
+/* Makes room for one more element in an array of `count` elements of `size` bytes each. Returns the
+ * array, which may have moved. */
 void *check_room(void *base, size_t count, size_t size);
 
 void check_copy_name(char out_name[NAME_LEN_MAX], const char *name);
 
-/* A step of the repair; of several for one file the last one counts. */
+/* These add a repair step for the file `name` to the plan and return it. It replaces any earlier
+ * step for the same file. */
 struct step *check_plan(struct check *check, enum step_kind kind, const char *name);
 struct step *check_plan_unlink(struct check *check, const char *name, const char *why);
 
-/* The whole file; the caller frees its base. */
+/* Reads the whole file `name` into *out_content. The caller frees its `base`. */
 enum status check_read_file(struct check *check, const char *name, struct content *out_content);
 
 /* --- fsck_list.c */
 
-/* All names of the directory. */
+/* Lists the directory at `path`, and records its segments and snapshots, sorted, and its metadata
+ * files in `check`. */
 enum status check_list_dir(struct check *check, const char *path);
 
 /* --- fsck_log.c */
 
-/* Whether some segment from number `from` on, and not dropped, holds anything. */
+/* Sets *out_follows to true if any segment from position `from` on holds data. Dropped segments do
+ * not count. */
 enum status check_data_follows(struct check *check, size_t from, bool *out_follows);
 
-/* Read all segments and say which entries there are. */
+/* Verifies all segments, plans their repairs, and stores the log's first and last index in
+ * check->state. */
 enum status check_read_log(struct check *check);
 
 #endif

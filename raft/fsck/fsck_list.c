@@ -1,4 +1,5 @@
-/* The check, listing: the names in the directory, by kind, in the order of their indexes. */
+/* The first pass of fsck: lists the files in the directory by kind, in the order of their
+ * indexes. */
 #include "raft/fsck/fsck_internal.h"
 
 #include <dirent.h>
@@ -34,7 +35,7 @@ static struct segment *segment_add(struct check *check, const char *name)
     return segment;
 }
 
-/* Takes the name as libraft's scanf would. */
+/* Classifies one file name as libraft's scanf patterns would, and records it in `check`. */
 static enum status list_name(struct check *check, const char *name)
 {
     unsigned long long one;
@@ -43,7 +44,7 @@ static enum status list_name(struct check *check, const char *name)
     int used = 0;
     int len = (int)strlen(name);
     if (len >= (int)NAME_LEN_MAX) {
-        return STATUS_OK; /* nobody's */
+        return STATUS_OK; /* too long to be one of libraft's files */
     }
     if (strncmp(name, "corrupt-", 8) == 0) {
         return check_corrupt(check, name, 0, "libraft has set this file aside as damaged");

@@ -1,5 +1,5 @@
-/* The check, segments: what one holds, which of them make the log, and which damage is a tail that
- * may be cut. */
+/* The part of fsck that reads segments: what each holds, which of them form the log, and which
+ * damage is a tail that may be cut off. */
 #include "raft/fsck/fsck_internal.h"
 
 #include <raft.h>
@@ -11,23 +11,27 @@
 #include "raft/wrap/crc32.h"
 
 #define SEGMENT_HEADER_LEN 8u
-#define BATCH_PREAMBLE_LEN 16u                        /* two checksums and the count */
-#define BATCH_ENTRIES_MAX  (8u * 1024u * 1024u / 32u) /* libraft's own limit */
+/* The bytes at the start of a batch: two checksums and the entry count. */
+#define BATCH_PREAMBLE_LEN 16u
+/* The most entries that libraft allows in one batch. */
+#define BATCH_ENTRIES_MAX (8u * 1024u * 1024u / 32u)
 
 /* What reading a segment found. */
 struct segment_scan {
-    uint64_t count;    /* entries in whole batches */
-    size_t valid_len;  /* up to the end of the last whole batch */
-    size_t damage_len; /* from there to the last byte that is not zero; or to the end of a file
-                          that is shorter than it should be */
+    uint64_t count;   /* The number of entries in the intact batches. */
+    size_t valid_len; /* The offset at which the last intact batch ends. */
+    /* The damaged bytes after valid_len: up to the last non-zero byte of an open segment, or to the
+     * end of a closed one. */
+    size_t damage_len;
     bool damaged;
-    bool truncated; /* an open one that is shorter than it was made */
+    bool truncated; /* True for an open segment that is shorter than its allocated size. */
     const char *why;
 };
 
 /* --- one segment ------------------------------------------------------------------------------ */
 
-/* Length of a whole, sound batch at `offset`; 0 with a reason if there is none. */
+/* Returns the length of the intact batch at `offset`, or 0 with a reason in *out_why if there is
+ * none. */
 static size_t batch_len(const struct content *content, size_t offset, const char **out_why)
 {
     const uint8_t *batch = content->base + offset;
@@ -63,8 +67,8 @@ static size_t batch_len(const struct content *content, size_t offset, const char
     return 8 + header_len + data_len;
 }
 
-/* The entries of a sound batch, `index` being the first: types, terms, and what the state machine
- * says. */
+/* Validates the entries of the intact batch at `offset`, whose first entry has `index`: their
+ * terms, their types and, through verify_entry, their content. */
 static enum status read_entries(struct check *check, const char *name,
                                 const struct content *content, size_t offset, uint64_t index)
 {
@@ -99,7 +103,7 @@ static enum status read_entries(struct check *check, const char *name,
     return STATUS_OK;
 }
 
-/* End of the last byte that is not zero, at or behind `from`. */
+/* Returns the offset just after the last non-zero byte, or `from` if only zeros follow `from`. */
 static size_t nonzero_end(const struct content *content, size_t from)
 {
     size_t end = content->len;
@@ -112,7 +116,8 @@ static size_t nonzero_end(const struct content *content, size_t from)
     return end;
 }
 
-/* Batch after batch, `index` being the first entry, as far as they are whole. */
+/* Validates the batches of a segment up to the first damaged one, and fills in `scan`. `index` is
+ * the index of the segment's first entry. */
 static enum status scan_batches(struct check *check, const char *name,
                                 const struct content *content, uint64_t index,
                                 struct segment_scan *scan)
@@ -175,8 +180,9 @@ static void segment_drop(struct check *check, struct segment *segment, const cha
     segment->dropped = true;
 }
 
-/* A truncation writes the shorter a-c, then removes a-b and what follows. While a-b is there the
- * truncation has not begun to show, and the log is as it was. */
+/* Schedules the leftover of an interrupted truncation for removal. A truncation writes the shorter
+ * segment a-c, then removes a-b and what follows. While a-b exists, the truncation has not taken
+ * effect and the log is unchanged. */
 static void drop_truncated_copies(struct check *check)
 {
     for (size_t idx = 0; idx + 1 < check->segment_count; idx++) {
@@ -188,8 +194,8 @@ static void drop_truncated_copies(struct check *check)
     }
 }
 
-/* Closed segments that libraft will use: one run without a gap that reaches back to the snapshot
- * (or to entry 1). Returns the index of the last entry before the open segments. */
+/* Selects the closed segments that libraft will use: one run without a gap that reaches back to the
+ * snapshot, or to entry 1. Stores the run's last index in *out_end, or 0 if there is no run. */
 static enum status choose_closed(struct check *check, uint64_t *out_end)
 {
     uint64_t reach = check->state.snapshot_index; /* everything up to here is there */
@@ -233,7 +239,8 @@ static enum status choose_closed(struct check *check, uint64_t *out_end)
     return STATUS_OK;
 }
 
-/* The open segments follow what is left, whatever it is; so it must be all that there was. */
+/* Returns STATUS_CORRUPT if closed segments that the watermark records are missing before an open
+ * one. Libraft would number the open segment's entries from whatever remains. */
 static enum status expect_closed(struct check *check, uint64_t closed_end)
 {
     uint64_t end = max_u64(closed_end, check->state.snapshot_index);
@@ -242,7 +249,9 @@ static enum status expect_closed(struct check *check, uint64_t closed_end)
         idx++;
     }
     if (end >= check->options->closed || idx == check->segment_count) {
-        return STATUS_OK; /* without an open one the log is too short, which is told in its place */
+        /* Without an open segment, a log that is too short is reported later, by
+         * refuse_short_log(). */
+        return STATUS_OK;
     }
     disk_say(check->detail, "%s: offset 0: the entries from %llu to %llu are missing before it",
              check->segments[idx].name, (unsigned long long)(end + 1),
@@ -268,7 +277,8 @@ enum status check_data_follows(struct check *check, size_t from, bool *out_follo
     return STATUS_OK;
 }
 
-/* Segment number `idx` is damaged behind entry `end`: is it a tail? Then plan to cut it. */
+/* Handles damage in the segment at position `idx`, after the entry `end`. If the damage is a tail,
+ * plans to cut it off; otherwise returns STATUS_CORRUPT. */
 static enum status classify_damage(struct check *check, size_t idx, const struct segment_scan *scan,
                                    uint64_t end)
 {
@@ -308,9 +318,10 @@ static enum status classify_damage(struct check *check, size_t idx, const struct
     return STATUS_OK;
 }
 
-/* The snapshot came from the leader and replaces the whole log; all of it was to be removed. None
- * may stay: libraft would count the entries of the next open segment from its end. The open
- * segments were closed before the snapshot was put in place, so they have no entries. */
+/* Completes an interrupted installation of a leader's snapshot by planning to remove all closed
+ * segments. None may stay, because libraft would number the next open segment's entries from its
+ * end. Open segments were closed before the snapshot was put in place, so one with entries means
+ * corruption. */
 static enum status finish_installation(struct check *check, const char *why)
 {
     for (size_t idx = 0; idx < check->segment_count; idx++) {
@@ -329,7 +340,8 @@ static enum status finish_installation(struct check *check, const char *why)
     return status;
 }
 
-/* Read segment number `idx`, whose first entry has the index *next, and move *next behind it. */
+/* Verifies the segment at position `idx`, whose first entry has the index *next, and advances *next
+ * past its entries. */
 static enum status read_segment(struct check *check, size_t idx, uint64_t *next)
 {
     const struct segment *segment = &check->segments[idx];
@@ -350,7 +362,7 @@ static enum status read_segment(struct check *check, size_t idx, uint64_t *next)
             return status;
         }
     }
-    /* The last one may have been in the making. */
+    /* The last segment may be short because it was still being created. */
     if (scan.truncated && (scan.valid_len > 0 || idx + 1 < check->segment_count)) {
         check->lossy = true;
     }
@@ -365,7 +377,8 @@ static enum status read_segment(struct check *check, size_t idx, uint64_t *next)
     return STATUS_OK;
 }
 
-/* Whole batches, but not all that were safe: cut between two of them, or a segment is missing. */
+/* Reports, with STATUS_CORRUPT, a log whose batches are intact but that ends before the watermark.
+ * It was truncated between two batches, or a segment is missing. */
 static enum status refuse_short_log(struct check *check)
 {
     char where[NAME_LEN_MAX + 32] = "";

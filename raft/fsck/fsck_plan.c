@@ -70,8 +70,8 @@ struct step *check_plan_unlink(struct check *check, const char *name, const char
     return step;
 }
 
-/* Reading a snapshot of 80 MB would else cost 20,000 page faults. Only a hint; it may be refused.
- */
+/* Asks the kernel to back a large buffer with huge pages; it may refuse. Otherwise reading a
+ * snapshot of 80 MB would cost 20,000 page faults. */
 static void ask_for_huge_pages(uint8_t *base, size_t len)
 {
     const size_t page_len = (size_t)2 * 1024 * 1024;

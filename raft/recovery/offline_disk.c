@@ -1,5 +1,5 @@
-/* What fails comes back with the call, but for one thing: where there is no room for a snapshot
- * libraft tries again for ever, and says so only to its tracer. */
+/* Libraft reports failures through its return values and callbacks, with one exception: if there is
+ * no room for a snapshot it retries forever, and only its tracer shows that. */
 #include "raft/recovery/offline_disk.h"
 
 #include <inttypes.h>
@@ -27,7 +27,8 @@ enum status shelf_open(struct shelf *shelf, const char *dir, struct disk_detail 
     return status;
 }
 
-/* From the loop, and from threads of the pool with what means nothing here. */
+/* Fails the pending snapshot write when libraft traces that it would retry it. That trace comes on
+ * the loop; those from pool threads are ignored. */
 static void on_trace(struct raft_tracer *tracer, int type, const void *info)
 {
     struct shelf *shelf = tracer->impl;

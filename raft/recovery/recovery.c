@@ -1,19 +1,21 @@
-/* Both read a whole state into memory, change it by one command, and have libraft write it as a
- * snapshot behind which there is no log.
+/* Recovery and restore both load the whole table into memory, change it by one command, and have
+ * libraft write it as a snapshot without a log.
  *
- * Recovery does four things after each other:
+ * Recovery takes four steps:
  *
- *   1. the new log is written beside the old one, in before-generation-N/raft
- *   2. the identity goes to before-generation-N, and from now on no node starts here
- *   3. the two `raft` folders change places in one step: now that name tells the truth
- *   4. the new identity is stored
+ *   - Step 1 writes the new log beside the old one, in before-generation-N/raft.
+ *   - Step 2 moves the identity to before-generation-N. From now on no node starts here.
+ *   - Step 3 exchanges the two `raft` directories atomically, so before-generation-N has the old
+ *     log.
+ *   - Step 4 stores the new identity.
  *
- * Who finds a directory between 2 and 4 looks whose table is in it: the new one's, and 4 is all
- * that is left to be done; or the old one's, and the identity goes back.
+ * A recovery that finds the directory between steps 2 and 4 checks which table is in place. If it
+ * is the new one, only step 4 remains. If it is the old one, the identity is moved back and the
+ * recovery starts over.
  *
- * A file system that can't exchange two names, such as NFS, does step 3 in three moves, by way of
- * `raft-new`, which keeps a node from starting as a new one between the last two. Who finds the
- * directory without a log makes the last move. */
+ * On a file system that can't exchange two names, such as NFS, step 3 takes three renames by way of
+ * `raft-new`, whose presence keeps a node from starting as a new one between the last two. A
+ * recovery that finds the directory without a log makes the last rename. */
 #include "raft/recovery/recovery.h"
 
 #include <dirent.h>
@@ -37,7 +39,7 @@
 #define PATH_LEN 1024u
 #define BESIDE   "before-generation-"
 
-/* What libraft reads in a directory. */
+/* The term, snapshot and entries that libraft loads from a data directory. */
 struct raft_log {
     raft_term term;
     struct raft_snapshot *snapshot;
@@ -46,7 +48,7 @@ struct raft_log {
     size_t count;
 };
 
-/* --- what a log says -------------------------------------------------------------------------- */
+/* --- reading the log -------------------------------------------------------------------------- */
 
 static void log_free(struct raft_log *log)
 {
@@ -68,7 +70,8 @@ static void log_free(struct raft_log *log)
     }
 }
 
-/* Whoever chose the keys that are in there did not know it. */
+/* Returns a random key for the table's hash function, so that clients cannot have chosen lease keys
+ * that collide. */
 static struct hash_key draw_hash_key(void)
 {
     struct hash_key key = {0};
@@ -122,8 +125,8 @@ static enum status apply_commands(struct fsm *fsm, struct command_decoder *decod
     return STATUS_OK;
 }
 
-/* Apply all entries behind the snapshot: which of them were committed nobody is left to say, and
- * any of them may have been. */
+/* Applies all entries after the snapshot to `fsm`. Any of them may have been committed, and no
+ * quorum is left to say which. */
 static enum status replay(const struct raft_log *log, struct fsm *fsm, struct recovery_found *found,
                           struct disk_detail *detail)
 {
@@ -133,7 +136,7 @@ static enum status replay(const struct raft_log *log, struct fsm *fsm, struct re
         const struct raft_entry *entry = &log->entries[i];
         struct raft_configuration configuration;
         if (log->start + i <= found->index) {
-            continue; /* kept behind the snapshot for slow followers */
+            continue; /* already in the snapshot, and kept for slow followers */
         }
         found->index = log->start + i;
         found->term = entry->term;
@@ -154,7 +157,8 @@ static enum status replay(const struct raft_log *log, struct fsm *fsm, struct re
     return status;
 }
 
-/* Nobody has anything of a table that was not born. */
+/* Copies the table's last token and lease count to `found`. Returns STATUS_UNINITIALISED if the
+ * table was never bootstrapped, since there is then nothing to recover. */
 static enum status describe(const struct fsm *fsm, struct recovery_found *found,
                             struct disk_detail *detail)
 {
@@ -200,7 +204,7 @@ static enum status build(const struct raft_log *log, struct recovery_found *foun
     return STATUS_OK;
 }
 
-/* What is looked over before anything is touched. */
+/* The context of the fsck callbacks while load() verifies the directory. */
 struct looking {
     struct recovery_found *found;
     struct command_decoder *decoder;
@@ -235,7 +239,8 @@ static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_de
     return status;
 }
 
-/* The table as all entries leave it. The shelf is started by this. */
+/* Verifies the directory, starts the shelf, and builds the table from the snapshot and all log
+ * entries. */
 static enum status load(struct shelf *shelf, uint64_t node_id, struct recovery_found *found,
                         struct fsm **out_fsm)
 {
@@ -268,9 +273,10 @@ static enum status load(struct shelf *shelf, uint64_t node_id, struct recovery_f
     return status;
 }
 
-/* --- what is changed -------------------------------------------------------------------------- */
+/* --- writing the new state -------------------------------------------------------------------- */
 
-/* One entry of ours at that index, behind all others. */
+/* Validates the recover or restore operation `op`, and applies it to the table as the entry at
+ * `index`. */
 static enum status change(struct fsm *fsm, uint64_t index, const struct op *op,
                           struct disk_detail *detail)
 {
@@ -344,7 +350,7 @@ static enum status move(const char *from_dir, const char *from_name, const char 
     return status == STATUS_OK ? sync_dir(from_dir, detail) : status;
 }
 
-/* Step 3. */
+/* Step 3 of a recovery: exchanges the `raft` subdirectories of `beside` and `dir`. */
 static enum status exchange_logs(const char *beside, const char *dir, struct disk_detail *detail)
 {
     char from[PATH_LEN + 16];
@@ -359,7 +365,7 @@ static enum status exchange_logs(const char *beside, const char *dir, struct dis
         return disk_failed(detail, "exchange", from);
     }
     (void)snprintf(to, sizeof to, "%s/raft-new", dir);
-    enum status status = remove_tree(to, detail); /* of a try that got less far */
+    enum status status = remove_tree(to, detail); /* left by an interrupted attempt */
     if (status == STATUS_OK) {
         status = move(beside, "raft", dir, "raft-new", detail);
     }
@@ -378,7 +384,7 @@ static bool has(const char *dir, const char *name)
 
 /* --- recovery --------------------------------------------------------------------------------- */
 
-/* A directory that is one: opening makes it. */
+/* Opens `dir` only if it already is a data directory, because shelf_open() would create one. */
 static enum status open_existing(struct shelf *shelf, const char *dir, struct disk_detail *detail)
 {
     if (strlen(dir) > PATH_LEN / 2) {
@@ -392,7 +398,8 @@ static enum status open_existing(struct shelf *shelf, const char *dir, struct di
     return shelf_open(shelf, dir, detail);
 }
 
-/* The last generation that a recovery began with and whose old identity is kept; 0: none. */
+/* Returns the highest N for which before-generation-N holds an identity file, or 0 if there is
+ * none. */
 static uint64_t last_begun(const char *dir)
 {
     uint64_t last = 0;
@@ -443,7 +450,7 @@ enum status recovery_look(const char *dir, struct recovery_found *out_found,
     return status;
 }
 
-/* The identity that was put aside. */
+/* Loads the old identity that step 2 of a recovery moved to the directory `beside`. */
 static enum status load_old_identity(const char *beside, struct disk_identity *out_identity,
                                      struct disk_detail *detail)
 {
@@ -456,7 +463,9 @@ static enum status load_old_identity(const char *beside, struct disk_identity *o
     return status;
 }
 
-/* There is no identity, but one was put aside for that generation. */
+/* Handles a recovery to `generation` that was interrupted after it moved the identity away. If the
+ * new table is in place, stores the new identity and sets *out_done. Otherwise moves the old
+ * identity back. */
 static enum status resume(struct shelf *shelf, const char *dir, uint64_t generation,
                           struct recovery_found *found, bool *out_done)
 {
@@ -464,7 +473,7 @@ static enum status resume(struct shelf *shelf, const char *dir, uint64_t generat
     struct disk_identity identity;
     struct fsm *fsm = NULL;
     beside_of(dir, generation, beside);
-    /* It replaces the empty folder that opening has made, and never a log. */
+    /* This rename can replace only the empty directory that opening has created, never a log. */
     struct disk_detail ignored;
     (void)!move(dir, "raft-new", dir, "raft", &ignored);
     enum status status = load_old_identity(beside, &identity, shelf->detail);
@@ -490,7 +499,7 @@ static enum status write_beside(const char *beside, const struct fsm *fsm, uint6
                                 uint64_t term, struct disk_detail *detail)
 {
     struct shelf shelf;
-    enum status status = remove_tree(beside, detail); /* of a try that got less far */
+    enum status status = remove_tree(beside, detail); /* left by an interrupted attempt */
     if (status == STATUS_OK) {
         status = shelf_open(&shelf, beside, detail);
     }
@@ -505,7 +514,8 @@ static enum status write_beside(const char *beside, const struct fsm *fsm, uint6
     return status;
 }
 
-/* Steps 2 to 4. Where the exchange is refused everything is as it was. */
+/* Performs steps 2 to 4 of a recovery. If the exchange of the logs is refused, the old identity is
+ * moved back, so nothing has changed. */
 static enum status take_over(struct shelf *shelf, const char *dir, const char *beside,
                              const struct disk_identity *identity)
 {
@@ -596,8 +606,8 @@ enum status recovery_recover(const char *dir, const struct recovery_options *opt
 
 /* --- restore ---------------------------------------------------------------------------------- */
 
-/* A log without an identity is one that an interrupted restore has left only where no node has ever
- * begun a term on it. */
+/* Removes what an interrupted restore has left in a directory without an identity. A log counts as
+ * such a leftover only if it has no entries and its term is at most 1; any other is refused. */
 static enum status clean(struct shelf *shelf, const char *dir)
 {
     char path[PATH_LEN + 16];
@@ -620,7 +630,8 @@ static enum status clean(struct shelf *shelf, const char *dir)
     return status;
 }
 
-/* Clean, and with nothing of what was there before in our hands. */
+/* Opens `dir` for a restore. It refuses a directory that has an identity, removes leftovers, and
+ * reopens the directory so that the shelf keeps no state from them. */
 static enum status open_empty(struct shelf *shelf, const char *dir, struct disk_detail *detail)
 {
     enum status status = shelf_open(shelf, dir, detail);

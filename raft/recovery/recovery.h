@@ -1,21 +1,22 @@
-/* A cluster out of what is left of one: recovery after the loss of a quorum, restore from a
- * snapshot. Both work on the directory of a node that does not run, and leave there a node that is
- * the only voter of its cluster; others join it as new.
+/* Rebuilds a cluster: by recovery after the loss of a quorum, or by restore from a snapshot. Both
+ * work on the data directory of a stopped node, and make that node the only voter of its cluster;
+ * other nodes join it as new ones.
  *
- * *Recovery* goes on with the same cluster under a higher generation. What was only in the lost
- * majority is lost, so it is for the survivor whose log is the most advanced: the one with the
- * highest (term, index) of recovery_look(). Every voter that is left behind must never start with
- * its old data again. Leases stay, each with a full TTL. The directory as it was is kept in
- * `before-generation-N`.
+ * *Recovery* continues the same cluster under a higher generation. Entries that only the lost
+ * majority had are lost, so it should run on the survivor with the most advanced log: the highest
+ * (term, index) from recovery_look(). The other voters must never start with their old data again.
+ * Leases stay, each with a full TTL. The previous state is kept in `before-generation-N`.
  *
- * *Restore* begins a new cluster with the table of a snapshot, in a directory that holds none.
- * Owners lose what they held and establish it again; teardown markers stay, with a full TTL.
+ * *Restore* begins a new cluster with the table of a snapshot, in a directory that holds no
+ * cluster. Owners lose what they held and must establish it again; teardown markers stay, with a
+ * full TTL.
  *
- * The token counter is raised to the floor, which must lie above every token that the old cluster
- * may have drawn: Unix milliseconds times 1,024. One that does not is refused.
+ * The token counter is raised to a floor, which must be above every token that the old cluster may
+ * have issued: Unix milliseconds times 1,024. A floor that is not above the table's last token is
+ * refused.
  *
- * Whatever interrupts one of them, the directory starts as it was, or refuses to until the same has
- * been repeated. */
+ * If either operation is interrupted, the directory starts as it was, or refuses to start until the
+ * operation is repeated. */
 #ifndef RAFT_RECOVERY_RECOVERY_H_
 #define RAFT_RECOVERY_RECOVERY_H_
 
@@ -24,43 +25,57 @@
 
 #define RECOVERY_VOTERS_MAX 64u
 
-/* What a data directory holds. */
+/* A summary of what a data directory or a snapshot holds. */
 struct recovery_found {
     struct cluster_identity cluster;
     uint64_t node_id;
-    uint64_t term;      /* of the last entry */
-    uint64_t index;     /* likewise */
-    uint64_t term_seen; /* the latest that it has voted in: says nothing of what it holds */
-    uint64_t token;     /* the last one that was drawn */
+    uint64_t term;  /* The term of the last log entry. */
+    uint64_t index; /* The index of the last log entry. */
+    /* The highest term that the node has stored. It says nothing about how complete the log is. */
+    uint64_t term_seen;
+    uint64_t token; /* The last fencing token that the table has issued. */
     uint64_t leases;
-    unsigned repairs; /* files that a start would have mended or removed, and that were */
-    bool incomplete;  /* the log may lack entries that this node has acknowledged */
-    bool member;      /* of its cluster, by the last configuration that it knows */
+    /* How many files were truncated or removed while the directory was checked, as a normal start
+     * would have done. */
+    unsigned repairs;
+    bool incomplete; /* the log may lack entries that this node has acknowledged */
+    bool member;     /* True if this node is a member in the last configuration that it knows. */
     unsigned voter_count;
-    uint64_t voters[RECOVERY_VOTERS_MAX]; /* by the last configuration, committed or not */
+    /* The ids of the voters in the last configuration, whether or not it is committed. */
+    uint64_t voters[RECOVERY_VOTERS_MAX];
 };
 
 struct recovery_options {
     uint64_t token_floor;
-    uint8_t random[40]; /* drawn for this once: a restored cluster's id, ... */
+    /* Fresh random bytes for the new generation and, in a restore, for the cluster id and the node
+     * id. */
+    uint8_t random[40];
 };
-#define RECOVERY_NODE_ID_AT 24u /* ..., and the id of its node */
+/* The offset in recovery_options.random of the bytes from which a restored node takes its id. */
+#define RECOVERY_NODE_ID_AT 24u
 
-/* STATUS_UNINITIALISED (of no cluster, or of one that was not born yet), STATUS_IN_USE, STATUS_BUSY
- * (a recovery was interrupted: repeat it), and what disk_verify() answers. */
+/* Reads the data directory of a stopped node, and summarises it in *out_found. Fails with
+ * STATUS_UNINITIALISED if it holds no bootstrapped cluster, STATUS_IN_USE if it is locked,
+ * STATUS_BUSY if a recovery was interrupted and must be repeated, or an error of disk_verify(). */
 NODISCARD enum status recovery_look(const char *dir, struct recovery_found *out_found,
                                     struct disk_detail *out_detail);
 
-/* *out_found is what was there, or, where this has ended a recovery that was interrupted, what
- * there is. As recovery_look(); STATUS_DENIED: the cluster has removed this node and goes on;
- * STATUS_INVALID: the floor is no higher than the last token, or too high; STATUS_DISK_FULL;
- * STATUS_UNKNOWN: done, and perhaps not after a power cut. */
+/* Recovers the cluster from the data directory `dir`, with this node as its only voter. *out_found
+ * describes the state before the recovery, or the recovered state if this call only completed an
+ * interrupted one. It fails as recovery_look() does, or with:
+ *
+ *   - STATUS_DENIED: the cluster has removed this node and continues without it.
+ *   - STATUS_INVALID: the token floor is not above the last token, or is too high.
+ *   - STATUS_DISK_FULL: there is no room for the new state.
+ *   - STATUS_UNKNOWN: the recovery is done but may not survive a power cut. */
 NODISCARD enum status recovery_recover(const char *dir, const struct recovery_options *options,
                                        struct recovery_found *out_found,
                                        struct disk_detail *out_detail);
 
-/* `snapshot` as snapshot_encode() gives it. STATUS_BUSY: the directory belongs to a cluster.
- * STATUS_CORRUPT, STATUS_INCOMPATIBLE (the snapshot), STATUS_INVALID (the floor), STATUS_IO. */
+/* Creates a new cluster of one node in `dir` from `snapshot`, the output of snapshot_encode().
+ * Fails with STATUS_BUSY if the directory belongs to a cluster, STATUS_CORRUPT or
+ * STATUS_INCOMPATIBLE if the snapshot is unusable, STATUS_INVALID if the token floor is not
+ * allowed, or STATUS_IO. */
 NODISCARD enum status recovery_restore(const char *dir, struct slice snapshot,
                                        const struct recovery_options *options,
                                        struct recovery_found *out_found,

@@ -55,7 +55,8 @@ static uint32_t crc32_by_tables(uint32_t crc, const uint8_t *bytes, size_t len)
 }
 
 #if defined(__x86_64__)
-/* Of `count` whole blocks, at least one. */
+/* Continues `crc` over `count` blocks of BLOCK_LEN bytes, at least one, with carry-less
+ * multiplication. */
 __attribute__((target("pclmul,ssse3"))) static uint32_t
 crc32_by_folding(uint32_t crc, const uint8_t *bytes, size_t count)
 {
@@ -85,7 +86,7 @@ uint32_t crc32_raft(uint32_t crc, const uint8_t *bytes, size_t len)
     return crc32_by_tables(crc, bytes, len);
 }
 
-/* libraft's own byteCrc32, as its code calls it. */
+/* The function that the linker substitutes for libraft's byteCrc32(). */
 __attribute__((used)) unsigned on_raft_crc32(const void *bytes, size_t len, unsigned crc)
 {
     return crc32_raft(crc, bytes, len);

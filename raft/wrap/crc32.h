@@ -2,14 +2,14 @@
  *
  * libraft computes it byte by byte, which was a seventh of what a follower does under load. The
  * linker puts crc32_raft in its place (`--wrap`, CMakeLists.txt), so that one function serves what
- * libraft writes and what disk_check reads. */
+ * libraft writes and what raft/fsck reads. */
 #ifndef RAFT_WRAP_CRC32_H_
 #define RAFT_WRAP_CRC32_H_
 
 #include <stddef.h>
 #include <stdint.h>
 
-/* Checksum of `len` bytes continued from `crc`; start with 0. */
+/* Returns libraft's CRC-32 of `len` bytes, continued from `crc`. Pass 0 to start a new checksum. */
 uint32_t crc32_raft(uint32_t crc, const uint8_t *bytes, size_t len);
 
 #endif

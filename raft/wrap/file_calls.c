@@ -1,16 +1,17 @@
-/* Files that are gone, or still there, when libraft does not expect it.
+/* Replaces libraft's file functions to handle three cases that it does not expect.
  *
- * Gone: disk_prune.c removes old files in one thread of the pool while libraft may list or remove
- * the same ones in another, as when it installs a snapshot. To libraft a file that it can't find
- * any more is a failure of the disk, and ends the node.
+ * A file is already gone. disk_prune.c removes old files on one pool thread while libraft may list
+ * or remove the same ones on another, as when it installs a snapshot. Libraft would treat a missing
+ * file as a disk failure, which stops the node.
  *
- * Still there: a segment that was made stays when its directory can't be synced. The next try has
- * the same name and finds it in the way, and so do all that follow.
+ * A file is still there. A new segment stays if its directory can't be synced. Every retry uses the
+ * same name, and would fail because the file exists.
  *
- * And without O_DIRECT: libraft refuses a file system that lacks it, unless it knows its name.
+ * The file system lacks O_DIRECT. Libraft would refuse it, unless it is of a type that libraft
+ * knows.
  *
- * The linker puts these functions in the place of libraft's (`--wrap`, CMakeLists.txt). They keep
- * nothing, and know files by their paths alone: several nodes of one process can't meet in them. */
+ * The linker substitutes these functions for libraft's (`--wrap`, CMakeLists.txt). They know files
+ * only by their paths and keep no state, so several nodes of one process do not interfere. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -23,7 +24,7 @@
 
 #include "raft/wrap/last_error.h"
 
-/* The linker's names: ours, and those of libraft's own. */
+/* The wrappers that the linker substitutes, and libraft's original functions. */
 int on_unlink(const char *path) __asm__("__wrap_UvOsUnlink");
 int on_is_empty(const char *dir, const char *name, bool *out_empty,
                 char *errmsg) __asm__("__wrap_UvFsFileIsEmpty");
@@ -43,7 +44,8 @@ __attribute__((used)) int on_unlink(const char *path)
     return unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
 }
 
-/* Libraft passes over empty snapshots when it lists them. An empty segment is a damaged one. */
+/* Reports a snapshot file that has vanished as empty, because libraft skips empty snapshots when it
+ * lists them. A vanished segment stays an error, since an empty segment would count as damaged. */
 __attribute__((used)) int on_is_empty(const char *dir, const char *name, bool *out_empty,
                                       char *errmsg)
 {
@@ -73,14 +75,16 @@ __attribute__((used)) int on_allocate(const char *dir, const char *name, size_t 
     return code;
 }
 
-/* The log is synced with or without it. */
+/* Enables O_DIRECT if the file system supports it, and succeeds either way. The log is synced with
+ * or without it. */
 __attribute__((used)) int on_set_direct(int fd)
 {
     int code = real_set_direct(fd);
     return code == -EINVAL || code == -EOPNOTSUPP ? 0 : code;
 }
 
-/* A segment that was written to begins with the number of its format. */
+/* Returns true if the segment file exists and was never written to. A written segment begins with
+ * its format number. */
 static bool is_blank(const char *path)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -10,14 +10,15 @@
 #include <stddef.h>
 
 enum last_error_kind {
-    LAST_ERROR_KIND_SNAPSHOT, /* storing one */
-    LAST_ERROR_KIND_SEGMENT,  /* creating the next one */
+    LAST_ERROR_KIND_SNAPSHOT, /* storing a snapshot */
+    LAST_ERROR_KIND_SEGMENT,  /* creating the next log segment */
     LAST_ERROR_KIND_COUNT,
 };
 
 void last_error_set(enum last_error_kind kind, const char *why);
 
-/* Writes a string of at most `len` bytes, empty if nothing has failed. */
+/* Copies the last reason recorded for `kind` to `out_why`, a buffer of `len` bytes. The string is
+ * empty if none was recorded. */
 void last_error_get(enum last_error_kind kind, char *out_why, size_t len);
 
 #endif

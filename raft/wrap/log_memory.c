@@ -1,6 +1,7 @@
 /* Libraft copies each entry into its log with entryCopy, which the linker replaces (`--wrap`,
  * CMakeLists.txt), and frees it through its heap. All chunks lie in one mapping, so an address
- * tells whose it is. The pool's threads free other memory only, and never touch the chunks. */
+ * shows whether it belongs to a chunk. The pool's threads free other memory only, and never touch
+ * the chunks. */
 #include "raft/wrap/log_memory.h"
 
 #include <raft.h>
@@ -14,20 +15,21 @@
 
 struct chunk {
     uint32_t entry_count;
-    size_t used_len;   /* 0: its pages are the kernel's */
+    /* The bytes handed out from this chunk; 0 once its pages were returned to the kernel. */
+    size_t used_len;
     uint64_t freed_ns; /* when an entry was last freed */
 };
 
 static struct {
-    uint8_t *base; /* NULL: not enabled */
+    uint8_t *base; /* The start of the mapping; NULL until log_memory_enable(). */
     struct raft_heap heap;
     void (*free_other)(void *data, void *memory);
     struct chunk chunks[LOG_MEMORY_CHUNK_COUNT];
     size_t filling_idx;
-    uint64_t now_ns; /* of the last turn that looked at the chunks */
+    uint64_t now_ns; /* When log_memory_turn() last examined the chunks. */
 } log_memory;
 
-/* The linker's names: ours, and that of libraft's own. */
+/* The wrapper that the linker substitutes for entryCopy(), and libraft's original. */
 int on_entry_copy(const struct raft_entry *entry,
                   struct raft_entry *out_copy) __asm__("__wrap_entryCopy");
 int real_entry_copy(const struct raft_entry *entry,
@@ -85,7 +87,8 @@ __attribute__((used)) int on_entry_copy(const struct raft_entry *entry, struct r
     return 0;
 }
 
-/* NULL: not here. */
+/* Allocates `len` bytes from the current chunk. Returns NULL if the allocator is disabled or full,
+ * or the length does not suit it; the caller then uses libraft's heap. */
 static uint8_t *allocate(size_t len)
 {
     if (log_memory.base == NULL || len == 0 || len > LOG_MEMORY_CHUNK_LEN) {
@@ -103,7 +106,8 @@ static uint8_t *allocate(size_t len)
     return log_memory.base + at;
 }
 
-/* An empty one, and one that still has its pages if there is any. False: none is empty. */
+/* Switches to an empty chunk, preferably one whose pages are still resident. Returns false if no
+ * chunk is empty. */
 static bool begin_chunk(void)
 {
     struct chunk *best = NULL;

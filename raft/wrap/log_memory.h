@@ -16,9 +16,11 @@
 #define LOG_MEMORY_CHUNK_LEN   ((size_t)1024 * 1024)
 #define LOG_MEMORY_CHUNK_COUNT 128u
 
-#define LOG_MEMORY_PERIOD_NS 20000000u /* one chunk at most is returned in this time */
+/* At most one empty chunk is returned to the kernel in this period. */
+#define LOG_MEMORY_PERIOD_NS 20000000u
 
-/* For the rest of the process; before libraft has started a thread. May be called again. */
+/* Makes libraft allocate its log entries from the chunks for the rest of the process. Call it
+ * before libraft has started a thread. Further calls do nothing. */
 void log_memory_enable(void);
 
 /* Returns a chunk to the kernel that has been empty for `retained_ns`, if one is due. It needs no

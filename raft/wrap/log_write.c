@@ -1,25 +1,26 @@
-/* How the log gets to the disk: by io_uring on the loop thread, by a plain write in libuv's pool
- * where the kernel has none for us or would have to wait.
+/* Writes the log with io_uring on the loop thread, or with a plain write in libuv's pool where
+ * io_uring is unavailable or the write enters unwritten blocks.
  *
- * libraft asks the kernel's older asynchronous I/O for it. A killed process that has a context of
- * that keeps its sockets for 20 to 50 ms more, in which its peers and clients take it for alive,
- * and destroying one stops the loop for as long. The linker puts these four functions in the place
- * of libraft's (`--wrap`, CMakeLists.txt); libraft goes on to believe in its contexts.
+ * libraft uses the older Linux AIO. A killed process with an AIO context keeps its sockets open for
+ * another 20 to 50 ms, during which peers and clients believe it is alive, and destroying a context
+ * stalls the loop for as long. The linker substitutes these four functions for libraft's AIO calls
+ * (`--wrap`, CMakeLists.txt), and they imitate AIO contexts.
  *
- * A write that names an event file is asynchronous. "Try again" as an answer to it sends libraft to
- * the pool, where it repeats the write without that file and waits for it. There is one write at a
- * time for each context, and only the loop thread of its node starts asynchronous ones.
+ * A write that names an eventfd is asynchronous. If it gets EAGAIN, libraft repeats it in the pool
+ * without the eventfd and waits for it. Each context has one write at a time, and only its node's
+ * loop thread starts asynchronous ones.
  *
  * Libraft asks for durability with RWF_DSYNC. Where the kernel or a sandbox refuses that flag, or
  * pwritev2 itself, the pool writes without it and calls fdatasync.
  *
  * A segment's blocks are allocated but unwritten. The first write to each changes the file's
  * metadata, which costs further writes and a thread. So a short write that enters unwritten blocks
- * carries zeros for those after it, and the next ones only overwrite. A context serves one
- * segment, which grows at its end alone: the zeros replace nothing.
+ * is padded with zeros, and the next writes only overwrite. A context serves one segment, which
+ * grows only at its end, so the zeros replace no data.
  *
- * Followers commit without the leader's disk, so after a stall its next write may be a whole
- * segment. That goes in durable pieces: a torn tail must be no longer than raft/fsck allows. */
+ * Followers commit without the leader's disk, so after a stall the leader's next write may be a
+ * whole segment. Such a write is split into durable pieces, because a torn tail must be no longer
+ * than raft/fsck allows. */
 #include <errno.h>
 #include <liburing.h>
 #include <linux/aio_abi.h>
@@ -33,21 +34,26 @@
 
 #include "fsm/base/units.h"
 
-#define ZEROS_LEN     (128u * 1024u)
-#define ZEROS_ALIGN   4096u           /* for direct I/O */
-#define SHORT_LEN_MAX (ZEROS_LEN / 8) /* longer writes would use the zeros up too soon */
+#define ZEROS_LEN   (128u * 1024u)
+#define ZEROS_ALIGN 4096u /* The buffer alignment that direct I/O needs. */
+/* Only writes up to this length are padded with zeros. Longer ones would use the zeros up too
+ * soon. */
+#define SHORT_LEN_MAX (ZEROS_LEN / 8)
 #define PIECE_LEN     ((size_t)2 * 1024 * 1024)
 
 struct write_context {
     struct io_uring ring;
     bool has_ring;
     bool asks_ring;
-    bool under_way;       /* a write, in the ring */
-    int event_fd;         /* told when a write is over; -1: none yet */
-    uint64_t written_len; /* of the segment, zeros included */
+    bool under_way; /* True while a write is pending in the ring. */
+    /* The eventfd that the ring signals when a write completes; -1 until one is registered. */
+    int event_fd;
+    /* How many bytes of the segment have been written, including padding zeros. */
+    uint64_t written_len;
 };
 
-/* The linker's names. Zero or a count for success, a negative errno for errors. */
+/* The linker substitutes these for libraft's AIO calls. They return zero or a count on success, and
+ * a negative errno on failure. */
 int on_setup(unsigned capacity, aio_context_t *out_id) __asm__("__wrap_UvOsIoSetup");
 int on_destroy(aio_context_t id) __asm__("__wrap_UvOsIoDestroy");
 int on_submit(aio_context_t id, long count, struct iocb **requests) __asm__("__wrap_UvOsIoSubmit");
@@ -64,7 +70,9 @@ static bool is_unsupported(int error);
 static int wait_for_ring(struct write_context *context, struct io_uring_cqe **out_done);
 static int fetch(struct write_context *context, struct io_event *out_event);
 
-static _Thread_local struct io_event written; /* by write_now, until it is fetched; `obj` 0: none */
+/* The result of this thread's write_now(), until on_getevents() fetches it. `obj` is 0 if there is
+ * none. */
+static _Thread_local struct io_event written;
 
 __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
 {
@@ -79,7 +87,8 @@ __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
     return 0;
 }
 
-/* A write under way is over before its bytes are anybody else's. */
+/* Frees a context. It first waits for a pending write, because the caller may reuse the write's
+ * buffer afterwards. */
 __attribute__((used)) int on_destroy(aio_context_t id)
 {
     struct write_context *context = (struct write_context *)(uintptr_t)id;
@@ -109,7 +118,7 @@ __attribute__((used)) int on_submit(aio_context_t id, long count, struct iocb **
 __attribute__((used)) int on_getevents(aio_context_t id, long count_min, long count_max,
                                        struct io_event *out_events, struct timespec *timeout)
 {
-    (void)count_min; /* one, with all the time in the world */
+    (void)count_min; /* always one event, without a timeout */
     (void)count_max;
     (void)timeout;
     struct write_context *context = (struct write_context *)(uintptr_t)id;
@@ -124,8 +133,9 @@ __attribute__((used)) int on_getevents(aio_context_t id, long count_min, long co
     return fetch(context, out_events);
 }
 
-/* A ring that refused a write still holds it. It is asked for nothing more, so that the kernel
- * never comes to it. */
+/* Submits a write to io_uring. Returns 0, or -EAGAIN to make libraft repeat it in the pool. A ring
+ * that refused a write still holds it, so that ring is never used again and the kernel never
+ * performs the write. */
 static int start_write(struct write_context *context, struct iocb *request)
 {
     int event_fd = (int)request->aio_resfd;
@@ -150,7 +160,8 @@ static int start_write(struct write_context *context, struct iocb *request)
     return context->under_way ? 0 : -EAGAIN;
 }
 
-/* Also libraft's probe of the file system, the only one that has no vector. */
+/* Performs a write synchronously, and leaves its result in `written`. It also serves libraft's
+ * probe of the file system, the only request without an iovec. */
 static void write_now(struct write_context *context, const struct iocb *request)
 {
     static _Alignas(ZEROS_ALIGN) uint8_t zeros[ZEROS_LEN]; /* never touched, so never resident */
@@ -185,7 +196,8 @@ static uint64_t end_of(const struct iocb *request)
     return end;
 }
 
-/* Never beyond the end of the file, whose space is certain. */
+/* Returns how many zeros to append to this write. They never reach beyond the end of the file,
+ * since only that much space is allocated. */
 static size_t zeros_after(const struct write_context *context, const struct iocb *request)
 {
     uint64_t end = end_of(request);
@@ -197,7 +209,8 @@ static size_t zeros_after(const struct write_context *context, const struct iocb
     return min_u64(ZEROS_LEN, sub_or_zero_u64((uint64_t)file.st_size, end));
 }
 
-/* Libraft's writes have one part. */
+/* Writes durably in pieces of at most PIECE_LEN. Only a request with one buffer is split; libraft's
+ * writes have one. */
 static ssize_t write_in_pieces(const struct iocb *request, const struct iovec *parts)
 {
     if (request->aio_nbytes != 1 || parts[0].iov_len <= PIECE_LEN) {
@@ -227,7 +240,8 @@ static ssize_t write_durably(const struct iocb *request, const struct iovec *par
     return len;
 }
 
-/* How a flag or a call is refused. If the write itself is at fault, the plain one fails too. */
+/* Returns true if `error` may mean that a flag or system call is unsupported. If the write itself
+ * is at fault, the fallback fails too. */
 static bool is_unsupported(int error)
 {
     return error == EOPNOTSUPP || error == ENOSYS || error == EINVAL || error == EPERM;
