@@ -12,8 +12,8 @@ from bed import ROOT
 from cases import all_cases
 
 # The cases of tests/cluster are found by what they call. These are the others.
-OTHER_TESTS = ("client/test_client", "python/client", "python/threads", "pool/docker",
-               "container/compose", "chaos/compose")
+OTHER_TESTS = ("client/test_client", "python/client", "python/threads", "pool/memory",
+               "pool/docker", "container/compose", "chaos/compose")
 
 
 def has_time_bound(function, seen):
