@@ -92,7 +92,8 @@ struct guard {
     raft_index next_index;      /* The index that the next appended entry will get. */
     raft_index persisted_index; /* The log is on disk, without a gap, up to this index. */
     raft_index durable_index;
-    struct log_history *history; /* owned */
+    /* The fingerprints of recent log entries, owned by the guard. */
+    struct log_history *history;
 
     struct list puts;
     /* While on_send handles a snapshot, points to the data buffer that libraft will free; otherwise

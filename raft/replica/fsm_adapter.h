@@ -26,7 +26,7 @@ struct fsm_adapter_hooks {
     fsm_result_cb on_result;
     /* Called after the entry at `index` has been applied. */
     void (*on_applied)(void *ctx, uint64_t index, const struct entry *entry);
-    /* The whole state was replaced by a snapshot. */
+    /* Called after a snapshot has replaced the whole table. */
     void (*on_restored)(void *ctx);
     /* Called at most once, when an entry or a snapshot is unusable and the node must stop. `detail`
      * is valid during the call. */

@@ -70,7 +70,7 @@ void read_index_answer(struct read_index *reads, uint64_t voter, uint64_t term, 
 /* Returns true if a majority of the voters has confirmed the current round. */
 bool read_index_confirmed(const struct read_index *reads);
 
-/* End the round: its reads go to the end of `out_reads`. */
+/* Ends the current confirmation round, and appends its reads to `out_reads`. */
 void read_index_end(struct read_index *reads, struct list *out_reads);
 
 /* Moves all reads, waiting or being confirmed, to `out_reads` for the caller to fail, as when

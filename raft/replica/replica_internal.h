@@ -117,7 +117,8 @@ struct replica {
     /* The data directory; NULL in a simulation and on a node that stores nothing. */
     struct disk *disk;
     struct guard *guard;
-    struct log_audit *audit; /* owned */
+    /* The state of the log audit (log_audit.h), owned by the replica. */
+    struct log_audit *audit;
     struct raft raft;
     struct raft_io no_disk; /* The libraft backend of a replica without a data directory. */
     struct fsm_adapter adapter;
@@ -181,7 +182,8 @@ struct replica {
     raft_index leader_commit_index;
     uint64_t leader_received_ns;
 
-    struct replica_snapshots *snapshots; /* owned */
+    /* The state of snapshot scheduling, retention and repair, owned by the replica. */
+    struct replica_snapshots *snapshots;
 
     struct replica_view reported; /* The view for which on_view was last called. */
     uint64_t reported_configuration;

@@ -6,7 +6,7 @@
  * memory. The peer meanwhile keeps its log and is sent the new one.
  *
  * Retention. A follower that installs a snapshot needs the log from there on. Over a slow link the
- * leader would have compacted that away by then, and would start over, for ever. So the leader
+ * leader would have compacted that away by then, and would start over, forever. So the leader
  * keeps it until the follower has caught up, has made no progress for RETENTION_STALL_NS, or
  * RETENTION_LEN_MAX bytes of log have been added since that snapshot.
  *

@@ -41,7 +41,7 @@ struct snapshot_sender {
     struct buf begin; /* the encoded BEGIN message */
     uint8_t *data;    /* The snapshot's bytes, owned by the sender. */
     size_t len;
-    bool begun; /* BEGIN was handed to the link */
+    bool begun; /* True once the BEGIN message has been passed to the link. */
     size_t sent;
     size_t acked;
     uint64_t progress_ns; /* When the receiver last acknowledged new bytes. */
