@@ -1,13 +1,13 @@
-/* The configuration of a node: text -> one validated struct. Pure.
+/* Parses and validates the configuration of a node into one struct. Pure.
  *
- * One table lists every option; the file (libconfig syntax, names with underscores) and the command
- * line (`--name-with-hyphens VALUE`) go through the same parser and the same validator, and the
- * command line goes over the file. Whatever is not exactly an option with a value in its range is
- * refused with one line that says where, which field, which value and which rule: nothing is
- * guessed, cut or rounded.
+ * One table lists every option. The file (libconfig syntax, names with underscores) and the command
+ * line (`--name-with-hyphens VALUE`) use the same parser for values and the same validator, and the
+ * command line overrides the file. An unknown option or a value out of range is refused with one
+ * line that names the location, the field, the value and the rule. Nothing is guessed, truncated or
+ * rounded.
  *
- * Durations are those of duration.h (`500ms`, `1.5s`), sizes whole numbers with a unit (`64MiB`,
- * `512KiB`, `1GiB`), both as text; counts are plain integers. */
+ * Durations have the syntax of duration.h (`500ms`, `1.5s`), and sizes are whole numbers with a
+ * unit (`64MiB`, `512KiB`, `1GiB`). Both are strings in the file; counts are plain integers. */
 #ifndef NODE_CONFIG_CONFIG_H_
 #define NODE_CONFIG_CONFIG_H_
 
@@ -19,97 +19,126 @@
 #include "fsm/base/status.h"
 
 #define CONFIG_PATH_LEN_MAX 1023u
-/* libraft's paths have at most 1,024 bytes, of which it keeps 131 for a file's name, and its
- * directory is DATA/raft. */
+/* The longest path of a data directory. libraft allows paths of 1,024 bytes and reserves 131 of
+ * them for a file name, and its directory is DATA/raft. */
 #define CONFIG_DATA_LEN_MAX     888u
-#define CONFIG_SOCKET_LEN_MAX   107u /* sun_path less its NUL */
+#define CONFIG_SOCKET_LEN_MAX   107u /* the size of sun_path without its NUL */
 #define CONFIG_ADDRESS_LEN_MAX  63u
-#define CONFIG_ENDPOINT_LEN_MAX 259u /* that of node/os/endpoint.h */
+#define CONFIG_ENDPOINT_LEN_MAX 259u /* equals ENDPOINT_TEXT_LEN_MAX of node/os/endpoint.h */
 #define CONFIG_NAME_LEN_MAX     64u
-#define CONFIG_ZONE_LEN_MAX     32u /* that of gossip */
+#define CONFIG_ZONE_LEN_MAX     32u /* the longest zone name that gossip can carry */
 #define CONFIG_HOSTS_LEN_MAX    1023u
 #define CONFIG_SCRIPTS_LEN_MAX  4095u
 #define CONFIG_JOIN_MAX         16u
 #define CONFIG_TOKEN_LEN_MAX    1024u
 #define CONFIG_TOKEN_START      "tenure-join-"
-#define CONFIG_TEXT_LEN_MAX     (1024u * 1024u) /* of a configuration file */
+#define CONFIG_TEXT_LEN_MAX     (1024u * 1024u) /* limit on a configuration file's size */
 #define CONFIG_ERROR_LEN        512u
 
 struct config {
     char data[CONFIG_PATH_LEN_MAX + 1];     /* data directory */
-    char socket[CONFIG_SOCKET_LEN_MAX + 1]; /* of the local API */
+    char socket[CONFIG_SOCKET_LEN_MAX + 1]; /* path of the local API's unix socket */
     uint32_t socket_mode;
-    char socket_group[CONFIG_NAME_LEN_MAX + 1]; /* name or number; empty: the process' own */
-    bool insecure_socket_folder;                /* every user may write to it */
-    char listen[CONFIG_ADDRESS_LEN_MAX + 1]; /* host:port of the peer links; empty: to be chosen */
-    bool listen_both_families;               /* it was chosen for a name, as [::]:PORT */
-    char advertise[CONFIG_ENDPOINT_LEN_MAX + 1]; /* empty: the address listened on */
+
+    /* The socket's group, by name or number; empty: the group of this process. */
+    char socket_group[CONFIG_NAME_LEN_MAX + 1];
+
+    bool insecure_socket_folder; /* allow a socket directory that every user can write to */
+
+    /* IP:PORT on which to listen for other nodes; if empty, node_config_validate() chooses it. */
+    char listen[CONFIG_ADDRESS_LEN_MAX + 1];
+
+    /* `listen` was set to [::]:PORT automatically, because `advertise` is a host name. */
+    bool listen_both_families;
+
+    /* Where other nodes reach this one; empty: at `listen`. */
+    char advertise[CONFIG_ENDPOINT_LEN_MAX + 1];
+
     char join[CONFIG_JOIN_MAX][CONFIG_ENDPOINT_LEN_MAX + 1];
     unsigned join_count;
-    char join_token[CONFIG_TOKEN_LEN_MAX + 1]; /* `join` was one, and not addresses; a secret */
-    char join_file[CONFIG_PATH_LEN_MAX + 1];   /* that has a token; empty: none */
-    uint64_t bootstrap_expect;                 /* 0: off; else join_count */
+
+    /* The secret join token, if the option `join` held one instead of addresses. */
+    char join_token[CONFIG_TOKEN_LEN_MAX + 1];
+
+    char join_file[CONFIG_PATH_LEN_MAX + 1]; /* path of a file with a join token, or empty */
+
+    /* The number of voters that bootstrap a cluster together, equal to join_count; 0: no automatic
+     * bootstrap. */
+    uint64_t bootstrap_expect;
+
     char bootstrap_secret_file[CONFIG_PATH_LEN_MAX + 1];
-    char name[CONFIG_NAME_LEN_MAX + 1]; /* for people; empty: the host's name */
-    char zone[CONFIG_ZONE_LEN_MAX + 1]; /* members of one zone may fail together; empty: alone */
-    bool no_vote;                       /* never a voter, nor a standby */
-    bool ephemeral;                     /* likewise, and it stores nothing */
-    uint64_t voters;                    /* 1, 3 or 5 */
-    bool tls;                           /* see node_config_uses_tls() */
+    char name[CONFIG_NAME_LEN_MAX + 1]; /* the node's name; empty: derived from the host name */
+
+    /* The failure domain: members of one zone may fail together. Empty: the node shares its zone
+     * with no other. */
+    char zone[CONFIG_ZONE_LEN_MAX + 1];
+
+    bool no_vote;    /* never make this node a voter or a standby */
+    bool ephemeral;  /* never a voter or a standby, and stores nothing on disk */
+    uint64_t voters; /* voters of a cluster bootstrapped on this node: 1, 3 or 5 */
+    bool tls;        /* the option as given; node_config_uses_tls() says whether TLS is used */
     bool insecure_network;
     uint32_t log_level;  /* enum log_level */
     uint32_t log_format; /* enum log_format */
     uint64_t tick_ms;
     uint64_t election_ms;
     uint64_t snapshot_entries;
-    uint64_t snapshot_bytes; /* 0: the replica's default */
+    uint64_t snapshot_bytes; /* bytes of log after which to take a snapshot; 0: the default */
     uint64_t reserve_bytes;
-    uint64_t connections_max;              /* 0: as many as descriptors.h leaves for callers */
-    char http[CONFIG_ADDRESS_LEN_MAX + 1]; /* empty: off */
-    char http_password_file[CONFIG_PATH_LEN_MAX + 1]; /* empty: none */
-    char http_hosts[CONFIG_HOSTS_LEN_MAX + 1];        /* separated by commas */
-    char redis[CONFIG_SOCKET_LEN_MAX + 1];            /* an address or a path; empty: off */
+
+    /* Limit on client connections; 0: derived from the limit on open files (descriptors.h). */
+    uint64_t connections_max;
+
+    char http[CONFIG_ADDRESS_LEN_MAX + 1];            /* IP:PORT of the HTTP server; empty: off */
+    char http_password_file[CONFIG_PATH_LEN_MAX + 1]; /* empty: the dashboard has no password */
+    char http_hosts[CONFIG_HOSTS_LEN_MAX + 1]; /* host names for the dashboard, comma-separated */
+    char redis[CONFIG_SOCKET_LEN_MAX + 1]; /* the Redis port's IP:PORT or socket path; empty: off */
     char redis_password_file[CONFIG_PATH_LEN_MAX + 1];
     char redis_tls_cert[CONFIG_PATH_LEN_MAX + 1];
     char redis_tls_key[CONFIG_PATH_LEN_MAX + 1];
     bool redis_plaintext;
-    char redis_scripts[CONFIG_SCRIPTS_LEN_MAX + 1]; /* SHA1=ROW, separated by commas */
+
+    /* Extra Redis scripts as SHA1=ROW,...; see resp/scripts.h. */
+    char redis_scripts[CONFIG_SCRIPTS_LEN_MAX + 1];
 };
 
-/* Why not: one line without a newline, printable ASCII. */
+/* The message of a configuration error: one line of printable ASCII, without a newline. */
 struct config_error {
     char text[CONFIG_ERROR_LEN];
 };
 
-/* Everything at its default. */
+/* Sets every option to its default. */
 void node_config_init(struct config *config);
 
-/* Take over what the text of a file says; `name` is what error lines call it. STATUS_INVALID. */
+/* Applies the contents of a configuration file to `config`. `name` is the file's name in error
+ * messages. Returns STATUS_INVALID and fills *out_error if the contents are invalid. */
 NODISCARD enum status node_config_text(struct config *config, const char *name, struct slice text,
                                        struct config_error *out_error);
 
-/* Take over one option of the command line, `option` without its hyphens, e.g. "socket-mode";
- * `value` NULL where none was given (only for switches). "no-" before a switch turns it off.
- * STATUS_INVALID. */
+/* Applies one command-line option to `config`. `option` is its name without the leading hyphens,
+ * e.g. "socket-mode". `value` is NULL if none was given, which only switches allow; "no-" before a
+ * switch turns it off. Returns STATUS_INVALID and fills *out_error if the option or its value is
+ * invalid. */
 NODISCARD enum status node_config_option(struct config *config, const char *option,
                                          const char *value, struct config_error *out_error);
 
-/* True when the option is a switch, which takes no value. */
+/* Returns true if the command-line option is a switch, which takes no value. */
 bool node_config_option_is_switch(const char *option);
 
-/* After everything was taken over: choose where to listen, if that is open, and say whether the
- * whole fits together. STATUS_INVALID. */
+/* Call it after all options are applied. Chooses `listen` if it is unset, and checks that the
+ * options are consistent with each other. Returns STATUS_INVALID and fills *out_error if they are
+ * not. */
 NODISCARD enum status node_config_validate(struct config *config, struct config_error *out_error);
 
-/* Others are told to come to another machine's address, as far as this node's socket goes: without
- * a proxy there nobody finds it. */
+/* Returns true if the node listens on loopback but advertises a non-loopback IP address, so that
+ * other nodes can reach it only through a proxy. */
 bool node_config_needs_proxy(const struct config *config);
 
-/* Whether links speak TLS: an insecure network is one without. */
+/* Returns true if connections between nodes use TLS: `tls` is on and `insecure_network` is off. */
 bool node_config_uses_tls(const struct config *config);
 
-/* Every option with the value it has, one a line, as a file would say it; but of a join token,
- * which is a secret, only the beginning. */
+/* Appends every option and its value to `out`, one per line, in the syntax of the configuration
+ * file. A join token is a secret, so only its beginning is shown. */
 void node_config_print(const struct config *config, struct buf *out);
 
 #endif

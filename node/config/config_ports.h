@@ -1,6 +1,7 @@
-/* The rule that the TCP ports of one node differ. Pure.
+/* Checks that the TCP ports of one node do not conflict with each other. Pure.
  *
- * A trial bind cannot show it: each port alone is free, and while the node runs all are in use. */
+ * A trial bind cannot detect a conflict: each port alone is free, and while the node runs all of
+ * them are in use. */
 #ifndef NODE_CONFIG_CONFIG_PORTS_H_
 #define NODE_CONFIG_CONFIG_PORTS_H_
 

@@ -1,20 +1,21 @@
-/* A look over the text of a configuration file before its parser sees it. Pure.
+/* Scans a configuration file before libconfig parses it. Pure.
  *
- * Refuses what the parser would accept in silence or read further files for: integers of more than
- * 9 digits (some versions wrap at 32 bits, all at 64; no option is that large), @include, brackets
- * inside brackets inside brackets, control characters, \x in texts, too much text. */
+ * It rejects what libconfig would silently misread, or would open other files for: integers of more
+ * than 9 digits (some versions wrap at 32 bits, all at 64; no option is that large), @include,
+ * brackets nested more than two deep, control characters, \x escapes in strings, and a file that is
+ * too long. */
 #ifndef NODE_CONFIG_CONFIG_SCAN_H_
 #define NODE_CONFIG_CONFIG_SCAN_H_
 
 #include "fsm/base/slice.h"
 
 struct config_scan {
-    const char *why; /* NULL: nothing found; else a static sentence */
-    unsigned line;   /* 0: the whole text */
+    const char *why; /* a static message if the file is rejected; NULL if it passed */
+    unsigned line;   /* the line of the error, from 1; 0 if it concerns the whole file */
     bool ends_in_comment;
 
-    /* Where a number was refused: its digits, and the name that came last before it. They borrow
-     * from the text. */
+    /* If a number was rejected: the last name before it, and its digits. Both point into the
+     * scanned text. */
     struct slice name;
     struct slice number;
 };

@@ -1,4 +1,5 @@
-/* Configuration and token text as editors save it and people paste it. Pure. */
+/* Normalizes configuration files, tokens and secrets as editors save them and people paste them,
+ * and keeps join tokens out of messages. Pure. */
 #ifndef NODE_CONFIG_CONFIG_TEXT_H_
 #define NODE_CONFIG_CONFIG_TEXT_H_
 
@@ -10,31 +11,34 @@
  * A broken UTF-16 sequence becomes a NUL, which no reader accepts. */
 void config_text_decode(struct slice file, struct buf *out);
 
-/* Without the white space around it, including no-break and zero-width spaces. A key is derived
- * from the result (formation.c), so the set of spaces must never change. */
+/* Returns `text` without the white space around it, including no-break and zero-width spaces. A key
+ * is derived from the result (formation.c), so the set of spaces must never change. */
 struct slice config_text_trim(struct slice text);
 
-/* The trimmed text without the quotes around it, which `docker run --env-file` leaves on a value.
- * The quotes are a pair: single, double, backticks, or typographic ones. */
+/* Trims `text` and removes one pair of quotes around it, such as `docker run --env-file` leaves on
+ * a value. The quotes may be single, double, backticks or typographic. */
 struct slice config_text_unquote(struct slice text);
 
 /* A join token, bootstrap secret or password. Both slices borrow from `text`. */
 struct config_secret {
-    struct slice value;  /* without the quotes and the white space around it */
-    struct slice quoted; /* with its quotes, if it has any */
+    struct slice value;  /* the secret without surrounding quotes and white space */
+    struct slice quoted; /* the trimmed secret with its quotes, if it has any */
     struct buf text;
 };
 
-/* Decodes the contents of a file that holds a secret, in any form of config_text_decode(). */
+/* Decodes the contents of a file that holds a secret. Accepts every encoding that
+ * config_text_decode() accepts. */
 void config_secret_init(struct config_secret *secret, struct slice file);
 
-/* Wipes the text. */
+/* Overwrites the secret with zeros and frees it. */
 void config_secret_deinit(struct config_secret *secret);
 
-/* True if the text contains a join token, or enough of one to reach its secret. */
+/* Returns true if `text` contains a join token, or a prefix of one that is long enough to include
+ * part of its secret. */
 bool config_text_has_token(struct slice text);
 
-/* Replaces in a message every word that could be a join token or a piece of one. */
+/* Replaces with "[hidden]", in place, every word of `message` that could be a join token or a piece
+ * of one. */
 void config_text_redact(char *message);
 
 #endif

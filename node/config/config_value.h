@@ -1,5 +1,5 @@
-/* An option of the configuration and its value: judged and taken over into `struct config`, and
- * printed from there. Pure. For config.c, which has the table of options, and help.c. */
+/* Describes an option, and validates, stores and prints its value in `struct config`. Pure. Used by
+ * config.c, which has the table of options, and by help.c. */
 #ifndef NODE_CONFIG_CONFIG_VALUE_H_
 #define NODE_CONFIG_CONFIG_VALUE_H_
 
@@ -9,17 +9,17 @@
 #include "node/config/config.h"
 
 enum kind {
-    KIND_PATH, /* bytes without control characters, at least one */
-    KIND_NAME, /* [A-Za-z0-9._-], may be empty */
-    KIND_MODE, /* three or four octal digits, as text */
+    KIND_PATH, /* a string without control characters */
+    KIND_NAME, /* a string of [A-Za-z0-9._-]; may be empty */
+    KIND_MODE, /* file permissions: a string of three or four octal digits */
     KIND_ADDRESS,
-    KIND_ENDPOINT,  /* may be empty */
-    KIND_ENDPOINTS, /* separated by commas, or a list */
-    KIND_HOSTS,     /* host names, likewise; may be empty */
+    KIND_ENDPOINT,  /* HOST:PORT, or an empty string */
+    KIND_ENDPOINTS, /* HOST:PORTs, comma-separated or as a list; or a join token */
+    KIND_HOSTS,     /* host names, comma-separated or as a list; may be empty */
     KIND_SWITCH,
-    KIND_WORD,     /* one of a few words; its index is kept */
-    KIND_DURATION, /* text with a unit; milliseconds are kept */
-    KIND_SIZE,     /* text with a unit; bytes are kept */
+    KIND_WORD,     /* one of a fixed list of words; stored as its index */
+    KIND_DURATION, /* a string with a unit; stored in milliseconds */
+    KIND_SIZE,     /* a string with a unit; stored in bytes */
     KIND_COUNT,
 };
 
@@ -27,17 +27,21 @@ struct spec {
     const char *name;
     enum kind kind;
     size_t offset;
-    uint64_t min; /* numbers: smallest value; texts: smallest length */
-    uint64_t max; /* numbers: largest value; texts: largest length */
+    uint64_t min; /* the smallest value of a number, or the minimum length of a string */
+    uint64_t max; /* the largest value of a number, or the maximum length of a string */
     const char *rule;
-    const char *placeholder; /* for the value in --help; NULL for a switch */
-    const char *help;        /* whole sentences, without the default; a switch describes "on" */
+    const char *placeholder; /* stands for the value in --help, e.g. FILE; NULL for a switch */
+
+    /* The description for --help, without the default; for a switch it describes the effect of
+     * turning it on. */
+    const char *help;
 };
 
-/* The rows of the table in config.c; NULL after the last. */
+/* Returns row `idx` of the table of options in config.c, or NULL if `idx` is past the end. */
 const struct spec *config_spec(size_t idx);
 
-/* A value before it is judged; from the command line always text. */
+/* The type of an option's value as it was written, before validation. Values on the command line
+ * are strings. */
 enum value_kind {
     VALUE_KIND_TEXT,
     VALUE_KIND_INTEGER,
@@ -47,21 +51,22 @@ enum value_kind {
 
 struct value {
     enum value_kind kind;
-    bool from_line; /* the command line, where numbers and switches are text as well */
+    bool from_line; /* from the command line, where numbers and switches are strings too */
     struct slice text;
     int64_t number;
     bool truth;
-    const char *what; /* OTHER: in words */
+    const char *what; /* for VALUE_KIND_OTHER: a description for errors, e.g. "a group" */
 };
 
-/* Take a value over. STATUS_INVALID: nothing has changed, and *out_violation says why. */
+/* Validates `value` and stores it in the field of `config` that `spec` describes. On
+ * STATUS_INVALID, `config` is unchanged and *out_violation says why. */
 NODISCARD enum status config_value_set(struct config *config, const struct spec *spec,
                                        const struct value *value, struct violation *out_violation);
 
-/* The value that the option has, as a file would say it. */
+/* Appends the option's current value to `out`, in the syntax of the configuration file. */
 void config_value_print(const struct config *config, const struct spec *spec, struct buf *out);
 
-/* A text without its NUL. */
+/* Appends a C string to `out`, without its NUL. */
 void config_append(struct buf *out, const char *text);
 
 #endif

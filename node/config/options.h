@@ -1,7 +1,7 @@
-/* The command line of tenured: which mode, and the configuration from file and options.
+/* Parses the command line of tenured into a mode and a configuration.
  *
- * `--config FILE` is read first, then the options go over it, wherever they stand. Options are
- * never abbreviated; each may be given once; nothing else may stand on the line. */
+ * `--config FILE` is read first, and the other options override it wherever they appear. Options
+ * cannot be abbreviated, each may be given only once, and positional arguments are refused. */
 #ifndef NODE_CONFIG_OPTIONS_H_
 #define NODE_CONFIG_OPTIONS_H_
 
@@ -9,19 +9,21 @@
 
 enum options_mode {
     OPTIONS_MODE_RUN,
-    OPTIONS_MODE_CHECK,   /* --check-config: validate, print, end */
+    OPTIONS_MODE_CHECK,   /* --check-config: validate and print the configuration, then exit */
     OPTIONS_MODE_HELP,    /* -h, --help */
     OPTIONS_MODE_MANUAL,  /* --help=man */
     OPTIONS_MODE_SAMPLE,  /* --help=config */
     OPTIONS_MODE_VERSION, /* --version */
 };
 
-/* STATUS_INVALID with one line in out_error: nothing was started or created. Reads the
- * configuration file, nothing else. */
+/* Parses the command line, and the configuration file if it names one, and validates the result.
+ * Reads no other file and creates nothing. Returns STATUS_INVALID with a message in *out_error on
+ * any error. */
 NODISCARD enum status options_read(int argc, char **argv, struct config *out_config,
                                    enum options_mode *out_mode, struct config_error *out_error);
 
-/* The group that `socket_group` names, -1 for none; STATUS_INVALID where there is no such group. */
+/* Resolves the option `socket_group` to a group id, or to -1 if it is unset. Returns STATUS_INVALID
+ * if there is no such group. */
 NODISCARD enum status options_group(const struct config *config, int64_t *out_gid,
                                     struct config_error *out_error);
 

@@ -9,21 +9,25 @@
 #define PASSWORD_LEN_MAX 512u
 #define PASSWORD_WHY_LEN 512u
 
-/* Zeroed: there is none, and nothing matches. */
+/* A port's password. A zeroed struct means that none is set, and matches no input. */
 struct password {
     size_t len;
     size_t quoted_len;
-    uint8_t bytes[PASSWORD_LEN_MAX];  /* padded with zeros, like the next */
-    uint8_t quoted[PASSWORD_LEN_MAX]; /* with the quotes that the file has around it, if any */
+    uint8_t bytes[PASSWORD_LEN_MAX]; /* the password without quotes, padded with zeros */
+
+    /* The password with its quotes from the file, if any, padded with zeros. */
+    uint8_t quoted[PASSWORD_LEN_MAX];
 };
 
-/* The one line of a text file in any form of config_text.h, without the white space around it.
- * Blocks. INVALID, with a sentence that names the file and shows nothing of its contents. */
+/* Reads the password from a one-line text file in any encoding of config_text.h, and trims the
+ * white space around it. May block. On failure returns STATUS_INVALID, with a message that names
+ * the file but reveals nothing of its contents. */
 NODISCARD enum status password_read(const char *path, struct password *out_password,
                                     char out_why[PASSWORD_WHY_LEN]);
 
-/* Quotes in the file may be part of the password or not, so a client may send either form. The time
- * that this takes tells nothing about the password, not even its length. */
+/* Returns true if `given` is the password. Quotes around it in the file may or may not be meant as
+ * part of it, so both forms match. The running time reveals nothing about the password, not even
+ * its length. */
 bool password_matches(const struct password *password, struct slice given);
 
 #endif
