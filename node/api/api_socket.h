@@ -25,7 +25,7 @@ struct api_socket {
     int64_t gid;
     bool insecure_folder;
     bool exposed;         /* the directory lets every user replace the socket file */
-    uint32_t folder_mode; /* mode, and below it the group, for creating the directory if missing */
+    uint32_t folder_mode; /* with folder_gid: used to create the directory if it is missing */
     int64_t folder_gid;
     struct api_file_id file; /* the socket file that this process created */
     struct api_file_id seen; /* the file found at `path` by the last check */

@@ -4,7 +4,7 @@
  *   /api/leases     a search through the leases of all namespaces           lease_search.h
  *   /api/events     server-sent events with the changes of leases           event_feed.h
  *
- * The routes serve the page of their own release; they are no interface for other programs. */
+ * The routes serve only the page of the same release; they are not a stable API. */
 #ifndef NODE_API_DASHBOARD_DASHBOARD_H_
 #define NODE_API_DASHBOARD_DASHBOARD_H_
 
@@ -13,11 +13,12 @@
 
 struct dashboard;
 
-/* Adds the routes to `http`. Copies `node`, and borrows the rest. */
+/* Creates the dashboard and adds its routes to `http`. Copies *node; the other arguments must
+ * outlive the dashboard. */
 struct dashboard *dashboard_create(struct http *http, struct loop *loop, struct dispatch *dispatch,
                                    const struct service_node *node);
 
-/* After http_close has returned. */
+/* Frees the dashboard. Call it only after http_close() has returned. */
 void dashboard_destroy(struct dashboard *dashboard);
 
 #endif

@@ -1,9 +1,9 @@
 /* The changes of leases as server-sent events.
  *
- * All streams share one watch, which lasts while any of them does, and one message every
- * EVENT_FEED_PERIOD_MS at most. A message counts every change, but shows only the first
- * EVENT_FEED_SHOWN_MAX of each kind: a flood of grants costs a counter, and hides no takeover. The
- * HTTP server ends a stream that is read too slowly.
+ * All streams share one watch, which exists while at least one stream is open. They get at most one
+ * message every EVENT_FEED_PERIOD_MS. A message counts every change, but lists only the first
+ * EVENT_FEED_SHOWN_MAX of each kind, so that a flood of grants is cheap and does not hide a
+ * takeover. The HTTP server ends a stream that is read too slowly.
  *
  *   event: changes   {"changes": [...], "counts": {kind: count}}
  *   event: state     {"live": flag, "why": text}; first on a stream, and whenever the watch ends or
@@ -21,10 +21,11 @@ struct event_feed;
 
 struct event_feed *event_feed_create(struct loop *loop, struct dispatch *dispatch);
 
-/* Only when no stream is open (CHECK), as after http_close. */
+/* Frees the feed. No stream may be open (CHECK), which holds after http_close(). */
 void event_feed_destroy(struct event_feed *feed);
 
-/* Inside a route's on_request; makes a stream of it, or refuses it. */
+/* Turns the request into a stream of this feed's events, or answers it at once if
+ * http_stream_open() refuses. Call it inside a route's on_request. */
 void event_feed_add(struct event_feed *feed, struct http_request *request);
 
 #endif

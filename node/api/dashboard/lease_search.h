@@ -1,9 +1,9 @@
 /* Searches through the leases of all namespaces, in the order of namespace and key.
  *
- * A lease matches if each word of the query stands in its namespace, key or owner, whatever the
- * case of ASCII letters. A hidden owner (dashboard_json.h) matches nothing. There is no index for
- * that, so a search reads the table: one page of `list` in a turn of the loop, and a bounded number
- * of pages for a request. The reply says where the next request goes on.
+ * A lease matches if each word of the query occurs in its namespace, key or owner, ignoring the
+ * case of ASCII letters. A hidden owner (dashboard_json.h) matches nothing. There is no index, so a
+ * search scans the table: one page of `list` per loop turn, and a bounded number of pages per
+ * request. The reply says where the next request should continue.
  *
  *   q          the words; absent: every lease
  *   state      own or del; absent: both
@@ -12,7 +12,7 @@
  *
  *   {"leases": [...], "examined": count, "next": {"ns": ..., "after": ...} or null at the end}
  *
- * The reads are stale ones, so a node with a table answers also while there is no leader. */
+ * A search uses stale reads, so a node with a lease table answers even while there is no leader. */
 #ifndef NODE_API_DASHBOARD_LEASE_SEARCH_H_
 #define NODE_API_DASHBOARD_LEASE_SEARCH_H_
 
@@ -20,16 +20,17 @@
 #include "node/dispatch/dispatch.h"
 
 #define LEASE_SEARCH_LIMIT_MAX 100u
-#define LEASE_SEARCHES_MAX     8u /* at a time; more are answered 503 */
+#define LEASE_SEARCHES_MAX     8u /* concurrent searches; further requests get 503 */
 
 struct lease_searches;
 
 struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch);
 
-/* Only when no search is under way (CHECK), as after http_close. */
+/* Frees `searches`. No search may be running (CHECK), which holds after http_close(). */
 void lease_searches_destroy(struct lease_searches *searches);
 
-/* Inside a route's on_request; answers it now or later. */
+/* Starts the search that the request's query describes, and answers the request now or later. Call
+ * it inside a route's on_request. */
 void lease_searches_start(struct lease_searches *searches, struct http_request *request);
 
 #endif

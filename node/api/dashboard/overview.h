@@ -1,4 +1,4 @@
-/* What the dashboard asks for every second: all that this node says of itself and its cluster. */
+/* The overview of this node and its cluster, which the dashboard requests every second. */
 #ifndef NODE_API_DASHBOARD_OVERVIEW_H_
 #define NODE_API_DASHBOARD_OVERVIEW_H_
 
@@ -6,9 +6,10 @@
 
 #include "node/api/service.h"
 
-/* A new object: "status", "metrics" and "members" with the names of the local API, "findings" as
- * `tenure doctor` has them. A member also has "leaderless": it reports that it hears no leader.
- * A histogram is a metric too: an array of {"upto_ns", "count"}, the last without a bound. */
+/* Returns a new JSON object. Its "status", "metrics" and "members" use the field names of the local
+ * API, and "findings" are those of `tenure doctor`. Each member also has "leaderless", true if that
+ * member reports that it has no contact with a leader. A histogram appears among the metrics as an
+ * array of {"upto_ns", "count"}; the last bucket's bound is null. */
 json_t *overview_build(const struct service_node *node, const struct dispatch *dispatch);
 
 #endif

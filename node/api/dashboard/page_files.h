@@ -10,7 +10,7 @@ struct page_file {
     struct slice bytes;
 };
 
-/* Static memory. */
+/* Returns the static array of the dashboard's files, and its length in *out_count. */
 const struct page_file *page_files(size_t *out_count);
 
 #endif

@@ -1,4 +1,5 @@
-/* Who may see a page that shows keys and owners. Decides from two headers, and does nothing else.
+/* Access control for the HTTP routes that show keys and owners. It decides from the Host and
+ * Authorization headers alone, and has no side effects.
  *
  * The Host header stops DNS rebinding: a foreign page that makes its own name resolve to this node
  * reaches it, but under that name. IP addresses and `localhost` can't be rebound, so they always
@@ -9,19 +10,20 @@
 #include "node/config/password.h"
 
 struct http_guard {
-    struct password password; /* zeroed: none */
+    struct password password; /* zeroed if no password is configured */
     bool is_loopback;         /* the server listens on this machine only */
-    const char *hosts;        /* borrowed; further names, separated by commas */
+    const char *hosts;        /* borrowed; allowed host names besides localhost, comma-separated */
 };
 
 enum guard_verdict {
     GUARD_VERDICT_ALLOWED,
     GUARD_VERDICT_FOREIGN_HOST,
-    GUARD_VERDICT_NO_PASSWORD_SET, /* beyond loopback, where one is required */
-    GUARD_VERDICT_WRONG_PASSWORD,  /* or none was given */
+    GUARD_VERDICT_NO_PASSWORD_SET, /* the server listens beyond loopback but has no password */
+    GUARD_VERDICT_WRONG_PASSWORD,  /* the request's password is wrong or missing */
 };
 
-/* The values of the headers Host and Authorization; empty where one is absent. */
+/* Decides whether a request may see a protected page. `host` and `authorization` are the values of
+ * its Host and Authorization headers, empty if a header is absent. */
 enum guard_verdict guard_validate(const struct http_guard *guard, struct slice host,
                                   struct slice authorization);
 

@@ -23,12 +23,15 @@
 #define HTTP_WHY_LEN 512u
 
 #define HTTP_CONNECTIONS_MAX 1100u
-#define HTTP_REQUEST_MS      10000u /* to send a request, to be answered, and to read the reply */
-#define HTTP_HEAD_LEN_MAX    16384u /* the request line and the headers */
-#define HTTP_FIELDS_MAX      200u   /* headers, cookies and query parameters together */
+
+/* The timeout for each phase: receiving a request, answering it, and sending the reply. */
+#define HTTP_REQUEST_MS 10000u
+
+#define HTTP_HEAD_LEN_MAX    16384u /* limit on the request line and headers together */
+#define HTTP_FIELDS_MAX      200u   /* limit on headers, cookies and query parameters together */
 #define HTTP_STREAMS_MAX     32u
-#define HTTP_BODY_LEN_MAX    (4u * 1024u * 1024u) /* of a reply */
-#define HTTP_BACKLOG_LEN_MAX (1024u * 1024u)      /* of a stream: written and not yet sent */
+#define HTTP_BODY_LEN_MAX    (4u * 1024u * 1024u) /* limit on the body of a reply */
+#define HTTP_BACKLOG_LEN_MAX (1024u * 1024u)      /* limit on a stream's queued, unsent bytes */
 
 #define HTTP_TYPE_TEXT "text/plain; charset=utf-8"
 
@@ -37,15 +40,15 @@ struct http_request;
 
 struct http_config {
     const char *listen;        /* IP:PORT; port 0 picks a free one */
-    const char *password_file; /* "": none */
-    const char *hosts;         /* borrowed until it is closed; names separated by commas */
+    const char *password_file; /* path of the password file; "": no password */
+    const char *hosts; /* allowed host names, comma-separated; borrowed until http_close() */
     uint32_t connections_max;
-    uint32_t request_ms; /* 0: HTTP_REQUEST_MS */
+    uint32_t request_ms; /* timeout for each phase of a request; 0: HTTP_REQUEST_MS */
 };
 
 struct http_route {
-    const char *path; /* static; matched whole, without the query */
-    bool is_public;   /* it shows no key, owner or namespace, so the guard does not apply */
+    const char *path; /* static; must equal the request's whole path, without the query */
+    bool is_public;   /* the route shows no key, owner or namespace, so it needs no password */
     void (*on_request)(void *ctx, struct http_request *request);
     void *ctx;
 };
@@ -56,7 +59,8 @@ struct http_reply {
     struct slice body; /* copied; at most HTTP_BODY_LEN_MAX */
 };
 
-/* For a request that outlives on_request. */
+/* A route's callbacks for a request that it keeps after on_request returns: a deferred reply or a
+ * stream. */
 struct http_callbacks {
     void *ctx;
 
@@ -64,67 +68,71 @@ struct http_callbacks {
      * took too long, a stream was read too slowly, or the server closes. */
     void (*on_gone)(void *ctx);
 
-    /* So many more bytes of a stream have left its backlog. May be NULL. */
+    /* Called when another `len` bytes of a stream have left its backlog for the client. May be
+     * NULL. */
     void (*on_sent)(void *ctx, size_t len);
 };
 
 struct http_stats {
-    uint64_t connections; /* gauge */
-    uint64_t streams;     /* gauge */
+    uint64_t connections; /* connections open now */
+    uint64_t streams;     /* streams open now */
     uint64_t requests;
-    uint64_t denied;  /* by the guard */
+    uint64_t denied;  /* requests refused for their Host header or password (guard.h) */
     uint64_t dropped; /* connections closed at their deadline, or to make room */
 };
 
-/* Reads the password file and listens. On failure `out_why` has a sentence; IN_USE: the port is
- * taken. */
+/* Reads the password file and starts listening. On failure writes a message to `out_why`;
+ * STATUS_IN_USE means that the port is taken. */
 NODISCARD enum status http_open(struct loop *loop, const struct http_config *config,
                                 char out_why[HTTP_WHY_LEN], struct http **out_http);
 
-/* What http_open would say, leaving nothing open. */
+/* Reports the errors that http_open() would report, but leaves nothing open. */
 NODISCARD enum status http_check(const struct http_config *config, char out_why[HTTP_WHY_LEN]);
 
-/* Calls on_gone for every request that a route still has, before it returns; after that no route is
- * called. `cb` follows later, when the server is freed. Not from within a route's callback. */
+/* Closes the server. Before it returns, it calls on_gone for every request that a route still
+ * holds; after that no route is called. Calls `cb` later, when the server has been freed. Must not
+ * be called from a route's callback. */
 void http_close(struct http *http, void (*cb)(void *ctx), void *ctx);
 
-/* The route is copied. */
+/* Registers a copy of the route. */
 void http_add_route(struct http *http, const struct http_route *route);
 
-/* IP:PORT, with the port that was picked. */
+/* Returns the address on which the server listens, as IP:PORT with the actual port. */
 const char *http_address(const struct http *http);
 
 void http_stats(const struct http *http, struct http_stats *out_stats);
 
 /* --- for routes */
 
-/* A parameter of the query, percent-decoded; empty if it has no value. False if it is absent. Valid
- * as long as the request. */
+/* Looks up a query parameter, and returns false if it is absent. The value is percent-decoded, is
+ * empty if the parameter has none, and is valid as long as the request. */
 bool http_query(const struct http_request *request, const char *name, struct slice *out_value);
 
-/* A header of the request, or NULL. Valid as long as the request. */
+/* Returns the value of a request header, or NULL. It is valid as long as the request. */
 const char *http_header(const struct http_request *request, const char *name);
 
 /* Answers and ends the request. Every reply forbids caching, framing, type sniffing and content
  * from other hosts; the last also forbids inline scripts and styles. */
 void http_reply(struct http_request *request, const struct http_reply *reply);
 
-/* The same with a line of plain text; the newline is added. */
+/* Like http_reply(), with one line of plain text as the body. The newline is added. */
 void http_reply_text(struct http_request *request, unsigned code, const char *line);
 
-/* Inside on_request: http_reply follows later. */
+/* Call it inside on_request to keep the request and answer it later with http_reply(). */
 void http_defer(struct http_request *request, const struct http_callbacks *callbacks);
 
-/* Inside on_request or after http_defer: answers 200 with server-sent events. False: the request is
- * answered and over, without on_gone, since it was a HEAD or there are too many streams. The server
- * sends a comment into a silent stream every 10 s, which finds clients that have hung up. */
+/* Answers with 200 and starts a stream of server-sent events. Call it inside on_request or after
+ * http_defer(). Returns false if the request is a HEAD or there are too many streams; the request
+ * is then answered and over, and on_gone is not called. The server sends a comment on an idle
+ * stream every 10 s, to detect clients that have hung up. */
 NODISCARD bool http_stream_open(struct http_request *request,
                                 const struct http_callbacks *callbacks);
 
-/* Queues whole events. Beyond HTTP_BACKLOG_LEN_MAX the stream is cut, and on_gone follows. */
+/* Queues complete events on a stream. If the backlog exceeds HTTP_BACKLOG_LEN_MAX, the server
+ * closes the connection and calls on_gone later. */
 void http_stream_write(struct http_request *request, struct slice events);
 
-/* Ends the request; what is queued is still sent. */
+/* Ends a stream and its request. Events that are already queued are still sent. */
 void http_stream_end(struct http_request *request);
 
 #endif

@@ -30,33 +30,34 @@ enum request_state {
     REQUEST_STATE_DROPPED,
 };
 
-/* Lives as long as its connection, and serves each of its requests in turn. */
+/* The state of one connection and its current request. The struct lives as long as the connection,
+ * and is reused for each of its requests. */
 struct http_request {
     struct http *http;
     struct MHD_Connection *connection;
     int fd;
     enum request_state state;
-    struct list link;       /* in `timed`, `streams` or `dropped` */
-    struct list queue_link; /* while it is queued */
-    uint64_t deadline_ns;   /* of this state; of a stream: its next ping */
+    struct list link;       /* in the server's list `timed`, `streams` or `dropped` */
+    struct list queue_link; /* in the server's `queue` while the state is QUEUED */
+    uint64_t deadline_ns;   /* when the current state times out; for a stream, when to ping */
     bool is_suspended;
     bool is_head;
     bool was_served;
-    struct slice ca;                 /* of a target in absolute form; else empty */
-    const struct http_route *route;  /* NULL: its path has none */
+    struct slice ca;                 /* host and port of an absolute request URL; otherwise empty */
+    const struct http_route *route;  /* NULL if no route matches the request's path */
     struct http_callbacks callbacks; /* zeroed unless a route keeps the request */
-    struct MHD_Response *response;   /* owned; until libmicrohttpd asks for it */
+    struct MHD_Response *response;   /* owned; the prepared reply, until libmicrohttpd fetches it */
     unsigned code;
-    size_t body_len;    /* counted in `bodies_len` */
-    struct buf backlog; /* of a stream */
-    bool has_sent;      /* a stream, since its last ping */
-    size_t ping_len;    /* at the front of the backlog, and none of the route's bytes */
+    size_t body_len;    /* size of the reply's body, included in http->bodies_len */
+    struct buf backlog; /* a stream's events that have not been sent yet */
+    bool has_sent;      /* the stream has sent bytes since its last ping */
+    size_t ping_len;    /* bytes of a ping at the front of `backlog`; not reported to on_sent */
 };
 
 struct http {
     struct loop *loop;
     struct MHD_Daemon *daemon;
-    uv_poll_t poll; /* of the daemon's epoll descriptor */
+    uv_poll_t poll; /* polls libmicrohttpd's epoll descriptor */
     struct loop_timer *timer;
     int listen_fd;
     char address[ADDRESS_TEXT_LEN];
@@ -65,12 +66,12 @@ struct http {
     uint64_t request_ns;
     struct http_route routes[HTTP_ROUTES_MAX];
     unsigned route_count;
-    struct list timed;   /* by deadline */
-    struct list streams; /* by their next ping */
+    struct list timed;   /* connections that are neither streaming nor dropped, by deadline */
+    struct list streams; /* streaming connections, by the time of their next ping */
     struct list dropped;
     struct list queue;
-    size_t bodies_len; /* of replies that are not sent yet */
-    bool has_work;     /* MHD_run() is due although no descriptor says so */
+    size_t bodies_len; /* total bytes in the bodies of replies not yet sent */
+    bool has_work;     /* MHD_run() must be called even though no descriptor is ready */
     bool is_closing;
     struct http_stats stats;
     void (*on_closed)(void *ctx);
@@ -79,7 +80,7 @@ struct http {
 
 /* --- http.c */
 
-/* libmicrohttpd runs soon, in this turn or the next. */
+/* Schedules a call of MHD_run() in this loop turn or the next. */
 void http_wake(struct http *http);
 
 /* --- request.c */
@@ -93,23 +94,26 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
 void request_on_completed(void *ctx, struct MHD_Connection *connection, void **request_ctx,
                           enum MHD_RequestTerminationCode code);
 
-/* Hands a queued request to its route, or refuses it. */
+/* Passes a queued request to its route, or answers with an error if there is no such route or the
+ * guard denies access. */
 void request_route(struct http_request *request);
 
-/* Its deadline has passed. */
+/* Handles a request whose deadline has passed: answers 503 if a route was still working on it, and
+ * otherwise drops the connection. */
 void request_expire(struct http_request *request);
 
-/* Changes the state and starts the time for it. */
+/* Moves the request to `state` and restarts its timeout. */
 void request_enter(struct http_request *request, enum request_state state);
 
 void request_suspend(struct http_request *request);
 void request_resume(struct http_request *request);
 
-/* Takes the response, adds the headers that all have, and lets libmicrohttpd fetch it. */
+/* Takes ownership of `response`, adds the headers common to all replies, and resumes the connection
+ * so that libmicrohttpd fetches and sends it. */
 void request_respond(struct http_request *request, struct MHD_Response *response, unsigned code,
                      const char *type);
 
-/* Ends the connection. A route that keeps the request hears of it later. */
+/* Shuts the connection down. If a route holds the request, its on_gone is called later. */
 void request_drop(struct http_request *request);
 
 /* Calls on_gone if a route keeps the request. */
@@ -117,7 +121,8 @@ void request_take_back(struct http_request *request);
 
 /* --- stream.c */
 
-/* Its time for a ping has come. */
+/* Called when a stream's ping is due. Drops the connection if the client has hung up or stopped
+ * reading, and otherwise queues a comment if the backlog is empty. */
 void stream_ping(struct http_request *request);
 
 #endif

@@ -2,7 +2,8 @@
 #ifndef NODE_API_HTTP_METRIC_HELP_H_
 #define NODE_API_HTTP_METRIC_HELP_H_
 
-/* A static sentence for the name that /metrics shows; NULL if it has none. */
+/* Returns the static help string for a metric, named as /metrics shows it, or NULL if there is
+ * none. */
 const char *metric_help(const char *name);
 
 #endif

@@ -5,11 +5,12 @@
 #include "node/api/http/http.h"
 #include "node/api/service.h"
 
-/* Borrows `node` until the server is closed. */
+/* Registers the route /metrics. `node` must stay valid until the server is closed. */
 void metrics_add_route(struct http *http, struct service_node *node);
 
-/* Appends the page for those fields. A name that ends in `_total` is a counter, any other a gauge.
- * Prometheus wants base units, so one that ends in `_ms` or `_us` is given in `_seconds`. */
+/* Appends `metrics` to `out` in Prometheus' text format. A name that ends in `_total` is a counter,
+ * any other a gauge. Prometheus expects base units, so a metric that ends in `_ms` or `_us` is
+ * converted to `_seconds`. */
 void metrics_format(const struct fields *metrics, struct buf *out);
 
 #endif

@@ -5,7 +5,7 @@
 #include "node/api/http/http.h"
 #include "node/api/service.h"
 
-/* Borrows `node` until the server is closed. */
+/* Registers /livez and /readyz. `node` must stay valid until the server is closed. */
 void probes_add_routes(struct http *http, struct service_node *node);
 
 #endif

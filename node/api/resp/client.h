@@ -1,5 +1,5 @@
-/* The connections of the Redis port: each carries a session between the port (port.h) and the
- * dispatcher, within the bounds that resp.h states. */
+/* The connections of the Redis port. Each connects a socket (port.h) to a session (session.h) and
+ * submits the session's requests to the dispatcher, within the limits that resp.h states. */
 #ifndef NODE_API_RESP_CLIENT_H_
 #define NODE_API_RESP_CLIENT_H_
 
@@ -7,24 +7,25 @@
 #include "node/api/resp/resp.h"
 
 struct resp_clients {
-    /* Set by the owner before resp_clients_open(); all borrowed. */
+    /* The caller sets these five fields before resp_clients_open(). Pointers are borrowed. */
     const struct resp_config *config;
     struct resp_shared *shared;
     struct server_tls *tls; /* NULL: plaintext */
-    const char *address;    /* for the log */
-    bool exposed;           /* it is plaintext beyond loopback */
+    const char *address;    /* the listening address, for log messages */
+    bool exposed;           /* the port accepts plaintext on a non-loopback address */
 
     struct port *port;
     struct list dirty; /* clients with something to do at the end of the turn */
-    size_t input_cap;  /* of all sessions */
+    size_t input_cap;  /* total capacity of all sessions' input buffers, in bytes */
 };
 
-/* Starts to accept connections, on the unix socket or, if that is NULL, on the descriptor. */
+/* Starts to accept connections on the unix socket `socket` or, if that is NULL, on `tcp_fd`. */
 void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, int tcp_fd);
 
 void resp_clients_flush(struct resp_clients *clients);
 
-/* Writes what is answered and closes the port. `cb` later, when all connections are freed. */
+/* Writes the replies that are ready and closes the port. Calls `cb` later, when all connections
+ * have been freed. */
 void resp_clients_close(struct resp_clients *clients, void (*cb)(void *ctx), void *ctx);
 
 #endif

@@ -1,5 +1,6 @@
-/* The commands that the port offers. One that speaks of the connection is answered here; one that
- * needs the lease table is checked and becomes an order (task.h). No input or output. */
+/* The commands of the Redis port. A command about the connection, such as AUTH or PING, is answered
+ * here. A command that needs the lease table is validated and turned into a `struct resp_action`
+ * (task.h). This module does no I/O. */
 #ifndef NODE_API_RESP_COMMANDS_H_
 #define NODE_API_RESP_COMMANDS_H_
 
@@ -8,36 +9,37 @@
 #include "node/config/password.h"
 
 struct resp_stats {
-    uint64_t connections_dropped; /* for what they sent, or did not send or read in time */
+    uint64_t connections_dropped; /* connections closed for bad input, a limit or a timeout */
     uint64_t commands;
-    uint64_t errors; /* replies */
+    uint64_t errors; /* error replies sent */
     uint64_t auth_failures;
-    struct histogram durations; /* from a request to the dispatcher until its answer */
+    struct histogram durations; /* latency of requests to the dispatcher */
 };
 
-/* What the connections of a port share. */
+/* The state that all connections of a Redis port share. */
 struct resp_shared {
-    const struct password *password; /* borrowed; NULL: none is asked for */
-    const char *version;             /* Tenure's; static */
-    bool (*is_serving)(void *ctx);   /* true if a lock is expected to work here now */
+    const struct password *password; /* borrowed; NULL if the port requires no password */
+    const char *version;             /* Tenure's version; a static string */
+    bool (*is_serving)(void *ctx);   /* returns true if this node can serve locks now */
     void *serving_ctx;
     struct resp_scripts scripts;
     struct resp_stats stats;
     struct resp_table table;
 };
 
-/* What commands know and change of their connection. */
+/* The state of one connection that commands read and change. */
 struct resp_caller {
     struct resp_shared *shared;
     struct resp_writer writer;
     uint64_t id;
     uint32_t database;
     bool authenticated;
-    bool in_multi; /* MULTI was refused, and so is all up to its EXEC */
+    bool in_multi; /* MULTI was refused; later commands are refused until EXEC or DISCARD */
     bool quit;
 };
 
-/* True: *out_action is to be carried out. False: the reply is written. */
+/* Runs one command. Returns true if the command needs the lease table; the caller must then execute
+ * *out_action (task.h). Returns false if the reply has already been written to caller->writer. */
 bool resp_command_run(struct resp_caller *caller, const struct resp_command *command,
                       struct resp_action *out_action);
 

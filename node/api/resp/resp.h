@@ -1,15 +1,16 @@
 /* The Redis port (--redis): a listening socket and its connections, for lock clients only.
  *
- * Everything is bounded. A command has at most 64 KiB and 2.5 s. Input that waits behind it stays
- * in the socket from 64 KiB on, and no command begins while 64 KiB of replies wait. A connection
- * ends:
+ * Everything is bounded. A command may have at most 64 KiB and take at most 2.5 s. Reading pauses
+ * while 64 KiB of input is waiting, and no command starts while 64 KiB of replies is waiting. A
+ * connection is closed:
  *
- *   - without the password: after RESP_UNAUTHENTICATED_NS, RESP_UNAUTHENTICATED_LEN_MAX bytes or a
- * few commands, and the oldest such one makes room when there are too many. So does one whose TLS
- *     handshake is not over;
+ *   - if it has not authenticated, or not finished its TLS handshake, after
+ *     RESP_UNAUTHENTICATED_NS, RESP_UNAUTHENTICATED_LEN_MAX bytes or a few commands. If there are
+ *     too many such connections, the oldest is closed to make room;
  *   - when a command stays incomplete for RESP_INCOMPLETE_NS;
- *   - when it takes none of its replies for RESP_UNREAD_NS;
- *   - when it keeps much while all together keep RESP_RETAINED_LEN_MAX of input, or of output.
+ *   - when the client reads none of its replies for RESP_UNREAD_NS;
+ *   - when it buffers much input or output while the total of all connections exceeds
+ *     RESP_RETAINED_LEN_MAX.
  *
  * Idle connections stay, since clients pool them; TCP keep-alive finds the dead ones. */
 #ifndef NODE_API_RESP_RESP_H_
@@ -34,39 +35,49 @@
 
 struct resp;
 
-/* All borrowed for the life of the port. */
+/* The settings of the Redis port. Everything that they point to must outlive the port. */
 struct resp_config {
-    const struct config *options; /* redis*, and socket_* for a unix socket */
+    /* The node's options; the port reads redis* and the socket's options. */
+    const struct config *options;
+
     struct loop *loop;
     struct log *log;
     struct dispatch *dispatch;
     const char *version;
     uint32_t connections_max;
-    struct slice (*peek)(void *ctx, struct slice ns, struct slice key); /* of struct resp_table */
-    bool (*has_format)(void *ctx); /* true if the cluster can store Redis locks */
+
+    /* Returns a key's owner in this node's table; see `struct resp_table`. */
+    struct slice (*peek)(void *ctx, struct slice ns, struct slice key);
+
+    /* Returns true if the cluster's format version supports Redis locks. */
+    bool (*has_format)(void *ctx);
+
     void *ctx;
-    struct service_node node; /* its status says whether locks work */
+
+    /* Provides the node's status, which shows whether it can serve locks. */
+    struct service_node node;
 };
 
-/* What resp_open would refuse, without changing a file; OK where the port is off. INVALID, IN_USE
- * or IO, with a sentence. */
+/* Checks the Redis options as resp_open() would, without changing any file. Returns OK if they are
+ * usable or the port is off, and otherwise INVALID, IN_USE or IO with a message in `out_why`. */
 NODISCARD enum status resp_check(const struct config *options, char out_why[RESP_WHY_LEN]);
 
-/* For options that have the port on. */
+/* Opens the Redis port, which the options must enable. On failure writes a message to `out_why`. */
 NODISCARD enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LEN],
                                 struct resp **out_resp);
 
-/* At the end of every turn, after dispatch_turn: one write for each connection that has replies. */
+/* Writes pending replies, with one write for each connection. Call it at the end of every loop
+ * turn, after dispatch_turn(). */
 void resp_flush(struct resp *resp);
 
-/* IP:PORT with the port that was picked, or the socket's path. */
+/* Returns the listening address: IP:PORT with the actual port, or the unix socket's path. */
 const char *resp_address(const struct resp *resp);
 
 const struct resp_stats *resp_stats(const struct resp *resp);
 const struct port_stats *resp_port_stats(const struct resp *resp);
 
-/* Writes what is answered and abandons the rest; the dispatcher is not used after this call. `cb`
- * later, when the port is freed. */
+/* Closes the port: writes the replies that are ready and abandons pending commands. The dispatcher
+ * is not used after this call. Calls `cb` later, when the port has been freed. */
 void resp_close(struct resp *resp, void (*cb)(void *ctx), void *ctx);
 
 #endif

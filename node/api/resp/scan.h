@@ -1,7 +1,8 @@
-/* What SCAN needs beside pages of `list`: Redis's patterns, and cursors that are numbers. Pure.
+/* What SCAN needs in addition to the pages of `list`: glob patterns and numeric cursors. Pure.
  *
- * A page goes on behind a key, which no number can hold. So the node remembers the key under a
- * random number, for the latest RESP_SCANS_MAX scans of all its connections. */
+ * `list` continues after a key, but a Redis cursor is a number, which cannot hold a key. So the
+ * node stores the key under a random number, for the latest RESP_SCANS_MAX scans of all its
+ * connections. */
 #ifndef NODE_API_RESP_SCAN_H_
 #define NODE_API_RESP_SCAN_H_
 
@@ -10,7 +11,8 @@
 
 #define RESP_SCANS_MAX 256u
 
-/* Zeroed, it knows no cursor. Each scan has two slots, so that its last page can be asked again. */
+/* Maps SCAN cursors to the keys after which they continue. A zeroed struct is empty. Each scan has
+ * two slots, so that a client can request its latest page again. */
 struct resp_cursors {
     uint32_t scan_count;
     struct resp_cursor {
@@ -20,18 +22,21 @@ struct resp_cursors {
     } slots[2 * RESP_SCANS_MAX];
 };
 
-/* The cursor that follows `previous` (0: a new scan) and stands behind `key`. Never 0, and below
- * 2^53 for clients that keep it in a double. */
+/* Stores and returns a new cursor that continues after `key`. `previous` is the cursor that the
+ * client sent, or 0 for a new scan. The result is never 0, and is below 2^53 for clients that keep
+ * it in a double. */
 uint64_t resp_cursor_save(struct resp_cursors *cursors, struct rng *rng, uint64_t previous,
                           struct slice key);
 
-/* The key of a cursor, borrowed until the next one is saved; absent where it is not known. */
+/* Returns the key after which cursor `number` continues, or a NULL slice if the cursor is unknown.
+ * The key is valid until the next resp_cursor_save(). */
 struct slice resp_cursor_find(const struct resp_cursors *cursors, uint64_t number);
 
-/* `*`, `?`, `[a-c]`, `[^a]` and `\`, on bytes. At most pattern.len * key.len steps. */
+/* Returns true if `key` matches the Redis glob pattern, which may use `*`, `?`, `[a-c]`, `[^a]` and
+ * `\`. Compares bytes, in at most pattern.len * key.len steps. */
 bool resp_pattern_matches(struct slice pattern, struct slice key);
 
-/* What every key that matches begins with. */
+/* Returns the pattern's literal prefix, with which every matching key starts. */
 struct slice resp_pattern_prefix(struct slice pattern);
 
 #endif

@@ -1,26 +1,28 @@
-/* The Lua scripts of lock clients, known by their SHA-1: each stands for one verb. There is no
- * interpreter, no text of a script and no cache, so every node knows the same ones at all times.
- * Pure. */
+/* Recognizes the Lua scripts of lock clients by their SHA-1, and maps each to one verb (task.h). No
+ * script is ever run or stored: there is no interpreter and no script cache, so the set of known
+ * scripts does not depend on what clients have loaded. Pure. */
 #ifndef NODE_API_RESP_SCRIPTS_H_
 #define NODE_API_RESP_SCRIPTS_H_
 
 #include "node/api/resp/task.h"
 
-#define RESP_DIGEST_LEN      40u /* hexadecimal */
-#define RESP_SCRIPTS_MAX     64u /* of an operator */
+#define RESP_DIGEST_LEN      40u /* length of a SHA-1 in hex digits */
+#define RESP_SCRIPTS_MAX     64u /* limit on scripts added with --redis-scripts */
 #define RESP_SCRIPTS_WHY_LEN 320u
 
-/* What a script does. It has one key; its first argument is the lock's value. */
+/* A built-in behaviour to which a script's digest can be mapped. Every script takes one key, and
+ * the lock's value as its first argument. */
 struct resp_row {
     const char *name;
     enum resp_verb verb;
     enum resp_style style;
-    /* A letter for each further argument: `t` TTL in ms, `n` length of the token in the value,
-     * `r` 1 to replace the TTL and 0 to add to it, `d` 1 to destroy and 0 not to. */
+    /* One letter for each argument after the lock's value. `t`: the TTL in ms. `n`: the length of
+     * the client's token at the start of the value. `r`: 1 to replace the TTL, 0 to add to it. `d`:
+     * 1 to claim the lease for destruction, 0 for a normal claim. */
     const char *args;
 };
 
-/* The scripts that an operator has added. Zeroed: none. */
+/* The scripts that an operator has added with --redis-scripts. A zeroed struct is empty. */
 struct resp_scripts {
     uint32_t count;
     struct {
@@ -29,11 +31,13 @@ struct resp_scripts {
     } items[RESP_SCRIPTS_MAX];
 };
 
-/* Reads `SHA1=ROW,...`, which may be empty. False with a sentence. */
+/* Parses the value of --redis-scripts, `SHA1=ROW,...`, which may be empty. Returns false, with a
+ * message in `out_why`, if it is invalid. */
 NODISCARD bool resp_scripts_read(struct slice text, struct resp_scripts *out_scripts,
                                  char out_why[RESP_SCRIPTS_WHY_LEN]);
 
-/* The row of a digest in either case, built in or added; NULL: it is not known. */
+/* Returns the behaviour of the built-in or added script with this SHA-1, given in upper- or
+ * lower-case hex. Returns NULL if the script is unknown. */
 const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, struct slice digest);
 
 #endif

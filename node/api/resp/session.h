@@ -1,56 +1,61 @@
-/* One connection of a Redis client without its socket: bytes in, requests to the dispatcher out,
- * their replies in, bytes out. Commands run one after the other, so replies are in their order.
+/* The protocol state of one Redis connection, without its socket. It turns input bytes into
+ * requests for the dispatcher, and their replies into output bytes. Commands run one at a time, so
+ * replies are in the order of the commands.
  *
- * The owner feeds bytes, calls resp_session_run and does what that says. */
+ * The caller feeds it bytes, calls resp_session_run(), and does what the result asks for. */
 #ifndef NODE_API_RESP_SESSION_H_
 #define NODE_API_RESP_SESSION_H_
 
 #include "node/api/resp/commands.h"
 
-#define RESP_COMMAND_NS (2500 * NS_PER_MS) /* clients give up after 3 to 5 s */
+/* The deadline of a command; clients give up after 3 to 5 s. */
+#define RESP_COMMAND_NS (2500 * NS_PER_MS)
 
-/* No command begins while this much of replies has not been taken. */
+/* No command starts while this many bytes of replies are waiting to be written. */
 #define RESP_OUTPUT_LEN_FULL 65536u
 
-/* Commands before the password. Clients send a few; with more, guessing would be cheap. */
+/* A connection is closed if it is still unauthenticated after this many commands. Real clients send
+ * only a few, and a higher limit would make guessing the password cheap. */
 #define RESP_UNAUTHENTICATED_COMMANDS_MAX 16u
 
 enum resp_next {
-    RESP_NEXT_READ,  /* feed it more bytes */
+    RESP_NEXT_READ,  /* the session needs more input: call resp_session_feed() */
     RESP_NEXT_ASK,   /* submit task.request with deadline_ns, then call resp_session_answer */
-    RESP_NEXT_WRITE, /* take its output first */
-    RESP_NEXT_END,   /* write its output and close */
+    RESP_NEXT_WRITE, /* the output buffer is full: write it before running again */
+    RESP_NEXT_END,   /* write the remaining output, then close the connection */
 };
 
 struct resp_session {
     struct resp_caller caller; /* the output is caller.writer.bytes */
     struct buf input;
-    size_t input_at; /* the bytes before it are dealt with */
+    size_t input_at; /* offset in `input` of the first byte not yet consumed */
     uint64_t command_count;
-    uint64_t deadline_ns; /* of the command that runs */
+    uint64_t deadline_ns; /* deadline of the running command */
     bool asking;
 
-    /* The cluster did not answer the last command. Commands that were waiting behind it share its
-     * deadline, so each fails within RESP_COMMAND_NS of its arrival. After an answer the next
-     * command gets the whole time, or a long pipeline would fail on a healthy cluster. */
+    /* True if the cluster did not answer the last command. Commands that were queued behind it then
+     * share its deadline, so that each fails within RESP_COMMAND_NS of its arrival. After an answer
+     * the next command gets the full time, or a long pipeline would fail on a healthy cluster. */
     bool stalled;
-    const char *fault; /* why it ends, unless by QUIT; static */
+    const char *fault; /* static; the error for which the connection must close, or NULL */
     struct resp_task task;
 };
 
-/* It must not move afterwards. */
+/* Initializes a session, which must not be moved in memory afterwards. */
 void resp_session_init(struct resp_session *session, struct resp_shared *shared, uint64_t id);
 void resp_session_deinit(struct resp_session *session);
 
-/* Copies the bytes; at any time. The owner bounds resp_session_input_len. */
+/* Appends a copy of `bytes` to the session's input; may be called at any time. The session does not
+ * limit its input, so the caller must watch resp_session_input_len(). */
 void resp_session_feed(struct resp_session *session, struct slice bytes);
 size_t resp_session_input_len(const struct resp_session *session);
 
-/* Runs commands as far as it can. Not between submitting a request and its answer. */
+/* Runs buffered commands until the session needs something, and returns what the caller must do
+ * next. Do not call it between submitting a request and resp_session_answer(). */
 enum resp_next resp_session_run(struct resp_session *session, uint64_t now_ns);
 void resp_session_answer(struct resp_session *session, const struct proto_reply *reply);
 
-/* The output so far was taken. */
+/* Empties the session's output buffer. Call it after writing the output. */
 void resp_session_clear_output(struct resp_session *session);
 
 #endif

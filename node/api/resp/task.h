@@ -1,14 +1,14 @@
-/* A command that needs the lease table, from its arguments to its reply: one or more requests to
- * the dispatcher, one after the other. It does no input or output itself.
+/* Executes a Redis command that needs the lease table, as one or more requests to the dispatcher,
+ * one after the other. This module does no I/O itself.
  *
- * A lock's value is the lease's metadata, and its owner too where it can be one. Most verbs are one
- * request. Two kinds read before they write:
+ * A lock's value is stored as the lease's metadata. It is also the lease's owner if it is a valid
+ * owner name; otherwise its hash is. Most verbs need one request. Two kinds read before they write:
  *
- *   acquiring   where the key seems to be held: a refusal then costs no log entry
- *   DEL         to learn owner and token; once more whenever the lease changes in between
+ *   acquiring   if the key seems to be held, so that a refusal costs no log entry
+ *   DEL         to learn the owner and token; it reads again if the lease changes in between
  *
- * Only an outcome of the table becomes nil or 0. Every failure is an error, and none begins with
- * ERR, which phpredis turns into "held". */
+ * A reply is nil or 0 only if the lease table gave that outcome. Every failure is an error reply,
+ * and none begins with ERR, which phpredis would report as "the lock is held". */
 #ifndef NODE_API_RESP_TASK_H_
 #define NODE_API_RESP_TASK_H_
 
@@ -28,59 +28,69 @@ enum resp_verb {
     RESP_VERB_SCAN,
     RESP_VERB_DEL,
     RESP_VERB_SET_NX,
-    RESP_VERB_OBTAIN, /* set if absent or mine */
-    RESP_VERB_EXPIRE, /* set the TTL if mine */
-    RESP_VERB_EXTEND, /* add to the TTL if mine */
+    RESP_VERB_OBTAIN, /* acquire the lock if it is free or already has this value */
+    RESP_VERB_EXPIRE, /* set the TTL if the lock has this value */
+    RESP_VERB_EXTEND, /* add to the TTL if the lock has this value */
     RESP_VERB_RELEASE,
-    RESP_VERB_DEERFLOW_TAKE, /* these three store `own:` or `del:` before the value */
+    RESP_VERB_DEERFLOW_TAKE, /* the three DeerFlow verbs store `own:` or `del:` before the value */
     RESP_VERB_DEERFLOW_CLAIM,
     RESP_VERB_DEERFLOW_DESTROY,
 };
 
-/* How a write says done, held by another, and absent. */
+/* Which replies a client expects from a write. Each style lists three: for success, for a key that
+ * another client holds, and for a key that does not exist. */
 enum resp_style {
-    RESP_STYLE_NUMBER, /* 1, 0, 0 */
-    RESP_STYLE_SIGNED, /* 1, 0, -1; a read says -3 in place of nil */
-    RESP_STYLE_STATUS, /* OK, nil, nil */
+    RESP_STYLE_NUMBER, /* success: 1; held by another: 0; absent: 0 */
+    RESP_STYLE_SIGNED, /* success: 1; held: 0; absent: -1. Reads return -3 for nil */
+    RESP_STYLE_STATUS, /* success: OK; held by another or absent: nil */
 };
 
-/* What a command asks for. The slices are borrowed from it. */
+/* A parsed command that needs the lease table. The slices point into the command's bytes. */
 struct resp_action {
     enum resp_verb verb;
     enum resp_style style;
     uint32_t database;
     struct slice key;
-    struct slice value; /* SCAN: the pattern */
+    struct slice value; /* the lock's value, or the pattern of a SCAN */
     uint64_t ttl_ms;
-    uint64_t token_len; /* OBTAIN: redislock takes a value that begins alike for its own; 0: not */
-    uint64_t cursor;    /* SCAN */
-    uint64_t count;     /* SCAN */
+
+    /* For OBTAIN: the length of the client's token at the start of `value`, or 0. The redislock
+     * client regards any lock whose value starts with that token as its own. */
+    uint64_t token_len;
+
+    uint64_t cursor; /* for SCAN: the cursor that the client sent */
+    uint64_t count;  /* for SCAN: how many keys to examine (COUNT) */
 };
 
-/* What the tasks of a node share. */
+/* The state that all Redis commands on a node share. */
 struct resp_table {
-    /* The owner of a key in this node's copy of the table, however old; absent: none, or no copy.
-     */
+    /* Returns the key's owner in this node's copy of the lease table, which may be stale. Returns a
+     * NULL slice if the key is free or the node has no copy. */
     struct slice (*peek)(void *ctx, struct slice ns, struct slice key);
     void *ctx;
-    struct rng rng; /* seeded differently on every node: identities of grants, cursors */
+    struct rng rng; /* generates grant identities and SCAN cursors; seeded differently per node */
     struct resp_cursors cursors;
 };
 
-/* One of a connection, used again for each command. Zeroed at first. */
+/* The command that a connection is executing. Each connection has one such struct, zeroed at first
+ * and reused for every command. */
 struct resp_task {
-    struct proto_request request; /* the next one; it points into this struct */
-    struct resp_action action;    /* likewise */
+    /* The next request to submit; its slices point into this struct. */
+    struct proto_request request;
+
+    struct resp_action action; /* the command; its slices point into this struct */
     struct key_item item;
     uint64_t identity;
-    uint64_t refused_hash;  /* of the key that the last task could not acquire, or 0 */
-    uint64_t released_hash; /* of the key that the last task released, or 0 */
+    uint64_t refused_hash;  /* hash of the key that the last command failed to acquire, or 0 */
+    uint64_t released_hash; /* hash of the key that the last command released, or 0 */
     uint8_t key[KEY_LEN_MAX];
     uint8_t owner[OWNER_LEN_MAX];
     uint8_t meta[META_LEN_MAX];
 };
 
-/* Both return true if task->request is to be submitted, and false once the reply is written. */
+/* resp_task_begin() starts a command, and resp_task_step() continues it with the dispatcher's
+ * reply. Both return true if the caller must submit task->request, and false once the command's
+ * reply has been written to `writer`. */
 bool resp_task_begin(struct resp_task *task, struct resp_table *table,
                      const struct resp_action *reconfig, struct resp_writer *writer);
 bool resp_task_step(struct resp_task *task, struct resp_table *table,

@@ -1,41 +1,52 @@
 /* RESP, the protocol of Redis, as a server sees it: bytes -> commands, replies -> bytes. Pure.
  *
- * A command is an array of bulk strings, or a line of words as people and health checks type it.
- * The verdict on some bytes never changes when more follow, except from MORE. */
+ * A command is an array of bulk strings, or an inline command: a line of words, as people and
+ * health checks type it. More input can change a verdict only if it was RESP_VERDICT_MORE. */
 #ifndef NODE_API_RESP_WIRE_H_
 #define NODE_API_RESP_WIRE_H_
 
 #include "fsm/base/buf.h"
 
 #define RESP_COMMAND_LEN_MAX 65536u
-#define RESP_LINE_LEN_MAX    4096u /* of a command that is a line of words */
-#define RESP_ARGS_MAX        16u   /* that are kept, the command's name included */
-#define RESP_ARGS_READ_MAX   1024u /* that are read past, so that the command can be refused */
+#define RESP_LINE_LEN_MAX    4096u /* limit on the length of an inline command */
+#define RESP_ARGS_MAX        16u   /* arguments stored per command, including its name */
+
+/* Up to this many arguments are parsed, so that a command with too many can be refused without
+ * closing the connection. */
+#define RESP_ARGS_READ_MAX 1024u
 
 struct resp_command {
-    struct slice args[RESP_ARGS_MAX]; /* borrowed from the bytes */
-    uint32_t count;                   /* may exceed RESP_ARGS_MAX; 0: nothing to answer */
-    size_t len;                       /* on the wire */
-    const char *why;                  /* MALFORMED: static */
+    struct slice args[RESP_ARGS_MAX]; /* point into the parsed input */
+
+    /* Number of arguments, which may exceed RESP_ARGS_MAX; 0 for an empty command, which gets no
+     * reply. */
+    uint32_t count;
+
+    size_t len;      /* bytes of input that the command occupies */
+    const char *why; /* with RESP_VERDICT_MALFORMED: a static string with the reason */
 };
 
 enum resp_verdict {
     RESP_VERDICT_WHOLE,
     RESP_VERDICT_MORE,
     RESP_VERDICT_MALFORMED,
-    RESP_VERDICT_HTTP, /* a browser may have been made to send it: run nothing that follows */
+
+    /* The input looks like HTTP. A web page may have made a browser send it, so nothing that
+     * follows may be executed. */
+    RESP_VERDICT_HTTP,
 };
 
-/* The first command of `bytes`. */
+/* Parses the first command in `bytes`. *out_command is complete if the verdict is WHOLE. */
 enum resp_verdict resp_parse(struct slice bytes, struct resp_command *out_command);
 
-/* True if `arg` is `word`, which is in lower case, in any case. */
+/* Returns true if `arg` equals `word`, ignoring case. `word` must be in lower case. */
 bool resp_is(struct slice arg, const char *word);
 
-/* A decimal number as Redis reads one: no sign, no leading zero, below 10^18. */
+/* Parses a decimal number with no sign and no leading zero, below 10^18. Returns false if `arg` is
+ * anything else. */
 NODISCARD bool resp_number(struct slice arg, uint64_t *out_number);
 
-/* Replies of one connection, in the version of the protocol that it has chosen. */
+/* The output buffer of one connection, and the version of RESP in which replies are encoded. */
 struct resp_writer {
     struct buf bytes;
     bool resp3;
@@ -46,11 +57,15 @@ void resp_put_integer(struct resp_writer *writer, int64_t number);
 void resp_put_nil(struct resp_writer *writer);
 void resp_put_bulk(struct resp_writer *writer, struct slice bytes);
 void resp_put_decimal(struct resp_writer *writer, uint64_t number); /* as a bulk string */
-void resp_put_text(struct resp_writer *writer, const char *text);   /* verbatim in RESP3 */
+
+/* A verbatim string in RESP3, a bulk string in RESP2. */
+void resp_put_text(struct resp_writer *writer, const char *text);
+
 void resp_put_array(struct resp_writer *writer, uint32_t count);
 void resp_put_map(struct resp_writer *writer, uint32_t pair_count);
 
-/* The text begins with the error's code. What is not printable ASCII becomes `?`. */
+/* Appends an error reply. The formatted string must begin with the error code, such as INVALID.
+ * Bytes that are not printable ASCII become `?`. */
 __attribute__((format(printf, 2, 3))) void resp_put_error(struct resp_writer *writer,
                                                           const char *format, ...);
 
