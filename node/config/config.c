@@ -1,8 +1,8 @@
-/* The table `specs` is everything there is to know of an option; file, command line, --help and the
- * printed configuration all walk over it. What its value may be is config_value.c's.
+/* The table `specs` describes every option. The file parser, the command line, --help and the
+ * printed configuration all use it. config_value.c validates the values.
  *
- * libconfig reads the file, after a scan of ours: it would wrap long numbers,
- * read further files for @include, and nest as deep as its stack goes. */
+ * libconfig parses the file only after config_scan() has accepted it, because libconfig would wrap
+ * long numbers, read other files for @include, and nest until its stack overflows. */
 #include "node/config/config.h"
 
 #include <libconfig.h>
@@ -24,7 +24,7 @@
 
 #define FILE_NAME_SHOWN 256u
 #define FIELD_SHOWN     64u
-#define NO              "no-" /* turns a switch off on the command line */
+#define NO              "no-" /* the prefix that turns a switch off on the command line */
 #define NO_LEN          (sizeof NO - 1)
 
 #define DATA_DEFAULT   "/var/lib/tenure"
@@ -175,7 +175,8 @@ static enum status validate_listen(const struct config *config, struct config_er
 static enum status validate_reachable(const struct config *config, const char *field,
                                       const char *text, struct config_error *out_error);
 
-/* `file` as far as a terminal may see it. */
+/* Formats the error "file:line: text", without the line if it is 0. Bytes of `file` that are not
+ * printable ASCII become `?`. */
 static void say(struct config_error *out_error, const char *file, unsigned line, const char *text)
 {
     char shown[FILE_NAME_SHOWN];
@@ -191,7 +192,8 @@ static void say(struct config_error *out_error, const char *file, unsigned line,
     }
 }
 
-/* A number that is too long is named with its field and the field's rule, like any other value. */
+/* Formats the error that config_scan() found. A number that is too long is reported with its option
+ * and the option's rule, like any other invalid value. */
 static void say_scan(struct config_error *out_error, const char *file,
                      const struct config_scan *scan)
 {
@@ -215,7 +217,7 @@ static void say_scan(struct config_error *out_error, const char *file,
 
 void node_config_init(struct config *config)
 {
-    /* Padding too: two configurations that say the same are the same bytes. */
+    /* Clear the padding too, so that equal configurations have equal bytes. */
     memset(config, 0, sizeof *config);
     memcpy(config->data, DATA_DEFAULT, sizeof DATA_DEFAULT);
     memcpy(config->socket, SOCKET_DEFAULT, sizeof SOCKET_DEFAULT);
@@ -245,7 +247,7 @@ enum status node_config_text(struct config *config, const char *name, struct sli
         say_scan(out_error, name, &scan);
     } else {
         if (scan.ends_in_comment) {
-            buf_append_u8(&plain, '\n'); /* libconfig knows no comment without a line end */
+            buf_append_u8(&plain, '\n'); /* libconfig needs a newline after a comment */
         }
         buf_append_u8(&plain, '\0');
         CHECK(!buf_overflown(&plain));
@@ -376,7 +378,7 @@ void node_config_print(const struct config *config, struct buf *out)
     for (size_t i = 0; i < SPEC_COUNT; i++) {
         if (specs[i].kind == KIND_ENDPOINTS && config->join_count == 0 &&
             config->join_token[0] == '\0') {
-            continue; /* an empty list is no value; absent is */
+            continue; /* an empty list would not parse, so omit the option */
         }
         config_append(out, specs[i].name);
         config_append(out, " = ");
@@ -385,7 +387,7 @@ void node_config_print(const struct config *config, struct buf *out)
     }
 }
 
-/* The option of that name, in which `separator` stands for each underscore. */
+/* Returns the option with this name, or NULL. In `name`, `separator` stands for each underscore. */
 static const struct spec *find_spec(const char *name, char separator)
 {
     for (size_t i = 0; i < SPEC_COUNT; i++) {
@@ -401,8 +403,9 @@ static const struct spec *find_spec(const char *name, char separator)
     return NULL;
 }
 
-/* The error for a name that is not an option, with the closest one if that is close enough.
- * `separator` is that of find_spec(); the command line has more options than the file. */
+/* Returns the error message for an unknown option, with the closest known name if one is close
+ * enough. `separator` is '_' for the file and '-' for the command line, which has additional
+ * options. */
 static struct unknown_option unknown_option(const char *typed, char separator)
 {
     static const char *const line_only[] = {"config", "check-config", "help",    "version",
@@ -455,7 +458,8 @@ static enum status read_settings(struct config *config, const char *name, const 
     return st;
 }
 
-/* An array of texts becomes one text with commas in `scratch`. */
+/* Converts a libconfig setting to a `struct value`. An array of strings becomes one comma-separated
+ * string, stored in `scratch`. */
 static struct value value_of(const config_setting_t *setting, struct buf *scratch)
 {
     struct value value = {.kind = VALUE_KIND_OTHER, .what = "a group"};
@@ -540,15 +544,16 @@ static enum status validate_bootstrap(const struct config *config, struct config
 
 #define NEEDS_INSECURE "is not a loopback address: needs TLS, or insecure_network"
 
-/* Others than this machine may be reached. */
+/* Returns true if the node may use non-loopback addresses, which needs TLS or insecure_network. */
 static bool open_to_all(const struct config *config)
 {
     return config->tls || config->insecure_network;
 }
 
-/* Whoever says where others reach the node wants it to be found there. Not at that address alone:
- * it may be one that a router turns into another, and a name may stand for another tomorrow. Who is
- * found on this machine only listens on no other. */
+/* Chooses `listen` from `advertise` if it is unset. The node listens on the advertised port on all
+ * addresses, since the advertised address may be translated by a router, and a host name may
+ * resolve differently later. It listens only on loopback if it advertises loopback or nothing, or
+ * may not use other addresses. */
 static void choose_listen(struct config *config)
 {
     struct endpoint to = {0};
@@ -601,7 +606,7 @@ static enum status validate_reachable(const struct config *config, const char *f
 {
     struct endpoint endpoint;
     CHECK(endpoint_parse(slice_text(text), &endpoint) == STATUS_OK);
-    bool named = endpoint.name[0] != '\0'; /* what it stands for is judged whenever it is known */
+    bool named = endpoint.name[0] != '\0'; /* a name's address is checked once it is resolved */
     if (!named && address_is_any(&endpoint.address)) {
         return refuse_address(
             field, text, "is a wildcard address, which other nodes can't connect to", out_error);

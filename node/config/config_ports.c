@@ -1,4 +1,5 @@
-/* This follows Linux: [::] takes a port on all addresses, and 0.0.0.0 on all of IPv4. */
+/* Conflicts follow Linux: [::] occupies a port on all addresses, and 0.0.0.0 on all IPv4
+ * addresses. */
 #include "node/config/config_ports.h"
 
 #include <stdio.h>
@@ -6,8 +7,8 @@
 
 #include "node/os/address.h"
 
-/* Returns false if the text is empty, is a path or leaves the port to the kernel. An IPv4 address
- * that is mapped into IPv6 becomes that IPv4 address. */
+/* Parses IP:PORT. Returns false if `text` is empty, is a path, or has port 0. An IPv4-mapped IPv6
+ * address becomes the IPv4 address. */
 static bool parse_fixed_port(const char *text, struct address *out_address)
 {
     static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};

@@ -1,8 +1,8 @@
 /* One pass with the lexical states of the file format. Line ends are LF or CR LF. */
 #include "node/config/config_scan.h"
 
-#define DIGITS_MAX     9u /* any such number fits 31 bits */
-#define HEX_DIGITS_MAX 7u /* likewise */
+#define DIGITS_MAX     9u /* limit on decimal digits; any such number fits in 31 bits */
+#define HEX_DIGITS_MAX 7u /* limit on hex digits; any such number fits in 31 bits */
 #define DEPTH_MAX      2u
 
 enum scan_state {
@@ -20,7 +20,7 @@ struct scanner {
     unsigned depth;
     const char *why;
     uint8_t before;    /* the last byte that is neither space nor comment */
-    struct slice name; /* the last one */
+    struct slice name; /* the most recently scanned name */
     struct slice number;
 };
 
@@ -116,14 +116,15 @@ static void scan_code(struct scanner *scanner)
     }
 }
 
-/* A value's sign, a list, or another text that it continues. */
+/* Returns true if a string may follow the byte `before`: after `=` or `:`, inside a list, or after
+ * another string that it continues. */
 static bool may_precede_text(uint8_t before, unsigned depth)
 {
     return before == '=' || before == ':' || before == '[' || before == '(' || before == '"' ||
            (before == ',' && depth > 0);
 }
 
-/* Stops at its last byte. */
+/* Scans an option's name into scanner->name, and leaves scanner->at on its last byte. */
 static void scan_name(struct scanner *scanner)
 {
     const uint8_t *base = scanner->text.base;
@@ -136,7 +137,8 @@ static void scan_name(struct scanner *scanner)
     scanner->name = slice_from(base + start, scanner->at + 1 - start);
 }
 
-/* Stops at the last digit. */
+/* Scans an integer, and rejects it if it has too many digits. Leaves scanner->at on its last
+ * digit. */
 static void scan_number(struct scanner *scanner)
 {
     const uint8_t *base = scanner->text.base;

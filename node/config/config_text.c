@@ -1,5 +1,5 @@
-/* UTF-16 is decoded here because iconv(3) loads it from a module, which small images lack. It is
- * what `tenure cluster invite > FILE` leaves in Windows PowerShell. */
+/* UTF-16 is decoded here because iconv(3) loads it from a module, which small images lack. UTF-16
+ * is what `tenure cluster invite > FILE` leaves in Windows PowerShell. */
 #include "node/config/config_text.h"
 
 #include <string.h>
@@ -9,9 +9,12 @@
 #define BYTE_ORDER_MARK 0xfeffu
 #define BOM_UTF8        "\xef\xbb\xbf"
 #define TOKEN_START_LEN (sizeof CONFIG_TOKEN_START - 1)
-#define PUBLIC_LEN      64u /* characters of a token's text before its secret */
-#define PIECE_LEN_MIN   20u /* any end of a token with a bit of its secret is longer */
-#define HIDDEN          "[hidden]"
+#define PUBLIC_LEN      64u /* characters between a token's prefix and its secret */
+
+/* Any suffix of a token that includes part of its secret is longer than this. */
+#define PIECE_LEN_MIN 20u
+
+#define HIDDEN "[hidden]"
 
 _Static_assert(sizeof HIDDEN <= PIECE_LEN_MIN, "a message never grows");
 
@@ -22,7 +25,8 @@ static bool looks_random(struct slice word);
 
 void config_text_decode(struct slice file, struct buf *out)
 {
-    /* Without a mark, the first character tells: it is ASCII in every file that we read. */
+    /* Without a byte order mark, the first character shows the encoding: it is ASCII in every file
+     * that we read. */
     bool even = file.len >= 2 && file.len % 2 == 0;
     bool big = slice_starts_with(file, slice_text("\xfe\xff")) ||
                (even && file.base[0] == 0 && file.base[1] != 0);
@@ -33,7 +37,7 @@ void config_text_decode(struct slice file, struct buf *out)
     while (at < file.len) {
         uint32_t code = wide ? next_utf16(file, big, &at) : file.base[at++];
         bool skipped = (code == '\n' && previous == '\r') || (code == BYTE_ORDER_MARK && at == 2) ||
-                       (code == 0x1a && at == file.len); /* the end of file of DOS */
+                       (code == 0x1a && at == file.len); /* DOS's end-of-file mark */
         previous = code;
         if (skipped) {
             continue;
@@ -89,7 +93,7 @@ struct slice config_text_unquote(struct slice text)
 void config_secret_init(struct config_secret *secret, struct slice file)
 {
     buf_init(&secret->text, 2 * file.len + 1);
-    /* A buffer that grows would leave copies behind. */
+    /* Reserve the full size, since a growing buffer would leave copies of the secret behind. */
     CHECK(buf_reserve(&secret->text, secret->text.len_max) != NULL);
     config_text_decode(file, &secret->text);
     secret->quoted = config_text_trim(buf_slice(&secret->text));
@@ -142,7 +146,7 @@ void config_text_redact(char *message)
 
 static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at)
 {
-    uint32_t high = 0; /* a surrogate that waits for its partner */
+    uint32_t high = 0; /* a high surrogate that waits for its low one */
     while (*at + 2 <= file.len) {
         const uint8_t *bytes = file.base + *at;
         uint32_t unit = (uint32_t)bytes[big_endian ? 0 : 1] << 8 | bytes[big_endian ? 1 : 0];
@@ -160,7 +164,7 @@ static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at)
     return 0;
 }
 
-/* For code points from U+0080 on. */
+/* Appends the UTF-8 encoding of a code point, which must be at least U+0080. */
 static void append_utf8(uint32_t code, struct buf *out)
 {
     static const uint8_t leads[] = {0, 0xc0, 0xe0, 0xf0};
@@ -171,7 +175,7 @@ static void append_utf8(uint32_t code, struct buf *out)
     }
 }
 
-/* How many base64url characters the text begins with. */
+/* Returns the number of base64url characters at the start of `text`. */
 static size_t word_len(struct slice text)
 {
     size_t len = 0;

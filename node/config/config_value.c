@@ -12,8 +12,11 @@
 #include "node/config/config_text.h"
 #include "node/os/endpoint.h"
 
-#define DIGITS_MAX  18u /* any such number fits 63 bits */
-#define TOKEN_SHOWN 22  /* into the cluster's id, behind which the secret is */
+#define DIGITS_MAX 18u /* limit on decimal digits; any such number fits in 63 bits */
+
+/* Characters of a join token that are printed; they end inside the cluster's id, before the
+ * secret. */
+#define TOKEN_SHOWN 22
 
 struct unit {
     const char *name;
@@ -23,7 +26,8 @@ struct unit {
 static const char *const level_words[] = {"error", "warn", "info", "debug", NULL};
 static const char *const format_words[] = {"text", "json", NULL};
 
-/* Smallest first: printing takes the largest that divides. */
+/* The units of durations and of sizes, smallest first. Printing uses the largest unit that divides
+ * the value. */
 static const struct unit duration_units[] = {
     {"ms", 1}, {"s", MS_PER_S}, {"m", 60 * MS_PER_S}, {"h", 3600 * MS_PER_S}, {NULL, 0}};
 static const struct unit size_units[] = {
@@ -209,7 +213,8 @@ static bool set_number(void *field, const struct spec *spec, const struct value 
     return true;
 }
 
-/* Whether it is one is for options.c to say. */
+/* Stores `text` as the join token, and returns true, if it has a token's prefix, length and
+ * characters. options.c decodes and fully validates it later. */
 static bool set_token(struct config *config, struct slice text)
 {
     bool fine = slice_starts_with(text, slice_text(CONFIG_TOKEN_START)) &&
@@ -223,7 +228,8 @@ static bool set_token(struct config *config, struct slice text)
     return fine;
 }
 
-/* A list replaces the one before: the command line goes over the file. */
+/* Parses comma-separated addresses into config->join, and returns false if they are invalid. They
+ * replace any earlier list or token, since the command line overrides the file. */
 static bool set_endpoints(struct config *config, struct slice text)
 {
     char join[CONFIG_JOIN_MAX][CONFIG_ENDPOINT_LEN_MAX + 1] = {{0}};
@@ -250,7 +256,7 @@ static bool set_endpoints(struct config *config, struct slice text)
     return true;
 }
 
-/* Digits only, no leading zero but "0" itself. */
+/* Parses a decimal number without a sign or a leading zero. Returns false for anything else. */
 static bool parse_number(struct slice text, uint64_t *out_number)
 {
     return text.len <= DIGITS_MAX && decimal_parse_strict(text, out_number);
@@ -382,7 +388,7 @@ static void violate(const struct spec *spec, const struct value *value, struct v
     }
 }
 
-/* In the largest unit that loses nothing. */
+/* Appends `number` as a quoted string, in the largest unit that represents it exactly. */
 static void print_quantity(uint64_t number, const struct unit *units, struct buf *out)
 {
     unsigned best = 0;

@@ -17,10 +17,10 @@ struct item {
 };
 
 struct style {
-    const char *heading[2]; /* before and after */
+    const char *heading[2]; /* the strings written before and after a heading */
     const char *paragraph;
     const char *term[2];
-    const char *indent; /* of the text of an item */
+    const char *indent; /* indentation of a list item's description */
     const char *verbatim[2];
     bool roff;
 };
@@ -169,7 +169,8 @@ static void write_document(const struct style *style, struct buf *out)
     write_section(style, "EXIT STATUS", exit_codes, out);
 }
 
-/* A switch that is on by default is shown in both forms, since its help describes "on". */
+/* Writes the help entry of one option. A switch that is on by default is also shown with `no-`,
+ * since its help describes the effect of turning it on. */
 static void write_option(const struct style *style, const struct spec *spec, struct buf *out)
 {
     struct config defaults;
@@ -235,7 +236,7 @@ static void write_verbatim(const struct style *style, const char *text, struct b
     config_append(out, style->verbatim[1]);
 }
 
-/* Breaks lines at spaces; each line begins with `prefix`. */
+/* Writes `text`, wrapped at spaces, with `prefix` at the start of each line. */
 static void write_wrapped(const struct style *style, const char *prefix, const char *text,
                           struct buf *out)
 {
@@ -255,7 +256,8 @@ static void write_wrapped(const struct style *style, const char *prefix, const c
     }
 }
 
-/* roff would typeset a plain hyphen and a backtick as characters that a shell does not accept. */
+/* Writes `text`, escaped if the style is roff, which would otherwise typeset a hyphen and a
+ * backtick as characters that a shell does not accept. */
 static void write_escaped(const struct style *style, struct slice text, struct buf *out)
 {
     for (size_t i = 0; i < text.len; i++) {

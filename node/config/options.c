@@ -1,4 +1,5 @@
-/* Two passes: the first finds the file and the mode, the second takes the options over the file. */
+/* The command line is read in two passes. The first finds the mode and the configuration file; the
+ * second applies the options on top of the file. */
 #include "node/config/options.h"
 
 #include <errno.h>
@@ -17,12 +18,12 @@
 
 #define OPTIONS_MAX  64u
 #define NAME_LEN_MAX 32u
-#define GROUP_LEN    1024u /* of what is known of a group, at first */
+#define GROUP_LEN    1024u /* initial size of the buffer for getgrnam_r() */
 
-/* One option of the command line, cut into its parts. */
+/* One option of the command line, split into name and value. */
 struct option {
-    char name[NAME_LEN_MAX + 1]; /* without hyphens */
-    const char *value;           /* NULL: none */
+    char name[NAME_LEN_MAX + 1]; /* without the two leading hyphens */
+    const char *value;           /* NULL if no value was given */
 };
 
 static enum status read_line(int argc, char **argv, struct config *out_config,
@@ -109,7 +110,7 @@ enum status options_group(const struct config *config, int64_t *out_gid,
         *out_gid = (int64_t)gid;
         return STATUS_OK;
     }
-    /* Before the loop runs: the only place where this may block. */
+    /* The lookup may block, which is acceptable only because the loop is not running yet. */
     if (!find_group(name, out_gid)) {
         (void)snprintf(out_error->text, sizeof out_error->text,
                        "socket_group: %s: there is no such group", name);
@@ -118,7 +119,8 @@ enum status options_group(const struct config *config, int64_t *out_gid,
     return STATUS_OK;
 }
 
-/* Not getgrnam(), whose answer belongs to all threads of a process. */
+/* Looks up a group's id by name, and returns false if there is no such group. Uses getgrnam_r(),
+ * because all threads of a process share the result of getgrnam(). */
 static bool find_group(const char *name, int64_t *out_gid)
 {
     struct group group;
@@ -137,7 +139,8 @@ static bool find_group(const char *name, int64_t *out_gid)
     return found != NULL;
 }
 
-/* `--name value`, `--name=value` or `--switch`; *at moves behind it. */
+/* Parses the option at argv[*at], which is `--name value`, `--name=value` or `--switch`, and
+ * advances *at past it. */
 static enum status cut(int argc, char **argv, int *at, struct option *out_option,
                        struct config_error *out_error)
 {
@@ -213,8 +216,9 @@ static enum status read_file(const char *path, struct config *config,
     return st;
 }
 
-/* O_NONBLOCK: opening a pipe that nobody writes to must not hang. One byte more than allowed is
- * read, so that the parser's limit sees files that grew after the look at their size. */
+/* Reads the configuration file into `out`. O_NONBLOCK keeps open() from hanging on a pipe without a
+ * writer. It reads one byte more than the limit, so that the parser also rejects a file that grew
+ * after fstat(). */
 static enum status read_text(const char *path, struct buf *out, struct config_error *out_error)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
@@ -249,7 +253,8 @@ static enum status read_text(const char *path, struct buf *out, struct config_er
     return st;
 }
 
-/* Whether it is one at all; the cluster says whether it is any good. */
+/* Checks that the join token, if there is one, is well-formed. Only the cluster can tell whether it
+ * is still valid. */
 static enum status check_token(const struct config *config, struct config_error *out_error)
 {
     struct join_token token;
@@ -264,7 +269,8 @@ static enum status check_token(const struct config *config, struct config_error 
     return STATUS_OK;
 }
 
-/* What a terminal sees of `what` is printable ASCII. */
+/* Formats the error "what: why" and returns STATUS_INVALID. Bytes of `what` that are not printable
+ * ASCII become `?`. */
 static enum status refuse_flag(struct config_error *out_error, const char *what, const char *why)
 {
     char shown[256];

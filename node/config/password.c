@@ -1,4 +1,5 @@
-/* Both sides of a comparison are padded to one length, which hides that of the password. */
+/* Both sides of a comparison are padded to the same length, so that timing does not reveal the
+ * password's length. */
 #include "node/config/password.h"
 
 #include <errno.h>
@@ -12,7 +13,7 @@
 #include "fsm/base/utf8.h"
 #include "node/config/config_text.h"
 
-#define FILE_LEN_MAX 4096u /* the longest password as UTF-16, and white space */
+#define FILE_LEN_MAX 4096u /* room for the longest password in UTF-16, plus white space */
 #define TOO_LONG     "the password is longer than 512 bytes"
 
 static const char *read_password_file(const char *path, uint8_t out_bytes[FILE_LEN_MAX],
@@ -51,7 +52,8 @@ bool password_matches(const struct password *password, struct slice given)
     return matches;
 }
 
-/* NULL, or why not. O_NONBLOCK: a pipe without a writer must not hang the start. */
+/* Reads the password file into `out_bytes`. Returns NULL, or an error message. O_NONBLOCK keeps a
+ * pipe without a writer from hanging the node's start. */
 static const char *read_password_file(const char *path, uint8_t out_bytes[FILE_LEN_MAX],
                                       size_t *out_len)
 {
@@ -70,7 +72,7 @@ static const char *read_password_file(const char *path, uint8_t out_bytes[FILE_L
     return why;
 }
 
-/* NULL, or why not. */
+/* Extracts the password from the file's contents. Returns NULL, or an error message. */
 static const char *parse_password(struct slice file, struct password *out_password)
 {
     struct config_secret secret;
