@@ -1,4 +1,4 @@
-/* The table of routes, and the files of the page. */
+/* Registers the dashboard's routes, and serves the static files of its page. */
 #include "node/api/dashboard/dashboard.h"
 
 #include <stdlib.h>
@@ -15,7 +15,7 @@ struct dashboard {
     struct service_node node;
     struct lease_searches *searches; /* owned */
     struct event_feed *feed;         /* owned */
-    struct http_reply files[];       /* one for each of page_files */
+    struct http_reply files[];       /* a prepared reply for each file of page_files() */
 };
 
 static void on_file(void *ctx, struct http_request *request);

@@ -121,7 +121,8 @@ void dashboard_json_reply(struct http_request *request, json_t *value)
     buf_deinit(&body);
 }
 
-/* What may be said of a lease in any namespace. */
+/* Returns a JSON object with the fields of a lease that may be shown in every namespace: those that
+ * do not reveal its holder. */
 static json_t *name_lease(struct slice ns, struct slice key, enum lease_state state, uint64_t token)
 {
     json_t *object = json_object();

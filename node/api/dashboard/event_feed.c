@@ -1,4 +1,5 @@
-/* One timer does both: it sends what has gathered, and asks for the watch while there is none. */
+/* One timer has two jobs: it sends the accumulated changes, and it retries the watch while there is
+ * none. */
 #include "node/api/dashboard/event_feed.h"
 
 #include <stdlib.h>
@@ -8,7 +9,7 @@
 #include "node/api/dashboard/dashboard_json.h"
 
 #define RETRY_MS   250u
-#define KINDS_MAX  16u /* above every enum change_kind */
+#define KINDS_MAX  16u /* greater than every value of enum change_kind */
 #define WHY_BEHIND "this node has skipped changes"
 
 struct event_feed {
@@ -18,9 +19,9 @@ struct event_feed {
     struct list streams;
 
     struct dispatch_watch watch;
-    const char *why_no_watch; /* static; NULL: it watches */
+    const char *why_no_watch; /* a static reason why the feed has no watch; NULL while it has one */
 
-    json_t *shown; /* owned; NULL: nothing has gathered */
+    json_t *shown; /* owned; the changes to list in the next message, or NULL if none */
     uint64_t counts[KINDS_MAX];
     uint64_t sent_ns;
 };
@@ -87,7 +88,7 @@ static void on_stream_gone(void *ctx)
         dispatch_unwatch(feed->dispatch, &feed->watch);
         feed->why_no_watch = "";
     }
-    send_changes(feed); /* to nobody */
+    send_changes(feed); /* no stream is left, so this discards them */
     loop_timer_destroy(feed->timer);
     feed->timer = NULL;
 }
@@ -117,7 +118,8 @@ static void start_watch(struct event_feed *feed, uint64_t now_ns)
     }
 }
 
-/* Nothing counts as queued, since what gathers here is bounded. */
+/* Collects changes for the next message. Always reports 0 queued bytes to the dispatcher, since the
+ * feed's memory is bounded anyway. */
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part)
 {
     struct event_feed *feed = CONTAINER_OF(watch, struct event_feed, watch);
@@ -175,7 +177,7 @@ static void send_state(struct event_feed *feed)
     send_event(feed, "event: state\ndata: ", data);
 }
 
-/* To every stream. Takes `data`. */
+/* Sends one event to every stream. Takes over the reference to `data`. */
 static void send_event(struct event_feed *feed, const char *head, json_t *data)
 {
     struct buf event;

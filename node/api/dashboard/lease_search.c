@@ -1,6 +1,7 @@
-/* A search asks the dispatcher as a client would, so it works on a node without a table too: it
- * takes a page of `namespaces`, lists each of those, and takes the next page. A timer stands
- * between two calls, since a call made inside on_done would be answered in the same turn. */
+/* A search queries the dispatcher as a client would, so it also works on a node without a lease
+ * table. It fetches a page of `namespaces`, lists the leases of each, and fetches the next page. A
+ * timer separates consecutive calls, since a call made inside on_done would be answered in the same
+ * loop turn. */
 #include "node/api/dashboard/lease_search.h"
 
 #include <stdlib.h>
@@ -11,8 +12,8 @@
 #include "node/api/dashboard/dashboard_json.h"
 #include "node/api/front_end.h"
 
-#define STEP_LEASES   500u /* well below a millisecond with the usual names */
-#define STEPS_MAX     64u  /* of a request */
+#define STEP_LEASES   500u /* leases read per step; well below a millisecond with typical names */
+#define STEPS_MAX     64u  /* limit on dispatcher calls for one HTTP request */
 #define STEP_MS_MAX   2000u
 #define QUERY_LEN_MAX KEY_LEN_MAX
 
@@ -32,18 +33,18 @@ struct search {
     struct http_request *request;
     struct loop_timer *timer; /* owned */
 
-    uint8_t query[QUERY_LEN_MAX]; /* in lower case */
+    uint8_t query[QUERY_LEN_MAX]; /* the search words, in lower case */
     size_t query_len;
-    enum lease_state state; /* 0: both */
+    enum lease_state state; /* the lease state to match; 0 matches both */
     uint32_t limit;
 
-    /* Everything up to this key of this namespace is examined. */
+    /* The search's position: all leases up to key `after` of namespace `ns` are examined. */
     struct name ns;
     uint8_t after[KEY_LEN_MAX];
     size_t after_len;
     bool ns_has_more;
 
-    /* The namespaces that come next. */
+    /* The current page of namespaces; those from `name_idx` on are still to be searched. */
     struct name names[PROTO_NAMESPACES_MAX];
     uint32_t name_count;
     uint32_t name_idx;
@@ -106,7 +107,8 @@ void lease_searches_start(struct lease_searches *searches, struct http_request *
     http_defer(request, &(struct http_callbacks){.ctx = search, .on_gone = search_destroy});
 }
 
-/* NULL, or the rule that is broken; so with the next function. */
+/* Parses the query parameters `q`, `state` and `limit`. Returns NULL, or a message if one is
+ * invalid. read_cursor() does the same for `ns` and `after`. */
 static const char *read_query(struct search *search, const struct http_request *request)
 {
     struct slice value;
@@ -217,7 +219,8 @@ static void on_reply(struct dispatch_call *call, const struct proto_reply *reply
     }
 }
 
-/* The reply may be a peer's, so nothing of it is taken to fit. */
+/* Stores a page of namespaces. The reply may come from another node, so the number and length of
+ * the names are checked. */
 static void take_names(struct search *search, const struct proto_reply *reply)
 {
     search->name_idx = 0;
@@ -253,7 +256,8 @@ static void take_leases(struct search *search, const struct proto_reply *reply)
     search->ns_has_more = reply->more || count < reply->lease_count;
 }
 
-/* The names are joined by spaces, which no word contains. */
+/* Returns true if the lease has the wanted state and contains every word of the query. Namespace,
+ * key and owner are joined with spaces, so that no word can match across two of them. */
 static bool lease_matches(const struct search *search, const struct lease_view *lease)
 {
     if (search->state != 0 && lease->state != search->state) {
@@ -279,7 +283,8 @@ static bool lease_matches(const struct search *search, const struct lease_view *
     return true;
 }
 
-/* Not tolower(): the host of an embedded node may have set a locale. Returns the bytes copied. */
+/* Copies up to `size` bytes in ASCII lower case, and returns their number. Avoids tolower(),
+ * because a program that embeds the node may have set a locale. */
 static size_t copy_lower(uint8_t *out, size_t size, struct slice text)
 {
     size_t len = min_u64(text.len, size);

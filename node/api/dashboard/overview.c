@@ -1,4 +1,4 @@
-/* The names and texts of struct fields end in a NUL, so they serve as C strings. */
+/* The names and string values in `struct fields` end in a NUL, so they can be used as C strings. */
 #include "node/api/dashboard/overview.h"
 
 #include <stdlib.h>
@@ -7,7 +7,8 @@
 #include "fsm/base/alloc.h"
 #include "node/api/dashboard/dashboard_json.h"
 
-/* Names an owner without its namespace, so it may be the value of a Redis lock. */
+/* The status field that the dashboard omits. It names an owner without its namespace, so it could
+ * reveal the value of a Redis lock. */
 #define FIELD_WITHHELD "owner_shared"
 
 static json_t *object_of_fields(const struct proto_field *items, uint32_t count);
@@ -101,7 +102,8 @@ static json_t *list_findings(const struct fields *status)
     return findings;
 }
 
-/* The value that says more is only named: the page finds it in the status. */
+/* Appends a finding to the JSON array `ctx`. If the finding refers to a status field, only the
+ * field's name is sent; the page looks its value up in the status. */
 static void on_finding(void *ctx, const struct finding *finding)
 {
     json_t *object = json_object();

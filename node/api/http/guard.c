@@ -1,4 +1,5 @@
-/* The host is judged first, so that a foreign page can't make a browser ask for the password. */
+/* The host is checked before the password, so that a foreign page cannot make a browser prompt for
+ * the password. */
 #include "node/api/http/guard.h"
 
 #include <sodium.h>
@@ -31,7 +32,8 @@ enum guard_verdict guard_validate(const struct http_guard *guard, struct slice h
     return GUARD_VERDICT_ALLOWED;
 }
 
-/* The port says nothing: tunnels and proxies change it, and browsers leave out 80 and 443. */
+/* Returns true if the Host header is an IP address, localhost or a configured name. The port is
+ * ignored: tunnels and proxies change it, and browsers omit 80 and 443. */
 static bool is_own_host(const struct http_guard *guard, struct slice host)
 {
     struct endpoint endpoint;
@@ -64,7 +66,8 @@ static bool is_listed(const char *hosts, const char *name)
     return false;
 }
 
-/* `example.org.` is `example.org`. */
+/* Returns the length of a host name without its trailing dot, since `example.org.` equals
+ * `example.org`. */
 static size_t len_without_root(const char *name, size_t len)
 {
     return len > 0 && name[len - 1] == '.' ? len - 1 : len;

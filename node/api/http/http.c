@@ -1,4 +1,4 @@
-/* The server's life, and its share of each turn of the loop.
+/* Starts and stops the HTTP server, and runs it for a limited time in each turn of the loop.
  *
  * libmicrohttpd keeps its sockets in an epoll descriptor, which the loop watches. Its own timeout
  * counts silence, which a client can break with one byte at a time, so the deadlines are ours. One
@@ -17,8 +17,9 @@
 #include "node/api/listener.h"
 #include "node/os/close_on_fork.h"
 
-/* libmicrohttpd reads into one half. The other holds a copy of the cookies, about 64 bytes for each
- * field, and the headers of the reply. */
+/* The memory that libmicrohttpd gets for each connection. It reads the request into one half. The
+ * other half holds a copy of the cookies, about 64 bytes for each field, and the headers of the
+ * reply. */
 #define CONNECTION_MEMORY_LEN (4u * HTTP_HEAD_LEN_MAX)
 #define ROUTES_NS_PER_TURN    (NS_PER_MS / 2)
 
@@ -56,7 +57,7 @@ enum status http_open(struct loop *loop, const struct http_config *config,
     http->daemon = start_daemon(http);
     if (http->daemon == NULL) {
         (void)snprintf(out_why, HTTP_WHY_LEN, "libmicrohttpd could not start on %s", http->address);
-        free_server(http); /* it has closed the socket, or never will: the node ends */
+        free_server(http); /* libmicrohttpd may have closed the socket; the node ends anyway */
         return STATUS_IO;
     }
     close_on_fork_add(http->listen_fd);
@@ -116,14 +117,16 @@ void http_stats(const struct http *http, struct http_stats *out_stats)
     *out_stats = http->stats;
 }
 
-/* Now, and not 0: a timer that is always the earliest would keep all others from running. */
+/* The timer is set to the current time rather than to 0, because a timer that is always the
+ * earliest would starve all others. */
 void http_wake(struct http *http)
 {
     http->has_work = true;
     loop_timer_set(http->timer, loop_now_ns(http->loop));
 }
 
-/* All that the configuration can get wrong. */
+/* Does the steps of startup that a wrong configuration can make fail: reads the password file and
+ * opens the listening socket. */
 static enum status prepare_server(struct http *http, const struct http_config *config,
                                   char out_why[HTTP_WHY_LEN])
 {
@@ -199,7 +202,8 @@ static void run_daemon(struct http *http)
     (void)MHD_run(http->daemon);
 }
 
-/* The rest waits for the next turn, behind the calls of lease holders. */
+/* Passes queued requests to their routes for up to ROUTES_NS_PER_TURN. The remaining requests wait
+ * for the next loop turn, so that lease calls are not delayed. */
 static void run_routes(struct http *http)
 {
     uint64_t until_ns = loop_clock_ns() + ROUTES_NS_PER_TURN;
@@ -227,7 +231,7 @@ static void on_poll_closed(uv_handle_t *handle)
 {
     struct http *http = handle->data;
     close_on_fork_remove(http->listen_fd);
-    (void)shutdown(http->listen_fd, SHUT_RDWR); /* also for a copy that a child has */
+    (void)shutdown(http->listen_fd, SHUT_RDWR); /* also affects a forked child's copy */
     MHD_stop_daemon(http->daemon);
     CHECK(http->stats.connections == 0 && http->stats.streams == 0 && http->bodies_len == 0);
     loop_timer_destroy(http->timer);

@@ -1,4 +1,5 @@
-/* A new metric needs a row here; cluster/metrics fails for one that has none. */
+/* The help strings of all metrics. A new metric needs a row here; the test cluster/metrics fails
+ * without one. */
 #include "node/api/http/metric_help.h"
 
 #include <stddef.h>
@@ -8,7 +9,7 @@
 #define WARNING PREFIX "warning_"
 
 struct help_row {
-    const char *name; /* without the prefix */
+    const char *name; /* the metric's name without the prefix `tenure_` */
     const char *help;
 };
 

@@ -14,11 +14,13 @@
 #define NAME_LEN      128u
 #define LINE_LEN      512u
 
-/* How one field is shown. */
+/* The Prometheus name, labels and unit under which one field is exported. */
 struct series {
     char name[NAME_LEN];
     const char *labels;
-    uint64_t unit_ns; /* 0: it is no duration that needs converting */
+
+    /* Nanoseconds per unit of the field; 0 if no conversion to seconds is needed. */
+    uint64_t unit_ns;
 };
 
 struct seconds {
@@ -125,7 +127,7 @@ static void format_head(const char *name, const char *type, struct buf *out)
     append_line(out, "# TYPE %s %s", name, type);
 }
 
-/* Without zeros at its end: 0.25, 10. */
+/* Formats nanoseconds as seconds without trailing zeros, e.g. 0.25 or 10. */
 static struct seconds seconds_of(uint64_t ns)
 {
     struct seconds out;

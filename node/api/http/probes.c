@@ -21,7 +21,8 @@ void probes_add_routes(struct http *http, struct service_node *node)
                        .path = "/readyz", .is_public = true, .on_request = on_readyz, .ctx = node});
 }
 
-/* Any answer shows that the loop turns. A restart would not bring a leader or a quorum back. */
+/* Always answers 200, since any answer shows that the loop is running. Liveness ignores the leader
+ * and the quorum, because a restart would not bring them back. */
 static void on_livez(void *ctx, struct http_request *request)
 {
     (void)ctx;
@@ -44,7 +45,8 @@ static void on_readyz(void *ctx, struct http_request *request)
     fields_deinit(&status);
 }
 
-/* NULL if it is. `?write` and `?voter` ask for more. */
+/* Returns why the node is not ready, or NULL if it is ready. The query `?write` also requires that
+ * writes work, and `?voter` that the node is a voter. */
 static const char *why_not_ready(const struct fields *status, const struct http_request *request)
 {
     if (fields_find(status, "ready")->number == 0 ||
@@ -69,7 +71,7 @@ static const char *yes_or_no(const struct fields *status, const char *name)
     return fields_find(status, name)->number != 0 ? "yes" : "no";
 }
 
-/* fields_add_text() keeps the NUL. */
+/* Returns a status field's value as a C string; fields_add_text() stores the NUL. */
 static const char *field_text(const struct fields *status, const char *name)
 {
     return (const char *)fields_find(status, name)->text.base;

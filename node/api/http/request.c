@@ -1,7 +1,7 @@
-/* One connection, from its accept through each request to its end.
+/* Handles one HTTP connection, from its accept through each request to its close.
  *
- * Room is made by age: a full server closes the connection that has been in its state for longest.
- * A probe needs a connection for a millisecond, so slow clients can't lock it out. */
+ * A full server closes the connection that has been in its current state for longest. A health
+ * probe needs a connection for only a millisecond, so slow clients cannot lock it out. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,10 +15,10 @@
 #define BODIES_LEN_MAX (4 * (size_t)HTTP_BODY_LEN_MAX)
 #define LINE_LEN       512u
 
-/* What the headers of a request contain. */
+/* The result of checking a request's headers. */
 struct header_scan {
     unsigned host_count;
-    const char *mistake; /* NULL: none */
+    const char *mistake; /* the message for a 400 reply; NULL if the headers are valid */
 };
 
 static void open_connection(struct http *http, struct MHD_Connection *connection,
@@ -98,7 +98,8 @@ void request_on_connection(void *ctx, struct MHD_Connection *connection, void **
     }
 }
 
-/* Called when the headers are there, when the request is complete, and after each resume. */
+/* libmicrohttpd calls this when the headers have arrived, when the request is complete, and after
+ * each resume. */
 enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, const char *path,
                                   const char *method, const char *version, const char *upload,
                                   /* NOLINTNEXTLINE(readability-non-const-parameter) */
@@ -227,7 +228,8 @@ void request_respond(struct http_request *request, struct MHD_Response *response
     request_resume(request);
 }
 
-/* libmicrohttpd has no call for this: it finds the socket shut, and closes it. */
+/* libmicrohttpd has no function to close a connection. So the socket is shut down here, and
+ * libmicrohttpd closes the connection when it notices. */
 void request_drop(struct http_request *request)
 {
     (void)shutdown(request->fd, SHUT_RDWR);
@@ -246,7 +248,8 @@ void request_take_back(struct http_request *request)
     }
 }
 
-/* At its limit libmicrohttpd accepts nobody, so the last place is kept free. */
+/* Sets up the state of a new connection. libmicrohttpd stops accepting at its limit, so when the
+ * last slot is taken, the connection with the earliest deadline is dropped to free one. */
 static void open_connection(struct http *http, struct MHD_Connection *connection, void **socket_ctx)
 {
     struct http_request *request = xmalloc(sizeof *request);
@@ -276,7 +279,7 @@ static void close_connection(struct http_request *request)
     close_on_fork_remove(request->fd);
     free(request);
     http->stats.connections--;
-    http_wake(http); /* if it has stopped accepting, only its next run begins again */
+    http_wake(http); /* libmicrohttpd resumes accepting only in its next run */
 }
 
 static struct http_request *request_of(struct MHD_Connection *connection)
@@ -293,8 +296,8 @@ static bool is_head_too_large(const struct http_request *request)
     return info->header_size > HTTP_HEAD_LEN_MAX || field_count > (int)HTTP_FIELDS_MAX;
 }
 
-/* The reply goes straight to the socket. libmicrohttpd builds a reply in the memory that the
- * request has left over, and closes the connection in silence if that is too little. */
+/* Sends 431 directly to the socket. libmicrohttpd would build the reply in the memory that the
+ * request has left over, and silently closes the connection if that is too little. */
 static void refuse_large_head(struct http_request *request)
 {
     static const char reply[] = "HTTP/1.1 431 Request Header Fields Too Large\r\n"
@@ -302,8 +305,8 @@ static void refuse_large_head(struct http_request *request)
     (void)send(request->fd, reply, sizeof reply - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
-/* A server must accept a target in absolute form, whose authority then replaces the Host header
- * (RFC 9112, 3.2.2). */
+/* Returns the path of a request target. If the target is an absolute URL, which a server must
+ * accept, *out_ca receives its host and port, which replace the Host header (RFC 9112, 3.2.2). */
 static const char *path_of_target(const char *target, struct slice *out_ca)
 {
     *out_ca = (struct slice){0};
@@ -316,7 +319,8 @@ static const char *path_of_target(const char *target, struct slice *out_ca)
     return path[0] == '\0' ? "/" : path;
 }
 
-/* A reply at this point makes libmicrohttpd close the connection without reading a body. */
+/* Validates the method and headers, and answers 405 or 400 if they are unacceptable. A reply at
+ * this stage makes libmicrohttpd close the connection without reading a body. */
 static void check_head(struct http_request *request, const char *method, const char *version)
 {
     struct header_scan scan = {0};
@@ -360,7 +364,7 @@ static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char 
     return MHD_YES;
 }
 
-/* True if the text has only the characters of a host and a port (RFC 3986, 3.2.2). */
+/* Returns true if `text` has only characters allowed in a host and port (RFC 3986, 3.2.2). */
 static bool is_host(struct slice text)
 {
     for (size_t i = 0; i < text.len; i++) {
@@ -372,7 +376,8 @@ static bool is_host(struct slice text)
     return true;
 }
 
-/* libmicrohttpd leaves them on a header's value, of which they are no part (RFC 9112, 5.1). */
+/* Returns a header's value without trailing spaces and tabs. libmicrohttpd keeps them, although
+ * they are not part of the value (RFC 9112, 5.1). */
 static struct slice without_trailing_blanks(const char *value)
 {
     size_t len = strlen(value);
@@ -398,7 +403,7 @@ static void end_request(struct http_request *request)
     forget_reply(request);
 }
 
-/* Answers those that do not. */
+/* Returns true if the guard allows the request. Otherwise answers it with 401 or 403. */
 static bool passes_guard(struct http_request *request)
 {
     struct slice host = request->ca.len > 0 ? request->ca : header_or_empty(request, "Host");
@@ -431,7 +436,8 @@ static struct slice header_or_empty(const struct http_request *request, const ch
     return without_trailing_blanks(value != NULL ? value : "");
 }
 
-/* Drops those that have left their replies unread for longest. */
+/* Drops the connections with the oldest unsent replies until a body of `len` bytes fits below
+ * BODIES_LEN_MAX. */
 static void make_room_for_body(struct http *http, size_t len)
 {
     struct list *link;

@@ -1,6 +1,6 @@
 /* Server-sent events. A stream with nothing to send is suspended, or libmicrohttpd would ask for
- * more without a pause. Nobody watches a suspended socket, so a ping has to find a client that has
- * hung up; it also keeps proxies from closing a silent stream. */
+ * more without a pause. A suspended socket is not polled, so a periodic ping has to detect a client
+ * that has hung up; it also keeps proxies from closing a silent stream. */
 #include <poll.h>
 #include <string.h>
 
@@ -9,7 +9,9 @@
 
 #define TYPE_EVENTS "text/event-stream"
 #define PING        ":\n\n"
-#define BLOCK_LEN   4096u /* only for HTTP/1.0, which has no chunks */
+
+/* Libmicrohttpd's buffer size; used only for HTTP/1.0, which has no chunks. */
+#define BLOCK_LEN 4096u
 
 static bool has_room_for_stream(struct http *http);
 static bool has_hung_up(const struct http_request *request);
@@ -81,7 +83,9 @@ void stream_ping(struct http_request *request)
     }
 }
 
-/* Each reload of a page leaves a stream behind. Half of the connections stay free for requests. */
+/* Returns true if another stream may be opened; streams may use at most half of the connections.
+ * First drops the streams whose clients have hung up, since each reload of a page leaves one
+ * behind. */
 static bool has_room_for_stream(struct http *http)
 {
     struct list *link;

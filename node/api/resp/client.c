@@ -1,7 +1,7 @@
 /* A connection has at most one call at the dispatcher. Its reply counts as delivered once it is
- * encoded: nothing that came through this port is ever taken back, so a slow reader holds up
- * nobody. Replies go to the socket straight from the session's buffer, and only what the kernel
- * does not take is copied.
+ * encoded: a grant made through this port is never rolled back, so a slow reader delays no other
+ * client. Replies go to the socket straight from the session's buffer, and only the part that the
+ * kernel does not accept is copied.
  *
  * As in Redis, every whole command that was read is run, even if the client has finished sending or
  * is gone. The connection closes when these commands are answered. */
@@ -15,10 +15,13 @@ struct client {
     struct resp_clients *clients;
     struct list dirty_link;
     struct dispatch_call call;
-    uint64_t submitted_ns;  /* of `call` */
-    enum resp_next next;    /* ASK: the dispatcher has the call */
-    size_t input_cap;       /* as it is counted */
-    uint64_t command_count; /* of the session, when it was seen last */
+    uint64_t submitted_ns; /* when `call` was submitted */
+    enum resp_next next;   /* what the session needs next; with ASK, the dispatcher holds `call` */
+    size_t input_cap;      /* this session's share of clients->input_cap, in bytes */
+
+    /* Session.command_count at the last bound_input(), to detect progress. */
+    uint64_t command_count;
+
     struct resp_session session;
 };
 _Static_assert(offsetof(struct client, base) == 0, "the port allocates the client");
@@ -164,7 +167,8 @@ static enum status submit_request(struct client *client, uint64_t now_ns)
     const struct front_end front_end = {.dispatch = client->clients->config->dispatch};
     struct front_end_refusal refusal = {0};
     enum status st = front_end_submit(&front_end, CALLER_REDIS, &client->call, now_ns, &refusal);
-    /* The session has checked its input, and takes INVALID for the state machine's answer. */
+    /* The session has validated its input, and would mistake INVALID for an answer of the state
+     * machine. */
     return refusal.violation.field != NULL ? STATUS_DENIED : st;
 }
 
@@ -180,7 +184,8 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     bound_input(client);
 }
 
-/* After the session has been fed, or has run. */
+/* Updates the client's timeouts and enforces the limits on its input, by pausing or dropping the
+ * connection. Call it after the session has been fed or has run. */
 static void bound_input(struct client *client)
 {
     struct resp_clients *clients = client->clients;
@@ -208,7 +213,9 @@ static void bound_input(struct client *client)
     }
 }
 
-/* A session that waits for its reader goes on from here, in the next turn's dispatch. */
+/* Writes the client's replies, and closes the connection if it has finished. A session that was
+ * paused for a full output buffer resumes here; its next request is dispatched in the next loop
+ * turn. */
 static void flush_client(struct client *client)
 {
     struct resp_clients *clients = client->clients;
@@ -279,7 +286,7 @@ static void on_closing(struct port_client *base)
     const struct resp_config *config = client->clients->config;
     if (client->next == RESP_NEXT_ASK) {
         dispatch_abandon(config->dispatch, &client->call, loop_now_ns(config->loop));
-        loop_turn_again(config->loop); /* its settle */
+        loop_turn_again(config->loop); /* so that the dispatcher settles the abandoned call */
     }
     client->next = RESP_NEXT_END;
     list_remove(&client->dirty_link);

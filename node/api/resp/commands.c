@@ -1,12 +1,14 @@
-/* Commands of the connection fail in Redis's own words, which clients look for. Lock commands fail
- * with INVALID and say what is offered. No error repeats a value or a password. */
+/* Commands about the connection fail with Redis's own error messages, which clients match. Lock
+ * commands fail with INVALID and say what Tenure supports. No error repeats a value or a
+ * password. */
 #include "node/api/resp/commands.h"
 
 #include <stdio.h>
 
 #include "node/net/tls/digest.h"
 
-/* The oldest Redis that has all which is offered; clients choose commands by it. */
+/* The Redis version that the port reports, by which clients choose their commands. It is the oldest
+ * version that has every command offered here. */
 #define REDIS_VERSION "7.2.0"
 
 #define NAME_SHOWN_MAX 32u
@@ -18,22 +20,25 @@
 
 _Static_assert(RESP_DIGEST_LEN == DIGEST_SHA1_HEX_LEN, "a script is known by its SHA-1");
 
-/* A command as it is being run. */
+/* The context passed to the handler of one command. */
 struct command_run {
     struct resp_caller *caller;
     struct resp_writer *writer;
     const struct command_spec *spec;
-    const struct slice *args; /* behind the name */
+    const struct slice *args; /* the arguments after the command's name */
     uint32_t count;
     struct resp_action *action;
 };
 
 struct command_spec {
     const char *name;
-    bool (*run)(const struct command_run *run); /* returns as resp_command_run */
+
+    /* The handler; its result is that of resp_command_run(). */
+    bool (*run)(const struct command_run *run);
+
     uint32_t count_min;
     uint32_t count_max;
-    const char *usage; /* NULL: a command of the connection */
+    const char *usage; /* syntax shown in errors; NULL for a command about the connection */
     enum resp_verb verb;
     bool before_auth;
 };
@@ -67,7 +72,7 @@ static bool refuse_with(const struct command_run *run, const char *error);
 
 #define ANY (RESP_ARGS_MAX - 1)
 
-/* The most frequent first. */
+/* The supported commands. Lookup is linear, so the most frequent come first. */
 static const struct command_spec specs[] = {
     {"set", run_set, 2, ANY, .usage = USAGE_SET, .verb = RESP_VERB_SET_NX},
     {"evalsha", run_evalsha, 2, ANY, .usage = "EVALSHA sha1 1 key value ..."},
@@ -146,7 +151,7 @@ static bool run_set(const struct command_run *run)
     return read_ttl(run, *ttl, unit_ms) && run_keyed(run);
 }
 
-/* A key, and maybe a value. */
+/* Handles a command whose arguments are a key and an optional value. Always returns true. */
 static bool run_keyed(const struct command_run *run)
 {
     run->action->key = run->args[0];
@@ -293,7 +298,8 @@ static bool run_quit(const struct command_run *run)
     return false;
 }
 
-/* Nothing shows the names, so they are not kept. Clients try other subcommands and go on at ERR. */
+/* Handles CLIENT SETNAME and CLIENT SETINFO. The names are not stored, since nothing displays them.
+ * Other subcommands get ERR, which client libraries tolerate. */
 static bool run_client(const struct command_run *run)
 {
     bool names = run->count == 2 && resp_is(run->args[0], "setname");
@@ -342,8 +348,9 @@ static bool run_role(const struct command_run *run)
     return false;
 }
 
-/* Load balancers send writes to whichever server reports the role "master". A node that cannot
- * grant locks therefore reports what a replica without a master would. */
+/* Returns true if the node should report the role "master". Load balancers send writes to the
+ * server with that role, so a node that cannot grant locks reports what a replica without a master
+ * would. */
 static bool is_master(const struct resp_caller *caller)
 {
     return caller->shared->is_serving(caller->shared->serving_ctx);
@@ -359,7 +366,9 @@ static const struct command_spec *find_spec(struct slice name)
     return NULL;
 }
 
-/* The arguments are the script, the number of keys, the key, the value, and those of the row. */
+/* Parses the arguments of EVAL or EVALSHA into run->action: the script, the number of keys, the
+ * key, the value, and then those that row->args lists. Returns false after writing an error
+ * reply. */
 static bool parse_script(const struct command_run *run, const struct resp_row *row)
 {
     size_t more_count = strlen(row->args);
@@ -372,7 +381,7 @@ static bool parse_script(const struct command_run *run, const struct resp_row *r
     run->action->style = row->style;
     run->action->key = run->args[2];
     run->action->value = run->args[3];
-    /* Backwards: what a TTL may be depends on the switch behind it. */
+    /* Parse backwards, because the valid range of a TTL depends on the flag that follows it. */
     for (size_t i = more_count; i-- > 0;) {
         if (!read_script_arg(run, row->args[i], run->args[4 + i])) {
             return false;
@@ -401,7 +410,8 @@ static bool read_script_arg(const struct command_run *run, char letter, struct s
            refuse_with(run, "INVALID the script's third argument must be 0 or 1");
 }
 
-/* NULL: the refusal is written. */
+/* Computes the SHA-1 of a script's text into `out_digest` and looks it up. Returns NULL after
+ * writing an error reply if the script is unknown. */
 static const struct resp_row *find_script(const struct command_run *run, struct slice text,
                                           char out_digest[RESP_DIGEST_LEN])
 {
@@ -418,7 +428,9 @@ static const struct resp_row *find_script(const struct command_run *run, struct 
     return row;
 }
 
-/* A TTL is made longer where it is too short, but never cut: a lock that ends early is broken. */
+/* Parses a TTL in units of `unit_ms` into run->action, or writes an error reply and returns false.
+ * A TTL below the minimum is raised. One above the maximum is refused rather than shortened, since
+ * a lock must not expire early. */
 static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t unit_ms)
 {
     uint64_t number = 0;
@@ -431,7 +443,8 @@ static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t u
     return true;
 }
 
-/* There is one user. False: the refusal is written, and the connection stays what it was. */
+/* Authenticates the connection; the only user is `default`. On failure writes an error reply and
+ * returns false, and the connection keeps its previous state. */
 static bool authenticate(const struct command_run *run, struct slice user, struct slice password)
 {
     struct resp_shared *shared = run->caller->shared;
@@ -454,7 +467,9 @@ static bool is_plain_word(struct slice name)
     return true;
 }
 
-/* Clients send a whole transaction before they read, and none of it must be done by itself. */
+/* Writes the error for an unsupported command, and returns false. After MULTI, all commands up to
+ * EXEC or DISCARD are refused too: clients send a whole transaction before they read, and no part
+ * of it may run alone. */
 static bool refuse_command(struct resp_caller *caller, struct slice name)
 {
     if (caller->in_multi || resp_is(name, "multi")) {
@@ -480,7 +495,7 @@ static bool refuse_usage(const struct command_run *run)
     return false;
 }
 
-/* Always false, for the sake of the conditions above. */
+/* Writes an error reply. Always returns false, so that a handler can return its result. */
 static bool refuse_with(const struct command_run *run, const char *error)
 {
     resp_put_error(run->writer, "%s", error);

@@ -1,5 +1,5 @@
-/* The port's options become a password, a certificate, a table of scripts and a socket. A check
- * takes the same steps as a start, up to the socket. */
+/* Sets up the Redis port from its options: the password, the certificate, the table of scripts and
+ * the socket. resp_check() takes the same steps as resp_open(), but accepts no connections. */
 #include "node/api/resp/resp.h"
 
 #include <errno.h>
@@ -24,11 +24,11 @@ struct resp {
     struct password password;
     struct server_tls *tls; /* NULL: plaintext */
     bool is_unix;
-    struct address address;   /* of TCP */
-    struct api_socket socket; /* of a unix socket */
+    struct address address;   /* the listening address, if the port uses TCP */
+    struct api_socket socket; /* the listening socket, if `is_unix` */
     char address_text[ADDRESS_TEXT_LEN];
     bool serving;
-    uint64_t serving_ns; /* the turn in which `serving` was computed */
+    uint64_t serving_ns; /* time of the loop turn in which `serving` was computed */
     struct resp_clients clients;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
@@ -144,7 +144,8 @@ static enum status prepare_port(const struct config *options, char *out_why, str
     return STATUS_OK;
 }
 
-/* Reads the address. NULL, or why the options do not fit together. */
+/* Parses the port's address into *resp, and checks that the Redis options are consistent. Returns
+ * NULL, or a message if they are not. */
 static const char *validate_options(const struct config *options, struct resp *resp)
 {
     bool has_tls = options->redis_tls_cert[0] != '\0';
@@ -193,8 +194,8 @@ static bool load_files(const struct config *options, struct resp *resp, char *ou
     return option == NULL;
 }
 
-/* A unix socket gets the mode and group of the local API's. A check makes no file, and no *out_fd.
- */
+/* Binds the port's TCP or unix socket. A unix socket gets the same mode and group as the local
+ * API's; with `checks_only` its path is only checked, and *out_fd is not set. */
 static enum status bind_port(struct resp *resp, bool checks_only, char *out_why, int *out_fd)
 {
     const struct config *options = resp->config.options;
@@ -221,8 +222,9 @@ static enum status bind_port(struct resp *resp, bool checks_only, char *out_why,
     return st;
 }
 
-/* As /readyz?write, and the cluster must know the format of Redis locks. A status report is too
- * costly for every HELLO, so the commands of a turn share one. */
+/* Returns true if the node can serve locks: /readyz?write would succeed, and the cluster's format
+ * version supports Redis locks. A status report is too costly for every HELLO, so the result is
+ * cached for one loop turn. */
 static bool is_serving(void *ctx)
 {
     struct resp *resp = ctx;

@@ -1,5 +1,5 @@
-/* The low bits of a cursor are its slot. A pattern is matched without recursion: after a mismatch
- * only the last `*` takes one byte more. */
+/* The low bits of a cursor are the index of its slot. Patterns are matched without recursion: after
+ * a mismatch, the last `*` consumes one more byte and matching resumes from there. */
 #include "node/api/resp/scan.h"
 
 #define SLOT_COUNT  (2ull * RESP_SCANS_MAX)
@@ -31,7 +31,7 @@ bool resp_pattern_matches(struct slice pattern, struct slice key)
 {
     size_t at = 0;
     size_t key_at = 0;
-    size_t star_end = 0; /* behind the last `*`; 0: there was none */
+    size_t star_end = 0; /* index after the last `*`; 0 if there was none */
     size_t star_key_at = 0;
     while (key_at < key.len) {
         if (at < pattern.len && pattern.base[at] == '*') {
@@ -61,7 +61,8 @@ struct slice resp_pattern_prefix(struct slice pattern)
     return slice_from(pattern.base, len);
 }
 
-/* Whatever stands for one byte; *at moves behind it. */
+/* Returns true if `byte` matches the pattern's element at *at: a literal, an escape, `?` or a
+ * class. Advances *at past the element. */
 static bool item_matches(struct slice pattern, size_t *at, uint8_t byte)
 {
     uint8_t first = pattern.base[(*at)++];
@@ -74,7 +75,9 @@ static bool item_matches(struct slice pattern, size_t *at, uint8_t byte)
     return first == '?' || first == byte;
 }
 
-/* As in Redis, a range may run backwards and the end of the pattern closes a class. */
+/* Returns true if `byte` matches the character class that starts at *at, just after its `[`, and
+ * advances *at past it. As in Redis, a range may run backwards, and the end of the pattern closes a
+ * class. */
 static bool class_matches(struct slice pattern, size_t *at, uint8_t byte)
 {
     bool negated = *at < pattern.len && pattern.base[*at] == '^';

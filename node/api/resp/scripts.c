@@ -107,7 +107,8 @@ const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, str
     return NULL;
 }
 
-/* A digest may be named again with the row that it has: a later release may have built it in. */
+/* Parses one `SHA1=ROW` and adds it to `scripts`, or returns false with a message. A known digest
+ * is accepted if it names the same row, since a later release may have built that script in. */
 static bool add_script(struct resp_scripts *scripts, struct slice item, char *out_why)
 {
     char digest[RESP_DIGEST_LEN + 1];
@@ -138,7 +139,8 @@ static bool add_script(struct resp_scripts *scripts, struct slice item, char *ou
     return true;
 }
 
-/* The beginning of `text`, in lower case. */
+/* Copies the first RESP_DIGEST_LEN bytes of `text` in lower case. Returns true if they are all hex
+ * digits. */
 static bool read_digest(struct slice text, char out_digest[RESP_DIGEST_LEN + 1])
 {
     for (size_t at = 0; at < RESP_DIGEST_LEN; at++) {

@@ -1,5 +1,5 @@
-/* A task copies what it needs of its command, so the input may move while it runs. Both buffers
- * keep their memory between commands unless they have grown large. */
+/* A task copies what it needs from its command, so the input buffer may move while the task runs.
+ * The input and output buffers keep their memory between commands unless they have grown large. */
 #include "node/api/resp/session.h"
 
 #define RETAINED_CAP_MAX 4096u
@@ -74,7 +74,8 @@ void resp_session_clear_output(struct resp_session *session)
     empty_buffer(&session->caller.writer.bytes);
 }
 
-/* False: it is not all there yet. */
+/* Parses the next command in the input and starts it. Returns false if the command has not fully
+ * arrived. */
 static bool run_next_command(struct resp_session *session, uint64_t now_ns)
 {
     struct resp_caller *caller = &session->caller;

@@ -1,5 +1,6 @@
-/* SET NX is a claim with a random identity. Many callers store one constant; as one owner they
- * would all be granted, but with identities that differ the second one meets MISMATCH. */
+/* SET NX is a `claim` with a random identity. Many clients store the same constant as their value.
+ * They would be one owner and all be granted the lock, but since their identities differ, the
+ * second one gets MISMATCH. */
 #include "node/api/resp/task.h"
 
 #include "fsm/base/hash.h"
@@ -7,12 +8,13 @@
 #include "node/net/tls/digest.h"
 
 #define HASHED_MARK '#'
-#define STATE_LEN   4u /* of `own:` and `del:` */
+#define STATE_LEN   4u /* length of the prefixes `own:` and `del:` */
 
-/* Of all DeerFlow's leases, so that its scripts and SET NX never grant each other's keys. */
+/* The identity of every lease made by DeerFlow's scripts. It keeps those scripts and SET NX from
+ * acquiring each other's keys. */
 #define DEERFLOW_IDENTITY "deerflow"
 
-/* Steps of matching that one page may cost: a few milliseconds. */
+/* The limit on pattern-matching steps for one page of SCAN, which amounts to a few milliseconds. */
 #define MATCH_STEPS_MAX (2u * 1024u * 1024u)
 
 static const char *const namespaces[RESP_DATABASES] = {
@@ -111,7 +113,8 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
     }
     bool reads = task->request.method == PROTO_METHOD_OWNER;
     if ((reads ? reply->lease_count : reply->outcome_count) != 1) {
-        put_failure(&(struct proto_reply){.status = STATUS_INTERNAL}, writer); /* a peer's word */
+        /* A bad reply of a peer. */
+        put_failure(&(struct proto_reply){.status = STATUS_INTERNAL}, writer);
         return false;
     }
     return reads ? step_read(task, reply, writer)
@@ -143,8 +146,10 @@ static bool begin_scan(struct resp_task *task, const struct resp_table *table,
     return true;
 }
 
-/* Only a guess at what is cheaper. A follower's table still shows what was released a moment ago,
- * and a spare has none, so the connection's last task counts first. */
+/* Returns true if another client probably holds the key, so that reading first is cheaper than
+ * writing. A wrong guess only costs time. This connection's last command takes precedence over the
+ * local table, since a follower's table may still show a lock that was just released, and a spare
+ * has no table. */
 static bool seems_held(const struct resp_task *task, const struct resp_table *table)
 {
     uint64_t hash = key_hash(task);
@@ -239,7 +244,8 @@ static bool step_write(struct resp_task *task, const struct outcome *outcome,
     case OUTCOME_KIND_UNAVAILABLE:
     case OUTCOME_KIND_UNKNOWN:
     case OUTCOME_KIND_GRACE:
-        put_failure(&(struct proto_reply){.status = STATUS_UNKNOWN}, writer); /* never of one key */
+        /* Impossible with one key. */
+        put_failure(&(struct proto_reply){.status = STATUS_UNKNOWN}, writer);
         return false;
     case OUTCOME_KIND_HELD:
     case OUTCOME_KIND_TEARDOWN:
@@ -265,7 +271,7 @@ static bool step_write(struct resp_task *task, const struct outcome *outcome,
     return false;
 }
 
-/* `lease` is NULL where the key is absent. */
+/* Writes the reply to a read command. `lease` is NULL if the key does not exist. */
 static void put_read(const struct resp_action *reconfig, const struct lease_view *lease,
                      uint64_t clock_ms, struct resp_writer *writer)
 {
@@ -319,7 +325,8 @@ static void put_page(const struct resp_action *reconfig, struct resp_table *tabl
     }
 }
 
-/* The key could not be acquired; `holder` is its value, or the owner made of that. */
+/* Writes the reply for a key that could not be acquired. `holder` is the current lock's value, or
+ * the owner name derived from that value. */
 static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer)
 {
     const struct resp_action *reconfig = &task->action;
@@ -333,7 +340,8 @@ static void put_held(struct resp_task *task, struct slice holder, struct resp_wr
     }
 }
 
-/* `number` is what RESP_STYLE_SIGNED says. */
+/* Writes the result of a write in the client's style. `number` is 1 for success, 0 if another
+ * client holds the key, and -1 if the key is absent. */
 static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer)
 {
     if (style != RESP_STYLE_STATUS) {
@@ -345,7 +353,8 @@ static void put_styled(enum resp_style style, int64_t number, struct resp_writer
     }
 }
 
-/* Clients may repeat a command after TRYAGAIN, so only what was certainly not done says it. */
+/* Writes the error reply for a failed request. Clients may repeat a command after TRYAGAIN, so that
+ * code is used only if the command certainly had no effect. */
 static void put_failure(const struct proto_reply *reply, struct resp_writer *writer)
 {
     const char *text = status_text(reply->status);
@@ -365,7 +374,8 @@ static void put_failure(const struct proto_reply *reply, struct resp_writer *wri
     }
 }
 
-/* The value itself where it can be an owner, else the mark and its SHA-256. */
+/* Returns the owner name for the lock's value: the value itself if it is a valid owner that does
+ * not start with HASHED_MARK, and otherwise HASHED_MARK followed by the value's SHA-256. */
 static struct slice owner_of_value(struct resp_task *task)
 {
     struct slice value = task->action.value;
@@ -378,7 +388,8 @@ static struct slice owner_of_value(struct resp_task *task)
     return slice_from(task->owner, 1 + DIGEST_SHA256_HEX_LEN);
 }
 
-/* A native caller may have had the key before the namespace was reserved. */
+/* Returns the Redis value of a lease: its metadata, or its owner if it has none. A lease may lack
+ * metadata if a native client acquired it before the namespace was reserved for Redis. */
 static struct slice value_of(const struct lease_view *lease)
 {
     return lease->meta.base != NULL ? lease->meta : lease->owner;

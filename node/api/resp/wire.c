@@ -152,7 +152,8 @@ static enum resp_verdict parse_array(struct slice bytes, struct resp_command *co
     return verdict;
 }
 
-/* Redis also reads quotes here. They are refused, so that no line means something else. */
+/* Parses an inline command, a line of words. Redis also interprets quotes in such a line; they are
+ * refused here, so that no line has a different meaning than in Redis. */
 static enum resp_verdict parse_line(struct slice bytes, struct resp_command *command)
 {
     size_t word_at = 0;
@@ -185,7 +186,8 @@ static enum resp_verdict parse_line(struct slice bytes, struct resp_command *com
     return RESP_VERDICT_MORE;
 }
 
-/* `*3\r\n` or `$5\r\n`. */
+/* Parses the header of an array or a bulk string, such as `*3` or `$5` followed by CR LF, into
+ * *out_number. `type` is the expected first byte. */
 static enum resp_verdict parse_head(struct resp_cursor *cursor, uint8_t type, size_t *out_number)
 {
     enum resp_verdict verdict = parse_byte(cursor, type);
