@@ -1,4 +1,5 @@
-/* tenured: options, configuration, run, exit code. Everything else is node/server/node.c. */
+/* The entry point of tenured: reads the options, runs the node and returns its exit code. The node
+ * itself is in node/server/node.c. */
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,12 +16,13 @@
 #include "node/server/offline.h"
 
 #define TEXT_LEN_MAX 65536u
-/* libraft works in libuv's pool, of four threads by default; a stuck write must not keep the others
- * waiting. Whatever the environment says is meant for other programs. */
+/* The size of libuv's thread pool, in which libraft does its disk I/O. It is larger than the
+ * default of four, so that a stuck write does not block the others. A UV_THREADPOOL_SIZE in the
+ * environment is meant for other programs, and is overridden. */
 #define POOL_THREADS "8"
 
-/* Names are looked up one at a time: the next one is not to wait for the usual ten seconds where a
- * name server is silent. See resolv.conf(5). */
+/* Options for the DNS resolver; see resolv.conf(5). Host names are resolved one at a time, so a
+ * silent name server must not delay the next lookup by the default ten seconds. */
 #define RESOLVER_OPTIONS "timeout:1 attempts:2"
 
 static void notify_started(const struct node *node);
@@ -73,8 +75,9 @@ int main(int argc, char **argv)
     return (int)code;
 }
 
-/* Now, and not once there is a leader: a cluster or a quorum may need an operator, or hosts that
- * boot later, and the supervisor would hold up the boot and then kill the node. */
+/* Notifies the service manager that the node has started, without waiting for a leader. A cluster
+ * or a quorum may need an operator, or hosts that boot later, and the service manager would hold up
+ * the boot and then kill the node. */
 static void notify_started(const struct node *node)
 {
     int error = process_notify_started();
@@ -84,7 +87,8 @@ static void notify_started(const struct node *node)
     }
 }
 
-/* Not exit(): it would wait for a pool thread that may be stuck in the disk. */
+/* Ends the process when the node cannot shut down normally. Uses _exit(), because exit() would wait
+ * for a pool thread that may be stuck in disk I/O. */
 static void on_stuck(void *ctx, enum node_exit code)
 {
     (void)ctx;
@@ -92,8 +96,9 @@ static void on_stuck(void *ctx, enum node_exit code)
     _exit((int)code);
 }
 
-/* A thread in a frozen volume keeps a process that has ended, and its sockets with it, until the
- * volume thaws. Peers and clients are to know before. */
+/* Shuts down every socket of the process, so that peers and clients notice the exit at once. A
+ * thread that is blocked on a frozen volume would keep the exited process and its sockets alive
+ * until the volume thaws. */
 static void hang_up(void)
 {
     DIR *files = opendir("/proc/self/fd");
@@ -101,7 +106,8 @@ static void hang_up(void)
         return;
     }
     for (const struct dirent *file = readdir(files); file != NULL; file = readdir(files)) {
-        (void)shutdown((int)strtol(file->d_name, NULL, 10), SHUT_RDWR); /* refused if it is none */
+        /* Fails harmlessly on other files. */
+        (void)shutdown((int)strtol(file->d_name, NULL, 10), SHUT_RDWR);
     }
     (void)closedir(files);
 }

@@ -1,9 +1,9 @@
-/* The thread of a node, and how others speak with it: by a bell that wakes its loop, and by
- * `phase`, which only the thread moves.
+/* Runs an embedded node on its own thread. Other threads wake the node's loop through `bell`, a
+ * libuv async handle, and follow the node's progress through `phase`, which only the node's thread
+ * changes.
  *
- *   STARTING ──► RUNNING ──► ENDING ──► ENDED   the thread is over
- *       └───────────┴───────────┴─────► FAILED  it stands still, in the middle of a call of libraft
- */
+ *   STARTING ──► RUNNING ──► ENDING ──► ENDED   the thread has finished
+ *       └───────────┴───────────┴─────► FAILED  the thread is parked inside a call of libraft */
 #include "node/tenure_node.h"
 
 #include <pthread.h>
@@ -36,7 +36,7 @@ _Static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
 enum phase {
     PHASE_STARTING,
     PHASE_RUNNING,
-    PHASE_ENDING, /* nobody rings any more */
+    PHASE_ENDING, /* the loop is ending, so `bell` must not be signalled any more */
     PHASE_ENDED,
     PHASE_FAILED,
 };
@@ -47,13 +47,13 @@ struct tenure_node {
     pid_t pid;
     pthread_t thread;
     pthread_mutex_t mutex;
-    pthread_cond_t changed; /* `phase` or `ready` */
+    pthread_cond_t changed; /* broadcast when `phase` or `ready` changes */
     enum phase phase;
     enum node_exit exit;
     bool ready;
-    atomic_bool stops; /* somebody has asked for it */
+    atomic_bool stops; /* tenure_node_stop() has been called */
 
-    /* The thread's. */
+    /* The fields below are written only by the node's thread. */
     struct node *core;
     struct inproc *direct;
     uv_async_t bell;
@@ -167,7 +167,7 @@ static bool read_arguments(const char *const *arguments, struct config *out_conf
     }
     char **words = xcalloc((size_t)count + 1, sizeof *words);
     for (int i = 0; i < count; i++) {
-        words[i + 1] = (char *)(uintptr_t)arguments[i]; /* which are only read */
+        words[i + 1] = (char *)(uintptr_t)arguments[i]; /* options_read() only reads them */
     }
     enum options_mode mode = OPTIONS_MODE_RUN;
     struct config_error error;
@@ -214,7 +214,7 @@ static void destroy(struct tenure_node *node)
     }
     (void)pthread_cond_destroy(&node->changed);
     (void)pthread_mutex_destroy(&node->mutex);
-    explicit_bzero(&node->config, sizeof node->config); /* it may have a token */
+    explicit_bzero(&node->config, sizeof node->config); /* it may hold a join token */
     free(node);
     exit_hook_end();
 }
@@ -280,7 +280,7 @@ static void enter(struct tenure_node *node, enum phase phase, enum node_exit cod
 static void on_bell(uv_async_t *bell)
 {
     struct tenure_node *node = bell->data;
-    if (node_context(node->core)->phase == NODE_PHASE_RUNNING) { /* else it is told already */
+    if (node_context(node->core)->phase == NODE_PHASE_RUNNING) { /* else it is already stopping */
         node_stop(node->core);
     }
 }
@@ -296,7 +296,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     } else {
         dispatch_view(node_context(node->core)->dispatch, &view);
     }
-    if (view.ready != node->ready) { /* nobody else writes it */
+    if (view.ready != node->ready) { /* only this thread writes it, so no lock is needed */
         (void)pthread_mutex_lock(&node->mutex);
         node->ready = view.ready;
         (void)pthread_cond_broadcast(&node->changed);
@@ -319,7 +319,8 @@ static void on_log(void *ctx, enum log_level level, struct slice line)
     }
 }
 
-/* Libraft must not be entered again, and it is what called: nobody returns to it. */
+/* Called when the node has failed. Marks it as failed, disconnects all clients and parks this
+ * thread permanently: the call comes from inside libraft, which must not run again. */
 static void on_stuck(void *ctx, enum node_exit code)
 {
     struct tenure_node *node = ctx;
@@ -338,12 +339,13 @@ static void on_stuck(void *ctx, enum node_exit code)
     }
 }
 
-/* Peers and clients of other processes are to know at once. */
+/* Shuts down the socket of one libuv handle, so that peers and clients in other processes notice
+ * the node's failure at once. */
 static void hang_up(uv_handle_t *handle, void *arg)
 {
     (void)arg;
     uv_os_fd_t fd = -1;
     if (uv_fileno(handle, &fd) == 0) {
-        (void)shutdown(fd, SHUT_RDWR); /* refused if it is no socket */
+        (void)shutdown(fd, SHUT_RDWR); /* fails harmlessly if it is not a socket */
     }
 }

@@ -1,17 +1,16 @@
-/* Cutting the stream of a connection (port.h) into messages, and the order in which replies become
- * known as written.
+/* Splits the stream of each connection (port.h) into messages, and tracks which replies have been
+ * written.
  *
- * A connection is read while it has fewer than API_IN_FLIGHT_MAX calls whose replies are not wholly
- * written, less than OUTPUT_SOFT_LEN of them waits for a slow reader, and no message of it waits
- * for room to be kept; beyond that its input stays in the socket. What is still sent to somebody
- * who does not read ends the connection at OUTPUT_HARD_LEN.
+ * A connection is read only while it has fewer than API_IN_FLIGHT_MAX calls whose replies are not
+ * fully written, less than OUTPUT_SOFT_LEN of queued output, and no message that waits for the
+ * memory budget. Otherwise its input stays in the socket. A connection whose queued output would
+ * exceed OUTPUT_HARD_LEN is closed.
  *
- * All that ends with a connection (calls lost, replies not written) is told in its close callback,
- * hence never from within a call of the owner.
+ * Lost calls and unwritten replies of a closed connection are reported from its close callback, and
+ * so never from inside a function that the owner called.
  *
- * A direct connection has nothing of all that but its calls: whoever asks waits for the reply, and
- * has it as soon as there is one. That it was written is told at the end of the turn, like that of
- * others. */
+ * A direct (in-process) connection has no socket and no output queue. Its client gets each reply
+ * immediately, but on_written is still called at the end of the turn, as for other connections. */
 #include "node/api/api.h"
 
 #include <stdlib.h>
@@ -37,32 +36,32 @@ struct api {
     struct port *port;
     struct log *log;
     uint32_t overflow_uid;
-    struct list direct;   /* connections without a socket */
-    struct list dirty;    /* have something to be flushed */
-    struct list held;     /* stopped reading, see has_room */
-    struct buf busy;      /* what a connection over the limit is told */
-    struct buf malformed; /* what is told before closing for malformed bytes */
+    struct list direct;   /* in-process connections, which have no socket */
+    struct list dirty;    /* connections with output to flush at the end of the turn */
+    struct list held;     /* connections whose reading is paused; see has_room() */
+    struct buf busy;      /* the encoded error for a connection over the limit */
+    struct buf malformed; /* the encoded error sent before closing on malformed input */
     struct api_stats stats;
-    size_t retained_len; /* by the owner, for calls */
+    size_t retained_len; /* total bytes retained for calls; see api_call_keep() */
     bool closing;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 };
 
 struct api_conn {
-    struct port_client client; /* its `conn` is NULL in a direct connection */
+    struct port_client client; /* client.conn is NULL for a direct connection */
     struct api *api;
-    struct api_direct direct; /* of such a one */
-    bool refused;             /* likewise: it ends at the end of this turn */
+    struct api_direct direct; /* the callbacks, if this is a direct connection */
+    bool refused;             /* a direct connection that is closed at the end of this turn */
     struct api_peer peer;
-    struct proto_scanner scanner; /* of the message that is not whole yet */
+    struct proto_scanner scanner; /* progress in scanning the current, incomplete message */
     struct list link;             /* in api->direct */
     struct list dirty;            /* in api->dirty */
     struct list held;             /* in api->held */
-    struct list calls;            /* unanswered */
-    struct list replied;          /* not wholly written, in the order of the stream */
-    uint32_t in_flight;           /* both lists */
-    size_t waiting_len;           /* of a whole message that there is no room to keep; 0: none */
+    struct list calls;            /* calls that have not been answered */
+    struct list replied; /* answered calls whose replies are not fully written, in stream order */
+    uint32_t in_flight;  /* number of calls in `calls` and `replied` together */
+    size_t waiting_len;  /* size of a message that waits for the memory budget, or 0 */
 };
 
 _Static_assert(offsetof(struct api_conn, client) == 0, "the port allocates the connection");
@@ -172,7 +171,7 @@ void api_call_reply(struct api *api, struct api_call *call, struct slice reply)
         end_unread(conn);
     }
     if (conn_closing(conn->client.conn)) {
-        call->end = UINT64_MAX; /* never written; told when the connection is closed */
+        call->end = UINT64_MAX; /* never written; reported when the connection has closed */
         return;
     }
     conn_send(conn->client.conn, reply);
@@ -330,8 +329,9 @@ static size_t on_bytes(struct port_client *client, struct slice bytes)
     return used;
 }
 
-/* From within conn_flush too: whoever is called here may leave something to be done in a turn end
- * that has run already. */
+/* Reports every reply that ends at or before `position` as written. This also runs inside
+ * conn_flush(), after other end-of-turn work has run, so it requests another loop turn for any work
+ * that the owner's callback creates. */
 static void on_written(struct port_client *client, uint64_t position)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
@@ -409,7 +409,7 @@ static void flush_direct(struct api_conn *conn)
     }
 }
 
-/* What was handed over is written. */
+/* Calls on_written for each reply that a direct connection has passed to its client. */
 static void report_handed_over(struct api_conn *conn)
 {
     struct api *api = conn->api;
@@ -437,7 +437,8 @@ static bool has_room(const struct api_conn *conn)
            (conn->waiting_len == 0 || may_keep(conn->api, conn->waiting_len));
 }
 
-/* How much the owner makes of a message is known only when it has it. */
+/* Returns true if a message of `len` bytes fits into the memory budget for calls. The length is
+ * only an estimate: what the owner retains is known only after it has the message. */
 static bool may_keep(const struct api *api, size_t len)
 {
     size_t len_max = len <= API_SMALL_LEN ? 2 * API_RETAINED_LEN_MAX : API_RETAINED_LEN_MAX;
@@ -459,7 +460,8 @@ static void hold(struct api_conn *conn)
     }
 }
 
-/* Tell why as far as the socket takes it at once, then close. */
+/* Sends the error for malformed input, as far as the socket accepts it at once, and closes the
+ * connection. */
 static void refuse_bytes(struct api_conn *conn)
 {
     conn_send(conn->client.conn, buf_slice(&conn->api->malformed));
@@ -467,7 +469,7 @@ static void refuse_bytes(struct api_conn *conn)
     api_conn_refuse(conn);
 }
 
-/* Connections whose replies went out go on where they stopped. */
+/* Resumes reading on the paused connections that have room again. */
 static void retry_held(struct api *api)
 {
     struct list held;
@@ -500,7 +502,8 @@ static void mark_dirty(struct api_conn *conn)
     }
 }
 
-/* End those that have left most unread until so many bytes more are allowed. */
+/* Closes the connections with the most unread output until `len` more bytes fit below
+ * OUTPUT_ALL_LEN. */
 static void make_room(struct api *api, size_t len)
 {
     while (port_pool(api->port)->output_len + len > OUTPUT_ALL_LEN) {
@@ -528,7 +531,7 @@ static void end_unread(struct api_conn *conn)
     }
 }
 
-/* Errors that answer no request carry the id 0. */
+/* Encodes the two error replies that answer no request, and so have the id 0. */
 static void prepare_errors(struct api *api)
 {
     buf_init(&api->busy, MESSAGE_LEN_MAX);

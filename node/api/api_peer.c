@@ -1,6 +1,7 @@
-/* SO_PEERCRED gives numbers as our namespace maps them; permission checks compare the real users.
- * So the kernel is asked whether we may signal the caller. See user_namespaces(7), "Unmapped user
- * and group IDs". */
+/* SO_PEERCRED reports ids as this process's user namespace maps them, but the kernel's permission
+ * checks compare the real users. So to tell this node's own user from an unmapped one, we ask the
+ * kernel whether we may signal the client. See user_namespaces(7), "Unmapped user and group
+ * IDs". */
 #include "node/api/api_peer.h"
 
 #include <errno.h>
@@ -51,7 +52,8 @@ bool api_peer_read(int fd, const char *path, uint32_t overflow_uid, struct api_p
     return true;
 }
 
-/* The sum of one column, counted from 0, in a file with lines of numbers. */
+/* Returns the sum of one column, counted from 0, of a file with lines of numbers, or `if_missing`
+ * if the file cannot be opened. */
 static uint64_t sum_column(const char *path, unsigned column, uint64_t if_missing)
 {
     FILE *file = fopen(path, "re");
@@ -71,9 +73,10 @@ static uint64_t sum_column(const char *path, unsigned column, uint64_t if_missin
     return sum;
 }
 
-/* Signal 0 is checked and not sent. A pidfd names the very process that connected; on older kernels
- * its pid must do. A caller in a PID namespace that we can't see has neither, and is our user if
- * the socket's mode lets no other in. */
+/* Returns true if the client on `fd` runs as this process's user. The test is signal 0, which
+ * checks permission and sends nothing. It uses a pidfd, which names exactly the process that
+ * connected, or the pid on older kernels. A client in an invisible PID namespace has neither, and
+ * counts as this user if the socket's mode admits no other. */
 static bool is_own_user(int fd, pid_t pid, const char *path)
 {
     if (pid <= 0) {

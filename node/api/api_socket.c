@@ -1,6 +1,6 @@
-/* The folder is opened once and the file is looked at and removed relative to it, so that nobody
- * can swap the folder in between. The file never allows more than its mode, and has it before
- * anybody can connect. */
+/* The directory is opened once, and the socket file is examined and removed relative to that
+ * descriptor, so that no other process can swap the directory in between. The file never has wider
+ * permissions than its mode, and has that mode before any client can connect. */
 #include "node/api/api_socket.h"
 
 #include <errno.h>
@@ -13,12 +13,12 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define FOLDER_MODE 0755u /* the socket's own mode says who may connect */
+#define FOLDER_MODE 0755u /* for a new directory; the socket's own mode controls access */
 
 struct place {
-    int folder; /* O_PATH descriptor; -1: it is not open */
+    int folder; /* O_PATH descriptor of the socket's directory; -1 if not open */
     char folder_path[API_SOCKET_PATH_LEN_MAX + 1];
-    struct stat about; /* of the folder */
+    struct stat about; /* fstat() of the socket's directory */
     const char *name;
 };
 
@@ -111,8 +111,9 @@ bool api_socket_restore(struct api_socket *socket, struct log *log)
     return restored;
 }
 
-/* True if the path does not lead to our socket, and has not changed since the last call. The delay
- * lets an `rm -r` finish, and another node that has bound the path begin to listen. */
+/* Returns true if the path no longer leads to this socket, and the file there has not changed since
+ * the previous call. Waiting for a second check lets an `rm -r` finish, and lets another node that
+ * has bound the path start listening. */
 static bool is_lost(struct api_socket *socket)
 {
     if (socket->path[0] != '/' && !same_file(file_id(AT_FDCWD, "."), socket->cwd)) {
@@ -123,7 +124,8 @@ static bool is_lost(struct api_socket *socket)
     return !same_file(socket->seen, socket->file) && same_file(socket->seen, before);
 }
 
-/* On failure nothing has changed. */
+/* Binds a new listening socket at socket->path, and creates the directory if it is missing. A
+ * failure leaves *socket unchanged. */
 static enum status rebind(struct api_socket *socket, char *out_why)
 {
     struct place place;
@@ -204,14 +206,15 @@ static enum status split_path(const char *path, struct place *out_place, char *o
     return STATUS_OK;
 }
 
-/* A dangling link is not missing: nothing is made behind it. */
+/* Returns true if nothing exists at `path`. A dangling symlink counts as existing, so that nothing
+ * is created through it. */
 static bool is_missing(const char *path)
 {
     struct stat about;
     return lstat(path, &about) != 0 && errno == ENOENT;
 }
 
-/* Whether the missing folder could be made. */
+/* Returns OK if this process has permission to create the socket's missing directory. */
 static enum status check_parent(const struct place *place, char *out_why)
 {
     char path[sizeof place->folder_path];
@@ -230,9 +233,10 @@ static enum status make_folder(const struct api_socket *socket, const struct pla
         return errno == EEXIST ? STATUS_OK : refuse_folder(place, out_why);
     }
     if (socket->folder_gid >= 0 && lchown(path, (uid_t)-1, (gid_t)socket->folder_gid) != 0) {
-        mode = (mode & ~(mode_t)S_IRWXG) | (mode & S_IRWXO) << 3; /* those were another group's */
+        mode = (mode & ~(mode_t)S_IRWXG) | (mode & S_IRWXO) << 3; /* meant for another group */
     }
-    /* Whatever the umask is. The descriptor keeps us from following a link put there meanwhile. */
+    /* Set the mode regardless of the umask. O_NOFOLLOW guards against a link put there
+     * meanwhile. */
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (fd >= 0) {
         (void)fchmod(fd, mode);
@@ -241,8 +245,10 @@ static enum status make_folder(const struct api_socket *socket, const struct pla
     return STATUS_OK;
 }
 
-/* A mount point that everybody may write to is a volume made for sharing, as an emptyDir of
- * Kubernetes is: its users are those who were given the mount. */
+/* Opens the socket's directory. Refuses one in which any user may replace files, unless the
+ * configuration allows that or it is a mount point. A world-writable mount point is a volume made
+ * for sharing, like a Kubernetes emptyDir, and only processes that were given the mount can reach
+ * it. */
 static enum status open_folder(const struct api_socket *socket, struct place *place, char *out_why)
 {
     enum status st = STATUS_OK;
@@ -267,7 +273,8 @@ static bool is_exposed(const struct place *place)
     return (place->about.st_mode & S_IWOTH) != 0 && (place->about.st_mode & S_ISVTX) == 0;
 }
 
-/* Before Linux 5.8 only the device tells, which misses a bind mount within one file system. */
+/* Returns true if the socket's directory is a mount point. Before Linux 5.8 it can only compare
+ * device numbers, which misses a bind mount within one file system. */
 static bool is_mount_point(const struct place *place)
 {
     struct statx about;
@@ -279,7 +286,8 @@ static bool is_mount_point(const struct place *place)
     return parent.inode != 0 && parent.device != place->about.st_dev;
 }
 
-/* Refuse whatever is there but a dead socket of ours; with `clear`, remove that. */
+/* Returns OK if the path is free, or holds a socket of this user on which no process listens. With
+ * `clear`, removes such a stale socket. */
 static enum status check_place(const char *path, const struct place *place, bool clear,
                                char *out_why)
 {
@@ -313,7 +321,8 @@ static enum status check_place(const char *path, const struct place *place, bool
     return STATUS_OK;
 }
 
-/* Tries the change of group on a socket without a file, to which the same rules apply. */
+/* Checks that this process may give the socket to the configured group. It tries fchown() on an
+ * unbound socket, which follows the same rules and creates no file. */
 static enum status check_group(const struct api_socket *own, const struct place *place,
                                char *out_why)
 {
@@ -334,7 +343,8 @@ static enum status check_group(const struct api_socket *own, const struct place 
                    : STATUS_OK;
 }
 
-/* OK when nobody listens. O_NONBLOCK, since a full backlog would make connect wait. */
+/* Tries to connect to the socket at `path`, and returns OK if no process listens there. The attempt
+ * is non-blocking, since a full backlog would make connect() wait. */
 static enum status probe(const char *path, char *out_why)
 {
     struct sockaddr_un address;
@@ -387,8 +397,8 @@ static enum status bind_and_listen(struct api_socket *own, const struct place *p
     return STATUS_OK;
 }
 
-/* The file gets the mode of the socket less the umask, which is left alone: other threads make
- * files, too. */
+/* Binds `fd` to the socket's path; the new file gets socket->mode less the umask. The umask is not
+ * changed, because other threads create files too. */
 static int bind_with_mode(int fd, const struct api_socket *socket)
 {
     struct sockaddr_un address;
@@ -398,7 +408,8 @@ static int bind_with_mode(int fd, const struct api_socket *socket)
                : bind(fd, (const struct sockaddr *)&address, sizeof address);
 }
 
-/* Before listen: nobody can connect yet. */
+/* Sets the socket file's group and mode, and returns true on success. It runs before listen(), so
+ * no client can connect yet. */
 static bool set_access(const struct api_socket *socket, const struct place *place)
 {
     if (socket->gid >= 0 && fchownat(place->folder, place->name, (uid_t)-1, (gid_t)socket->gid,
@@ -442,7 +453,8 @@ static enum status refuse_socket_path(char *out_why, enum status status, const c
     return status;
 }
 
-/* With errno. */
+/* Writes a message with errno about the socket's missing directory to `out_why`, and returns
+ * STATUS_IO. */
 static enum status refuse_folder(const struct place *place, char *out_why)
 {
     (void)snprintf(out_why, API_SOCKET_WHY_LEN,

@@ -1,5 +1,6 @@
-/* A password never makes an administrator. That native callers grant nothing in the namespaces of
- * the Redis port depends on the replicated state, so the state machine decides it. */
+/* A password never grants administrator rights. One rule is not checked here: that native clients
+ * cannot acquire leases in the namespaces of the Redis port. It depends on the replicated state, so
+ * the state machine enforces it. */
 #include "node/api/authorize.h"
 
 #include "fsm/command.h"

@@ -1,4 +1,4 @@
-/* Texts are allocated one by one: the lists are small and made only when somebody asks. */
+/* Strings are allocated one by one, since the lists are small and built only on request. */
 #include "node/api/fields.h"
 
 #include <inttypes.h>
@@ -22,7 +22,7 @@ void fields_init(struct fields *fields)
 void fields_deinit(struct fields *fields)
 {
     for (uint32_t i = 0; i < fields->count; i++) {
-        /* Owned here although a slice can't say so. */
+        /* The list owns the string, although the slice's pointer is const. */
         free((void *)(uintptr_t)fields->items[i].text.base);
     }
     free(fields->items);

@@ -1,4 +1,4 @@
-/* Authorization comes first, so that a caller who may not ask causes no work and learns nothing. */
+/* Authorization comes first, so that an unauthorized caller causes no work and learns nothing. */
 #include "node/api/front_end.h"
 
 #include "node/api/authorize.h"

@@ -1,20 +1,21 @@
-/* One mutex guards what callers and the loop share; it is held for a copy at most, never for a call
- * of the API. A connection is freed when both have let go of it, by whoever does so last: the
- * caller by closing it, the loop when the API has none for it any more.
+/* One mutex guards the state that client threads share with the loop. It is held at most for a
+ * copy, and never during a call into the API. A connection is freed by the side that releases it
+ * last: the client releases it by closing it, and the loop when its API connection is gone.
  *
  *   caller                                      loop
  *   send: `out`, into `rung`, wake ──────────►  take `out`, api_direct_message()
  *   receive: wait for `in`          ◄────────── on_reply: `in`, signal
  *   close: `left`, into `rung`, wake ────────►  api_direct_close(), free
  *
- * To fall asleep and be woken costs several times what a stale read does. So a caller whose last
- * answer came promptly, and from another core, spins before he sleeps, for about as long as that
+ * Sleeping and being woken costs several times as much as a stale read. So a client whose last
+ * reply came promptly, and from another core, spins before it sleeps, for about as long as sleeping
  * would cost (Karlin et al., "Empirical Studies of Competitive Spinning for a Shared-Memory
- * Multiprocessor", 1991). What waits for a disk or a peer is never prompt. Likewise the loop goes
- * on turning for a moment for a caller on another core who has asked again at once the last time.
+ * Multiprocessor", 1991). A reply that needs the disk or a peer is never prompt. Likewise the loop
+ * keeps turning briefly after a reply if the client is on another core and last time sent its next
+ * request at once.
  *
- * Who watches leases is told without having asked again. What he leaves unread is bounded: beyond
- * that his connection ends, and he resumes with another one. */
+ * A client that watches leases receives messages without further requests. If it leaves too much
+ * unread, its connection is closed, and it resumes on a new one. */
 #include "node/api/inproc.h"
 
 #include <pthread.h>
@@ -33,14 +34,21 @@
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 
-#define CONN_BASE    (1 << 30) /* above every descriptor */
-#define KEEP_LEN_MAX 65536u    /* a buffer that is empty keeps at most this much memory */
+/* In-process connections are numbered from here, above every file descriptor. */
+#define CONN_BASE (1 << 30)
 
-/* A sleep and its wake-up take 10 to 15 us of two cores in a virtual machine. */
+#define KEEP_LEN_MAX 65536u /* an empty buffer with a larger capacity is freed */
+
+/* A reply within this time counts as prompt, and a client spins at most this long. A sleep and its
+ * wake-up take 10 to 15 us across two cores in a virtual machine. */
 #define PROMPT_NS 15000u
-#define EAGER_NS  5000u /* less than the loop's share of that */
 
-/* Beside the last message, which may be as long as any; see watchers.h. */
+/* How long the loop stays awake for an eager client's next request; less than the loop's share of a
+ * sleep and wake-up. */
+#define EAGER_NS 5000u
+
+/* A connection is closed if more than this many bytes are unread when another message arrives. The
+ * last message comes on top and may have any size; see watchers.h. */
 #define UNREAD_LEN_MAX (1024u * 1024u)
 
 struct inproc {
@@ -48,35 +56,41 @@ struct inproc {
     struct loop *loop;
     struct api *api;
     uint64_t process;
-    atomic_int users; /* the node, and clients */
+    atomic_int users; /* reference count: the node and each client */
     uv_async_t bell;
-    struct buf taken;        /* the loop's: what is being said */
-    uint64_t awake_until_ns; /* the loop's: for an eager caller */
+    struct buf taken;        /* loop thread only: the requests being passed to the API */
+    uint64_t awake_until_ns; /* loop thread only: keep turning until then, for an eager client */
     pthread_mutex_t mutex;
-    struct list rung;    /* connections that the loop has to look at */
-    struct list waiting; /* that the API had no room for */
-    bool awake;          /* the loop will look before it sleeps */
-    enum status end;     /* why the node answers nobody any more; OK: it does */
+    struct list rung;    /* connections with new requests, or closed, for the loop to serve */
+    struct list waiting; /* connections whose requests exceeded the memory budget */
+    bool awake;          /* the loop will check `rung` before it sleeps, so needs no wake-up */
+    enum status end;     /* the status given to inproc_end(); OK until then */
     struct direct_conn *conns[INPROC_CONNS_MAX];
 };
 
 struct direct_conn {
     struct inproc *direct;
-    struct api_conn *api; /* the loop's; NULL: none yet, or none any more */
-    struct list link;     /* in rung or waiting */
-    sem_t delivered;      /* costs the kernel less than a condition variable */
-    int reply_fd;         /* the same for who waits for a file, too; -1: he never did */
-    struct buf out;       /* of the caller, not taken yet */
-    struct buf in;        /* for him, not fetched yet */
-    uint64_t asked_ns;    /* when he sent last */
-    uint64_t answered_ns; /* when he was answered last */
-    int loop_core;        /* from which */
-    bool prompt;          /* that was within PROMPT_NS of his question */
-    bool eager;           /* he asked within EAGER_NS of the answer before, from another core */
-    bool bound;           /* the API has a connection for it */
-    bool ended;           /* by the node */
-    bool deaf;            /* he waits no longer */
-    bool left;            /* he is gone */
+    struct api_conn *api; /* loop thread only; NULL before it is opened and after it closes */
+    struct list link;     /* in the list `rung` or `waiting` of `direct` */
+    sem_t delivered;      /* wakes the client; cheaper than a condition variable */
+
+    /* An eventfd that wakes a client which also polls a cancel descriptor; -1 until needed. */
+    int reply_fd;
+
+    struct buf out;       /* the client's requests that the loop has not taken yet */
+    struct buf in;        /* replies that the client has not received yet */
+    uint64_t asked_ns;    /* when the client last sent a request */
+    uint64_t answered_ns; /* when the loop last delivered a reply */
+    int loop_core;        /* the CPU on which the loop delivered the last reply */
+    bool prompt;          /* the last reply came within PROMPT_NS of its request */
+
+    /* The client's last request followed the previous reply within EAGER_NS, from another core. */
+    bool eager;
+
+    bool bound; /* the API has a connection for this client */
+    bool ended; /* the node has closed the connection */
+    bool deaf;  /* the client's receive timed out, so a late reply is not delivered */
+    bool left;  /* the client has closed the connection */
 };
 
 static enum status direct_connect(void *ctx, const char *path, int *out_conn);
@@ -106,7 +120,7 @@ static void shrink(struct buf *buf);
 struct inproc *inproc_create(struct loop *loop, struct api *api)
 {
     struct inproc *direct = xcalloc(1, sizeof *direct);
-    direct->io = *io_system(); /* the clock */
+    direct->io = *io_system(); /* inherits the system's clock */
     direct->io.ctx = direct;
     direct->io.connect = direct_connect;
     direct->io.send = direct_send;
@@ -238,7 +252,8 @@ static enum status direct_receive(void *ctx, int number, struct buf *in, uint64_
     return st;
 }
 
-/* In a child the connection is a copy that leads nowhere. */
+/* Closes a connection. In a forked child (`ours` is false) an in-process connection is only a copy
+ * that no node serves, so nothing is done. */
 static void direct_close(void *ctx, int number, bool ours)
 {
     if (number < CONN_BASE) {
@@ -290,8 +305,9 @@ static void direct_count(void *ctx, int change)
     }
 }
 
-/* With the mutex. True: `cancel_fd` can be read. Without a descriptor for it that is not noticed.
- */
+/* Waits for a reply, the end of the connection, `until_ns`, or a readable `cancel_fd`, and returns
+ * true in the last case. If no eventfd can be created, it ignores `cancel_fd`. The caller holds the
+ * mutex. */
 static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns)
 {
     struct inproc *direct = conn->direct;
@@ -306,7 +322,8 @@ static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t unti
     while (!has_news(conn) && event == IO_EVENT_READABLE) {
         uint64_t count = 0;
         int reply_fd = conn->reply_fd;
-        (void)!read(reply_fd, &count, sizeof count); /* of news that are fetched */
+        /* Clears wake-ups for replies already received. */
+        (void)!read(reply_fd, &count, sizeof count);
         (void)pthread_mutex_unlock(&direct->mutex);
         event = io_system()->await(NULL, reply_fd, cancel_fd, until_ns);
         (void)pthread_mutex_lock(&direct->mutex);
@@ -314,13 +331,15 @@ static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t unti
     return event == IO_EVENT_CANCELLED;
 }
 
-/* With the mutex. */
+/* Returns true if a reply is ready or the node has closed the connection. The caller holds the
+ * mutex. */
 static bool has_news(const struct direct_conn *conn)
 {
     return conn->in.len > 0 || conn->ended;
 }
 
-/* With the mutex, until there is an answer or none will come. */
+/* Waits until a reply is ready, the connection ends or the deadline passes. The caller holds the
+ * mutex, which is released while waiting. */
 static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns)
 {
     struct inproc *direct = conn->direct;
@@ -344,7 +363,8 @@ static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns)
     }
 }
 
-/* Without the mutex. True: he was woken before he slept, of which the kernel knows nothing. */
+/* Spins on the connection's semaphore until `until_ns`. Returns true if it was posted in time,
+ * which saves the client a sleep in the kernel. The caller must not hold the mutex. */
 static bool spin(struct direct_conn *conn, uint64_t until_ns)
 {
     while (loop_clock_ns() < until_ns) {
@@ -355,7 +375,8 @@ static bool spin(struct direct_conn *conn, uint64_t until_ns)
     return false;
 }
 
-/* With the mutex. */
+/* Queues the connection for the loop, and wakes the loop unless it is awake. The caller holds the
+ * mutex. */
 static void ring(struct direct_conn *conn)
 {
     struct inproc *direct = conn->direct;
@@ -370,7 +391,8 @@ static void ring(struct direct_conn *conn)
 
 /* --- the loop's side */
 
-/* Better without the mutex, which he needs next; the descriptor is what it was with it. */
+/* Wakes the connection's client. Best called without the mutex, which the client needs next.
+ * `reply_fd` is conn->reply_fd as it was read under the mutex. */
 static void wake(struct direct_conn *conn, int reply_fd)
 {
     (void)sem_post(&conn->delivered);
@@ -386,7 +408,8 @@ static void on_bell(uv_async_t *bell)
     (void)look_at(direct, &direct->rung);
 }
 
-/* Those that had to wait come first; others may have left room behind. */
+/* Serves the connections at the end of a loop turn. Those that were waiting for the API's memory
+ * budget come first, since other calls may have freed some. */
 static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     (void)now_ns;
@@ -399,8 +422,9 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     }
 }
 
-/* True if there was anybody, or somebody is expected: then the loop looks again before it sleeps,
- * and nobody needs to ring. */
+/* Serves every connection in `conns`. Returns true if there was one, or if an eager client's next
+ * request is expected. The loop must then check again before it sleeps, so clients need not wake
+ * it. */
 static bool look_at(struct inproc *direct, struct list *conns)
 {
     struct list now;
@@ -419,8 +443,9 @@ static bool look_at(struct inproc *direct, struct list *conns)
     return any;
 }
 
-/* Gives the API the messages in `taken`, of which a keeper sends many at once. False: it has no
- * room for the next one, and the rest is still there. */
+/* Passes the messages in `taken` to the API; a client's lease keeper sends many at once. Returns
+ * false if the API's memory budget has no room for the next message, which then stays in `taken`
+ * with the rest. */
 static bool hand_over(struct direct_conn *conn, struct buf *taken)
 {
     size_t used = 0;
@@ -439,7 +464,8 @@ static bool hand_over(struct direct_conn *conn, struct buf *taken)
     return true;
 }
 
-/* With the mutex, which is released meanwhile. */
+/* Passes a connection's pending requests to the API, or frees the connection if its client has
+ * closed it. The caller holds the mutex, which is released during calls into the API. */
 static void serve(struct direct_conn *conn)
 {
     struct inproc *direct = conn->direct;
@@ -453,7 +479,7 @@ static void serve(struct direct_conn *conn)
         return;
     }
     if (conn->ended) {
-        return; /* he will see it */
+        return; /* the client will notice */
     }
     swap(&conn->out, &direct->taken);
     conn->bound = true;
@@ -472,7 +498,7 @@ static void serve(struct direct_conn *conn)
     buf_append(&direct->taken, conn->out.base, conn->out.len); /* what was sent meanwhile */
     buf_clear(&conn->out);
     swap(&conn->out, &direct->taken);
-    if (!list_linked(&conn->link)) { /* else he has just left */
+    if (!list_linked(&conn->link)) { /* else the client has just closed it */
         list_append(&direct->waiting, &conn->link);
     }
 }

@@ -1,5 +1,5 @@
-/* Plain system calls: a check needs no loop, and libmicrohttpd would not say why it can't listen.
- */
+/* Uses plain system calls, because a configuration check has no loop, and libmicrohttpd would not
+ * report why it cannot listen. */
 #include "node/api/listener.h"
 
 #include <errno.h>
@@ -11,7 +11,8 @@
 
 #include "node/os/nonlocal_bind.h"
 
-/* Bounds what the kernel keeps for a client that does not read. Connections inherit it. */
+/* The socket's send buffer, which limits the kernel memory held by a client that does not read.
+ * Accepted connections inherit it. */
 #define SEND_BUFFER_LEN (128 * 1024)
 
 union socket_name {
@@ -43,7 +44,8 @@ enum status listener_open(struct address *address, int backlog, const char *purp
     return error == EADDRINUSE ? STATUS_IN_USE : STATUS_IO;
 }
 
-/* False with errno set. [::] hears IPv4 as well, whatever the system's default is. */
+/* Binds `fd` to *address, listens, and stores the actual port in *address. Returns false with errno
+ * set on failure. [::] accepts IPv4 too, whatever the system's default is. */
 static bool listen_at(int fd, struct address *address, int backlog)
 {
     union socket_name name;

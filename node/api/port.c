@@ -1,5 +1,6 @@
-/* Each kind of wait has one list, in the order in which the waits began. All waits of a kind are
- * equally long, so one timer that looks at the heads serves every connection. */
+/* Each kind of timeout (enum port_wait) has one list of clients, in the order in which their
+ * timeouts started. All timeouts of a kind are equally long, so one timer that checks the heads of
+ * the lists serves every connection. */
 #include "node/api/port.h"
 
 #include <stdlib.h>
@@ -10,10 +11,11 @@
 #include "node/os/close_on_fork.h"
 
 #define BACKLOG     1024
-#define KEEPALIVE_S 300u     /* Redis's default */
-#define RENEW_NS    NS_PER_S /* between two looks at the certificate's files */
+#define KEEPALIVE_S 300u     /* idle time before TCP keep-alive probes; Redis's default */
+#define RENEW_NS    NS_PER_S /* minimum interval between checks for a new certificate */
 
-/* Time for TLS handshakes in one turn. Each costs a signature, and needs no password. */
+/* The time budget for TLS handshakes in one loop turn. Each handshake costs a signature, and any
+ * client can start one without a password. */
 #define HANDSHAKES_NS (2 * NS_PER_MS)
 
 union server {
@@ -28,21 +30,21 @@ struct port {
     struct conn_callbacks conn_callbacks;
     struct conn_pool pool;
     struct port_stats stats;
-    union server *server; /* freed when it is closed */
+    union server *server; /* the listening handle; freed by its close callback */
     struct list clients;
     struct list waits[PORT_WAIT_NONE];
-    struct list handshakes; /* put off, oldest first */
+    struct list handshakes; /* clients whose TLS handshake is deferred, oldest first */
     struct loop_timer *timer;
-    uint64_t timer_ns;      /* when it fires */
+    uint64_t timer_ns;      /* when `timer` fires */
     uint64_t look_ns;       /* when the unix socket's file is checked next */
-    uint64_t renew_ns;      /* likewise the certificate's */
-    uint64_t handshakes_ns; /* spent in this turn */
-    struct buf plaintext;   /* scratch of TLS */
-    struct buf ciphertext;  /* likewise */
+    uint64_t renew_ns;      /* earliest time of the next check for a new certificate */
+    uint64_t handshakes_ns; /* time spent on TLS handshakes in this loop turn */
+    struct buf plaintext;   /* scratch buffer for decrypted input */
+    struct buf ciphertext;  /* scratch buffer for encrypted output */
     uint32_t unauthenticated_count;
     uint32_t handle_count;        /* listeners and connections that libuv has not closed yet */
-    bool refusing;                /* a connection is being refused */
-    bool accept_waits;            /* and the next one waits for that to end */
+    bool refusing;                /* a connection over the limit is being closed */
+    bool accept_waits;            /* another connection waits until the refused one has closed */
     void (*on_closed)(void *ctx); /* NULL until port_close() */
     void *closed_ctx;
 };
@@ -107,7 +109,8 @@ void port_turn(struct port *port)
         struct conn *conn = CONTAINER_OF(link, struct port_client, handshake_link)->conn;
         conn_read(conn);
         conn_retry(conn);
-        loop_turn_again(port->config.loop); /* for the rest, and for a command that came along */
+        /* For the other handshakes, and for any command that arrived too. */
+        loop_turn_again(port->config.loop);
     }
     conn_pool_turn(&port->pool);
 }
@@ -220,8 +223,9 @@ static void start_listening(struct port *port)
     port->config.callbacks->on_listening(port->config.ctx);
 }
 
-/* Connections beyond the limit are accepted only to be told so, and one at a time: libuv stops
- * polling the listening socket while a connection is not taken from it. */
+/* Accepts a new connection. One over the limit is accepted only to send it an error, and only one
+ * such at a time: libuv stops polling the listening socket while a connection is left
+ * unaccepted. */
 static void on_connection(uv_stream_t *server, int st)
 {
     struct port *port = server->data;
@@ -229,7 +233,7 @@ static void on_connection(uv_stream_t *server, int st)
         return;
     }
     renew_certificate(port);
-    /* Clients without the password must not keep out those who have it. */
+    /* Unauthenticated clients must not lock out clients that have the password. */
     struct port_client *oldest = oldest_waiting(port, PORT_WAIT_LOGIN);
     if (oldest != NULL && (port->stats.connections >= port->config.connections_max ||
                            port->unauthenticated_count >= port->config.unauthenticated_max)) {
@@ -444,7 +448,8 @@ static void on_conn_closed(void *ctx)
     release_handle(port);
 }
 
-/* Starts or ends a wait. With `progress`, one that goes on starts again. */
+/* Starts the client's timeout of kind `wait` if `waiting`, and cancels it otherwise. A timeout that
+ * is already running restarts only if `progress` is true. */
 static void update_wait(struct port_client *client, enum port_wait wait, bool progress,
                         bool waiting)
 {
@@ -519,7 +524,9 @@ static void on_server_closed(uv_handle_t *handle)
     release_handle(port);
 }
 
-/* An open port has its listener, so the count reaches 0 only after port_close(). */
+/* Counts one libuv handle as closed, and after the last one frees the port and calls the callback
+ * of port_close(). An open port has its listener, so the count reaches 0 only after
+ * port_close(). */
 static void release_handle(struct port *port)
 {
     if (--port->handle_count > 0) {

@@ -1,5 +1,5 @@
-/* Messages of clients, and what becomes of them: whether the caller may ask that, and who is to
- * answer, the dispatcher or the node as a whole. */
+/* Handles the messages of clients: decodes and authorizes each request, and routes it to the
+ * dispatcher or to the node. */
 #include "node/api/service.h"
 
 #include <stdio.h>
@@ -14,7 +14,9 @@
 
 #define REPLY_LEN_MAX (MESSAGE_LEN_MAX + 64u * 1024u)
 
-#define PART_POLL_NS (5 * NS_PER_MS) /* a million leases take a hundred times as long */
+/* How often to check whether a snapshot is encoded; a million leases take a hundred times as
+ * long. */
+#define PART_POLL_NS (5 * NS_PER_MS)
 
 #define DETAIL_ENCODING "the table is too large to be encoded within the deadline; allow more time"
 #define DETAIL_INVITES  "there are 64 invitations already; revoke one, or wait until one expires"
@@ -93,8 +95,9 @@ void service_stats(const struct service *service, struct service_stats *out_stat
         &service->owners, loop_now_ns(service->config.loop), &out_stats->owner_shared);
 }
 
-/* Decodes the request, with its deadline on our own clock. The caller's word on its time namespace
- * goes before what /proc shows of it. */
+/* Decodes the request, and converts its deadline to this node's clock. If the client sent a
+ * deadline on the host's clock (host_deadline_ns), that takes precedence over the offset of its
+ * time namespace that /proc shows. */
 static enum status decode_request(struct service_call *call, const struct api_peer *peer,
                                   struct slice message, struct violation *out_violation)
 {
@@ -139,12 +142,13 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
     }
     size_t len =
         sizeof *call + call_keep_keys(call) + (call->message_long != NULL ? message.len : 0);
-    /* Whoever waits takes no room from others for so long: they are small, and WAITERS_MAX. */
+    /* A call that waits for a lease is not counted, since it would hold the memory budget for long.
+     * Such calls are small, and there are at most WAITERS_MAX. */
     api_call_keep(service->api, &call->api, call->request.wait_ms > 0 ? 0 : len);
     handle(call, peer);
 }
 
-/* The connection is gone before the reply: nobody will hear it. */
+/* Abandons and frees a call whose connection closed before it was answered. */
 static void on_call_lost(void *ctx, struct api_call *api_call)
 {
     struct service_call *call = CONTAINER_OF(api_call, struct service_call, api);
@@ -175,7 +179,7 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
     struct service *service = call->service;
     CHECK(call->state == CALL_STATE_REPLYING);
     if (call->subscriber != NULL) {
-        /* Whoever watches outlives what was written to him before. */
+        /* A subscription outlives the messages of changes that were queued for it. */
         dispatch_watch_written(service->config.dispatch, &call->subscriber->watch, call->sent_len,
                                loop_now_ns(service->config.loop));
     } else if (call->subscription != NULL) {
@@ -187,7 +191,8 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
     call_put(call);
 }
 
-/* A long message takes its time: whoever reads is not slow. */
+/* Notifies the dispatcher that this connection's watcher is still reading, so that a long message
+ * does not make it count as slow. */
 static void on_taken(void *ctx, struct api_conn *conn)
 {
     struct service *service = ctx;
@@ -230,7 +235,8 @@ static void handle(struct service_call *call, const struct api_peer *peer)
     }
 }
 
-/* Takes the requests that the node answers without the dispatcher. */
+/* Handles the requests that the node answers without the dispatcher, and returns true for those.
+ * Returns false for a request that must be dispatched. */
 static bool intercept_request(struct dispatch_call *dispatch_call)
 {
     struct service_call *call = dispatch_call->ctx;
@@ -258,8 +264,8 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
             answer_part(call, 0);
             return true;
         }
-        /* A new snapshot must show all that was answered before. So it is taken behind a read of no
-         * key, which brings the table up to date and fails where nobody may read. */
+        /* A new snapshot must include every write that was answered before. So a read of no keys
+         * goes first: it brings the table up to date, and fails if this node cannot serve reads. */
         call->saves = true;
         call->request.method = PROTO_METHOD_OWNER;
         break;
@@ -268,7 +274,9 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
     return false;
 }
 
-/* What an operation has beside what its caller says. */
+/* Fills in the parts of an invite or revoke operation that the client does not send: the current
+ * time, the defaults, and the secret's hash or the invitation's id. Other requests are
+ * unchanged. */
 static enum status complete_request(struct dispatch_call *dispatch_call,
                                     struct front_end_refusal *out_refusal)
 {
@@ -357,7 +365,8 @@ static void answer_invited(struct service_call *call, struct proto_reply *reply)
     fields_deinit(&fields);
 }
 
-/* Names both versions: the one that is needed and the one that the members have in common. */
+/* Answers with INCOMPATIBLE, naming the format version that the operation needs and the version
+ * that all members support. */
 static void answer_too_new(struct service_call *call)
 {
     struct dispatch_view view;
@@ -437,7 +446,8 @@ static void answer_part(struct service_call *call, uint64_t index)
     fields_deinit(&fields);
 }
 
-/* A large table is encoded over many turns of the loop. */
+/* Polls for a snapshot that is still being encoded, which takes many loop turns for a large table.
+ * Answers with DEADLINE once the call's deadline has passed. */
 static void await_part(struct service_call *call, uint64_t snapshot)
 {
     struct loop *loop = call->service->config.loop;

@@ -1,4 +1,4 @@
-/* A call's memory, and its reply. */
+/* Allocates and frees the calls of the service, and encodes their replies. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -6,7 +6,7 @@
 #include "fsm/base/check.h"
 #include "node/api/service_internal.h"
 
-#define POOL_MAX 1024u /* free calls kept; more than ever wait on one busy connection */
+#define POOL_MAX 1024u /* freed calls kept for reuse; enough for one busy connection */
 
 struct service_call *call_take(struct service *service)
 {
@@ -18,7 +18,7 @@ struct service_call *call_take(struct service *service)
     } else {
         call = xmalloc(sizeof *call);
     }
-    /* Not the inline message: clearing 2 KiB for each call would cost more than decoding it. */
+    /* The inline message is not cleared: 2 KiB for each call would cost more than decoding it. */
     memset(call, 0, offsetof(struct service_call, message));
     call->service = service;
     list_init(&call->free_link);

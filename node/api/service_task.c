@@ -1,5 +1,6 @@
-/* Tasks: the founding of a cluster, a change of its keys, something that is done to a member. They
- * may outlive the calls that asked for them: those are answered at their deadlines. */
+/* Tasks are asynchronous administrative operations: bootstrapping a cluster, rotating its keys or
+ * its CA, and reconfiguring members. A task may outlive the call that started it, which is answered
+ * with UNKNOWN at its deadline. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +11,8 @@
 
 #define RULE_CA "must be a CA certificate whose key is ca_key"
 
-/* Nobody takes it back: whatever ends the node, its next start goes on with what was asked for. */
+/* The error detail for a bootstrap whose outcome is unknown. A bootstrap is never rolled back: if
+ * the node stops, it continues the bootstrap at its next start. */
 #define DETAIL_BOOTSTRAP                                                                           \
     "the bootstrap has started but its outcome is unknown; run `tenure cluster init` again"
 
@@ -47,7 +49,8 @@ void call_ask_task(struct service_call *call)
     service->tasks++;
 }
 
-/* Where the node refuses, the call has been answered. */
+/* Asks the node to start the call's operation. If the node refuses, answers the call with the error
+ * and returns that status. */
 static enum status task_begin(struct task *task, struct service_call *call, uint64_t deadline_ns)
 {
     const struct service_node *node = &call->service->config.node;
@@ -105,7 +108,7 @@ static void task_answer(struct task *task, enum status status, const char *text)
         }
     } else if (status == STATUS_INVALID) {
         struct violation violation;
-        char id[17]; /* as people know it */
+        char id[17]; /* in hex, as ids are shown to users */
         (void)snprintf(id, sizeof id, "%016" PRIx64, call->request.node_id);
         violation_set_text(&violation, "node_id", id, text);
         call_answer_error(call, status, NULL, &violation);
@@ -115,7 +118,8 @@ static void task_answer(struct task *task, enum status status, const char *text)
     }
 }
 
-/* Which cluster that is, and whether it was there before. */
+/* Answers a successful `cluster init` with the fields of `hello`, which identify the cluster, and
+ * with `text`, which says if the cluster existed already. */
 static void answer_bootstrapped(struct service_call *call, const char *text)
 {
     const struct service_node *node = &call->service->config.node;

@@ -1,6 +1,6 @@
-/* Calls that watch. Such a call stays ASKED for as long as its stream lasts, and is answered when
- * that ends. What it is told until then are messages of their own, each with the memory of a
- * call. */
+/* Watch calls. A watch stays in state ASKED as long as its stream lasts, and is answered when the
+ * stream ends. Until then its changes are sent as separate messages, each tracked by a `struct
+ * service_call` of its own. */
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
@@ -34,7 +34,7 @@ void call_watch(struct service_call *call)
         return;
     }
     call->subscription = subscription;
-    call_forget_request(call); /* the stream may last for ever, and needs but the id */
+    call_forget_request(call); /* the stream may last indefinitely, and needs only the id */
     api_call_keep(service->api, &call->api, sizeof *call);
     list_init(&subscription->link);
     list_append(&service->watchings, &subscription->link);

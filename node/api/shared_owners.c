@@ -1,4 +1,5 @@
-/* A write costs one search; counting, which people ask for, looks at all. */
+/* Recording a write costs one tree lookup. Counting visits every owner, but is needed only for
+ * reports. */
 #include "node/api/shared_owners.h"
 
 #include <stdlib.h>
@@ -12,7 +13,7 @@ struct writer {
     struct tree_node node;
     struct list link;
     uint64_t shared_until_ns;
-    int32_t pids[SHARED_OWNERS_PIDS_MAX]; /* the last one first; 0: none */
+    int32_t pids[SHARED_OWNERS_PIDS_MAX]; /* processes that wrote, most recent first; 0: unused */
     char id[ID_LEN_MAX];                  /* the owner as a C string, then the namespace */
 };
 

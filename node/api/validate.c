@@ -1,22 +1,24 @@
-/* Of an operation the state machine's own rules decide (op_validate); reads and the founding of a
- * cluster have theirs here. */
+/* Writes are validated by the state machine's own rules (op_validate). The rules for reads and for
+ * the bootstrap of a cluster are here. */
 #include "node/api/validate.h"
 
 #include "fsm/command.h"
 #include "node/router/watchers.h"
 
-/* What the state machine would take, but no cluster could live with. */
+/* Lower limits for cluster settings. The state machine accepts smaller values, but no cluster would
+ * work with them. */
 static const struct {
     const char *name;
     const char *rule;
     uint64_t min;
 } settings_floors[] = {
-    /* Every node numbers what it sends by an origin, and starts anew where that was forgotten. */
+    /* Every node numbers its requests under an origin, and must start again if the cluster forgets
+     * that origin. */
     {"origins_max", "must be 1024..1000000", 1024},
-    /* A number is sent again until its deadline. */
+    /* A numbered request may be sent again until its deadline. */
     {"origin_retention_ms", "must be a whole number of milliseconds in 60000..86400000 (1m..24h)",
      DEADLINE_MS_MAX},
-    /* What is due must go faster than it comes. */
+    /* Entries that are due for removal must be removed faster than they accumulate. */
     {"removal_slice", "must be 100..1000", 100},
 };
 
@@ -38,7 +40,7 @@ enum status request_validate(const struct proto_request *request, struct violati
         }
         st = st == STATUS_OK ? validate_wait(request, out_violation) : st;
     } else if (request->method == PROTO_METHOD_WATCH || request->op.ns.base != NULL) {
-        st = validate_read(request, out_violation); /* of leases */
+        st = validate_read(request, out_violation); /* a read of leases */
     } else if (request->method == PROTO_METHOD_CLUSTER_INIT) {
         st = validate_init(request, out_violation);
     }
@@ -66,8 +68,9 @@ static enum status validate_settings(const struct op *op, struct violation *out_
     return STATUS_OK;
 }
 
-/* How long a deadline was when it was set is not known here: whatever may be less than that passes,
- * and ends with it. */
+/* Checks wait_ms, which must be 0 for several keys and must not exceed the timeout. The node does
+ * not know how long the client's timeout originally was, so with an explicit deadline it accepts up
+ * to DEADLINE_MS_MAX; the wait still ends at the deadline. */
 static enum status validate_wait(const struct proto_request *request,
                                  struct violation *out_violation)
 {
@@ -112,7 +115,7 @@ static enum status validate_read(const struct proto_request *request,
     return st;
 }
 
-/* What the birth will say of the cluster. */
+/* Validates the parameters of `cluster init`: the number of voters and the token floor. */
 static enum status validate_init(const struct proto_request *request,
                                  struct violation *out_violation)
 {
