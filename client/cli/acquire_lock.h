@@ -11,20 +11,23 @@
 
 struct acquire_lock;
 
-/* Borrows `key`. Calls end early once `cancel_fd` is readable. NULL: out of memory. */
+/* Creates a lock for `key`, which it borrows, without taking it. Its calls end early once
+ * `cancel_fd` is readable. Returns NULL if out of memory. */
 struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
                                          int cancel_fd);
 
-/* Does not release the lock, which then ends with its TTL. NULL is harmless. */
+/* Frees the lock without releasing it, so a held lock expires with its TTL. Accepts NULL. */
 void acquire_lock_destroy(struct acquire_lock *lock);
 
-/* Waits for the lock in order of arrival. False: *out_failure says why it was not granted. */
+/* Waits for the lock, in order of arrival. Returns false, with the reason in *out_failure, if the
+ * lock was not granted. */
 bool acquire_lock_take(struct acquire_lock *lock, struct tenure_failure *out_failure);
 
-/* The deadline for a call that must not outlast the lock. 0: too little time is left for one. */
+/* Returns the timeout for a call that must end before the lock expires, or 0 if too little time is
+ * left for a call. */
 uint64_t acquire_lock_left_ms(const struct acquire_lock *lock);
 
-/* If this fails, the lock ends with its TTL. */
+/* Releases the lock. If that request fails, the lock expires with its TTL. */
 void acquire_lock_release(struct acquire_lock *lock);
 
 #endif

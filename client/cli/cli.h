@@ -1,8 +1,8 @@
-/* The command line: what its files share.
+/* Declarations shared by the files of the `tenure` command.
  *
- * Everything goes through the installed interface (tenure.h, tenure_admin.h): the command line is
- * its first user. Exit codes and output: docs/cli.md. Texts that came from elsewhere are printed so
- * that no terminal can be driven by them. */
+ * The command reaches the node only through the installed headers, tenure.h and tenure_admin.h.
+ * docs/cli.md describes its exit codes and output. Strings from outside the program are escaped
+ * when printed, so that they cannot control a terminal. */
 #ifndef CLIENT_CLI_CLI_H_
 #define CLIENT_CLI_CLI_H_
 
@@ -18,36 +18,36 @@
 #include "fsm/base/units.h"
 
 #define TTL_MS_DEFAULT  30000u
-#define DEADLINE_MS_MIN 10u /* this and the next: of one call */
+#define DEADLINE_MS_MIN 10u /* the shortest timeout of one call; the next is the longest */
 #define DEADLINE_MS_MAX 60000u
-#define CODE_SIGNALLED  128 /* plus the signal's number, as in shells */
+#define CODE_SIGNALLED  128 /* after signal N the exit code is this plus N, as in shells */
 
 enum exit_code {
     EXIT_CODE_DONE = 0,
     EXIT_CODE_REFUSED = 1,
-    EXIT_CODE_USAGE = 2, /* and INVALID */
+    EXIT_CODE_USAGE = 2, /* wrong usage, or the error INVALID */
     EXIT_CODE_UNAVAILABLE = 3,
     EXIT_CODE_UNKNOWN = 4,
-    EXIT_CODE_LOST = 5, /* while holding */
+    EXIT_CODE_LOST = 5, /* the lease was lost while a command ran under it */
     EXIT_CODE_DENIED = 6,
     EXIT_CODE_INCOMPATIBLE = 7,
     EXIT_CODE_INTERNAL = 8,
 };
 
-/* The options, as they were given. */
+/* The parsed command line. A `has_` flag is true if the option of that name was given. */
 struct options {
     const char *socket;
     const char *ns;
-    const char *owner; /* of writes; in list, count and watch a filter */
+    const char *owner; /* the owner that writes; in list, count and watch, a filter */
     const char *meta;
     const char *identity;
     const char *prefix;
     const char *after;
-    const char *from; /* resume of an earlier watch */
+    const char *from; /* the resume point printed by an earlier watch */
     const char *state;
     const char *dir;
     const char *data;
-    const char *ca_cert; /* files */
+    const char *ca_cert; /* path of the CA's certificate; the next is the path of its key */
     const char *ca_key;
     uint64_t ttl_ms;
     uint64_t deadline_ms;
@@ -87,27 +87,27 @@ struct options {
     bool all;
     bool from_stdin;
     bool help;
-    char *input;       /* owned; with --stdin, the text that `args` point into */
-    const char **args; /* what is no option, after the words of the command */
+    char *input;       /* owned; with --stdin, the input that `args` point into */
+    const char **args; /* the positional arguments that follow the command's name */
     size_t arg_count;
-    char **behind; /* what stands behind `--`, as far as args; ended by NULL. NULL: no `--` */
+    char **behind; /* the arguments after `--`, NULL-terminated; NULL if there is no `--` */
 };
 
-/* One run of the command line. */
+/* The state of one invocation of `tenure`. */
 struct cli {
     struct options options;
     struct tenure_client *client;
-    const char *command; /* its words */
-    int own_code;        /* of the command that was run; OPTION_GROUP_RUN */
+    const char *command; /* the command's name, such as "cluster init" */
+    int own_code;        /* exit code of the program that `hold` or `teardown` ran */
 };
 
-/* tenure_take, tenure_renew and their like. */
+/* The signature of the library's lease calls, such as tenure_take() and tenure_renew(). */
 typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
                                         const struct tenure_call *call,
                                         struct tenure_reply **out_reply,
                                         struct tenure_failure *out_failure);
 
-/* Which options a command takes, beside those that all take. */
+/* Groups of options, as bits. A command accepts the options of its groups, and the common ones. */
 enum option_group {
     OPTION_GROUP_WRITE = 1 << 0, /* --owner */
     OPTION_GROUP_TTL = 1 << 1,
@@ -129,113 +129,127 @@ enum option_group {
     OPTION_GROUP_RECOVER = 1 << 17,
     OPTION_GROUP_RECONFIG = 1 << 18, /* --dry-run */
     OPTION_GROUP_FORCE = 1 << 19,
-    OPTION_GROUP_RUN = 1 << 20, /* --wait; runs a command and ends with its exit code */
+    OPTION_GROUP_RUN = 1 << 20, /* --wait; runs a program and exits with its code */
     OPTION_GROUP_WAIT = 1 << 21,
     OPTION_GROUP_WATCH = 1 << 22,
-    OPTION_GROUP_HOLDER = 1 << 23, /* --owner, of leases that exist already */
+    OPTION_GROUP_HOLDER = 1 << 23, /* --owner, naming the holder of existing leases */
     OPTION_GROUP_RENEW_TTL = 1 << 24,
     OPTION_GROUP_KEYS = 1 << 25,    /* --stdin */
     OPTION_GROUP_CONFIRM = 1 << 26, /* --yes */
-    OPTION_GROUP_OFFLINE = 1 << 27, /* has no option; asks no node */
+    OPTION_GROUP_OFFLINE = 1 << 27, /* no options; marks a command that needs no node */
 };
 
-/* Read options and arguments off argv (without the words of the command) into cli->options. False:
- * usage, and why was said. */
+/* Parses `argv`, without the command's name, into cli->options. On a usage error, prints it and
+ * returns false. */
 bool options_parse(struct cli *cli, unsigned groups, int argc, char **argv);
 
-/* How many of the first arguments are options and their values: what may stand before the command.
- */
+/* Returns how many elements at the start of `argv` are options or their values. The command's name
+ * follows them. */
 int options_leading(int argc, char **argv);
 
-/* Reports an unknown option among those, whose value would pass for the command. False: none. */
+/* Looks for an unknown option in the first `leading` elements of `argv`, since its value would be
+ * mistaken for the command. Prints an error and returns true if it finds one. */
 bool options_refuse_leading(int leading, char **argv);
 
-/* False: usage, and why was said. */
+/* Returns true if the command has no positional argument. Otherwise prints a usage error. */
 bool no_args(const struct cli *cli);
 
-/* A whole number in decimal digits and nothing else. */
+/* Parses `text` as an unsigned number. Returns false unless it is all decimal digits and fits. */
 bool parse_u64(const char *text, uint64_t *out_value);
 
-/* Fills options.args from standard input. Unless it returns EXIT_CODE_DONE it has said why. */
+/* Reads keys from standard input into options.args. Returns EXIT_CODE_DONE, or prints an error and
+ * returns its exit code. */
 enum exit_code keys_read_stdin(struct cli *cli);
 
-/* Where tenured is: beside this program, or by PATH; PATH_MAX bytes. False: why was said. */
+/* Writes the path of the `tenured` beside this program to `out`, which has PATH_MAX bytes. If there
+ * is none, writes the bare name, for a search of PATH. Always returns true. */
 bool find_program(char *out);
 
 /* --- Deadlines. */
 
-/* Whole milliseconds until that instant of tenure_now_ns; 0 if it has passed. */
+/* Returns the whole milliseconds until `end_ns` (see tenure_now_ns()), or 0 if that has passed. */
 uint64_t ms_until(uint64_t end_ns);
 
-/* --deadline, or its default. */
+/* Returns the value of --deadline, or the default if it was not given. */
 uint64_t deadline_of_command_ms(const struct options *options);
 
-/* The deadline for a call that should end at `end_ns`: at least the shortest that is allowed. */
+/* Returns the timeout for a call that should end at `end_ns`, but at least DEADLINE_MS_MIN. */
 uint64_t deadline_left_ms(uint64_t end_ns);
 
-/* The deadline for a call that waits that long at the node, and then has the usual time. */
+/* Returns the timeout for a call that waits `wait_ms` at the node: that time plus the default
+ * timeout, but at most DEADLINE_MS_MAX. */
 uint64_t deadline_for_wait_ms(uint64_t wait_ms);
 
 /* --- Output. */
 
-/* `text` with everything escaped that could drive a terminal or reorder what it shows. */
+/* Print a string or bytes, escaping every character that could control a terminal or reorder what
+ * it shows. */
 void print_text(FILE *out, const char *text);
 void print_bytes(FILE *out, const void *bytes, size_t len);
 
-/* One word of a line: an owner, metadata, a member's name. With a blank or a quote in it, it is
- * quoted as the node's log quotes it; else it is printed as print_text does. */
+/* Print a value, such as an owner or a member's name, as one word of a line. A value that contains
+ * a space or a quote is quoted, as in the node's log. Any other is printed as by print_text(). */
 void print_name(FILE *out, const char *name);
 void print_name_bytes(FILE *out, const void *bytes, size_t len);
 
-/* As print_name, for a word that no `field=` precedes: also quoted if it reads as a field. */
+/* Like print_name(), for a key, which has no `field=` before it. Also quotes a key that would be
+ * mistaken for a field, such as `token=5`. */
 void print_key(FILE *out, const char *key);
 
-/* "KEY OUTCOME name=value ...", a line. */
+/* Prints an outcome as one line: "KEY OUTCOME name=value ...". */
 void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome *outcome);
 enum exit_code exit_code_of_outcome(enum tenure_outcome_kind kind);
 
-/* One line on stderr: "tenure: ...". The pieces are printed as print_text does, but
- * for backslashes. Here and in the next two, join tokens and PEM blocks are left out. */
+/* Prints "tenure: WHAT: VALUE" to standard error; `value` may be NULL. Both are escaped as by
+ * print_text(), except that backslashes are not doubled. This function and the next two omit join
+ * tokens and PEM blocks, which are secrets. */
 void complain(const char *what, const char *value);
 
-/* EXIT_CODE_USAGE; says why as complain does and, with --json, on stdout. */
+/* Prints a usage error as complain() does and, with --json, also to standard output. Returns
+ * EXIT_CODE_USAGE. */
 enum exit_code usage_error(const struct cli *cli, const char *what, const char *value);
 
-/* Exit code of an error; says why on stderr and, with --json, on stdout. */
+/* Prints the failure to standard error and, with --json, also to standard output. Returns the exit
+ * code for its error. */
 enum exit_code report_failure(const struct cli *cli, const struct tenure_failure *failure);
 enum exit_code exit_code_of(enum tenure_error error);
 
-json_t *json_text(const char *text);  /* also when it is not UTF-8; NULL: null */
-json_t *json_number(uint64_t number); /* beyond 2^53 as text */
+/* Returns a JSON string, with a placeholder if `text` is not UTF-8, or JSON null for NULL. */
+json_t *json_text(const char *text);
+/* Returns a JSON number, or a string above 2^53, which readers that use doubles would round. */
+json_t *json_number(uint64_t number);
 void json_set(json_t *object, const char *name, json_t *value);
 json_t *json_of_field(const struct tenure_field *field);
 void json_set_bytes(json_t *object, const char *name, const void *bytes, size_t len);
 void json_set_position(json_t *object, const struct tenure_reply *reply);
 
-/* Print the value in plain ASCII without controls. */
+/* Prints JSON to standard output in plain ASCII, with control characters escaped and no newline. */
 void json_write(const json_t *value);
 
-/* The same on a line of its own, and free it. */
+/* Print JSON in plain ASCII, followed by a newline, and free `object`. */
 void json_print(json_t *object);
 void json_print_to(FILE *out, json_t *object);
 
-/* The field of that name; NULL, "" and 0 where there is none. */
+/* Look up a field of the reply by name. If it is absent, they return NULL, "" and 0
+ * respectively. */
 const struct tenure_field *reply_field(const struct tenure_reply *reply, const char *name);
 const char *reply_text(const struct tenure_reply *reply, const char *name);
 uint64_t reply_number(const struct tenure_reply *reply, const char *name);
 
-/* The rows of a reply, each as a reply that borrows its fields. */
+/* Access a reply that is a table. reply_row() returns one row as a reply that borrows its
+ * fields. */
 size_t reply_row_count(const struct tenure_reply *reply);
 struct tenure_reply reply_row(const struct tenure_reply *reply, size_t idx);
 
-/* The named values of a reply, a line each, or as one object. */
+/* Prints the reply's fields, one on each line, or with --json as one object. */
 void show_fields(const struct cli *cli, const struct tenure_reply *reply);
 void print_field_value(FILE *out, const struct tenure_field *field);
 
-/* The rows of a reply as a table, or as one object with an array of that name. */
+/* Prints the reply's rows as a table, or with --json as an object with one array called `name`. */
 void show_rows(const struct cli *cli, const char *name, const struct tenure_reply *reply);
 
-/* 16 hexadecimal digits, as such rows have them. */
+/* Parses the id of a member or an invitation: 16 hexadecimal digits. Returns false if it is not
+ * one. */
 bool parse_id(const char *text, uint64_t *out_id);
 
 /* --- The commands. */

@@ -7,14 +7,14 @@
 
 struct cli_command {
     const char *name;      /* "take", "cluster init"; NULL ends the table */
-    const char *section;   /* heading of this and the following rows in lists; NULL: as before */
-    const char *arguments; /* for the usage line; NULL: none */
-    unsigned groups;       /* enum option_group */
-    enum exit_code (*run)(struct cli *cli); /* NULL: a group, such as "cluster" */
-    const char *summary;                    /* one line, for lists */
+    const char *section;   /* heading that the help prints before this row; may be NULL */
+    const char *arguments; /* the positional arguments, as the usage line shows them; may be NULL */
+    unsigned groups;       /* bit mask of the enum option_group values that it accepts */
+    enum exit_code (*run)(struct cli *cli); /* NULL for a group of commands, such as "cluster" */
+    const char *summary;                    /* one line for the list of commands */
     const char *description;                /* one paragraph; may be NULL */
-    const char *example;                    /* one command on each line */
-    const char *exit_codes;                 /* NULL: the usual ones, without 1 */
+    const char *example;                    /* example command lines, separated by newlines */
+    const char *exit_codes; /* help on exit codes; NULL means command_exit_codes_usual */
 };
 
 enum option_kind {
@@ -24,15 +24,16 @@ enum option_kind {
     OPTION_KIND_DURATION,
 };
 
-/* An option has one row for each meaning that it has. */
+/* A command-line option. An option that means different things in different commands has one row
+ * for each meaning. */
 struct cli_option {
     const char *name;  /* NULL ends the table */
-    const char *value; /* for the help: FILE, DIR, a choice such as own|del, or any word */
+    const char *value; /* how the help shows the value: FILE, DIR, own|del and so on */
     enum option_kind kind;
-    unsigned groups;  /* 0: all commands */
-    size_t offset;    /* of the value in struct options */
-    size_t flag;      /* of the bool that says it was given; numbers and durations only */
-    const char *rule; /* what a number or duration must be */
+    unsigned groups;  /* the enum option_group bits that it belongs to; 0 if it is common */
+    size_t offset;    /* offset of the option's value in struct options */
+    size_t flag;      /* offset of its `has_` flag in struct options; numbers and durations only */
+    const char *rule; /* the error message for an invalid number or duration */
     const char *help;
     const char *letter; /* the short form, such as "-h"; may be NULL */
 };
@@ -41,8 +42,8 @@ extern const struct cli_command command_table[];
 extern const struct cli_option option_table[];
 extern const char command_exit_codes_usual[];
 
-/* The row that the first words of argv name, and how many words that takes. A group is found where
- * none of its commands follows. NULL: there is none. */
+/* Returns the command that the first words of `argv` name, or NULL if none, and sets *out_words to
+ * the number of words matched. Returns a group's row if none of its commands follows its name. */
 const struct cli_command *command_find(int argc, char **argv, int *out_words);
 
 /* The last word of `command` if it is directly in `group` (NULL: the top level); else NULL. */

@@ -10,21 +10,24 @@
 
 struct renewal;
 
-/* Does `call` with `verb`, which is tenure_renew or tenure_heartbeat. NULL: the read or the first
- * request failed. If a later one fails, its keys have the outcome UNAVAILABLE or UNKNOWN. */
+/* Renews the keys of `call`, each with its own TTL. `verb` is tenure_renew or tenure_heartbeat.
+ * Returns NULL if reading the leases or the first renewal fails. If a later renewal fails, the
+ * remaining keys get the outcome UNAVAILABLE or UNKNOWN. */
 struct renewal *renew_by_own_ttls(const struct cli *cli, lease_verb verb,
                                   const struct tenure_call *call,
                                   struct tenure_failure *out_failure);
 
-/* One outcome for each item of the call, in its order. Lives as long as the renewal. */
+/* Returns the merged reply, with one outcome for each item in the call's order. It is valid until
+ * the renewal is destroyed. */
 const struct tenure_reply *renewal_reply(const struct renewal *renewal);
 
-/* NULL is harmless. */
+/* Frees the renewal and its reply. Does nothing if `renewal` is NULL. */
 void renewal_destroy(struct renewal *renewal);
 
-/* As tenure_renew_all. That takes one TTL, and its reply is needed for the set version: it is sent
- * with the longest, and the other leases are then set back to theirs. If that fails the error is
- * UNKNOWN, and they may keep the longest. */
+/* Like tenure_renew_all(), but each lease keeps its own TTL, or gets the default if that is longer.
+ * The request is needed for its set version and takes one TTL, so it is sent with the longest, and
+ * the other leases are then renewed with theirs. If that second step fails, the error is UNKNOWN
+ * and those leases may keep the longest TTL. */
 enum tenure_error renew_all_by_own_ttls(const struct cli *cli, const struct tenure_call *call,
                                         struct tenure_reply **out_reply,
                                         struct tenure_failure *out_failure);

@@ -13,18 +13,20 @@
 
 struct output_file;
 
-/* Is it `-`, or another name of the file that standard output goes to? */
+/* Returns true if `path` is `-`, or names the file that standard output goes to. */
 bool names_standard_output(const char *path);
 
-/* Waits for the reader of a FIFO. NULL: it failed. */
+/* Opens `path` for output. For a FIFO it blocks until there is a reader. Returns NULL on
+ * failure. */
 struct output_file *output_file_open(const char *path);
 
 bool output_file_write(struct output_file *file, const void *bytes, size_t len);
 
-/* Delivers what was written, and syncs it where the destination is on a disk. */
+/* Puts everything written so far into the destination, and syncs it if that is on a disk. Returns
+ * false on failure. */
 bool output_file_commit(struct output_file *file);
 
-/* Discards what was not committed. */
+/* Closes and frees the file, discarding any content that was not committed. */
 void output_file_close(struct output_file *file);
 
 #endif

@@ -1,8 +1,9 @@
 /* Runs a command for as long as a lease lasts.
  *
- * The command gets a process group of its own, and the terminal if we had it. It is asked to end
- * (SIGTERM) shortly before the lease would, and killed with all its group when the lease has ended;
- * a guard does that also where we can't (watchdog.h). Signals sent to us are passed on to it. */
+ * The command gets its own process group, and the terminal if this process had it. It is sent
+ * SIGTERM shortly before the lease would expire, and its whole group is killed when the lease has
+ * ended. A watchdog process (watchdog.h) does that even if this process cannot. Signals sent to
+ * this process are passed on to the command. */
 #ifndef CLIENT_CLI_RUN_CHILD_H_
 #define CLIENT_CLI_RUN_CHILD_H_
 
@@ -12,34 +13,40 @@
 #include "client/cli/loss_watch.h"
 
 struct run_plan {
-    char *const *argv; /* ended by NULL */
+    char *const *argv; /* the command and its arguments, NULL-terminated */
     uint64_t ttl_ms;
-    uint64_t (*until_ns)(void *ctx); /* tenure_now_ns; when the lease ends. 0: it is lost */
+    /* Returns when the lease expires (see tenure_now_ns()), or 0 if it is lost. */
+    uint64_t (*until_ns)(void *ctx);
     void *ctx;
-    int news_fd; /* readable: ask until_ns at once, and read it. -1: none */
-    bool nested; /* we run under a lease ourselves */
+    /* An eventfd that becomes readable when the lease's state changes, so that until_ns() must be
+     * called at once; -1 if there is none. */
+    int news_fd;
+    bool nested; /* true if this process itself runs under another `hold` or `teardown` */
     const struct watched_lease *lease;
 };
 
-/* The signals by which people end a program, but for those that we were started to ignore. */
+/* Fills *out_signals with the signals that ask a program to end, such as SIGTERM and SIGINT, except
+ * those that this process ignores. */
 void ending_signals(sigset_t *out_signals);
 
-/* Blocks the signals that run_child passes on, but for those of job control, so that none kills a
- * process that waits for its lease. */
+/* Blocks the signals that run_child() passes on to the command, except the job control signals, so
+ * that none of them kills this process while it waits for its lease. */
 void block_passed_signals(void);
 
-/* How long before the deadline a command is told to end: 5 s or a sixth of the TTL. */
+/* Returns how long before its lease expires a command is sent SIGTERM: a sixth of the TTL, but at
+ * most 5 s. */
 uint64_t ahead_ns_of(uint64_t ttl_ms);
 
-/* Runs it and waits until it and its group have ended; block_passed_signals() must have been
- * called. Standard input and output are let go of: from now on they are the command's.
+/* Runs the command and waits until it and its process group have ended. The caller must have called
+ * block_passed_signals(). This process gives up its standard input and output to the command.
  *
- * DONE: *out_code is the command's own exit code, 128 + N where a signal ended it, or 126 or 127
- * where it could not be run. LOST: it was told to end, or killed, since the lease ended. INTERNAL:
- * it could not be guarded.
+ * Returns EXIT_CODE_DONE and sets *out_code to the command's exit code: 128 + N if signal N ended
+ * it, and 126 or 127 if it could not be run. Returns EXIT_CODE_LOST if the command was signalled
+ * because the lease ended, and EXIT_CODE_INTERNAL if the watchdog could not start or was killed.
  *
- * Where SIGINT has ended the command it is pending for ourselves when this returns. If that was ^C,
- * which only the command's group got, our group gets it, too: the script that waits for us. */
+ * If SIGINT ended the command, SIGINT is pending for this process on return. If it came from ^C,
+ * which reached only the command's group, it is sent to this process's whole group, so that a
+ * calling script stops too. */
 enum exit_code run_child(const struct run_plan *plan, int *out_code);
 
 #endif

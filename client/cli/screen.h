@@ -6,7 +6,7 @@
 #include "client/cli/cli.h"
 
 enum colour {
-    COLOUR_NONE = 0, /* the values are those of ECMA-48 */
+    COLOUR_NONE = 0, /* the values are the SGR codes of ECMA-48 */
     COLOUR_BOLD = 1,
     COLOUR_RED = 31,
     COLOUR_GREEN = 32,
@@ -26,7 +26,8 @@ void screen_wrap(FILE *out, const char *text, int indent);
 /* True if standard input and output are a terminal and --yes was not given. */
 bool screen_should_ask(const struct cli *cli);
 
-/* Asks on standard error. True for "y" or "yes"; otherwise says that nothing was changed. */
+/* Asks the user a yes/no question. Returns true for "y" or "yes"; otherwise prints that nothing was
+ * changed and returns false. */
 bool screen_confirm(const char *question);
 
 /* Shows how many bytes are done, on one line of standard error if that is a terminal. */
@@ -37,13 +38,13 @@ void screen_progress_end(bool was_shown);
  * column without any text is left out. Out of memory ends the program. */
 struct table;
 
-/* Borrows `headings`, which NULL ends. */
+/* Creates an empty table. It borrows `headings`, a NULL-terminated array of column titles. */
 struct table *table_create(const char *const *headings);
 void table_add(struct table *table, enum colour colour, const char *text);
 void table_add_bytes(struct table *table, const void *bytes, size_t len);
 void table_add_number(struct table *table, uint64_t number);
 
-/* Adds the program's own words, which are not put in quotes for having blanks. */
+/* Adds a cell of the program's own text, which is not escaped, nor quoted if it contains spaces. */
 void table_add_words(struct table *table, const char *words);
 
 /* Leaves the remaining cells of this row empty. */
@@ -52,7 +53,7 @@ void table_end_row(struct table *table);
 /* Prints the rows added since the last call; the headings too, if the columns have changed. */
 void table_flush(struct table *table);
 
-/* Flushes first. NULL is harmless. */
+/* Prints the remaining rows and frees the table. Does nothing if `table` is NULL. */
 void table_destroy(struct table *table);
 
 #endif

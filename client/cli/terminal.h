@@ -1,6 +1,6 @@
-/* The terminal that a command line was started from, and which process group may read it and gets
- * its ^C: a command that runs in a group of its own has to be given that, and it has to be taken
- * back. Without a terminal nothing here does anything. SIGTTOU must be blocked. */
+/* Controls which process group is in the foreground of the controlling terminal, and so may read it
+ * and receives ^C. A command that runs in its own group has to be lent the terminal, which is taken
+ * back afterwards. Without a terminal these functions do nothing. SIGTTOU must be blocked. */
 #ifndef CLIENT_CLI_TERMINAL_H_
 #define CLIENT_CLI_TERMINAL_H_
 
@@ -9,18 +9,20 @@
 #include <termios.h>
 
 struct terminal {
-    int fd; /* -1: there is none */
+    int fd; /* the controlling terminal, or -1 if there is none */
     bool lent;
-    struct termios modes; /* from before it was lent */
+    struct termios modes; /* the terminal's settings from before it was lent */
 };
 
 void terminal_open(struct terminal *terminal);
 void terminal_close(struct terminal *terminal);
 
-/* Give it to that group. False: it is not ours to give, since we are in the background. */
+/* Makes `group` the terminal's foreground process group. Returns false if there is no terminal or
+ * this process is in the background. */
 bool terminal_lend(struct terminal *terminal, pid_t group);
 
-/* Take back what was lent. `broken`: whoever had it was killed and may have left it in any mode. */
+/* Returns a lent terminal to this process's group. Pass `broken` if the borrower was killed and may
+ * have left the terminal in any mode; the saved settings are then restored. */
 void terminal_take_back(struct terminal *terminal, bool broken);
 
 #endif

@@ -9,13 +9,13 @@
  * names the socket if no node listens there. Call it at most once. */
 void wait_notice_start(const struct cli *cli);
 
-/* The person has answered a question, so the notice of wait_notice_start() is due again. */
+/* Schedules the notice of wait_notice_start() again, after the user has answered a question. */
 void wait_notice_restart(void);
 
-/* The command has printed something, so the pending notice is not needed. */
+/* Cancels the pending notice. Call it when the command prints something or ends. */
 void wait_notice_cancel(void);
 
-/* Prints a notice now. `what` continues "waiting for". */
+/* Prints "tenure: waiting for WHAT" immediately, if standard error is a terminal. */
 void wait_notice_print(const char *what);
 
 #endif

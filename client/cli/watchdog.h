@@ -1,17 +1,17 @@
-/* The guard of a command that runs under a lease: a small process that ends the command's process
- * group when the lease ends, whatever has become of the process that renews it. That one may have
- * been stopped, killed, or cut off from its node, and nobody may act as owner after the deadline.
+/* The watchdog of a command that runs under a lease: a small process that kills the command's
+ * process group when the lease ends. It works even if the process that renews the lease is stopped,
+ * killed or cut off from its node, because nothing may act as the owner after the deadline.
  *
- *    deadline told ──► SIGTERM `ahead_ns` before it ──► SIGKILL at it
+ *       deadline ──► SIGTERM `ahead_ns` before it ──► SIGKILL at it
  *          ▲                       │
- *          └── a later one told ◄──┘
+ *          └── lease is renewed ◄──┘
  *
- * SIGKILL also comes as soon as the cluster shows that the lease is lost (loss_watch.h).
+ * It also sends SIGKILL as soon as the cluster shows that the lease is lost (loss_watch.h).
  *
- * It has a session of its own, where neither ^Z nor a signal to the command line's group reaches
- * it, and holds no file of the command. All signals to the group go through it, since it alone can
- * tell that the group's number has not been given to a stranger: a dead child of its own, which it
- * does not collect, stays a member for as long as it lives. */
+ * The watchdog has its own session, so neither ^Z nor a signal to its parent's group reaches it,
+ * and it holds none of the command's files. All signals to the command's group go through it,
+ * because only it can be sure that the group id has not been reused: it keeps an unreaped child of
+ * its own in that group. */
 #ifndef CLIENT_CLI_WATCHDOG_H_
 #define CLIENT_CLI_WATCHDOG_H_
 
@@ -22,33 +22,41 @@
 #include "client/cli/loss_watch.h"
 
 struct watchdog {
-    pid_t pid; /* a child of ours; 0: there is none */
+    pid_t pid; /* the watchdog process, a child of this one; 0 if there is none */
     int control_fd;
 };
 
 struct watchdog_plan {
-    pid_t group;       /* of our session, with a leader that was not collected */
-    uint64_t until_ns; /* tenure_now_ns; the deadline */
-    uint64_t ahead_ns;
-    char *const *argv; /* the command, which ends the arguments of this process */
-    bool nested;       /* under another lease, too, whose end may be told by killing this process */
+    /* The command's process group. It must be in this process's session, and its leader must not
+     * have been reaped. */
+    pid_t group;
+    uint64_t until_ns; /* when the lease expires (see tenure_now_ns()) */
+    uint64_t ahead_ns; /* how long before `until_ns` the group is sent SIGTERM */
+    /* The command's arguments. They are the tail of this process's own argv, which the watchdog
+     * overwrites to rename itself. */
+    char *const *argv;
+    /* True if this process runs under an outer lease, whose watchdog may kill it. The command is
+     * then killed as soon as this process dies. */
+    bool nested;
     const struct watched_lease *lease;
 };
 
-/* When this returns the group is guarded. False: no process or no descriptor was left. */
+/* Starts the watchdog process, and returns true once it guards the group. Returns false if a
+ * process or a descriptor cannot be created. */
 bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan);
 
-/* Waits until the guard watches the key, or has found that it cannot. False: the timeout passed. */
+/* Waits until the watchdog's loss watch is following the key, or has failed to. Returns false if
+ * the timeout passes first. */
 bool watchdog_await_watch(const struct watchdog *watchdog, int timeout_ms);
 
-/* The lease lasts until then. */
+/* Tells the watchdog that the lease now lasts until `until_ns`. */
 void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns);
 
-/* Send that signal to the group. */
+/* Has the watchdog send the signal to the command's process group. */
 void watchdog_signal(const struct watchdog *watchdog, int signal_number);
 
-/* Kills what is left of the group, ends the guard and collects it. True: the command was told to
- * end, or killed, by the clock or for a loss. */
+/* Kills what is left of the command's group, then ends the watchdog and reaps it. Returns true if
+ * the watchdog had signalled the command because the lease was expiring or lost. */
 bool watchdog_end(struct watchdog *watchdog);
 
 #endif

@@ -1,6 +1,7 @@
-/* What is wrong with a cluster, and what to do about it, judged from the `status` of one node.
+/* Diagnoses a cluster from one node's `status` reply: what is wrong, and what to do about it.
  *
- * `tenure doctor`, `tenure status` and the dashboard all ask here, so they never disagree. */
+ * `tenure doctor`, `tenure status` and the dashboard all use this module, so they never
+ * disagree. */
 #ifndef CLIENT_FINDINGS_FINDINGS_H_
 #define CLIENT_FINDINGS_FINDINGS_H_
 
@@ -8,13 +9,13 @@
 
 struct finding {
     const char *name;
-    bool problem; /* or a note: nothing is wrong */
+    bool problem; /* true for a problem; false for a note, which is only information */
     const char *what;
     const char *advice;
-    const struct tenure_field *shown; /* the value that says more; may be NULL */
+    const struct tenure_field *shown; /* a status field to show with the finding; may be NULL */
 };
 
-/* The finding and its texts are valid during the call. */
+/* Receives one finding. The finding and its strings are valid only during the callback. */
 typedef void (*finding_cb)(void *ctx, const struct finding *finding);
 
 /* Calls `cb`, unless it is NULL, for each finding in a reply to `status`, of which only the fields

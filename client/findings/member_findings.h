@@ -9,7 +9,8 @@
 
 void member_findings_report(struct findings_report *report);
 
-/* True if member_findings_report() has a finding of that name which covers this node's warning. */
+/* Returns true if a finding of member_findings_report(), or another warning, already covers the
+ * node's own warning `name`, which should then not be reported. */
 bool member_findings_replace_warning(const struct tenure_reply *status, const char *name);
 
 #endif

@@ -8,12 +8,13 @@ struct findings_report {
     const struct tenure_reply *status;
     finding_cb cb; /* may be NULL */
     void *ctx;
-    unsigned problems; /* reported so far */
+    unsigned problems; /* the number of problems reported so far, without notes */
 };
 
 void findings_add(struct findings_report *report, const struct finding *finding);
 
-/* A field of the status. If it is absent they return NULL, 0, "" and false. */
+/* Look up a field of the status by name. If the field is absent, they return NULL, 0, "" and false
+ * respectively. findings_is_no() returns true only for a boolean field whose value is false. */
 const struct tenure_field *findings_field(const struct tenure_reply *status, const char *name);
 uint64_t findings_number(const struct tenure_reply *status, const char *name);
 const char *findings_text(const struct tenure_reply *status, const char *name);

@@ -4,7 +4,7 @@
 
 #include "client/tenure.h"
 
-/* Call that at the end of tenure_teardown_end, when the marker was released. */
+/* Registers `on_end`, which tenure_teardown_end() calls after its attempt to release the marker. */
 void teardown_on_end(struct tenure_teardown *teardown, void (*on_end)(void *ctx), void *ctx);
 
 #endif

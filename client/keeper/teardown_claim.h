@@ -1,18 +1,19 @@
-/* Claims the marker of a teardown so that no other teardown shares it, also under the same owner.
+/* Claims a teardown marker so that no other teardown shares it, even under the same owner name.
  *
- * The cluster grants `claim` destroy of one's own marker. So each teardown draws a nonce and sends
- * it as the identity of its claim: on the marker of another teardown the cluster answers MISMATCH
- * and changes nothing, and a claim that is repeated after a lost answer finds its own. A lease that
- * has an identity already refuses the nonce and names its token. It is then claimed with that token
- * as the guard, which succeeds once, since the marker draws a new one. */
+ * The cluster grants a claim with `destroy` on the owner's own marker. So each teardown draws a
+ * nonce and sends it as the claim's identity. On another teardown's marker the cluster then answers
+ * MISMATCH and changes nothing, while a claim that is repeated after a lost reply matches its own
+ * marker. A lease that already has an identity also refuses the nonce, and the refusal names its
+ * token. The claim is then repeated with that token as `if_token`, which succeeds for one caller
+ * only, because the marker gets a new token. */
 #ifndef CLIENT_KEEPER_TEARDOWN_CLAIM_H_
 #define CLIENT_KEEPER_TEARDOWN_CLAIM_H_
 
 #include "client/tenure.h"
 
-/* As tenure_claim with `destroy` for the call's one item. Where an answer is lost it asks again
- * until the deadline. The outcome is TEARDOWN where another teardown of this owner has the marker.
- * `out_failure` must not be NULL. */
+/* Like tenure_claim() with `destroy`, for the call's single key. Repeats the claim until the
+ * deadline if a reply is lost. The outcome is TEARDOWN if another teardown of this owner holds the
+ * marker. `out_failure` must not be NULL. */
 enum tenure_error teardown_claim(struct tenure_client *client, const struct tenure_call *call,
                                  struct tenure_reply **out_reply,
                                  struct tenure_failure *out_failure);

@@ -8,7 +8,7 @@
 
 /* Messages carry the name, so the numbers and their order mean nothing. */
 enum proto_method {
-    PROTO_METHOD_HELLO = 1, /* versions and identity; optional, may come first */
+    PROTO_METHOD_HELLO = 1, /* returns the node's versions and identity; never required */
     PROTO_METHOD_TAKE,
     PROTO_METHOD_CLAIM,
     PROTO_METHOD_RENEW,
@@ -41,20 +41,22 @@ enum proto_method {
 };
 #define PROTO_METHOD_LAST PROTO_METHOD_NAMESPACES
 
-/* Who sends a request. Each front end finds that out in its own way. */
+/* The kind of client that sent a request. Each front end determines it in its own way. */
 enum caller_kind {
-    CALLER_ADMIN = 1 << 0,           /* root or the node's own user, at the local API */
-    CALLER_EPHEMERAL_ADMIN = 1 << 1, /* the same at an ephemeral node; the leader distrusts it */
-    CALLER_LOCAL = 1 << 2,           /* any other user who may open the local API's socket */
-    CALLER_REDIS = 1 << 3,           /* a client of the Redis port */
-    CALLER_HTTP = 1 << 4,            /* a client of the HTTP port */
+    CALLER_ADMIN = 1 << 0, /* root or the node's own user, at the local API */
+    /* Root or the node's own user at an ephemeral node, which the leader does not trust with
+     * administration. */
+    CALLER_EPHEMERAL_ADMIN = 1 << 1,
+    CALLER_LOCAL = 1 << 2, /* any other user who may open the local API's socket */
+    CALLER_REDIS = 1 << 3, /* a client of the Redis port */
+    CALLER_HTTP = 1 << 4,  /* a client of the HTTP port */
 };
 
 /* Which part of a node answers a method. */
 enum proto_handler {
     PROTO_HANDLER_WRITE = 1, /* the dispatcher, which proposes the method's operation */
-    PROTO_HANDLER_READ,      /* the dispatcher, from the table at a point of the log */
-    PROTO_HANDLER_REPORT,    /* the node itself, at once */
+    PROTO_HANDLER_READ,      /* the dispatcher, which reads the lease table */
+    PROTO_HANDLER_REPORT,    /* the node itself, immediately, from its own state */
     PROTO_HANDLER_TASK,      /* the node itself, when a longer job has ended */
     PROTO_HANDLER_SNAPSHOT,
     PROTO_HANDLER_WATCH,
@@ -109,7 +111,7 @@ _Static_assert(PROTO_PARAM_COUNT <= 64, "a set of parameters has 64 bits");
 enum proto_shape {
     PROTO_SHAPE_NONE,
     PROTO_SHAPE_OUTCOMES, /* an outcome for each key */
-    PROTO_SHAPE_SET,      /* count, set version and departures */
+    PROTO_SHAPE_SET,      /* renew_all's count, set version and list of lost leases */
     PROTO_SHAPE_COUNT,
     PROTO_SHAPE_OWNERS, /* a lease or nil for each key */
     PROTO_SHAPE_PAGE,   /* leases in the order of their keys */
@@ -119,20 +121,20 @@ enum proto_shape {
     PROTO_SHAPE_INVITES,
     PROTO_SHAPE_NAMESPACES,
     PROTO_SHAPE_PART,       /* named values and a part of a snapshot */
-    PROTO_SHAPE_LIST_AGAIN, /* the end of a watch */
+    PROTO_SHAPE_LIST_AGAIN, /* the `list_again` flag that ends a watch */
 };
 
 struct proto_method_spec {
     const char *name;
     enum proto_handler handler;
-    enum op_kind op;  /* 0 unless the handler is WRITE */
-    uint32_t callers; /* enum caller_kind: who may call it */
+    enum op_kind op;  /* the operation to propose; 0 unless the handler is WRITE */
+    uint32_t callers; /* bit mask of the enum caller_kind values that may call the method */
     uint64_t params;  /* PROTO_PARAM_BIT of each parameter that the decoder accepts */
     enum proto_shape shape;
-    uint32_t outcomes; /* OUTCOMES: bit k is set if a key may get enum outcome_kind k */
+    uint32_t outcomes; /* bit k is set if a key's outcome may be enum outcome_kind k */
 };
 
-/* Row 0 is all zero. */
+/* The table of methods, indexed by enum proto_method. Row 0 is unused and all zero. */
 extern const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1];
 
 static inline const struct proto_method_spec *proto_method_spec(enum proto_method method)

@@ -1,15 +1,16 @@
-/* The local API: messages on the unix socket <-> structs. Pure; used by both ends.
+/* The codec of the local API: converts between messages on the Unix socket and structs. It does no
+ * I/O, and both the client and the node use it.
  *
- * Frames are MessagePack-RPC without an outer length: a request is [0, id, method, {parameters}], a
- * reply [1, id, error, result]; of notifications [2, method, {parameters}] there is one, CHANGES,
- * from the node to whoever watches. docs/protocol.md is the specification,
- * golden files pin the bytes. Decoding trusts nothing: a scan first, exact types, ranges, names;
- * whatever breaks a rule of a field yields STATUS_INVALID with field, value and rule, in the same
- * words on every path; unknown parameters are ignored unless their name begins with '!' (then
- * STATUS_INCOMPATIBLE).
+ * Messages are MessagePack-RPC without an outer length. A request is [0, id, method, {parameters}],
+ * and a reply is [1, id, error, result]. The only notification, [2, "changes", {parameters}], goes
+ * from the node to a watcher. docs/protocol.md is the specification, and golden files pin the
+ * bytes. The decoder trusts nothing: it scans a message first, then checks types, ranges and names.
+ * A field that breaks its rule yields STATUS_INVALID with the field, the value and the rule, in the
+ * same words on every path. An unknown parameter is ignored, unless its name begins with '!', which
+ * yields STATUS_INCOMPATIBLE.
  *
- * Names and keys travel as str or bin; numbers only as integers (3.0, "3", true and nil are
- * INVALID); a parameter named twice is INVALID. */
+ * Names and keys travel as str or bin, and numbers only as integers (3.0, "3", true and nil are
+ * INVALID). A parameter that appears twice is INVALID. */
 #ifndef CLIENT_PROTOCOL_PROTOCOL_H_
 #define CLIENT_PROTOCOL_PROTOCOL_H_
 
@@ -25,44 +26,50 @@
 #define PROTO_RULE_WAIT_MS                                                                         \
     "must be a whole number of milliseconds in 0..the deadline, and 0 with more than one key"
 #define PROTO_RULE_FROM      "must be what a node has said as resume"
-#define PROTO_PART_LEN_MAX   (1024u * 1024u) /* of a snapshot, in one reply */
-#define PROTO_NAMESPACES_MAX 64u             /* in one reply */
+#define PROTO_PART_LEN_MAX   (1024u * 1024u) /* the most snapshot bytes in one reply */
+#define PROTO_NAMESPACES_MAX 64u             /* the most namespaces in one reply */
 
 struct proto_request {
-    uint32_t id; /* not 0: a reply with id 0 speaks of the whole connection */
+    uint32_t id; /* never 0, which is reserved for errors about the whole connection */
     enum proto_method method;
-    uint64_t deadline_ns;      /* CLOCK_BOOTTIME; 0: DEADLINE_MS_DEFAULT from receipt */
-    uint64_t host_deadline_ns; /* the same in the initial time namespace; 0: not given */
+    uint64_t deadline_ns;      /* on CLOCK_BOOTTIME; 0 means DEADLINE_MS_DEFAULT after receipt */
+    uint64_t host_deadline_ns; /* the deadline in the initial time namespace; 0 if not given */
 
-    /* take .. purge: kind, ns (default filled in), owner, ttl, flags, keys, set version.
-     * owner, list, count: only ns, owner (filter; absent: all), keys (owner: 1..KEYS_MAX). Keys are
-     * in request order and may repeat here.
-     * watch: ns and owner; absent: all.
-     * cluster_set: settings and which are given. cluster_invite: uses and ttl_ms, 0: default. */
+    /* The operation's arguments. Writes of leases use the kind, namespace (with the default filled
+     * in), owner, TTL, flags, keys and set version. `owner` uses the namespace and the keys.
+     * `list`, `count` and `watch` use the namespace and the owner as filters; an absent owner
+     * matches all, as does an absent namespace in `watch`. `cluster_set` uses the settings, and
+     * `cluster_invite` uses `uses` and `ttl_ms`, where 0 means the default. Keys are in request
+     * order and may repeat. */
     struct op op;
-    uint64_t wait_ms;       /* take, claim: how long a refusal is waited out */
-    bool stale;             /* owner, list, count */
-    struct slice prefix;    /* list, count, watch */
-    struct slice from;      /* watch: where to go on; absent: here and now */
-    struct slice after;     /* list, namespaces: names greater than this */
-    enum lease_state state; /* list, count; 0: both */
+    uint64_t wait_ms;       /* take, claim: how long the node waits for a refused key */
+    bool stale;             /* owner, list, count: read the local table, without the leader */
+    struct slice prefix;    /* list, count, watch: only keys that begin with this */
+    struct slice from;      /* watch: the resume point; if absent, start from now */
+    struct slice after;     /* list, namespaces: only names that sort after this one */
+    enum lease_state state; /* list, count: only leases in this state; 0 matches both */
     uint32_t limit;         /* list: page size, 1..LIST_PAGE_MAX; 0: the maximum */
 
-    bool has_token_floor; /* cluster_init */
+    bool has_token_floor; /* cluster_init: true if tokens must start at `token_floor` or above */
     uint64_t token_floor;
-    uint64_t voters_wanted; /* cluster_init; 0: default */
-    struct slice ca_cert;   /* cluster_init: PEM, of an authority that people have; with its key */
+    uint64_t voters_wanted; /* cluster_init: the number of voters; 0 means the default */
+    /* cluster_init: certificate of an existing CA, in PEM; `ca_key` is its key. */
+    struct slice ca_cert;
     struct slice ca_key;
-    uint64_t node_id;        /* cluster_transfer; 0: any. cluster_remove, cluster_replace */
-    bool force;              /* cluster_remove */
-    bool dry_run;            /* cluster_transfer .. cluster_leave */
-    uint64_t invite_id;      /* cluster_revoke */
-    uint64_t snapshot;       /* snapshot: whose next part is asked for; 0: one of now */
-    uint64_t offset;         /* snapshot: where the part begins */
-    uint32_t client_version; /* any method: 0 if not said */
+    /* cluster_transfer: the transfer target, or 0 for any voter. cluster_remove, cluster_replace:
+     * the member to remove or replace. */
+    uint64_t node_id;
+    bool force; /* cluster_remove: even if the member is reachable or too few voters remain */
+    /* cluster_transfer, cluster_remove, cluster_replace, cluster_leave: only report what would be
+     * done. */
+    bool dry_run;
+    uint64_t invite_id;      /* cluster_revoke: the invitation to revoke */
+    uint64_t snapshot;       /* snapshot: id of the snapshot to continue; 0 begins a new one */
+    uint64_t offset;         /* snapshot: byte offset of the requested part */
+    uint32_t client_version; /* the client's protocol version; 0 if it sent none */
 };
 
-/* A named value of status, members, metrics: the name is text, the value one of three. */
+/* The type of a named value (struct proto_field) in a reply such as status, members or metrics. */
 enum proto_value_kind {
     PROTO_VALUE_KIND_U64,
     PROTO_VALUE_KIND_TEXT,
@@ -72,11 +79,11 @@ enum proto_value_kind {
 struct proto_field {
     struct slice name;
     enum proto_value_kind kind;
-    uint64_t number; /* U64; BOOL: 0 or 1 */
+    uint64_t number; /* the value of a U64, or 0 or 1 for a BOOL */
     struct slice text;
 };
 
-/* What happened to one key, and the log position and clock that it is true of. */
+/* The outcome for one key, with the log position and cluster clock at which it was decided. */
 struct keyed_outcome {
     struct outcome outcome;
     struct position position;
@@ -87,52 +94,61 @@ struct proto_reply {
     uint32_t id;
     enum proto_method method;
 
-    /* Not OK: an error, and nothing below it counts. */
+    /* If not OK, the reply is an error, and only `detail` and `violation` are valid below. */
     enum status status;
-    struct slice detail;        /* which node, limit or version; absent: none */
-    struct violation violation; /* INVALID: field NULL where no field is to blame */
+    struct slice detail; /* the node, limit or version that the error concerns; may be absent */
+    struct violation violation; /* INVALID: the broken rule; its `field` is NULL if there is none */
 
-    struct position position; /* that the reply is true of; of several parts the highest */
+    /* Log position at which the reply was valid; the highest one if the request was split into
+     * parts. */
+    struct position position;
     uint64_t clock_ms;
-    bool stale;         /* a stale read; position and clock are the local table's */
-    uint64_t waited_ms; /* take, claim: after its arrival until this outcome was first asked for */
+    bool stale; /* true for a stale read; position and clock are the local table's */
+    /* take, claim: time from the request's arrival until the node first submitted the attempt that
+     * produced this outcome. */
+    uint64_t waited_ms;
 
-    /* take .. release: one per key, in the order of the request, repeats included. */
+    /* take, claim, renew, heartbeat, release: one outcome for each key, in request order, including
+     * repeated keys. */
     const struct keyed_outcome *outcomes;
     uint32_t outcome_count;
 
-    /* renew_all, release_all, purge, count. */
+    /* renew_all, release_all, purge, count: the number of leases. */
     uint64_t count;
-    uint64_t set_version; /* renew_all */
-    bool list_again;      /* renew_all; watch: what was missed is forgotten */
+    uint64_t set_version; /* renew_all: a version that changes whenever the owner loses a lease */
+    bool list_again;      /* renew_all, watch: true if the node no longer has the missed changes */
     const struct departure *departures;
     uint32_t departure_count;
 
-    /* owner: one per key in request order, key absent (base NULL) where nobody has it.
-     * list: the page. */
+    /* owner: one lease for each key, in request order; its key is absent (base NULL) if the key has
+     * no lease. list: one page of leases. */
     const struct lease_view *leases;
     uint32_t lease_count;
     bool more; /* list: there may be more after the last key */
 
-    struct slice data; /* snapshot: the part */
+    struct slice data; /* snapshot: the requested part of the file */
 
     /* status, metrics, hello, cluster_init, cluster_settings, cluster_invite, snapshot: named
      * values. members, cluster_invites, namespaces: `row_len` values a row. */
     const struct proto_field *fields;
     uint32_t field_count;
-    uint32_t row_len; /* of rows; else 0 */
+    uint32_t row_len; /* fields in each row; 0 if the reply is not a table */
 };
 
-/* CHANGES: comes any number of times between a request `watch` and its reply. */
+/* The "changes" notification. A node sends any number of them between a `watch` request and its
+ * reply. */
 struct proto_changes {
-    uint32_t id;         /* of the request */
-    struct slice resume; /* to be named as `from` in order to go on behind these changes */
+    uint32_t id;         /* the id of the watch request */
+    struct slice resume; /* pass this as `from` to resume after these changes */
     const struct change *changes;
     uint32_t change_count;
 };
 
-/* --- Both ends: is one whole message there? MORE: read on. REFUSED: close the connection.
- * *out_len is its length where WHOLE. */
+/* --- Framing, for both ends.
+ *
+ * proto_scan() checks whether `bytes` begins with a complete message. WHOLE means that it does, and
+ * *out_len is its length. MORE means that more bytes are needed. REFUSED means that the bytes are
+ * malformed or exceed a limit, and the caller must close the connection. */
 enum proto_verdict {
     PROTO_VERDICT_WHOLE,
     PROTO_VERDICT_MORE,
@@ -140,9 +156,9 @@ enum proto_verdict {
 };
 enum proto_verdict proto_scan(struct slice bytes, size_t *out_len);
 
-/* The same for a message that arrives in pieces; each call goes on where the last one ended.
- * `bytes` is all that is there from the message's beginning. After WHOLE it is ready for the next
- * one. */
+/* The state of an incremental proto_scan(), for a message that arrives in pieces. Each call of
+ * proto_scanner_look() continues where the last one stopped, and takes all bytes received since the
+ * message began. After WHOLE the scanner is ready for the next message. */
 struct proto_scanner {
     struct mp_scanner object;
     bool begun;
@@ -151,15 +167,18 @@ void proto_scanner_init(struct proto_scanner *scanner);
 enum proto_verdict proto_scanner_look(struct proto_scanner *scanner, struct slice bytes,
                                       size_t *out_len);
 
-/* Scratch for decoded arrays; one per thread. Decoded slices borrow from the input. */
+/* Reusable memory for the arrays of a decoded message; use one for each thread. Decoded slices
+ * point into the input. */
 struct proto_decoder;
 struct proto_decoder *proto_decoder_create(void);
 void proto_decoder_destroy(struct proto_decoder *decoder);
 
-/* --- The node's end. `bytes` is one whole message. OK; INVALID or INCOMPATIBLE with
- * out_request->id set (answer with an error); MALFORMED when not even an id is known (close).
- * `now_ns` judges the deadline (DEADLINE_MS_MIN..DEADLINE_MS_MAX from now; one that has passed is
- * left to the caller). */
+/* --- The node's end.
+ *
+ * Decodes the complete message in `bytes`. After INVALID or INCOMPATIBLE, out_request->id is set
+ * and the caller should reply with that error. MALFORMED means that not even the id is known, and
+ * the caller should close the connection. A deadline more than DEADLINE_MS_MAX after `now_ns` is
+ * INVALID; one that has already passed is left to the caller. */
 NODISCARD enum status proto_decode_request(struct proto_decoder *decoder, struct slice bytes,
                                            uint64_t now_ns, struct proto_request *out_request,
                                            struct violation *out_violation);
@@ -173,14 +192,15 @@ size_t proto_reply_len_max(const struct proto_request *request);
 /* --- The client's end. */
 void proto_encode_request(const struct proto_request *request, struct buf *out);
 
-/* `method` is what was asked under that id: out_reply->id is read first by proto_reply_id. */
+/* Decode a reply. First read its id with proto_reply_id(), then pass the method of the request with
+ * that id to proto_decode_reply(). Both return MALFORMED if `bytes` is not a valid reply. */
 NODISCARD enum status proto_reply_id(struct slice bytes, uint32_t *out_id);
 NODISCARD enum status proto_decode_reply(struct proto_decoder *decoder, struct slice bytes,
                                          enum proto_method method, struct proto_reply *out_reply);
 
-/* Does a reply that was decoded answer this request, which has its method? One outcome, of a kind
- * that the method has, or one lease or none for each key; a page in its order, behind `after`. An
- * error always does. */
+/* Returns true if the decoded reply is a plausible answer to `request`, which must have the same
+ * method. Each key needs one outcome of a kind that the method allows, or one lease or nil. A page
+ * must be sorted and begin after the request's `after`. An error reply always fits. */
 bool proto_reply_fits(const struct proto_request *request, const struct proto_reply *reply);
 
 NODISCARD enum status proto_decode_changes(struct proto_decoder *decoder, struct slice bytes,

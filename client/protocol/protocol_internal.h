@@ -1,6 +1,5 @@
-/* What the files of the local API's codec share: the decoder's memory, the shape of a message, and
- * reading a MessagePack map by the names that are known. Included by client/protocol/protocol*.c
- * only. */
+/* What the files of the local API's codec share: the decoder's memory, the layout of a message, and
+ * helpers that write MessagePack maps. Only the files in client/protocol include it. */
 #ifndef CLIENT_PROTOCOL_PROTOCOL_INTERNAL_H_
 #define CLIENT_PROTOCOL_PROTOCOL_INTERNAL_H_
 
@@ -17,17 +16,20 @@ struct msgpack_zone;
 #define PROTO_TYPE_NOTIFICATION 2u
 #define PROTO_CHANGES           "changes"
 
-/* Objects in one message. A key of a request is a map of four names, a newer client may know as
- * many again; an outcome is a map of ten with a holder of four in it. Beside them: metrics and
- * members. */
+/* Limits on the parameters of a request and on the MessagePack objects in one message. A key in a
+ * request is a map of four pairs, and a newer client may send twice as many. An outcome is a map of
+ * ten pairs with a holder of four inside. The constant terms leave room for the parameters, and for
+ * metrics and members. */
 #define PROTO_PARAMS_MAX        64u
 #define PROTO_REQUEST_ITEMS_MAX (KEYS_MAX * 16u + 4u * PROTO_PARAMS_MAX)
 #define PROTO_REPLY_ITEMS_MAX   (KEYS_MAX * 32u + 65536u)
 
-#define PROTO_FIELD_LEN_MAX 64u /* of an error's field and rule, as far as a client keeps them */
+/* A client truncates an error's field name to this many bytes, and its rule to the next limit. */
+#define PROTO_FIELD_LEN_MAX 64u
 #define PROTO_RULE_LEN_MAX  192u
 
-/* Arrays grow to the largest message seen and are used again; all owned. */
+/* The decoder's memory. It owns the arrays, which grow to fit the largest message and are
+ * reused. */
 struct proto_decoder {
     struct msgpack_zone *zone;
     struct key_item *items;
@@ -46,36 +48,40 @@ struct proto_decoder {
     char rule[PROTO_RULE_LEN_MAX + 1];
 };
 
-/* `array` with room for `count` elements of `size` bytes; its old contents need not survive. */
+/* Returns `array`, or a larger replacement, with room for `count` elements of `size` bytes, and
+ * updates *cap. The old contents may be lost. */
 void *proto_room(void *array, uint32_t *cap, uint32_t count, size_t size);
 
-/* Exactly one object with at most `items` in it; borrows from bytes and from the decoder's zone,
- * which is cleared first. NULL: malformed. */
+/* Parses `bytes`, which must be exactly one MessagePack object with at most `items` nested objects.
+ * The result points into `bytes` and into the decoder's zone, which is cleared first. Returns NULL
+ * if the bytes are malformed. */
 const struct msgpack_object *proto_unpack(struct proto_decoder *decoder, struct slice bytes,
                                           uint32_t items, struct msgpack_object *object);
 
-/* True when the object is text or bytes; an empty one has a base. */
+/* Returns true and sets *out_slice if the object is a str or a bin. An empty value gets a non-NULL
+ * base, so that it differs from an absent one. */
 bool proto_slice_of(const struct msgpack_object *object, struct slice *out_slice);
 
-/* Packing: names and texts as str, opaque bytes as bin. */
+/* Write a string as a MessagePack str, or opaque bytes as a bin. */
 void proto_pack_text(struct msgpack_packer *packer, struct slice text);
 void proto_pack_bytes(struct msgpack_packer *packer, struct slice bytes);
 
-/* A map whose number of pairs is known only at its end; at most 15 of them, so that its header is
- * one byte. */
+/* A MessagePack map that is being written, whose pairs are counted as they are added. It holds at
+ * most 15 pairs, so that its header is one byte, which proto_map_end() fills in. */
 struct proto_map {
     struct buf *out;
     struct msgpack_packer *packer;
-    size_t at; /* of the header byte */
+    size_t at; /* offset in `out` of the map's header byte */
     unsigned count;
 };
 struct proto_map proto_map_begin(struct buf *out, struct msgpack_packer *packer);
 void proto_map_end(const struct proto_map *map);
 
-/* So that the length of a constant name is known when it is compiled. */
+/* Forces inlining, so that the compiler can compute strlen() of a constant name. */
 #define PROTO_INLINE static inline __attribute__((always_inline))
 
-/* A text of the protocol's own, shorter than 32 bytes: its header is one byte. */
+/* Writes one of the protocol's own names as a str. It must be shorter than 32 bytes, so that its
+ * header is one byte. */
 PROTO_INLINE void proto_pack_word(struct buf *out, const char *word)
 {
     size_t len = strlen(word);
@@ -84,7 +90,7 @@ PROTO_INLINE void proto_pack_word(struct buf *out, const char *word)
     buf_append(out, word, len);
 }
 
-/* The name of the next pair; its value is packed by the caller. */
+/* Writes the name of the map's next pair. The caller then writes the value. */
 PROTO_INLINE void proto_map_name(struct proto_map *map, const char *name)
 {
     proto_pack_word(map->out, name);
@@ -106,11 +112,11 @@ PROTO_INLINE void proto_map_word(struct proto_map *map, const char *name, const 
 void proto_map_bool(struct proto_map *map, const char *name, bool value);
 void proto_map_text(struct proto_map *map, const char *name, struct slice text);
 
-/* Nothing when the slice is absent. */
+/* Add a pair to the map, unless the slice is absent (its base is NULL). */
 void proto_map_optional_text(struct proto_map *map, const char *name, struct slice text);
 void proto_map_optional_bytes(struct proto_map *map, const char *name, struct slice bytes);
 
-/* Names of a reply's map, in the order in which they are written. */
+/* The names that a reply's result map can have, in the order in which they are written. */
 enum reply_slot {
     REPLY_SLOT_INDEX,
     REPLY_SLOT_PLACE,
@@ -132,7 +138,7 @@ enum reply_slot {
     REPLY_SLOT_NAMES,
 };
 
-/* True where a reply to this method has that name. */
+/* Returns true if a successful reply to `method` must contain the name `slot`. */
 bool proto_method_answers(enum proto_method method, enum reply_slot slot);
 
 #endif

@@ -1,5 +1,4 @@
-/* What the keeper and tests need beside the public interface: what a client is, and one on an io of
- * their own. */
+/* The client's struct and internal functions, for the rest of the library and for tests. */
 #ifndef CLIENT_RPC_CLIENT_H_
 #define CLIENT_RPC_CLIENT_H_
 
@@ -10,9 +9,10 @@
 #include "client/tenure.h"
 #include "fsm/base/units.h"
 
-#define CLIENT_IDLE_MAX 64u /* connections that are kept while no call uses them */
+#define CLIENT_IDLE_MAX 64u /* the most idle connections that a client keeps for reuse */
 
-/* A node that gives up at the deadline says so just after it. */
+/* How long past its deadline a call waits for the reply. The node reports a timeout just after the
+ * deadline, and that reply may say that the request was certainly not executed. */
 #define CLIENT_ANSWER_GRACE_NS (50 * NS_PER_MS)
 
 struct made_owner;
@@ -22,14 +22,15 @@ struct tenure_client {
     const struct io *io;
     char *socket;
     char *ns;
-    char *owner; /* NULL: made for each process */
+    char *owner; /* the configured owner name; NULL if each process generates its own */
     uint64_t deadline_ms;
     _Atomic(struct made_owner *) made;
     _Atomic uint32_t last_id;
     _Atomic(struct pooled_conn *) idle[CLIENT_IDLE_MAX];
-    _Atomic(struct pooled_conn *) idle_bulk; /* see pooled_conn.h */
-    struct tenure_client *parent;            /* NULL unless this is a view */
-    _Atomic(struct pooled_conn *) dedicated; /* only a view has one */
+    /* The idle connection with large buffers, for calls of many keys. */
+    _Atomic(struct pooled_conn *) idle_bulk;
+    struct tenure_client *parent;            /* in a view, the real client; otherwise NULL */
+    _Atomic(struct pooled_conn *) dedicated; /* in a view, the connection that it keeps to itself */
 };
 
 /* A view makes calls as `client` does, but keeps the connection of its last call to itself, so
@@ -37,30 +38,32 @@ struct tenure_client {
  * borrows `client`, and ends with pooled_conn_move(view, client). */
 void client_init_view(struct tenure_client *view, struct tenure_client *client);
 
-/* The client itself, or the one behind a view. */
+/* Returns the real client behind a view, or `client` itself if it is not a view. */
 static inline struct tenure_client *client_root(struct tenure_client *client)
 {
     return client->parent != NULL ? client->parent : client;
 }
 
-/* How long a call may last that is given this long; 0: the client says it. INVALID: nobody may. */
+/* Stores a call's timeout in *out_ms: `given_ms`, or the client's default if that is 0. Returns
+ * INVALID if the timeout is out of range. */
 enum tenure_error client_deadline(const struct tenure_client *client, uint64_t given_ms,
                                   uint64_t *out_ms, struct tenure_failure *out_failure);
 
-/* The first of `count` consecutive request ids, none of them 0. */
+/* Allocates `count` consecutive request ids, none of them 0, and returns the first. */
 uint32_t client_draw_ids(struct tenure_client *client, uint32_t count);
 
-/* The request for a lease call, without id and deadline. It borrows what `call` points to, and
- * `keys`, which has room for the call's items. */
+/* Builds the request for a lease call, leaving its id and deadline unset. `keys` must have room for
+ * the call's items. The request borrows `keys` and the strings of `call`. */
 struct proto_request client_request(struct tenure_client *client, enum proto_method method,
                                     const struct tenure_call *call, struct key_item *keys);
 
-/* As tenure_client_create; borrows `io`. */
+/* Like tenure_client_create(), but the client does all I/O through `io`, which must outlive it. */
 enum tenure_error client_create_with(const struct io *io, const struct tenure_options *options,
                                      struct tenure_client **out_client,
                                      struct tenure_failure *out_failure);
 
-/* As failure_set, for a node that cannot be reached: names the socket and what is wrong with it. */
+/* Fills *out_failure for a node that cannot be reached, naming the socket and what is wrong with
+ * it. Returns the error that corresponds to `status`. */
 enum tenure_error client_fail_connect(const struct tenure_client *client, enum status status,
                                       struct tenure_failure *out_failure);
 

@@ -1,14 +1,14 @@
-/* What the client asks of the world: a few functions, so that tests and simulations can stand in
- * for sockets and clocks. */
+/* The client's interface to sockets and the clock, as a table of functions, so that tests and
+ * simulations can replace them. */
 #ifndef CLIENT_RPC_IO_H_
 #define CLIENT_RPC_IO_H_
 
 #include "fsm/base/buf.h"
 #include "fsm/base/status.h"
 
-/* Why a wait is over. */
+/* Why io.await() returned. */
 enum io_event {
-    IO_EVENT_READABLE, /* something has come on the connection, or its end */
+    IO_EVENT_READABLE, /* the connection has data, or was closed */
     IO_EVENT_CANCELLED,
     IO_EVENT_TIME,
 };
@@ -16,37 +16,41 @@ enum io_event {
 struct io {
     void *ctx;
 
-    /* OK; NOT_CONNECTED when nobody listens there (yet); NODE_ENDED and NODE_FAILED when nobody
-     * ever will; DENIED; TOO_LARGE when no socket can have such a path; NO_MEMORY when this process
-     * has no descriptor left. */
+    /* Connects to the socket at `path`. Returns OK; NOT_CONNECTED if no node listens there yet;
+     * NODE_ENDED or NODE_FAILED if none ever will; DENIED without permission; TOO_LARGE if the path
+     * does not fit a socket address; or NO_MEMORY if this process is out of descriptors. */
     enum status (*connect)(void *ctx, const char *path, int *out_conn);
 
-    /* OK when the last byte was handed over; else NOT_CONNECTED or DEADLINE, and it was not. Where
-     * it has to wait the deadline has also come when `cancel_fd` can be read; 0: nobody cancels. */
+    /* Sends all of `bytes`. Returns OK once the last byte is written; after NOT_CONNECTED or
+     * DEADLINE it was not written. A blocked send also returns DEADLINE when `cancel_fd` becomes
+     * readable; pass 0 for no cancellation. */
     enum status (*send)(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                         int cancel_fd);
 
-    /* Append what has come, or wait for it. OK: something was appended. NOT_CONNECTED: there is no
-     * more. DEADLINE: nothing came until then, and nothing can come any more: the receiving side is
-     * shut, so that the node learns that its answer was not taken. A deadline of 0 only looks:
-     * DEADLINE then says that the connection is idle and healthy. */
+    /* Waits for data and appends it to `in`. Returns OK if it appended some, and NOT_CONNECTED at
+     * the end of the stream. If nothing arrives in time, it shuts down the receiving side, so that
+     * the node learns that its reply was not delivered, and returns DEADLINE. A `deadline_ns` of 0
+     * only polls and shuts nothing down: DEADLINE then means that the connection is idle and
+     * healthy. */
     enum status (*receive)(void *ctx, int conn, struct buf *in, uint64_t deadline_ns);
 
-    /* `ours` is false in a child of the process that opened it: then the connection itself lives
-     * on, and the child's copy may be closed already. */
+    /* Closes a connection. `ours` is false in a child of the process that opened it: the parent's
+     * connection must then stay usable, and the child's copy may already be closed. */
     void (*close)(void *ctx, int conn, bool ours);
 
-    uint64_t (*now)(void *ctx); /* CLOCK_BOOTTIME, ns */
+    uint64_t (*now)(void *ctx); /* returns CLOCK_BOOTTIME in nanoseconds */
 
-    /* Wait for the connection (-1: none), and until then. CANCELLED: `cancel_fd` can be read; 0:
-     * nobody cancels it. */
+    /* Waits until `conn` is readable, `cancel_fd` is readable, or `until_ns` is reached, and
+     * returns which happened. Pass -1 for no connection, and 0 for no `cancel_fd`. */
     enum io_event (*await)(void *ctx, int conn, int cancel_fd, uint64_t until_ns);
 
-    /* One client more (1) or less (-1) has this io. NULL: nobody counts them. */
+    /* Reference counting: called with 1 when a client starts to use this io, and with -1 when that
+     * client is destroyed. May be NULL. */
     void (*count)(void *ctx, int change);
 };
 
-/* Unix sockets and the kernel's clock. Needs no context. */
+/* Returns the real implementation, which uses Unix sockets and the kernel's clock and has no
+ * `ctx`. */
 const struct io *io_system(void);
 
 #endif

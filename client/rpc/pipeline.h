@@ -6,19 +6,20 @@
 #include "client/protocol/protocol.h"
 #include "client/tenure.h"
 
-/* A renewal or a release: a grant could not be handed back if its reply came late. `call` has a
- * valid deadline_ms, at most KEYS_MAX items and no cancel_fd. */
+/* One call of a pipeline. It must be a renewal or a release, because a grant whose reply came too
+ * late could not be given back. `call` must have a valid deadline_ms, at most KEYS_MAX items and no
+ * cancel_fd. */
 struct pipeline_call {
     enum proto_method method;
     struct tenure_call call;
 };
 
-/* Call `idx` has ended, and what it points to is not used any more. `reply` is borrowed, and NULL
- * where there is an error. */
+/* Called when the call at index `idx` has ended; the pipeline no longer uses that call's memory.
+ * `reply` is valid only during the callback, and is NULL after an error. */
 typedef void (*pipeline_done_cb)(void *ctx, size_t idx, enum tenure_error error,
                                  const struct tenure_reply *reply);
 
-/* Returns when every call has ended. `cb` is called once for each, in any order. */
+/* Sends all the calls and blocks until each has ended. Calls `cb` once for each, in any order. */
 void pipeline_run(struct tenure_client *client, const struct pipeline_call *calls, size_t count,
                   pipeline_done_cb cb, void *ctx);
 

@@ -5,8 +5,8 @@
 
 #include <stdint.h>
 
-/* The same in all threads of a process, and another in each process that has inherited its memory.
- * Never 0. Takes no lock after the first call. */
+/* Returns a number that identifies the calling process: it is the same in all its threads, and
+ * differs in every forked descendant. It is never 0. Takes no lock after the first call. */
 uint64_t process_stamp(void);
 
 #endif

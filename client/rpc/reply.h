@@ -1,25 +1,29 @@
-/* From decoded messages to what users get: replies in one block of memory, failures in words. */
+/* Turns decoded messages into what the library's users get: a struct tenure_reply in one
+ * allocation, or a struct tenure_failure with a readable message. */
 #ifndef CLIENT_RPC_REPLY_H_
 #define CLIENT_RPC_REPLY_H_
 
 #include "client/protocol/protocol.h"
 #include "client/tenure.h"
 
-/* What a reply is built from. Borrows everything; the result owns copies. */
+/* The inputs of reply_create(). They are only borrowed: the reply gets its own copies. */
 struct reply_source {
-    const struct proto_reply *reply; /* with status OK */
-    size_t message_len;              /* of the reply in bytes: bounds its texts */
+    const struct proto_reply *reply; /* the decoded reply, whose status must be OK */
+    size_t message_len; /* size of the encoded reply, which bounds the size of its strings */
     const struct proto_request *request;
     uint64_t sent_ns; /* CLOCK_BOOTTIME before the request was written */
 };
 
-/* NULL when memory ends. Freed with free(). */
+/* Builds the public reply in one allocation, which free() releases. Returns NULL if out of
+ * memory. */
 struct tenure_reply *reply_create(const struct reply_source *source);
 
-/* An outcome of a reply that the caller owns, to be amended before it is handed out. */
+/* Returns a writable pointer to outcome `idx`, so that the library can change it before it returns
+ * the reply to the application. */
 struct tenure_outcome *reply_outcome(struct tenure_reply *reply, size_t idx);
 
-/* `out_failure` may be NULL. `detail` and `violation` may be NULL, too. Returns the error. */
+/* Fills *out_failure from `status`, and returns the corresponding public error. `out_failure` and
+ * `violation` may be NULL, and `detail` may be absent. */
 enum tenure_error failure_set(struct tenure_failure *out_failure, enum status status,
                               struct slice detail, const struct violation *violation);
 

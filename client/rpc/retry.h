@@ -1,7 +1,7 @@
-/* The life of one call of a client: connect, send, receive, and once more where that is right.
+/* The state machine of one client call: connect, send, receive, and retry where that is safe.
  *
- * Pure: it is told what happened and what time it is, and answers with what to do next. Retry looks
- * at the class of a status and at nothing else:
+ * It does no I/O: its driver reports each event with the time, and gets back the next action. The
+ * class of a status decides whether to retry (see also retry_retryable()):
  *
  *   NOT_DONE  sent again inside the deadline, after a pause that doubles up to RETRY_PAUSE_NS_MAX
  *   MAYBE     final (UNKNOWN): only the node may repeat a request under its own number; reads
@@ -14,7 +14,7 @@
  *            ▲            │          └──lost: as MAYBE───┘
  *            └────────────┘ a pooled connection that is gone: a fresh one, at once
  *
- * Who drives it: client.c with blocking calls, a simulation with events. */
+ * client.c, pipeline.c and watch.c drive it with blocking I/O, and a simulation with events. */
 #ifndef CLIENT_RPC_RETRY_H_
 #define CLIENT_RPC_RETRY_H_
 
@@ -25,55 +25,59 @@
 #include "fsm/base/status.h"
 #include "fsm/base/units.h"
 
-#define RETRY_PAUSE_NS_MIN (5 * NS_PER_MS) /* a restarting node is back in tens of ms */
-#define RETRY_PAUSE_NS_MAX                                                                         \
-    (500 * NS_PER_MS) /* an election fits several times into a deadline                            \
-                       */
+#define RETRY_PAUSE_NS_MIN (5 * NS_PER_MS) /* the first pause; a node restarts in tens of ms */
+/* The longest pause between two attempts. It is short enough for a call to try several times within
+ * its deadline while a leader is being elected. */
+#define RETRY_PAUSE_NS_MAX (500 * NS_PER_MS)
 
-/* What to do next. */
+/* What the driver of a call must do next. */
 enum retry_action {
     RETRY_ACTION_CONNECT, /* get a connection: a pooled one or, if `fresh`, a new one */
     RETRY_ACTION_SEND,    /* send the request, all of it */
     RETRY_ACTION_RECEIVE, /* wait for the reply with its id until the deadline */
     RETRY_ACTION_WAIT,    /* do nothing until `wait_until_ns` */
-    RETRY_ACTION_FINISH,  /* `status` has how it ended */
+    RETRY_ACTION_FINISH,  /* the call is over; `retry.status` holds its result */
 };
 
-/* What happened. */
+/* The result of the last action, which the driver reports to retry_step(). */
 enum retry_event {
-    RETRY_EVENT_CONNECTED,      /* a new connection */
-    RETRY_EVENT_REUSED,         /* a pooled connection */
-    RETRY_EVENT_CONNECT_FAILED, /* with its status */
-    RETRY_EVENT_SENT,           /* the last byte was handed over */
-    RETRY_EVENT_SEND_FAILED,    /* it was not: the node cannot have it whole; with status */
-    RETRY_EVENT_ANSWERED,       /* with the status of the reply; the connection is good */
-    RETRY_EVENT_LOST,           /* the connection broke, or what came is no reply */
-    RETRY_EVENT_REFUSED,        /* the node spoke of the connection: nothing is done; with status */
-    RETRY_EVENT_TIMED_OUT,      /* no answer until the deadline */
+    RETRY_EVENT_CONNECTED,      /* a new connection was opened */
+    RETRY_EVENT_REUSED,         /* an idle connection was taken from the pool */
+    RETRY_EVENT_CONNECT_FAILED, /* connecting failed; the status says why */
+    RETRY_EVENT_SENT,           /* the whole request was written to the socket */
+    RETRY_EVENT_SEND_FAILED,    /* the write failed, so the node has no complete request */
+    RETRY_EVENT_ANSWERED,       /* a reply arrived, and the connection is still usable */
+    RETRY_EVENT_LOST,           /* the connection broke, or the data was not a valid reply */
+    RETRY_EVENT_REFUSED,        /* the node refused the connection and executed nothing */
+    RETRY_EVENT_TIMED_OUT,      /* no reply arrived before the deadline */
     RETRY_EVENT_WAITED,
 };
 
 struct retry {
     uint64_t deadline_ns;
-    uint64_t pause_ns; /* of the next wait, before chance */
+    uint64_t pause_ns; /* length of the next pause, before random jitter */
     uint64_t wait_until_ns;
     struct rng rng;
-    enum status status; /* how the last attempt ended */
+    enum status status; /* the result of the last attempt */
     bool read_only;
-    bool connected; /* the connection in hand may be used again */
-    bool pooled;    /* the connection in hand was idle before */
-    bool fresh;     /* the next connection must be a new one */
+    bool connected; /* true if the current connection can be used again */
+    bool pooled;    /* true if the current connection came from the pool */
+    bool fresh;     /* true if the next connection must not come from the pool */
 };
 
-/* `seed` spreads the pauses of callers that failed together. */
+/* Starts a call and returns its first action. A `read_only` call is repeated even if its reply was
+ * lost. `seed` randomizes the pauses, so that callers that failed together do not retry
+ * together. */
 enum retry_action retry_start(struct retry *retry, uint64_t deadline_ns, bool read_only,
                               uint64_t seed);
 
-/* `status` counts for CONNECT_FAILED, SEND_FAILED, ANSWERED and REFUSED. */
+/* Advances the call by one event and returns the next action. `status` is used only with the events
+ * CONNECT_FAILED, SEND_FAILED, ANSWERED and REFUSED. */
 enum retry_action retry_step(struct retry *retry, enum retry_event event, enum status status,
                              uint64_t now_ns);
 
-/* True when trying again inside a deadline can help. */
+/* Returns true if a request that failed with `status` was certainly not executed, and may succeed
+ * if it is repeated within the call's deadline. */
 bool retry_retryable(enum status status);
 
 #endif

@@ -1,5 +1,6 @@
-/* How a thread of the library waits: until a time of CLOCK_BOOTTIME, which a suspended machine and
- * a stopped process do not hold back, or until another thread wakes it. */
+/* Lets a thread of the library sleep until a given time, or until another thread wakes it. The time
+ * is on CLOCK_BOOTTIME, which keeps running while the machine is suspended or the process is
+ * stopped. */
 #ifndef CLIENT_RPC_SLEEPER_H_
 #define CLIENT_RPC_SLEEPER_H_
 
@@ -12,18 +13,21 @@ struct sleeper {
     int event_fd;
 };
 
-/* False: no descriptor is left. */
+/* Opens the sleeper's two descriptors. Returns false if the process is out of descriptors. */
 bool sleeper_init(struct sleeper *sleeper);
 void sleeper_deinit(struct sleeper *sleeper);
 
-/* UINT64_MAX: until it is woken. A wake of before counts. */
+/* Sleeps until `until_ns` or until sleeper_wake(); UINT64_MAX means no time limit. Returns at once
+ * if sleeper_wake() was called since the last wait. */
 void sleeper_wait(struct sleeper *sleeper, uint64_t until_ns);
 void sleeper_wake(struct sleeper *sleeper);
 
-/* `timer_fd` can be read from then on, until the next alarm or wait. UINT64_MAX: never. */
+/* Makes `timer_fd` readable from `at_ns` on, until the next sleeper_alarm() or sleeper_wait().
+ * UINT64_MAX disarms the timer. */
 void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns);
 
-/* A thread that takes no signals: handlers belong to the program. False: there is none left. */
+/* Starts a thread with all signals blocked, so that the application's handlers never run on it.
+ * Returns false if the thread cannot be created. */
 bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx);
 
 #endif

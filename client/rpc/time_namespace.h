@@ -5,12 +5,12 @@
 
 #include <stdint.h>
 
-/* How far the clock of that process is ahead of the clock of the initial time namespace; negative:
- * behind. `process` is its folder in /proc: "self" or a pid. 0 where /proc does not tell. */
+/* Returns how far a process's clock is ahead of the initial time namespace's; negative if it is
+ * behind. `process` is its directory in /proc: "self" or a pid. Returns 0 if /proc does not say. */
 int64_t time_namespace_offset_ns(const char *process);
 
-/* The instant on a clock that is `ahead_ns` ahead of the one that it was read on. Saturates at 1
- * and UINT64_MAX, since 0 means "none" in a request. */
+/* Converts the instant `at_ns` to a clock that is `ahead_ns` ahead of the one it was read from. The
+ * result is clamped to 1..UINT64_MAX, because 0 means "no deadline" in a request. */
 uint64_t time_namespace_shift(uint64_t at_ns, int64_t ahead_ns);
 
 #endif

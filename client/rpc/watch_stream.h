@@ -1,66 +1,69 @@
-/* What a node says to whoever watches, as one run of changes: each once, in the order of the log,
- * however many connections it takes.
+/* Turns the messages that a node sends to a watcher into one sequence of changes: each change once,
+ * in log order, across any number of reconnections.
  *
  *   watch_stream_ask ──► connection ──► bytes into `in` ──► watch_stream_next: change by change
  *        ▲                                                  │
  *        └─────────────── BROKEN, REFUSED, ASK ◄────────────┘
  *
- * A message says how to resume behind it. That counts when the last of its changes was given away;
- * what the next stream repeats of an entry is dropped. Where there is nothing to resume from, or
- * the node has forgotten what came after it, a stream begins anew: LIST_AGAIN, before its first
- * change. Who lists from then on has missed nothing.
+ * Each message carries a resume point, which takes effect once the message's last change has been
+ * returned. Changes that the next stream repeats are dropped. If there is no resume point, or the
+ * node no longer has the changes after it, the stream starts over and returns LIST_AGAIN before its
+ * first change. A caller that lists the leases at that point misses nothing.
  *
- * Pure. One thread at a time. Who drives it: watch.c. */
+ * The module does no I/O and is not thread-safe. watch.c drives it. */
 #ifndef CLIENT_RPC_WATCH_STREAM_H_
 #define CLIENT_RPC_WATCH_STREAM_H_
 
 #include "client/protocol/protocol.h"
 
 enum watch_stream_step {
-    WATCH_STREAM_STEP_READ,       /* all that has come is dealt with */
-    WATCH_STREAM_STEP_CHANGE,     /* there is the next change */
-    WATCH_STREAM_STEP_LIST_AGAIN, /* what was before the next change is to be listed */
-    WATCH_STREAM_STEP_ASK,        /* the stream has ended: ask again, on the same connection */
-    WATCH_STREAM_STEP_REFUSED,    /* `reply` says why there is none */
-    WATCH_STREAM_STEP_BROKEN,     /* what came is no message of a node */
+    WATCH_STREAM_STEP_READ,       /* no complete message is left: read more bytes into `in` */
+    WATCH_STREAM_STEP_CHANGE,     /* *out_change holds the next change */
+    WATCH_STREAM_STEP_LIST_AGAIN, /* changes may have been missed: list the leases */
+    WATCH_STREAM_STEP_ASK,        /* the stream ended: send a new request on this connection */
+    WATCH_STREAM_STEP_REFUSED,    /* the node refused the watch; `reply` says why */
+    WATCH_STREAM_STEP_BROKEN,     /* the received bytes are not a valid message */
 };
 
 struct watch_stream {
     struct proto_request request;
     struct slice key;
     struct buf in;
-    struct buf resume;        /* behind all that was given away; empty: there is none yet */
-    struct proto_reply reply; /* valid until the next step, as is a change */
-    bool open;                /* the node has answered what was asked last */
+    struct buf resume;        /* resume point after the changes returned so far; may be empty */
+    struct proto_reply reply; /* the node's reply, valid until the next watch_stream_next() */
+    bool open;                /* true once the node has started the stream for the last request */
 
     struct proto_decoder *decoder;
     struct mp_scanner scanner;
-    struct proto_changes part; /* of the message that begins `in` */
-    size_t part_len;           /* of that message; 0: there is none */
-    uint32_t next;             /* change in `part` */
-    struct position seen;      /* of the last change */
-    uint64_t seen_count;       /* changes there: those of one command have one position */
-    uint64_t repeats;          /* of them, that this stream may show again */
-    bool begins;
+    struct proto_changes part; /* the decoded changes of the first message in `in` */
+    size_t part_len;           /* length in bytes of the first message in `in`; 0 if none */
+    uint32_t next;             /* index in `part` of the next change to return */
+    struct position seen;      /* log position of the last change seen */
+    uint64_t seen_count; /* how many changes were seen at `seen`; one command can cause several */
+    uint64_t repeats;    /* how many changes at `seen` the current stream may still repeat */
+    bool begins;         /* true if the last request had no resume point, so LIST_AGAIN is due */
 };
 
-/* `request` has the filters, whose texts are borrowed, and `from`, which is copied. `key` is the
- * only one to be seen, and its prefix; absent: all. */
+/* Initializes a stream. `request` holds the filters, whose strings are borrowed, and the resume
+ * point `from`, which is copied. If `key` is present, only changes of that key are returned, and
+ * the key is sent to the node as the prefix. */
 void watch_stream_init(struct watch_stream *stream, const struct proto_request *request,
                        struct slice key);
 void watch_stream_deinit(struct watch_stream *stream);
 
-/* Write the request that is to be sent next. */
+/* Encodes into `out` the watch request that starts or resumes the stream. */
 void watch_stream_ask(struct watch_stream *stream, struct buf *out);
 
-/* Write a small request that any node answers at once, of whom nothing was heard for long. The
- * answer is no step. */
+/* Encodes into `out` a `hello` request, to check that a silent node is still alive.
+ * watch_stream_next() skips the reply. */
 void watch_stream_probe(struct buf *out);
 
-/* The connection is gone. What had come and was not given away comes again. */
+/* Discards the buffered input after the connection was lost. The node sends the changes that were
+ * not yet returned again when the stream resumes. */
 void watch_stream_lost(struct watch_stream *stream);
 
-/* *out_change is written for CHANGE and valid until the next step. */
+/* Parses the buffered input and returns the next step. For STEP_CHANGE it fills *out_change, which
+ * is valid until the next call. */
 enum watch_stream_step watch_stream_next(struct watch_stream *stream, struct change *out_change);
 
 #endif

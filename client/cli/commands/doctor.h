@@ -4,7 +4,7 @@
 
 #include "client/cli/cli.h"
 
-/* How many problems `doctor` finds in this reply to `status`. Notes do not count. */
+/* Returns how many problems `doctor` finds in this reply to `status`. Notes do not count. */
 unsigned doctor_problem_count(const struct tenure_reply *status);
 
 #endif

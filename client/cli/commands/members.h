@@ -4,12 +4,12 @@
 
 #include "client/cli/cli.h"
 
-/* The id of the member that `word` names: a whole id, a name, or a prefix of exactly one member's
- * id or name. Unless it returns EXIT_CODE_DONE it has said why. */
+/* Finds the id of the member that `word` names: a whole id, a name, or a prefix of exactly one
+ * member's id or name. Returns EXIT_CODE_DONE, or prints an error and returns its exit code. */
 enum exit_code members_resolve(const struct cli *cli, const char *word, uint64_t *out_id);
 
-/* Asks the user if this node is one of three voters and no other member can take its place. Unless
- * it returns EXIT_CODE_DONE the node must not leave, and it has said why. */
+/* Asks the user to confirm `cluster leave` if this node is one of three voters and no other member
+ * can take its place. Returns EXIT_CODE_DONE if the node may leave; otherwise prints the reason. */
 enum exit_code members_confirm_leave(const struct cli *cli);
 
 #endif

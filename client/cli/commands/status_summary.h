@@ -4,7 +4,8 @@
 
 #include "client/cli/cli.h"
 
-/* Asks the node for its members, to name them; does without names if that fails. */
+/* Prints a summary of `status` for a person. It asks the node for the members' names, and leaves
+ * the names out if that call fails. */
 void status_summary_print(const struct cli *cli, const struct tenure_reply *status);
 
 #endif
