@@ -126,7 +126,7 @@ enum status api_open(struct loop *loop, const struct api_config *config,
         .connections_max =
             config->connections_max > 0 ? config->connections_max : API_CONNECTIONS_MAX,
         .full_reply = buf_slice(&api->busy),
-        /* Leaves room for the overdraft of conn.h: a quarter of the pool and one message. */
+        /* conn.h may exceed this limit by a quarter plus one message, so leave room for that. */
         .input_len_max = (API_INPUT_LEN_MAX - MESSAGE_LEN_MAX) / 5 * 4,
         .wait_ns = {[PORT_WAIT_MESSAGE] = ms_to_ns(API_MESSAGE_AGE_MS_MAX),
                     [PORT_WAIT_READ] = ms_to_ns(API_UNREAD_MS_MAX)},

@@ -76,7 +76,7 @@ struct api_callbacks {
 };
 
 struct api_config {
-    const char *path;         /* of the unix socket, at most 107 bytes */
+    const char *path;         /* path of the unix socket, at most 107 bytes */
     uint32_t mode;            /* permissions of the socket file; 0600 by default */
     int64_t gid;              /* group of the socket file; -1: the group of this process */
     bool insecure_folder;     /* allow a socket directory that every user can write to */

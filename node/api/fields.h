@@ -12,12 +12,12 @@
 #define FIELDS_MAX 16384u
 
 struct field_histogram {
-    const char *name; /* static */
+    const char *name; /* the metric's name; a static string */
     struct histogram values;
 };
 
 struct fields {
-    struct proto_field *items; /* owned */
+    struct proto_field *items; /* the fields, in an array that the list owns */
     uint32_t count;
     uint32_t cap;
     struct field_histogram *histograms; /* owned; served over HTTP only, never by the local API */

@@ -245,7 +245,8 @@ static enum status direct_receive(void *ctx, int number, struct buf *in, uint64_
         buf_append(in, conn->in.base, len);
         buf_consume(&conn->in, len);
         shrink(&conn->in);
-        st = len == 0 ? STATUS_NOT_CONNECTED : STATUS_OK; /* longer than any message of ours */
+        /* Len == 0: the client's buffer is full, yet no message is that long. */
+        st = len == 0 ? STATUS_NOT_CONNECTED : STATUS_OK;
     }
     conn->deaf = st == STATUS_DEADLINE && deadline_ns != 0;
     (void)pthread_mutex_unlock(&direct->mutex);

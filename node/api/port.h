@@ -30,7 +30,7 @@ enum port_wait {
 struct port_client {
     struct port *port;
     struct conn *conn;
-    struct server_tls_session *tls; /* NULL: plaintext */
+    struct server_tls_session *tls; /* the TLS session; NULL on a plaintext port */
     struct list link;               /* in the list that port_clients() returns */
 
     /* Linked while the TLS handshake is deferred to a later loop turn. */
@@ -93,7 +93,7 @@ struct port_config {
     struct api_socket *socket; /* a bound unix socket, or NULL to use `tcp_fd` */
     int tcp_fd;                /* from listener_open(); the port closes this or the unix socket */
 
-    struct server_tls *tls; /* NULL: plaintext */
+    struct server_tls *tls; /* the server's certificate and key; NULL for a plaintext port */
     const char *certificate_renewed_event;
     const char *certificate_retained_event;
     uint8_t plaintext_lead;       /* on a TLS port, a first byte that reveals a plaintext client */

@@ -70,7 +70,7 @@ void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan
     }
     if (scanner.why == NULL &&
         (scanner.state == SCAN_STATE_STRING || scanner.state == SCAN_STATE_BLOCK_COMMENT)) {
-        scanner.why = "unterminated string or comment"; /* the parser would leak it */
+        scanner.why = "unterminated string or comment"; /* libconfig would leak memory */
     }
     *out_scan = (struct config_scan){
         .why = scanner.why,
@@ -92,7 +92,8 @@ static void scan_code(struct scanner *scanner)
     if (byte == '"') {
         scanner->state = SCAN_STATE_STRING;
         if (!may_precede_text(before, scanner->depth)) {
-            scanner->why = "unexpected string; write name = value"; /* the parser would leak it */
+            /* Libconfig would leak memory. */
+            scanner->why = "unexpected string; write name = value";
         }
     } else if (byte == '#' || (byte == '/' && next_is(scanner, '/'))) {
         scanner->state = SCAN_STATE_LINE_COMMENT;

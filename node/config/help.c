@@ -12,7 +12,7 @@
 #define VALUE_LEN 256u
 
 struct item {
-    const char *term; /* NULL ends a list */
+    const char *term; /* the term that an item describes; NULL ends the list */
     const char *text;
 };
 

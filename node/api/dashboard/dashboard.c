@@ -13,8 +13,8 @@
 struct dashboard {
     struct dispatch *dispatch;
     struct service_node node;
-    struct lease_searches *searches; /* owned */
-    struct event_feed *feed;         /* owned */
+    struct lease_searches *searches; /* owned; serves /api/leases */
+    struct event_feed *feed;         /* owned; serves /api/events */
     struct http_reply files[];       /* a prepared reply for each file of page_files() */
 };
 

@@ -15,7 +15,7 @@
 struct event_feed {
     struct loop *loop;
     struct dispatch *dispatch;
-    struct loop_timer *timer; /* owned */
+    struct loop_timer *timer; /* owned; exists while a stream is open */
     struct list streams;
 
     struct dispatch_watch watch;

@@ -31,7 +31,7 @@ struct name {
 struct search {
     struct lease_searches *searches;
     struct http_request *request;
-    struct loop_timer *timer; /* owned */
+    struct loop_timer *timer; /* owned; starts the next step of the search */
 
     uint8_t query[QUERY_LEN_MAX]; /* the search words, in lower case */
     size_t query_len;
@@ -55,7 +55,7 @@ struct search {
     bool calling;
     unsigned steps;
     uint64_t examined;
-    json_t *found; /* owned */
+    json_t *found; /* owned; JSON array of the leases that matched so far */
 };
 
 static const char *read_query(struct search *search, const struct http_request *request);

@@ -5,7 +5,7 @@
 #include "fsm/base/slice.h"
 
 struct page_file {
-    const char *path; /* "/" for index.html, else "/NAME" */
+    const char *path; /* the URL path: "/" for index.html, else "/NAME" */
     const char *type; /* Content-Type */
     struct slice bytes;
 };

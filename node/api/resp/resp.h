@@ -24,7 +24,7 @@
 #include "node/os/log.h"
 #include "node/os/loop.h"
 
-#define RESP_CONNECTIONS_MAX         10000u /* Redis's default */
+#define RESP_CONNECTIONS_MAX         10000u /* limit on connections; Redis's default */
 #define RESP_UNAUTHENTICATED_MAX     1024u
 #define RESP_UNAUTHENTICATED_LEN_MAX 16384u
 #define RESP_UNAUTHENTICATED_NS      (10 * NS_PER_S)

@@ -26,7 +26,7 @@ enum resp_next {
 };
 
 struct resp_session {
-    struct resp_caller caller; /* the output is caller.writer.bytes */
+    struct resp_caller caller; /* connection state; the pending output is caller.writer.bytes */
     struct buf input;
     size_t input_at; /* offset in `input` of the first byte not yet consumed */
     uint64_t command_count;

@@ -56,7 +56,7 @@ void resp_put_status(struct resp_writer *writer, const char *text);
 void resp_put_integer(struct resp_writer *writer, int64_t number);
 void resp_put_nil(struct resp_writer *writer);
 void resp_put_bulk(struct resp_writer *writer, struct slice bytes);
-void resp_put_decimal(struct resp_writer *writer, uint64_t number); /* as a bulk string */
+void resp_put_decimal(struct resp_writer *writer, uint64_t number); /* encoded as a bulk string */
 
 /* A verbatim string in RESP3, a bulk string in RESP2. */
 void resp_put_text(struct resp_writer *writer, const char *text);
