@@ -12,14 +12,16 @@ struct admission *admission_create(struct context *context, struct address_book 
                                    struct rotation *rotation);
 void admission_destroy(struct admission *admission);
 
-/* As on_join of struct link_callbacks. Answers that link once, now or after the invitation's use is
- * committed. Only a node with a valid invitation is told who leads. */
+/* Handles a JOIN request from the unauthenticated link `number` (on_join of struct link_callbacks).
+ * Answers that link once: immediately, or after the use of the invitation is committed. Only a node
+ * with a valid invitation is told which node is the leader. */
 void admission_on_join(struct admission *admission, uint64_t number, struct slice payload);
 
-/* An ADMIT frame. A follower answers with the leader's address. */
+/* Handles an ADMIT frame, in which a peer asks to become a member. The leader adds the peer to the
+ * configuration; a follower answers with the leader's address. */
 void admission_on_admit(struct admission *admission, uint64_t peer_id, struct slice payload);
 
-/* Drops pending JOIN requests without an answer; before the dispatcher is destroyed. */
+/* Drops pending JOIN requests without an answer. Call it before the dispatcher is destroyed. */
 void admission_abort(struct admission *admission);
 
 #endif

@@ -11,20 +11,22 @@ struct bootstrap *bootstrap_create(struct context *context, struct keyring *keyr
                                    struct seeds *seeds, struct member_claims *claims);
 void bootstrap_destroy(struct bootstrap *bootstrap);
 
-/* Calls `cb` once and later, unless the status is not OK; then *out_detail may say why. A node that
- * is in a cluster already answers OK and changes nothing. HINDERED: it is configured to join one,
- * or a cluster claims it as a member. UNKNOWN: the disk failed, and the next start may continue the
+/* Handles `cluster init`. If it returns OK, it calls `cb` once, later; otherwise it never calls
+ * `cb`, and *out_detail may give the reason. A node that is already in a cluster answers OK and
+ * changes nothing. Returns HINDERED if the node is configured to join a cluster, or a cluster
+ * claims it as a member. Returns UNKNOWN if the disk failed; the next start may then continue the
  * bootstrap. */
 enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct proto_request *request,
                                    const char **out_detail, context_done_cb cb, void *call);
 
-/* At the start: takes up a bootstrap that the last run did not finish. */
+/* Resumes a bootstrap that the previous run did not finish. Called when the node starts. */
 void bootstrap_resume(struct bootstrap *bootstrap);
 
-/* At the end of a turn: completes pending calls if the bootstrap has been applied. */
+/* Completes pending `cluster init` calls once the bootstrap entry has been applied. Called at the
+ * end of each turn of the event loop. */
 void bootstrap_turn(struct bootstrap *bootstrap);
 
-/* Completes pending calls with UNKNOWN; before bootstrap_destroy(). */
+/* Completes pending `cluster init` calls with UNKNOWN. Call it before bootstrap_destroy(). */
 void bootstrap_abort(struct bootstrap *bootstrap);
 
 #endif

@@ -1,4 +1,4 @@
-/* A node among others: creates the modules of this folder, and passes each event to them in order.
+/* Creates the modules of this directory, and passes each of the node's events to them in order.
  * This is the only wiring between them; the server and the simulator both run it.
  *
  * The owner calls, in this order: cluster_create(), cluster_check(), cluster_load(),
@@ -17,8 +17,9 @@
 #include "node/cluster/trust/trust_sync.h"
 #include "node/cluster/twin_guard.h"
 
-/* Owns the modules, from the lowest up; each calls only those listed before it. The owner may call
- * them, to report on them or to pass on an administrator's request. */
+/* Owns the cluster modules, listed from the lowest layer up; each calls only those listed before
+ * it. The owner of this struct may call them, to report on them or to pass on an administrator's
+ * request. */
 struct cluster {
     struct context *context;
     struct address_book *book;
@@ -34,57 +35,67 @@ struct cluster {
     struct admission *admission;
     struct member_claims *claims;
     struct bootstrap *bootstrap;
-    struct formation *formation; /* NULL without --bootstrap-expect, as is the next */
+    struct formation *formation; /* NULL without --bootstrap-expect, as is `rival_check` */
     struct rival_check *rival_check;
     struct succession *succession;
     struct generation *generation;
     struct twin_guard *twin_guard;
-    unsigned parts_open; /* that cluster_close() waits for */
+    unsigned parts_open; /* number of parts that cluster_close() still waits for */
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 };
 
-/* The context has its configuration, loop, log and tick. */
+/* Creates all modules. The caller must have set the context's configuration, loop, log, tick timer
+ * and `stop` callback. */
 struct cluster *cluster_create(struct context *context);
 void cluster_destroy(struct cluster *cluster);
 
-/* What to open the links with. */
+/* Returns the callbacks to pass to links_open(), which route link events to the modules. */
 struct link_callbacks cluster_link_callbacks(struct cluster *cluster);
 
-/* Reads the join token or the bootstrap secret, as join_check(). Writes nothing. */
+/* Reads and validates the join token or the bootstrap secret, and writes no file. `is_new` is true
+ * if the node has never been in a cluster. On failure, writes the reason to `out_why`. */
 NODISCARD enum status cluster_check(struct cluster *cluster, bool is_new, char *out_why,
                                     size_t why_len);
 
-/* The replica is open, and so the data directory is locked: reads peers and membership. */
+/* Reads the files `peers` and `member`. Call it after the replica is open, which locks the data
+ * directory. */
 void cluster_load(struct cluster *cluster);
 
-/* The links are open: reads the credentials and prepares to join. On failure, the name of the log
- * event and a sentence. */
+/* Reads the credentials and prepares to join or bootstrap. Call it after the links are open. On
+ * failure, sets *out_event to the name of the event to log and writes the reason to `out_why`. */
 NODISCARD enum status cluster_open(struct cluster *cluster, const char **out_event, char *out_why,
                                    size_t why_len);
 
-/* The dispatcher exists: tells it what was loaded. */
+/* Passes the loaded membership and the replica's view to the dispatcher. Call it once the
+ * dispatcher has been created. */
 void cluster_attach(struct cluster *cluster);
 
 /* Dials peers and seeds, and schedules the first tick. */
 void cluster_start(struct cluster *cluster);
 
-/* The replica's view has changed. Also passes that on to the dispatcher. */
+/* Call it when the replica's view (term, leader, role) has changed. Updates the modules and
+ * notifies the dispatcher. */
 void cluster_on_view(struct cluster *cluster);
 
-/* After each dispatch_turn(). */
+/* Runs the modules' work for the end of a turn of the event loop. Call it after each
+ * dispatch_turn(). */
 void cluster_turn(struct cluster *cluster);
 
-/* The context's tick has fired; schedules the next. Does nothing unless the node is running. */
+/* Runs the modules' periodic work when the context's tick timer fires, and schedules the next tick.
+ * Does nothing unless the node is running. */
 void cluster_tick(struct cluster *cluster, uint64_t now_ns);
 
-/* A sentence while this node sees a second cluster that may grant the same keys; else NULL. */
+/* Returns a description of the conflict while this node sees a second cluster that may grant the
+ * same keys, and NULL otherwise. */
 const char *cluster_conflict(const struct cluster *cluster);
 
-/* Why this node grants nothing although Raft would allow it; else NULL. */
+/* Returns the reason why this node refuses to grant leases although Raft would allow it
+ * (rival_check.h), or NULL if it is not fenced. */
 const char *cluster_why_fenced(const struct cluster *cluster);
 
-/* The phase is CLOSING: ends pending requests, while their callers can still be answered. */
+/* Ends pending requests while their callers can still be answered. The node's phase must be
+ * CLOSING. */
 void cluster_abort(struct cluster *cluster);
 
 /* Closes gossip and files, then calls `cb`, possibly before it returns. */

@@ -8,33 +8,39 @@
 
 struct dns_callbacks {
     void *ctx;
-    void (*on_moved)(void *ctx);      /* the links advertise another address now */
-    bool (*wants_seeds)(void *ctx);   /* false while dialling a seed would be of no use */
-    bool (*misses_member)(void *ctx); /* true while a seed may lead to a member that has moved */
-    /* With --bootstrap-expect: whether an address of --join leads to this node. May repeat. */
+    void (*on_moved)(void *ctx);    /* called after this node's advertised address has changed */
+    bool (*wants_seeds)(void *ctx); /* Returns false while dialling a seed would be of no use. */
+    /* Returns true while a member is missing, so that a seed may lead to its new address. */
+    bool (*misses_member)(void *ctx);
+    /* Reports whether, with --bootstrap-expect, an address of --join leads to this node. May be
+     * called repeatedly with the same value. */
     void (*on_listed)(void *ctx, bool listed);
 };
 
 struct dns;
 
-/* Needs the loop. Changes the configured listen address to IPv4 where the kernel lacks IPv6. */
+/* Creates the module; the context's loop must exist. If the node is to listen on both IP families
+ * and the kernel lacks IPv6, changes the configured listen address to IPv4. */
 struct dns *dns_create(struct context *context, struct address_book *book,
                        const struct dns_callbacks *callbacks);
 void dns_destroy(struct dns *dns);
 
-/* Begins to resolve this node's own name; needs the dispatcher. */
+/* Begins to resolve this node's own host name. The dispatcher must exist. */
 void dns_start(struct dns *dns);
 
-/* No callback follows. Before dns_destroy(), while the loop still runs. */
+/* Stops all lookups; no callback is called afterwards. Call it before dns_destroy(), while the loop
+ * still runs. */
 void dns_close(struct dns *dns);
 
-/* This node advertises a host name rather than an address. */
+/* Returns true if this node advertises a host name rather than an IP address. */
 bool dns_has_own_name(const struct dns *dns);
 
-/* Adds HOST:PORT as a seed, unless it is this node. An address goes straight to the links. */
+/* Adds HOST:PORT as a seed, unless it is this node. An IP address needs no lookup, and is passed
+ * straight to the links to dial. */
 void dns_add_seed(struct dns *dns, const char *text);
 
-/* A link broke or the leader is lost: resolves our own name and the seeds again within 500 ms. */
+/* Resolves this node's name and the seeds again within 500 ms. Called when a link breaks or the
+ * leader is lost, since addresses may have changed. */
 void dns_refresh(struct dns *dns);
 
 #endif

@@ -1,5 +1,6 @@
-/* Handles a peer of another generation of this cluster, as there are after a recovery: this node
- * follows it, stops as superseded, or has its own cluster record that leases may have been lost. */
+/* Handles a peer from another generation of this cluster; each recovery starts a new generation.
+ * This node either follows the newer generation, stops as superseded, or has its own cluster record
+ * that leases may have been lost. */
 #ifndef NODE_CLUSTER_GENERATION_H_
 #define NODE_CLUSTER_GENERATION_H_
 
@@ -11,13 +12,17 @@ struct generation *generation_create(struct context *context, struct roster *ros
                                      struct seeds *seeds);
 void generation_destroy(struct generation *generation);
 
-/* As on_generation of struct link_callbacks. May set `superseded` in the context. */
+/* Handles a handshake with a peer whose generation, in `theirs`, differs from this node's
+ * (on_generation of struct link_callbacks). May set `superseded` in the context, which stops the
+ * node. */
 void generation_on_met(struct generation *generation, const struct cluster_identity *theirs);
 
-/* With each tick: submits the record of a loss until it is committed. */
+/* Called on each tick. After this node has met another generation, submits a log entry saying that
+ * leases may have been lost, and retries until the entry is committed. */
 void generation_tick(struct generation *generation, uint64_t now_ns);
 
-/* True while a superseded node must stay up for that record. */
+/* Returns true while a superseded node must keep running because its log entry about lost leases is
+ * still pending. */
 bool generation_delays_stop(const struct generation *generation);
 
 #endif

@@ -1,8 +1,9 @@
-/* The mark of a node that its cluster was recovered without: `superseded` in its data directory.
+/* The marker file `superseded` in a data directory says that the cluster was recovered without this
+ * node.
  *
- * Nodes that were left behind may still be a majority of the old cluster, and whatever starts them
- * again would have them serve the old table for as long as they don't meet the new one. With the
- * mark they don't start at all. */
+ * The nodes that a recovery left behind may still be a majority of the old cluster. If a supervisor
+ * restarted them, they would serve the old lease table until they met the new cluster. With the
+ * marker they do not start at all. */
 #ifndef NODE_CLUSTER_SUPERSEDED_H_
 #define NODE_CLUSTER_SUPERSEDED_H_
 
@@ -10,21 +11,25 @@
 #include <stdint.h>
 
 enum superseded {
-    SUPERSEDED_NOT,   /* there is no mark */
-    SUPERSEDED_OLDER, /* the cluster goes on elsewhere */
-    SUPERSEDED_TWICE, /* it was recovered elsewhere too; a person has to choose */
+    SUPERSEDED_NOT,   /* the directory has no marker file */
+    SUPERSEDED_OLDER, /* a newer generation of the cluster runs without this node */
+    /* The cluster was recovered both here and elsewhere; an operator must choose one. */
+    SUPERSEDED_TWICE,
 };
 
-/* `generation` is the one that was met. As best as can be: the node stops in any case. Blocks. */
+/* Writes the marker file in `dir`. `generation` is that of the peer that superseded this node.
+ * Errors are ignored, since the node stops in any case. Blocks. */
 void superseded_mark(const char *dir, enum superseded how, uint64_t generation);
 
-/* *out_generation is 0 where there is no mark or it says nothing. */
+/* Reads the marker file in `dir`. Sets *out_generation to the generation recorded there, or to 0 if
+ * the file is missing or names none. */
 enum superseded superseded_read(const char *dir, uint64_t *out_generation);
 
-/* That very node was recovered, and is its cluster now. False where the mark stays. */
+/* Deletes the marker file, after a recovery or restore has made this node the cluster. Returns
+ * false if the file could not be durably removed. */
 bool superseded_forget(const char *dir);
 
-/* What people are told, and what they can do. */
+/* Returns the message for the operator: why the node is superseded, and what to do. */
 const char *superseded_why(enum superseded how);
 
 #endif

@@ -1,5 +1,6 @@
-/* What a node does about twins (twin.h): it looks for one before it serves, stops if it is the
- * later one, and remembers the last one that it heard of for `status` and `doctor`.
+/* Handles twins: two processes with the same node id, from a copied data directory (twin.h). A node
+ * looks for a twin before it serves, stops if it is the later of the two, and remembers the last
+ * twin reported to it for `status` and `doctor`.
  *
  * A node that stops as a twin leaves the file `twin` in its directory, with the address that it
  * probed. A supervisor may start it again and again, and it must not take over the id while the
@@ -16,16 +17,20 @@ struct twin_guard *twin_guard_create(struct context *context, struct address_boo
                                      struct keyring *keyring);
 void twin_guard_destroy(struct twin_guard *twin_guard);
 
-/* At the start, with links and credentials open and no dispatcher yet, and before the peers file is
- * written: probe the address that this directory had last. Runs the loop meanwhile, for at most
- * 1.5 s, or 6.5 s with the file `twin`. False: this process is a twin, and the log says so. */
+/* Probes the address that this data directory last had, to find a running node with the same id.
+ * Returns false, and logs why, if this process is the twin and must stop. Call it at startup, after
+ * links and credentials are open, and before the dispatcher is created or the peers file is
+ * written. Runs the loop for at most 1.5 s, or 6.5 s if the file `twin` exists. */
 bool twin_guard_check(struct twin_guard *twin_guard);
 
-/* As on_twin and on_yield of struct link_callbacks. */
+/* Logs and records that two processes run with `node_id` (on_twin of struct link_callbacks). */
 void twin_guard_on_twin(struct twin_guard *twin_guard, uint64_t node_id, const char *address);
+
+/* Stops this node because it is the later of two twins, and writes the file `twin` (on_yield of
+ * struct link_callbacks). */
 void twin_guard_on_yield(struct twin_guard *twin_guard, const char *address, const char *why);
 
-/* True, with a sentence, for ten minutes after a twin was last heard of. */
+/* Returns true, and writes a warning to `out_text`, if a twin was seen in the last ten minutes. */
 bool twin_guard_describe(const struct twin_guard *twin_guard, char *out_text, size_t len);
 
 #endif

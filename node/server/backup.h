@@ -10,11 +10,12 @@ struct backup;
 struct backup *backup_create(struct context *context);
 void backup_destroy(struct backup *backup);
 
-/* As `snapshot` of struct service_node. */
+/* Returns the requested part of a snapshot (`snapshot` of struct service_node). A request with
+ * snapshot number 0 begins a new snapshot, which must include the log up to `index`. */
 enum status backup_part(struct backup *backup, const struct proto_request *request, uint64_t index,
                         struct service_part *out_part);
 
-/* With each tick: frees a snapshot that has not been asked for in a while. */
+/* Called on each tick. Frees a snapshot of which no part has been requested for a while. */
 void backup_tick(struct backup *backup, uint64_t now_ns);
 
 #endif

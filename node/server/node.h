@@ -15,40 +15,45 @@ struct api;
 struct context;
 struct node;
 
-/* What the node asks of the process that it runs in. */
+/* The options and callbacks that the host process gives to a node. */
 struct node_callbacks {
     void *ctx;
 
-    /* The process runs this node alone. SIGTERM and SIGINT stop it, and it replaces libraft's
-     * heap. Else it leaves both, and the dispositions of all signals, alone. */
+    /* True if the process runs only this node. SIGTERM and SIGINT then stop the node, and it
+     * replaces libraft's heap allocator. If false, the node changes neither the allocator nor any
+     * signal disposition. */
     bool owns_process;
 
-    /* node_create() ends before its first write, and makes no node even where all is well. */
+    /* If true, node_create() only validates the configuration: it returns before its first write,
+     * and creates no node even if all checks pass. */
     bool checks_only;
 
-    /* Where lines of the log go, newline included; NULL: stderr. */
+    /* Receives each log line, including its newline. If NULL, the log goes to stderr. */
     void (*on_log)(void *ctx, enum log_level level, struct slice line);
 
-    /* Fail-stop. The node calls nothing of libraft any more and sends nothing; a thread may hang in
-     * the pool of libuv for ever, so a process that is only this node ends with _exit(code). */
+    /* Called after a fatal error (fail-stop). The node no longer calls libraft and sends nothing. A
+     * thread of libuv's pool may hang forever, so a process that runs only this node should end
+     * with _exit(code). */
     void (*on_stuck)(void *ctx, enum node_exit code);
 };
 
-/* Open everything. On failure a line has been logged and nothing is left running; with
- * NODE_EXIT_CONFIG no file has changed. */
+/* Opens the data directory, ports and sockets. Returns NODE_EXIT_STOPPED on success. On failure the
+ * reason has been logged and nothing is left running; with NODE_EXIT_CONFIG no file has changed. */
 enum node_exit node_create(const struct config *config, const struct node_callbacks *callbacks,
                            struct node **out_node);
 
-/* Run until stopped. */
+/* Runs the event loop until the node has stopped, and returns its exit code. */
 enum node_exit node_run(struct node *node);
 
-/* Begin to stop; on the loop's thread. The second call skips the hand-over. */
+/* Begins a graceful shutdown. Call it on the loop's thread. A second call closes the node without
+ * waiting for the leadership transfer or for pending calls. */
 void node_stop(struct node *node);
 
-/* After node_run. */
+/* Frees the node. Call it after node_run() has returned. */
 void node_destroy(struct node *node);
 
-/* For a host that embeds the node; on the loop's thread. */
+/* Give a program that embeds the node access to its context and its local API. Call them on the
+ * loop's thread. */
 const struct context *node_context(const struct node *node);
 struct api *node_api(const struct node *node);
 

@@ -12,10 +12,11 @@
 
 #include "node/server/node.h"
 
-/* Does this command line name one of them? */
+/* Returns true if the command line has --inspect, --recover or --restore. */
 bool offline_asked(int argc, char **argv);
 
-/* Do it and say what was found, or why not: with exit codes as a node that starts there. */
+/* Runs the offline command, and prints its result or the reason for its failure. The exit codes
+ * mean the same as those of a starting node. */
 enum node_exit offline_run(int argc, char **argv);
 
 #endif

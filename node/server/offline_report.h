@@ -1,6 +1,5 @@
-/* What was found in files, told on standard output: a line for each value, or one JSON object.
- *
- * For modes of tenured that end by themselves. Texts are shown as printable ASCII. */
+/* Prints the result of an offline command (offline.h) on standard output: one line for each value,
+ * or one JSON object. Strings are reduced to printable ASCII. */
 #ifndef NODE_SERVER_OFFLINE_REPORT_H_
 #define NODE_SERVER_OFFLINE_REPORT_H_
 
@@ -10,17 +9,19 @@
 struct offline_report {
     bool json;
     struct fields fields;
-    struct fields nodes; /* rows of two: an id, and an address that may be empty */
+    /* Two fields for each other node: its id, and its address (may be empty). */
+    struct fields nodes;
     const char *nodes_name;
 };
 
 void offline_report_init(struct offline_report *report, bool json);
 void offline_report_deinit(struct offline_report *report);
 
-/* False where standard output did not take it. */
+/* Prints the report. Returns false if writing to standard output failed. */
 NODISCARD bool offline_report_print(const struct offline_report *report);
 
-/* The reason on standard error and, for who reads JSON, an object with `error`. */
+/* Prints the error `why` on standard error and, if `json` is set, an object with the key `error` on
+ * standard output. Returns false if writing to standard output failed. */
 NODISCARD bool offline_report_refuse(bool json, enum status status, const char *why);
 
 #endif

@@ -1,10 +1,11 @@
-/* Does anybody take connections at an address? For tools that have no loop; it blocks. */
+/* Checks whether a TCP port accepts connections. It blocks, and is for tools with no event loop. */
 #ifndef NODE_SERVER_PORT_PROBE_H_
 #define NODE_SERVER_PORT_PROBE_H_
 
 #include <stdbool.h>
 
-/* ADDRESS as in address.h; false also for what is none, and for silence of `wait_ms`. */
+/* Returns true if a TCP connection to `address` (IP:PORT, see address.h) succeeds within `wait_ms`.
+ * Returns false also if the address is malformed. */
 bool port_probe(const char *address, int wait_ms);
 
 #endif

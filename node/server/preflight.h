@@ -1,5 +1,5 @@
-/* What can be known of a node's files without opening or changing them. A node asks before its
- * first write, and for --check-config. These calls block. */
+/* Read-only checks of a node's files and paths. A node runs them before its first write, and for
+ * --check-config. These calls block. */
 #ifndef NODE_SERVER_PREFLIGHT_H_
 #define NODE_SERVER_PREFLIGHT_H_
 
@@ -8,16 +8,17 @@
 #include "node/config/config.h"
 #include "node/os/log.h"
 
-/* 0 if this process can write to the directory, or can create it; else an errno value. */
+/* Returns 0 if this process can write to the directory or create it, else an errno value. */
 int preflight_directory_error(const char *dir);
 
-/* True if it has no identity and no log: its node has never been in a cluster. */
+/* Returns true if the data directory has no identity file and no Raft log, which means that its
+ * node has never been in a cluster. */
 bool preflight_is_new(const char *dir);
 
-/* True if a running node has locked it. */
+/* Returns true if a running node holds the lock of the data directory. */
 bool preflight_is_locked(const char *dir);
 
-/* True if the path itself is a socket, whoever owns it. */
+/* Returns true if the path is a socket, regardless of its owner. Does not follow a symlink. */
 bool preflight_is_socket(const char *path);
 
 /* Returns false, and logs why, if the paths of the data directory and the sockets cannot all be

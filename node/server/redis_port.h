@@ -1,4 +1,4 @@
-/* The Redis port (--redis) as a part of a node: what it is given, and what it reports. */
+/* Connects the Redis port (--redis) to the node, and reports the port's status and metrics. */
 #ifndef NODE_SERVER_REDIS_PORT_H_
 #define NODE_SERVER_REDIS_PORT_H_
 
@@ -6,12 +6,14 @@
 #include "node/api/resp/resp.h"
 #include "node/cluster/base/context.h"
 
-/* For a node whose port is configured, once its dispatcher is there. */
+/* Opens the Redis port. Call it only if --redis is set, and after the dispatcher has been created.
+ * On failure, writes the reason to `out_why`. */
 NODISCARD enum status redis_port_open(struct context *context, const struct service_node *node,
                                       uint32_t connections_max, char out_why[RESP_WHY_LEN],
                                       struct resp **out_resp);
 
-/* The port's part of the node's status and of its metrics. `resp` is NULL if it is off. */
+/* Append the Redis port's fields to the node's status and metrics. `resp` is NULL if the port is
+ * off. */
 void redis_port_add_status(const struct resp *resp, struct fields *out);
 void redis_port_add_metrics(const struct resp *resp, struct fields *out);
 

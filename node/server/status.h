@@ -1,5 +1,5 @@
-/* What a node says of itself: to a client in greeting, status, metrics and the list of members, and
- * to its log when something has changed. It reads the other modules and decides nothing. */
+/* Reports a node's state: to clients in the replies to hello, status, metrics and members, and to
+ * the log when the state changes. This module only reads the other modules. */
 #ifndef NODE_SERVER_STATUS_H_
 #define NODE_SERVER_STATUS_H_
 
@@ -9,7 +9,7 @@
 struct resp;
 struct web;
 
-/* What a report is made from; borrowed for the call. */
+/* The modules from which a status report is built. They are borrowed for the call. */
 struct status_sources {
     struct context *context;
     const struct cluster *cluster;
@@ -19,20 +19,21 @@ struct status_sources {
     const struct resp *resp; /* NULL: there is no Redis port */
 };
 
-/* As hello, status, metrics and members of struct service_node. */
+/* Append the fields of the replies to hello, status, metrics and members (see struct service_node).
+ * The members reply is a table with *out_row_len fields for each member. */
 void status_report_hello(const struct status_sources *sources, struct fields *out_fields);
 void status_report(const struct status_sources *sources, struct fields *out_fields);
 void status_report_metrics(const struct status_sources *sources, struct fields *out_fields);
 void status_report_members(const struct status_sources *sources, struct fields *out_fields,
                            uint32_t *out_row_len);
 
-/* The sections of status and metrics that status_members.c and status_warnings.c write. */
+/* Append the sections about members and about warnings to a status or metrics reply. */
 void status_add_members(const struct status_sources *sources, struct fields *out);
 void status_add_member_metrics(const struct status_sources *sources, struct fields *out);
 void status_add_warnings(const struct status_sources *sources, struct fields *out);
 void status_add_warning_metrics(const struct status_sources *sources, struct fields *out);
 
-/* "voter", "standby", "spare" or "none". */
+/* Returns "voter", "standby", "spare" or "none". */
 const char *status_role_name(enum role role);
 
 /* Remembers what was logged last, so that each change is logged once. */
@@ -41,10 +42,12 @@ struct status_log;
 struct status_log *status_log_create(struct context *context);
 void status_log_destroy(struct status_log *status_log);
 
-/* Logs a new term, leader or role; before cluster_on_view() records the view. */
+/* Logs a change of term, leader or role. Call it before cluster_on_view(), which overwrites the
+ * previous view. */
 void status_log_view(struct status_log *status_log);
 
-/* At the end of a turn: logs what the consistency check has found. */
+/* Logs a new result of the comparison of state digests among replicas. Called at the end of each
+ * turn of the event loop. */
 void status_log_consistency(struct status_log *status_log);
 
 #endif

@@ -8,18 +8,22 @@
 
 struct web;
 
-/* What web_open would say of the port and the password file. OK if the port is off. */
+/* Checks the HTTP address and the password file as web_open() would, and writes the reason for a
+ * failure to `out_why`. Returns OK if the HTTP port is off. */
 NODISCARD enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN]);
 
-/* For a node whose port is configured, once its dispatcher is there. */
+/* Opens the HTTP port and adds its routes. Call it only if --http is set, and after the dispatcher
+ * has been created. On failure, writes the reason to `out_why`. */
 NODISCARD enum status web_open(struct context *context, const struct service_node *node,
                                uint32_t connections_max, char out_why[HTTP_WHY_LEN],
                                struct web **out_web);
 
-/* No route asks the node or its dispatcher after this. `cb` later, when it is freed. */
+/* Closes the HTTP port. After this call no route uses the node or its dispatcher. Calls `cb` later,
+ * once `web` has been freed. */
 void web_close(struct web *web, void (*cb)(void *ctx), void *ctx);
 
-/* The port's part of the node's status and of its metrics. `web` is NULL if it is off. */
+/* Append the HTTP port's fields to the node's status and metrics. `web` is NULL if the port is
+ * off. */
 void web_add_status(const struct web *web, struct fields *out);
 void web_add_metrics(const struct web *web, struct fields *out);
 

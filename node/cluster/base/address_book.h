@@ -12,35 +12,39 @@ struct address_book;
 struct address_book *address_book_create(struct context *context);
 void address_book_destroy(struct address_book *book);
 
-/* Reads the file; once, when the data directory is locked. A damaged file is logged and ignored. */
+/* Reads the file `peers`. Call it once, after the data directory is locked. A damaged file is
+ * logged and ignored. */
 void address_book_load(struct address_book *book);
 
-/* Raises the boot counter and writes it to disk; before gossip sends anything. */
+/* Raises the boot counter and writes it to disk. Call it before gossip sends anything. */
 void address_book_count_start(struct address_book *book);
 
-/* Lends the table, for the book's life. A caller that changes what the file holds marks it dirty.
- */
+/* Returns the peer table, which is valid as long as the book. A caller that changes data that is
+ * stored in the file must call address_book_mark_dirty(). */
 struct peer_table *address_book_peers(struct address_book *book);
 void address_book_mark_dirty(struct address_book *book);
 bool address_book_is_dirty(const struct address_book *book);
 
-/* Records a peer's address. Unless the peer said it `itself`, it only fills a gap. */
+/* Records a peer's address and has the links dial it. `itself` is true if the peer reported the
+ * address itself; if false, the address is used only if none is known yet. */
 void address_book_learn(struct address_book *book, uint64_t peer_id, const char *address,
                         bool itself);
 
-/* Writes the file in the background; a failure leaves the book dirty. */
+/* Writes the file `peers` in the background. A failure marks the book dirty again. */
 void address_book_save(struct address_book *book);
 uint64_t address_book_saved_ns(const struct address_book *book);
 
-/* Writes it before returning. Only while no other write can be under way: at the start, and before
- * this node is a member. */
+/* Writes the file `peers` synchronously. Call it only while no background write can be in progress:
+ * at startup, and before this node is a member. */
 void address_book_save_now(struct address_book *book);
 
-/* Sends a GOSSIP or PEERS frame. If it is dropped the peer is marked for discovery_resend(). */
+/* Sends a GOSSIP or PEERS frame. If the frame is dropped, marks the peer so that discovery_resend()
+ * sends it again. */
 void address_book_send(struct address_book *book, uint64_t peer_id, enum frame_type type, bool bulk,
                        struct slice payload);
 
-/* NULL until it is loaded. The book's owner closes it. */
+/* Returns the writer of the file `peers`, or NULL before address_book_load(). The book's owner
+ * closes it. */
 struct atomic_file *address_book_file(const struct address_book *book);
 
 #endif

@@ -20,8 +20,8 @@
 enum node_phase {
     NODE_PHASE_OPENING,
     NODE_PHASE_RUNNING,
-    NODE_PHASE_TRANSFERRING, /* leadership is handed over */
-    NODE_PHASE_DRAINING,     /* pending calls are answered */
+    NODE_PHASE_TRANSFERRING, /* the node is shutting down, and first transfers leadership */
+    NODE_PHASE_DRAINING,     /* the node is shutting down, and finishes pending calls */
     NODE_PHASE_CLOSING,
 };
 
@@ -32,35 +32,43 @@ struct context {
     struct config config;
     struct loop *loop;
     struct log *log;
-    struct replica *replica; /* NULL until it is open, as are the next two */
+    struct replica *replica; /* NULL until opened, as are `dispatch` and `links` */
     struct dispatch *dispatch;
     struct links *links;
-    struct loop_timer *tick; /* runs cluster_tick(); during a leadership transfer, its timeout */
+    /* The timer that runs cluster_tick(). During the leadership transfer of a shutdown, it is the
+     * transfer's timeout instead. */
+    struct loop_timer *tick;
     uint64_t start_ns;
-    struct replica_view view; /* as of the last cluster_on_view() */
+    struct replica_view view; /* the replica's view as of the last cluster_on_view() */
     enum node_phase phase;
     enum node_exit exit;
-    bool failed;     /* fail-stop happened */
-    bool superseded; /* by a recovery or by an older twin: the node closes after this turn */
+    bool failed; /* true after a fatal error of the replica (fail-stop) */
+    /* True if a recovery of the cluster, or an older process with the same node id, has superseded
+     * this node. The node then closes at the end of this turn of the event loop. */
+    bool superseded;
     void (*stop)(void *owner); /* begins a graceful shutdown */
     void *owner;
 };
 
-/* The path of a file in the data directory; empty on an ephemeral node, see atomic_file.h. */
+/* Writes the path of the file `name` in the data directory. On an ephemeral node, which has no
+ * directory, the path is empty (see atomic_file.h). */
 void context_path(const struct context *context, const char *name, char out_path[CONTEXT_PATH_LEN]);
 
-/* Brings the next tick forward to now. Does nothing unless the node is running. */
+/* Makes the tick timer fire now, so that cluster_tick() runs soon. Does nothing unless the node is
+ * running. */
 void context_wake(struct context *context);
 
-/* Shuts the node down gracefully. NODE_EXIT_STOPPED keeps an exit code that was set before. */
+/* Shuts the node down gracefully with the exit code `code`. Passing NODE_EXIT_STOPPED keeps an exit
+ * code that was set before. */
 void context_stop(struct context *context, enum node_exit code);
 
-/* Sends a frame that is dropped if the peer has no link or a full queue. */
+/* Sends a frame to a peer. The frame is silently dropped if the peer has no link or its queue is
+ * full. */
 void context_send(struct context *context, uint64_t peer_id, enum frame_type type,
                   struct slice payload);
 
-/* Tells the dispatcher if the loop has stalled. Call it before handling input that may have waited
- * in the stall. */
+/* Notifies the dispatcher if the event loop has stalled. Call it before handling input that may
+ * have been queued during the stall. */
 void context_report_stall(struct context *context);
 
 #endif

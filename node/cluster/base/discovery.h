@@ -16,7 +16,8 @@ struct discovery *discovery_create(struct context *context, struct address_book 
                                    struct roster *roster);
 void discovery_destroy(struct discovery *discovery);
 
-/* Binds the port that the links have. IN_USE, IO or INVALID, with a sentence. */
+/* Binds the UDP socket for gossip to the same port as the links. On failure returns IN_USE, IO or
+ * INVALID, and writes the reason to `out_why`. */
 NODISCARD enum status discovery_open(struct discovery *discovery, const char *listen,
                                      char *out_why);
 
@@ -26,52 +27,62 @@ void discovery_close(struct discovery *discovery, void (*cb)(void *ctx), void *c
 /* Starts gossip once this node is in a cluster. Later calls update its identity and address. */
 void discovery_begin(struct discovery *discovery);
 
-/* Tells all members whether the list of --bootstrap-expect names this node (roles.h). */
+/* Sets whether the --join list of --bootstrap-expect includes this node, and sends that to the
+ * other members. The leader prefers listed nodes as voters (roles.h). */
 void discovery_set_listed(struct discovery *discovery, bool listed);
 
-/* NULL unless gossip has begun. */
+/* Returns the gossip instance, or NULL if discovery_begin() has not started it. */
 struct gossip *discovery_gossip(const struct discovery *discovery);
 
-/* This node is about to have another id: gossip ends until discovery_begin(), and ephemeral peers
- * are forgotten. Not from a callback of gossip or of the links. */
+/* Prepares for a change of this node's id: stops gossip until the next discovery_begin(), and
+ * forgets ephemeral peers. Must not be called from a callback of gossip or of the links. */
 void discovery_reset(struct discovery *discovery);
 
-/* Gossip sends with the first key and accepts all. With TLS they are set before it begins. */
+/* Sets the gossip keys. Gossip sends with the first key and accepts all of them. With TLS, call it
+ * before discovery_begin(). */
 void discovery_set_keys(struct discovery *discovery, const struct seal_key *keys, unsigned count);
 
-/* The printable mark of the key that this node sends with; empty before it has one. */
+/* Writes the hexadecimal fingerprint of the key with which this node sends gossip, or an empty
+ * string if it has no key yet. */
 void discovery_key_mark(const struct discovery *discovery, char out_mark[DISCOVERY_KEY_MARK_LEN]);
 
-/* The version of the cluster's keys that this node has on disk and uses; 0: none. Setting it tells
- * all linked peers. */
+/* Get and set the trust version (credentials.h) of the CA certificates and gossip keys that this
+ * node has on disk and uses; 0 means none. Setting it notifies all linked peers. */
 uint64_t discovery_trust_version(const struct discovery *discovery);
 void discovery_set_trust_version(struct discovery *discovery, uint64_t version);
 
-/* A link has changed; a GOSSIP frame has arrived. */
+/* Notifies gossip that the link to a peer went up or down. */
 void discovery_set_link(struct discovery *discovery, uint64_t peer_id, enum swim_link link);
+
+/* Handles a GOSSIP frame, which carries the peer's member table, wall clock and trust version. */
 void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct slice payload);
 
-/* Exchanges tables, and with them wall clocks, with all linked peers now. */
+/* Exchanges member tables and wall clock readings with all linked peers now. */
 void discovery_exchange_all(struct discovery *discovery);
 
-/* True once this node has met a member and no live node has its name. Stops the node if one has. */
+/* Returns true if this node may ask for admission: it has met a member, and no live node has its
+ * name. Stops the node if a live node has its name. */
 bool discovery_may_join(struct discovery *discovery);
 
-/* All members as this node sees them, for members.h. Only after gossip has begun. */
+/* Fills in this node's view of all members, as input for the functions of members.h. *out_view
+ * points into `out_configuration`. Call it only after gossip has begun. */
 void discovery_members(const struct discovery *discovery,
                        struct configured_member out_configuration[CONFIGURED_MEMBERS_MAX],
                        struct members_view *out_view);
 
-/* After roles or members changed: tells the dispatcher the format that all replicas understand. */
+/* Passes the newest log format that all replicas understand to the dispatcher. Call it after roles
+ * or members have changed. */
 void discovery_update_format(struct discovery *discovery);
 
-/* Copies what gossip knows into the address book; before that is saved. */
+/* Copies what gossip knows about each peer into the address book. Call it before saving the
+ * book. */
 void discovery_update_peers(struct discovery *discovery);
 
-/* With each tick: forgets peers that are long gone, and logs what does not get through. */
+/* Called on each tick. Forgets peers that have long been dead, and logs network problems: lost UDP,
+ * peers that cannot be dialled, and packets with an unknown key. */
 void discovery_tick(struct discovery *discovery, uint64_t now_ns);
 
-/* With each tick: resends GOSSIP and PEERS frames that a full queue dropped. */
+/* Called on each tick. Resends GOSSIP and PEERS frames that a full queue dropped. */
 void discovery_resend(struct discovery *discovery, uint64_t now_ns);
 
 #endif

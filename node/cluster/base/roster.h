@@ -1,4 +1,4 @@
-/* Who is a member, and in which role.
+/* Tracks which nodes are members, and their roles.
  *
  * A node with a log reads that from its Raft configuration. A spare has none, so the leader
  * announces the roles in PEERS frames, and the file `member` records that this node was admitted.
@@ -16,60 +16,67 @@ struct roster;
 struct roster *roster_create(struct context *context, struct address_book *book);
 void roster_destroy(struct roster *roster);
 
-/* Reads the file; once, when the replica is open. */
+/* Reads the file `member`. Call it once, after the replica is open. */
 void roster_load(struct roster *roster);
 
-/* NULL until it is loaded. The roster's owner closes it. */
+/* Returns the writer of the file `member`, or NULL before roster_load(). The roster's owner closes
+ * it. */
 struct atomic_file *roster_file(const struct roster *roster);
 
-/* A leader has admitted this node, perhaps before this start. Becoming admitted is told to the
- * dispatcher and written to the file. */
+/* Get and set whether a leader has admitted this node as a member, possibly in an earlier run. A
+ * change to true notifies the dispatcher and writes the file `member`. */
 bool roster_is_admitted(const struct roster *roster);
 void roster_set_admitted(struct roster *roster, bool admitted);
 
-/* A leader has refused this node because the cluster is full. */
+/* Get and set whether a leader has refused this node because the cluster is full. */
 bool roster_is_excluded(const struct roster *roster);
 void roster_set_excluded(struct roster *roster, bool excluded);
 
-/* As replica_members(), but none on a spare, whose log is out of date. */
+/* Copies the members of this node's Raft configuration and returns their number. Returns 0 on a
+ * spare, whose log is out of date. */
 unsigned roster_configuration(const struct roster *roster,
                               struct replica_member out_members[REPLICA_MEMBERS_MAX]);
 
-/* The members that a leader announced last. */
+/* Copies the members from the leader's latest PEERS frame and returns their number. */
 unsigned roster_announced(const struct roster *roster,
                           struct replica_member out_members[REPLICA_MEMBERS_MAX]);
 void roster_forget_announced(struct roster *roster);
 
-/* By this node's log alone. */
+/* Look up a node in the Raft configuration of this node's own log, ignoring the leader's
+ * announcements. A node that is not in it has ROLE_NONE and is not a member. */
 enum role roster_role_of(const struct roster *roster, uint64_t id);
 bool roster_is_member(const struct roster *roster, uint64_t id);
 
-/* By the configuration or by the last announcement. */
+/* Returns true if the node `id` is in this node's Raft configuration or in the leader's latest
+ * announcement of the members. */
 bool roster_has_role(const struct roster *roster, uint64_t id);
 
-/* No other node can be admitted, as far as this node knows. */
+/* Returns true if, as far as this node knows, the cluster has the maximum number of members. */
 bool roster_is_full(const struct roster *roster);
 
-/* Logs, at most once a minute, that this node or a peer was refused for that reason. */
+/* Logs, at most once a minute, that the node `refused_id` (this node or a peer) was refused because
+ * the cluster is full. */
 void roster_log_full(struct roster *roster, uint64_t refused_id);
 
-/* The answer of a full cluster's leader to a joining node. BUSY: a member is being removed
- * (reconfig_member_to_evict), so the node should ask again. LIMIT: there is none, which is logged.
- */
+/* On the leader of a full cluster, tries to remove a dead member (reconfig_member_to_evict) to make
+ * room for `joiner_id`. Returns BUSY if a member is being removed, so that the joining node should
+ * ask again. Returns LIMIT, and logs that, if no member can be removed. */
 enum status roster_make_room(struct roster *roster, uint64_t joiner_id);
 
-/* Sends the PEERS frame to all linked peers, or to one. Does nothing unless this node leads. */
+/* Send a PEERS frame, with the members' roles and addresses, to all linked peers or to one. They do
+ * nothing unless this node is the leader. */
 void roster_announce(struct roster *roster);
 void roster_announce_to(struct roster *roster, uint64_t peer_id);
 
 /* Learns roles and addresses from a PEERS frame; ignores a malformed one. */
 void roster_receive(struct roster *roster, struct slice payload);
 
-/* Submits a reconfiguration. Calls `cb` once and later, unless the status is not OK. */
+/* Submits a reconfiguration. If it returns OK, it calls `cb` once, later; otherwise never. */
 enum status roster_reconfigure(struct roster *roster, const struct reconfig_request *request,
                                uint64_t deadline_ns, context_done_cb cb, void *call);
 
-/* At the end of a turn: stops a node that has left or was removed. */
+/* Stops this node if it has left the cluster or was removed. Called at the end of each turn of the
+ * event loop. */
 void roster_turn(struct roster *roster);
 
 #endif

@@ -1,12 +1,13 @@
-/* The messages of --bootstrap-expect and the file `charter` <-> structs. All are MessagePack:
+/* Encodes and decodes the messages of --bootstrap-expect and the file `charter`, in MessagePack:
  *
- *   seat      [id, name, address]
- *   charter   [[cluster id, generation, its random part], [seat, ...], credentials]
- *   file      [version, charter], then the CRC-32C of that
+ *   member    [id, name, address]
+ *   record    [[cluster id, generation, its random part], [member, ...], credentials]
+ *   file      [version, record], then the CRC-32C of that
  *   question  [version, list, request for a certificate]
- *   report    [version, answer, seat, charter, certificate]
+ *   report    [version, answer, member, record, certificate]
  *
- * `list` is a hash of --join. Decoding trusts nothing, and slices borrow from the input. Pure. */
+ * `list` is a hash of --join. The decoders validate all input, and the slices that they return
+ * point into it. The module does no I/O. */
 #ifndef NODE_CLUSTER_FORMATION_BOOTSTRAP_RECORD_H_
 #define NODE_CLUSTER_FORMATION_BOOTSTRAP_RECORD_H_
 
@@ -15,23 +16,29 @@
 #include "node/cluster/formation/bootstrap_state.h"
 #include "node/net/gossip/packet.h"
 
-#define BOOTSTRAP_RECORD_LEN_MAX 81920u /* of any of these; that of a JOIN_REPLY */
+/* The maximum length in bytes of an encoded file, question or report. It equals the limit of a
+ * JOIN_REPLY frame. */
+#define BOOTSTRAP_RECORD_LEN_MAX 81920u
 
-/* The `list` of a member that asks only which cluster a node is in. It needs no request, and the
- * answer is OTHER_LIST with the identity. Earlier releases do not answer it. */
+/* The value of a question's `list` with which a member asks only which cluster a node is in. Such a
+ * question needs no certificate request, and the answer is OTHER_LIST with the cluster's identity.
+ * Earlier releases do not answer it. */
 #define BOOTSTRAP_RECORD_LIST_NONE 0u
 
 struct bootstrap_member {
     uint64_t id;
-    char name[MEMBER_NAME_LEN_MAX + 1];       /* may be empty, as the next */
+    char name[MEMBER_NAME_LEN_MAX + 1];       /* may be empty, as may `address` */
     char address[MEMBER_ADDRESS_LEN_MAX + 1]; /* IP:PORT */
 };
 
 struct bootstrap_record {
     struct cluster_identity identity;
-    struct bootstrap_member members[BOOTSTRAP_MEMBERS_MAX]; /* the founders, by rising id */
+    /* The initial voters, by ascending id. */
+    struct bootstrap_member members[BOOTSTRAP_MEMBERS_MAX];
     unsigned count;
-    struct slice credentials; /* a text of credentials.h; with founders, it has the CA's key */
+    /* Serialized credentials (credentials.h). They include the CA's key if the record lists the
+     * initial voters. */
+    struct slice credentials;
 };
 
 struct bootstrap_record_question {
@@ -40,10 +47,14 @@ struct bootstrap_record_question {
 };
 
 struct bootstrap_record_report {
-    enum bootstrap_answer answer; /* OTHER_LIST, or from WAITING on */
+    enum bootstrap_answer answer; /* OTHER_LIST, WAITING, MEMBER or ADMITS */
     struct bootstrap_member self;
-    struct bootstrap_record record; /* has founders only if the asker is one; a member's identity */
-    struct slice certificate;       /* of ADMITS, for the asker; the charter has the trust */
+    /* The answering node's bootstrap record. It lists the initial voters only if the asking node is
+     * one of them. A node that is already a member always fills in its cluster's identity. */
+    struct bootstrap_record record;
+    /* With the answer ADMITS, a certificate for the asking node. The CA certificates and gossip
+     * keys are then in `record.credentials`. */
+    struct slice certificate;
 };
 
 void bootstrap_record_file_encode(const struct bootstrap_record *record, struct buf *out);
@@ -51,7 +62,7 @@ void bootstrap_record_question_encode(const struct bootstrap_record_question *qu
                                       struct buf *out);
 void bootstrap_record_report_encode(const struct bootstrap_record_report *report, struct buf *out);
 
-/* STATUS_MALFORMED, also for another version. */
+/* The decoders return STATUS_MALFORMED for invalid input, including another format version. */
 NODISCARD enum status bootstrap_record_file_decode(struct slice bytes,
                                                    struct bootstrap_record *out_record);
 NODISCARD enum status
@@ -60,7 +71,7 @@ bootstrap_record_question_decode(struct slice bytes,
 NODISCARD enum status bootstrap_record_report_decode(struct slice bytes,
                                                      struct bootstrap_record_report *out_report);
 
-/* What bootstrap_state.h needs to know of it. */
+/* Returns the record's cluster id and member ids, which is all that bootstrap_next() needs. */
 struct bootstrap_acceptance bootstrap_record_acceptance(const struct bootstrap_record *record);
 
 #endif

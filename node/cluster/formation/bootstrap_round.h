@@ -1,6 +1,6 @@
-/* Puts one question to each address of --join, over TLS under the bootstrap secret, and gathers the
- * answers. Names are looked up anew for each round, which goes by what the last look-up found: a
- * slow name server delays no other address. */
+/* A bootstrap round sends one question to each address of --join, over TLS with the bootstrap
+ * secret, and collects the answers. Host names are resolved again for each round, but a round uses
+ * the result of the previous lookup, so that a slow name server delays no other address. */
 #ifndef NODE_CLUSTER_FORMATION_BOOTSTRAP_ROUND_H_
 #define NODE_CLUSTER_FORMATION_BOOTSTRAP_ROUND_H_
 
@@ -10,26 +10,28 @@
 
 struct bootstrap_round;
 
-/* `on_done` is called at the end of each round, from a timer. Copies the key. */
+/* Creates the object that runs the rounds, and copies `secret`. It calls `on_done` from a timer at
+ * the end of each round. */
 struct bootstrap_round *bootstrap_round_create(struct context *context,
                                                const struct tls_secret *secret,
                                                void (*on_done)(void *ctx), void *ctx);
 
-/* Begins a round at that time; not during one. Copies the question. An entry of the list that is
- * this node's advertised address is not asked. */
+/* Schedules a round for `at_ns`, and copies the question. Must not be called during a round. An
+ * entry of --join that equals this node's advertised address is not asked. */
 void bootstrap_round_begin(struct bootstrap_round *round, struct slice question, uint64_t at_ns);
 
 bool bootstrap_round_is_self(const struct bootstrap_round *round, unsigned idx);
 
-/* True if the last round began before the first lookup of some name had ended. */
+/* Returns true if the last round began before the first lookup of some host name had finished, so
+ * that it could not ask that node. */
 bool bootstrap_round_lacked_lookup(const struct bootstrap_round *round);
 
-/* What entry `idx` answered in the last round; the report borrows until the next one begins. Below
- * WAITING there is none. */
+/* Returns what entry `idx` of --join answered in the last round. If the node sent a valid reply,
+ * fills in *out_report, whose slices are valid until the next round begins. */
 enum bootstrap_answer bootstrap_round_answer(const struct bootstrap_round *round, unsigned idx,
                                              struct bootstrap_record_report *out_report);
 
-/* No callback follows, also if called from one. Frees it. */
+/* Cancels any round and frees `round`. No callback follows. May be called from `on_done`. */
 void bootstrap_round_close(struct bootstrap_round *round);
 
 #endif

@@ -1,17 +1,19 @@
-/* What a node with --bootstrap-expect does next, from what the N listed nodes have just told it.
+/* Decides the next step of a node with --bootstrap-expect, from the latest reports of the N listed
+ * nodes.
  *
- *   empty ──DRAFT, PLEDGE──► pledged ──START, RESUME──► member
+ *   empty ──DRAFT, ACCEPT──► accepted ─START, RESUME──► member
  *     │                       │  ▲                        ▲
- *     │                       └──┘ another charter        │
+ *     │                       └──┘ another record         │
  *     └───────────────────────┴──────────JOIN─────────────┘
  *
- * A charter names a cluster and its N founders by id. To pledge is to store one; that binds a node
- * to nothing, and it pledges anew when a founder was emptied and so has another id. To start is to
- * run Raft with the founders as its voters; that is for good, and a member never pledges again.
- * docs/design.md, "Bootstrap", says why at most one cluster ever grants a lease.
+ * A bootstrap record names a cluster and its N initial voters by id. A node accepts a record by
+ * storing it. That commits the node to nothing: it accepts a new record if one of the N was emptied
+ * and so has a new id. A node starts by running Raft with those voters. That is permanent, and a
+ * member never accepts a record again. docs/design.md, "Bootstrap", explains why at most one
+ * cluster ever grants a lease.
  *
- * The caller asks in rounds, and acts only between two: every report is younger than the last thing
- * that this node stored. Pure. */
+ * The caller asks in rounds and acts only between rounds, so every report is newer than the last
+ * record that this node stored. The module does no I/O. */
 #ifndef NODE_CLUSTER_FORMATION_BOOTSTRAP_STATE_H_
 #define NODE_CLUSTER_FORMATION_BOOTSTRAP_STATE_H_
 
@@ -24,58 +26,70 @@
 
 struct bootstrap_acceptance {
     uint8_t cluster_id[CLUSTER_ID_LEN];
-    uint64_t ids[BOOTSTRAP_MEMBERS_MAX]; /* of the founders, rising */
-    unsigned count;                      /* 0: there is no pledge */
+    uint64_t ids[BOOTSTRAP_MEMBERS_MAX]; /* node ids of the initial voters, ascending */
+    unsigned count;                      /* number of `ids`; 0 if no record was accepted */
 };
 
-/* What was found at one address of the list. */
+/* The result of asking one address of the --join list. */
 enum bootstrap_answer {
     BOOTSTRAP_ANSWER_SILENT,
     BOOTSTRAP_ANSWER_UNRESOLVED,
     BOOTSTRAP_ANSWER_OTHER_SECRET,
     BOOTSTRAP_ANSWER_OTHER_LIST,
     BOOTSTRAP_ANSWER_UNREADABLE,
-    BOOTSTRAP_ANSWER_WAITING, /* it is in no cluster */
-    BOOTSTRAP_ANSWER_MEMBER,  /* it is in one, and cannot let the asker in now */
-    BOOTSTRAP_ANSWER_ADMITS,  /* it is in one that has a leader, and has signed a certificate */
+    BOOTSTRAP_ANSWER_WAITING, /* the node is in no cluster yet */
+    BOOTSTRAP_ANSWER_MEMBER,  /* the node is in a cluster, but does not admit the asking node now */
+    /* The node is in a cluster with a leader, and has signed a certificate for the asking node. */
+    BOOTSTRAP_ANSWER_ADMITS,
 };
 
 struct bootstrap_report {
     enum bootstrap_answer answer;
-    uint64_t node_id;                       /* from WAITING on */
-    uint8_t cluster_id[CLUSTER_ID_LEN];     /* of a member */
-    struct bootstrap_acceptance acceptance; /* what it has stored, or was started by */
+    /* The answering node's id; valid for WAITING, MEMBER and ADMITS. */
+    uint64_t node_id;
+    /* The answering node's cluster; valid for MEMBER and ADMITS. */
+    uint8_t cluster_id[CLUSTER_ID_LEN];
+    /* The bootstrap record that the answering node has stored, or with which it started. */
+    struct bootstrap_acceptance acceptance;
 };
 
 struct bootstrap_state {
     uint64_t self_id;
-    struct bootstrap_acceptance acceptance;                 /* on this node's disk */
-    struct bootstrap_report reports[BOOTSTRAP_MEMBERS_MAX]; /* in the order of the list */
+    /* The bootstrap record on this node's disk. */
+    struct bootstrap_acceptance acceptance;
+    /* One for each address of --join, in order. */
+    struct bootstrap_report reports[BOOTSTRAP_MEMBERS_MAX];
     unsigned count;
 };
 
 enum bootstrap_action {
     BOOTSTRAP_ACTION_WAIT,
-    BOOTSTRAP_ACTION_DRAFT,  /* make a charter for the nodes of the reports, and store it */
-    BOOTSTRAP_ACTION_ACCEPT, /* store the charter of report `idx` */
-    BOOTSTRAP_ACTION_START,  /* found the cluster of the stored charter */
-    BOOTSTRAP_ACTION_RESUME, /* found that of report `idx`, which has started already */
-    BOOTSTRAP_ACTION_JOIN,   /* enter the cluster of report `idx` as a new member */
+    BOOTSTRAP_ACTION_DRAFT,  /* create a bootstrap record for the reporting nodes, and store it */
+    BOOTSTRAP_ACTION_ACCEPT, /* store the bootstrap record of report `idx` */
+    BOOTSTRAP_ACTION_START,  /* start Raft with the stored bootstrap record */
+    /* Start Raft with the record of report `idx`, whose node has started already. */
+    BOOTSTRAP_ACTION_RESUME,
+    BOOTSTRAP_ACTION_JOIN, /* enter the cluster of report `idx` as a new member */
 };
 
-/* Why a node waits. */
+/* Why a node cannot take a bootstrap step yet. */
 enum bootstrap_hindrance {
-    BOOTSTRAP_HINDRANCE_ABSENT,       /* not every answer is WAITING, and no member answers */
-    BOOTSTRAP_HINDRANCE_NO_ADMISSION, /* report `idx` is a member's, and none admits */
-    BOOTSTRAP_HINDRANCE_TWO_CLUSTERS, /* members of two clusters admit */
-    BOOTSTRAP_HINDRANCE_SAME_NODE,    /* report `idx` is from the node of an earlier one */
-    BOOTSTRAP_HINDRANCE_NOT_LISTED,   /* no report is this node's */
-    BOOTSTRAP_HINDRANCE_NOT_ACCEPTED, /* the node of report `idx` has to store the charter */
+    /* A listed node did not answer WAITING, and no member of a cluster answered. */
+    BOOTSTRAP_HINDRANCE_ABSENT,
+    /* Report `idx` is from a member of a cluster, but no member admits this node. */
+    BOOTSTRAP_HINDRANCE_NO_ADMISSION,
+    /* Members of two different clusters offer to admit this node. */
+    BOOTSTRAP_HINDRANCE_TWO_CLUSTERS,
+    /* Report `idx` comes from the same node as an earlier report. */
+    BOOTSTRAP_HINDRANCE_SAME_NODE,
+    BOOTSTRAP_HINDRANCE_NOT_LISTED, /* no address of --join leads to this node */
+    /* The node of report `idx` has not stored the bootstrap record yet. */
+    BOOTSTRAP_HINDRANCE_NOT_ACCEPTED,
 };
 
 struct bootstrap_step {
     enum bootstrap_action action;
-    enum bootstrap_hindrance hindrance; /* of WAIT */
+    enum bootstrap_hindrance hindrance; /* the reason, if `action` is WAIT */
     unsigned idx;
 };
 

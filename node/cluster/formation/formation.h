@@ -1,6 +1,7 @@
-/* --bootstrap-expect: the same command line on every voter. An empty node asks the listed nodes
- * what they are (round.h), decides (bootstrap_state.h) and acts (bootstrap_store.h), until it is a
- * member. Every node answers such questions for as long as it runs, from whoever has the secret. */
+/* Implements --bootstrap-expect, with which every voter has the same command line. An empty node
+ * asks the listed nodes for their state (bootstrap_round.h), decides (bootstrap_state.h) and acts
+ * (bootstrap_store.h), until it is a member. For as long as it runs, every node answers such
+ * questions from any peer that has the bootstrap secret. */
 #ifndef NODE_CLUSTER_FORMATION_FORMATION_H_
 #define NODE_CLUSTER_FORMATION_FORMATION_H_
 
@@ -9,7 +10,7 @@
 
 struct formation;
 
-/* `on_entered`: this node has got a cluster's identity and a certificate. */
+/* `on_entered` is called when this node has obtained a cluster's identity and a certificate. */
 struct formation_callback {
     void (*on_entered)(void *ctx);
     void *ctx;
@@ -20,23 +21,28 @@ struct formation *formation_create(struct context *context, struct address_book 
                                    struct formation_callback callback);
 void formation_destroy(struct formation *formation);
 
-/* Lends the secret for the formation's life; formation_check() fills it in. */
+/* Returns the bootstrap secret, which is valid as long as `formation`. formation_check() fills it
+ * in. */
 const struct tls_secret *formation_secret(const struct formation *formation);
 
-/* Reads the secret, and writes nothing. On failure INVALID, with a sentence. */
+/* Reads the bootstrap secret from its file, and writes no file. On failure returns INVALID and
+ * writes the reason to `out_why`. */
 NODISCARD enum status formation_check(struct formation *formation, char *out_why, size_t why_len);
 
-/* After that and keyring_open(): reads the charter, and begins to ask if the node is empty. On
- * failure, a sentence. */
+/* Reads the stored bootstrap record and, if this node is in no cluster, begins to ask the listed
+ * nodes. Call it after formation_check() and keyring_open(). On failure, writes the reason to
+ * `out_why`. */
 NODISCARD enum status formation_open(struct formation *formation, char *out_why, size_t why_len);
 
-/* As on_join of struct link_callbacks, for a stranger that has the secret. */
+/* Answers a bootstrap question from a peer that has no certificate but has the bootstrap secret.
+ * `joiner` is the number of its link, as in on_join of struct link_callbacks. */
 void formation_on_inquiry(struct formation *formation, uint64_t joiner, struct slice payload);
 
-/* For whom or what this node waits; NULL once it is in a cluster, and without a formation. */
+/* Returns a description of what this node's bootstrap is waiting for. Returns NULL once the node is
+ * in a cluster, or if `formation` is NULL. */
 const char *formation_why_waiting(const struct formation *formation);
 
-/* Stops asking; before formation_destroy(), while the loop still runs. */
+/* Stops asking the listed nodes. Call it before formation_destroy(), while the loop still runs. */
 void formation_abort(struct formation *formation);
 
 #endif

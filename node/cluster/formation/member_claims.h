@@ -13,10 +13,11 @@
 #include "fsm/base/units.h"
 #include "node/cluster/base/roster.h"
 
-/* A new node listens this long before it bootstraps. Members dial at least once a second. */
+/* How long a new node waits for a claim from an existing cluster before it bootstraps. Members dial
+ * at least once a second. */
 #define MEMBER_CLAIMS_LISTEN_NS (2 * NS_PER_S)
 
-/* A claim counts this long, which bridges a restart of the member that made it. */
+/* How long a received claim stays valid. This covers a restart of the member that sent it. */
 #define MEMBER_CLAIMS_VALID_NS (5 * NS_PER_S)
 
 struct member_claims;
@@ -24,20 +25,24 @@ struct member_claims;
 struct member_claims *member_claims_create(struct context *context, struct roster *roster);
 void member_claims_destroy(struct member_claims *claims);
 
-/* As claims_peer, on_claimed and on_other_cluster of struct link_callbacks. */
+/* Returns true if this node should claim `peer_id` as a member of its cluster when it dials it; 0
+ * stands for a seed. This and the next two functions implement claims_peer, on_claimed and
+ * on_other_cluster of struct link_callbacks. */
 bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id);
 void member_claims_on_claimed(struct member_claims *claims,
                               const uint8_t cluster_id[CLUSTER_ID_LEN], const char *host);
 void member_claims_on_other_cluster(struct member_claims *claims, const char *address);
 
-/* Why this empty node must not bootstrap, while another cluster claims it; else NULL. */
+/* While another cluster claims this empty node as a member, returns a message that says why it must
+ * not bootstrap. Otherwise returns NULL. */
 const char *member_claims_why_claimed(const struct member_claims *claims);
 
-/* Counts the time since the last call as spent listening, and returns true once the node has
- * listened for long enough without a claim. The caller repeats it at least every few seconds. */
+/* Returns true once the node has listened for MEMBER_CLAIMS_LISTEN_NS without receiving a claim.
+ * Each call adds the time since the previous call, so the caller must repeat it at least every few
+ * seconds. */
 bool member_claims_listen(struct member_claims *claims);
 
-/* A sentence while this member sees signs of a second cluster; else NULL. */
+/* Returns a warning while this member sees signs of a second cluster, and NULL otherwise. */
 const char *member_claims_conflict(const struct member_claims *claims);
 
 #endif

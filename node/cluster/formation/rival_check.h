@@ -16,27 +16,30 @@
 #include "node/cluster/base/roster.h"
 #include "node/net/tls/session.h"
 
-/* A rival that falls silent still counts this long, so that its restart opens no gap. */
+/* How long a rival cluster still counts after it stops answering, so that this node does not grant
+ * leases while the rival restarts. */
 #define RIVAL_CHECK_MEMORY_NS (5 * NS_PER_S)
 
 struct rival_check;
 
-/* Borrows the secret. */
+/* Creates the check. `secret`, the bootstrap secret, is borrowed and must outlive it. */
 struct rival_check *rival_check_create(struct context *context, struct roster *roster,
                                        const struct tls_secret *secret);
 void rival_check_destroy(struct rival_check *check);
 
-/* Begins or ends the rounds, and sets the fence. Call it whenever the members may have changed, and
- * first before the dispatcher takes a call. */
+/* Starts or stops asking the listed nodes for a rival cluster, and fences or unfences the
+ * dispatcher. Call it whenever the members may have changed, and once before the dispatcher takes
+ * its first call. */
 void rival_check_update(struct rival_check *check);
 
-/* A sentence while a rival answers; else NULL. */
+/* Returns a warning while a rival cluster answers at an address of --join, and NULL otherwise. */
 const char *rival_check_conflict(const struct rival_check *check);
 
-/* Why this node grants nothing; NULL if it is not fenced. */
+/* Returns the reason why this node refuses to grant leases, or NULL if it is not fenced. */
 const char *rival_check_why_fenced(const struct rival_check *check);
 
-/* Stops asking; before rival_check_destroy(), while the loop still runs. */
+/* Stops asking the listed nodes. Call it before rival_check_destroy(), while the loop still
+ * runs. */
 void rival_check_abort(struct rival_check *check);
 
 #endif

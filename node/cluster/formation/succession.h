@@ -13,17 +13,19 @@ struct succession;
 struct succession *succession_create(struct context *context, struct roster *roster,
                                      struct discovery *discovery);
 
-/* After the dispatcher has ended its orders. */
+/* Frees the module. Call it after the dispatcher has ended its pending reconfigurations. */
 void succession_destroy(struct succession *succession);
 
-/* With each tick. True while there is a predecessor, so that the next tick should come soon. */
+/* Called on each tick. Asks the leader to remove this node's predecessor (the id that it had before
+ * it was emptied). Returns true while there is one, so that the next tick should come soon. */
 bool succession_tick(struct succession *succession, uint64_t now_ns);
 
-/* At the end of each turn. */
+/* Updates the result of succession_is_complete(). Called at the end of each turn of the loop. */
 void succession_turn(struct succession *succession);
 
-/* True once this node's vote is committed and the voter that it replaces has lost its own, so that
- * an operator may stop the next voter. It stays true until this node is demoted. */
+/* Returns true once this node's promotion to voter is committed and the voter that it replaces no
+ * longer votes, so that an operator may stop the next voter. It stays true until this node is
+ * demoted. */
 bool succession_is_complete(const struct succession *succession);
 
 #endif

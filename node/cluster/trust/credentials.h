@@ -1,13 +1,13 @@
-/* What a node proves itself with and what it holds for its cluster, and the text that keeps it.
+/* A node's keys and certificates, and their serialized form. They have three parts:
  *
  *   own      the key and the certificate of this node; never leave it
- *   trust    the authorities' certificates and the keys of gossip; every member has them
- *   signing  the key of the cluster's own authority: on voters and standbys, so that whoever leads
- *            can let others in. Empty elsewhere, and where people sign certificates themselves.
- *            With it the anchor (anchor.h), if that stems from an earlier authority
+ *   trust    the CA certificates and the gossip keys; every member has them
+ *   signing  the key of the cluster's CA. Voters and standbys have it, so that any leader
+ *            can admit nodes. Empty elsewhere, and where operators sign certificates themselves.
+ *            Includes the anchor (anchor.h), if that stems from an earlier CA
  *
- * The same text is the node's file, of mode 0600, and what one node hands another one over a link
- * that is sealed: then without `own`. It never gets into the log or a snapshot.
+ * The same format is used for the node's file, of mode 0600, and, without `own`, for what one node
+ * sends another over a TLS link. Credentials never enter the log or a snapshot.
  *
  *   tenure-credentials 1
  *   trust 7
@@ -15,11 +15,12 @@
  *   ...
  *   crc 1f2e3d4c           of everything before that line
  *
- * Trust has a version. Whoever has the higher one is right. Only the leader raises it, to one that
- * holds its term: two leaders never make the same. Pure: the wall clock is an argument.
+ * The trust part has a version, and the higher version wins. Only the leader raises it, to a value
+ * that contains its term, so two leaders never produce the same version. The module does no I/O:
+ * the wall clock is an argument.
  *
- * The gossip key and the authority change in the same three steps: a second one is accepted, then
- * used, then the first one counts no more. */
+ * The gossip key and the CA rotate in the same three steps: a new one is accepted, then used,
+ * and then the old one is dropped. */
 #ifndef NODE_CLUSTER_TRUST_CREDENTIALS_H_
 #define NODE_CLUSTER_TRUST_CREDENTIALS_H_
 
@@ -35,105 +36,128 @@ enum credentials_part {
     CREDENTIALS_PART_ALL = 7,
 };
 
-/* From one gossip key to another without a packet that somebody can't read, and from one authority
- * to another without a certificate that somebody does not believe. */
+/* The stage of a rotation of the gossip key or of the CA. The stages ensure that no member receives
+ * a packet that it cannot read or a certificate that it does not trust. */
 enum credentials_rotation {
-    CREDENTIALS_ROTATION_NONE,  /* there is one */
-    CREDENTIALS_ROTATION_KNOWN, /* a second one is accepted */
-    CREDENTIALS_ROTATION_USED,  /* and spoken or signed with; the first is still accepted */
+    CREDENTIALS_ROTATION_NONE,  /* no rotation is in progress; there is one key or CA */
+    CREDENTIALS_ROTATION_KNOWN, /* the new key or CA is accepted, but not used yet */
+    CREDENTIALS_ROTATION_USED,  /* the new key or CA is used; the old one is still accepted */
 };
 
-/* Texts are PEM, and may be empty. */
+/* A node's keys and certificates. `key`, `certificate`, `ca_certs` and `ca_key` hold PEM. Any
+ * buffer may be empty. */
 struct credentials {
     struct buf key;
     struct buf certificate;
-    struct buf ca_certs; /* the first one signs; while a next one is known it is the last */
-    struct buf ca_key;   /* of the first; behind it, then, that of the last */
-    struct buf anchor;   /* ANCHOR_LEN bytes; empty: derived from the key that signs */
+    /* The trusted CA certificates. The first is the CA that signs. At the rotation stage KNOWN, the
+     * new CA's certificate is the last. */
+    struct buf ca_certs;
+    /* The private key of the CA that signs. At the rotation stage KNOWN, the new CA's key follows
+     * it. */
+    struct buf ca_key;
+    /* The secret key (ANCHOR_LEN bytes) of the anchor that ephemeral join tokens pin. If empty, it
+     * is derived from the CA's key. */
+    struct buf anchor;
     enum credentials_rotation ca_rotation;
-    uint64_t trust_version;                     /* 0: there is no trust yet */
-    struct seal_key gossip_keys[SEAL_KEYS_MAX]; /* speak with the first, understand all */
+    /* The version of the CA certificates and gossip keys; 0 if the node has none yet. */
+    uint64_t trust_version;
+    struct seal_key gossip_keys[SEAL_KEYS_MAX]; /* the first is used to send; all are accepted */
     unsigned gossip_key_count;
     enum credentials_rotation rotation;
-    struct certificate_about own; /* what the certificate with that hash says */
-    uint64_t own_hash;            /* 0: none was read yet */
+    /* Cached fields of `certificate`, valid while it hashes to `own_hash`. */
+    struct certificate_about own;
+    /* Hash of the certificate parsed into `own`; 0 if none was parsed. */
+    uint64_t own_hash;
 };
 
 void credentials_init(struct credentials *credentials);
 
-/* Overwrites what was secret. */
+/* Zeroes all secrets and frees the buffers. */
 void credentials_deinit(struct credentials *credentials);
 
-/* The same for a text of them. */
+/* Zeroes and frees a buffer that holds secrets, such as serialized credentials. */
 void credentials_wipe(struct buf *text);
 
-/* Who the node with this key is; draws it where there is none. It is kept for the node's life. */
+/* Returns the node id, which is derived from the node's key. Generates the key if there is none;
+ * the node then keeps that key permanently. */
 uint64_t credentials_node_id(struct credentials *credentials);
 
-/* Keep nothing but the node's key. */
+/* Discards all credentials except the node's own key. */
 void credentials_forget_cluster(struct credentials *credentials);
 
-/* A new cluster: forget the old one, draw its authority and its first gossip key, and sign this
- * node. */
+/* Creates the credentials of a new cluster: discards those of the old cluster, generates a CA and
+ * the first gossip key, and signs this node's certificate. */
 void credentials_found(struct credentials *credentials, const struct certificate_subject *self,
                        uint64_t now_s);
 
-/* The same with an authority that there is already; those above it may follow its certificate.
- * STATUS_INVALID, with a reason: it can't sign nodes; then nothing is left but the node's key. */
+/* Like credentials_found(), but uses the existing CA `ca`, whose certificate may be followed by
+ * those of its issuers. Returns STATUS_INVALID, with the reason in *out_why, if that CA cannot sign
+ * node certificates; only the node's key is left then. */
 NODISCARD enum status credentials_found_by(struct credentials *credentials,
                                            const struct certificate_subject *self,
                                            const struct certificate_signer *ca,
                                            struct certificate_why *out_why);
 
-/* Append a request for a certificate; draws the node's key where there is none. */
+/* Appends a certificate signing request to `out_request`. Generates the node's key if there is
+ * none. */
 void credentials_request(struct credentials *credentials, struct buf *out_request);
 
-/* As certificate_sign(). STATUS_DENIED: this node does not sign. */
+/* Signs `request` with the cluster's CA, as certificate_sign() does. Returns STATUS_DENIED if this
+ * node does not have the CA's key. */
 NODISCARD enum status credentials_sign(const struct credentials *credentials, struct slice request,
                                        const struct certificate_subject *subject, uint64_t now_s,
                                        struct buf *out_certificate);
 
-/* Append the text with those parts: to an empty buffer, which never grows then. */
+/* Serializes `parts`, a mask of enum credentials_part, into the empty buffer `out`. The buffer is
+ * allocated once at full size, so that no reallocation leaves a copy of the secrets. */
 void credentials_write(const struct credentials *credentials, unsigned parts, struct buf *out);
 
-/* Into empty credentials. STATUS_MALFORMED (also what could be read but not be used), and
- * STATUS_INCOMPATIBLE (of a later version). */
+/* Parses `text` into *out_credentials, which must be initialized and empty. Returns
+ * STATUS_MALFORMED if the input is invalid or its contents are unusable, and STATUS_INCOMPATIBLE if
+ * a later version wrote it. */
 NODISCARD enum status credentials_read(struct slice text, struct credentials *out_credentials);
 
-/* Take over what another member handed on: trust, if it is newer and vouches for this node as well,
- * and the signing key of the authority that is trusted. True when anything changed. Whose word
- * counts the caller decides. */
+/* Merges credentials received from another member. Adopts their CA certificates and gossip keys if
+ * these are newer and still validate this node's certificate, and adopts the key of the trusted CA
+ * if this node lacks it. Returns true if anything changed. The caller must check that the sender is
+ * entitled to send them. */
 bool credentials_take(struct credentials *credentials, const struct credentials *theirs);
 
-/* True when this node signs and could not any more after taking over that trust: it came without
- * its key, which may be lost for good. */
+/* Returns true if this node has the CA's key and could no longer sign after adopting `theirs`,
+ * because they bring a new CA without its key. That key may be permanently lost. */
 bool credentials_would_lose_key(const struct credentials *credentials,
                                 const struct credentials *theirs);
 
-/* As the leader of that term: repeat what is trusted as its own word. Before that, what another
- * leader said last may be on some nodes only. False: it is this leader's word already. */
+/* On the leader of `term`, raises the trust version into that term without changing any key. This
+ * overrides a change by an earlier leader that may have reached only some nodes. Returns false if
+ * the version belongs to this term already. */
 bool credentials_claim(struct credentials *credentials, uint64_t term);
 
-/* Take the next step from one gossip key to another. Only the leader does, and only when every
- * member has the trust of the step before. */
+/* Advances the rotation of the gossip key by one step. Only the leader calls it, and only when the
+ * members have the trust version of the previous step. */
 void credentials_rotate(struct credentials *credentials, uint64_t term);
 
-/* The same from one authority to another, which is made for that cluster; only where this node
- * can sign. A member that is away counts, too: it would be shut out. */
+/* Advances the rotation of the CA by one step; the first step generates a new CA for `cluster_id`.
+ * This node must have the CA's key. The caller must wait for absent members too, which would
+ * otherwise be locked out. */
 void credentials_rotate_ca(struct credentials *credentials,
                            const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s, uint64_t term);
 
-/* The anchor's secret key. False: this node does not sign. */
+/* Writes the secret key of the anchor (anchor.h) to `out_secret`. Returns false if this node does
+ * not have the CA's key. */
 NODISCARD bool credentials_anchor(const struct credentials *credentials,
                                   uint8_t out_secret[ANCHOR_LEN]);
 
-/* Just before the step at which the next authority signs: whether the anchor stays what it is. */
+/* Sets whether the anchor (anchor.h) survives the current CA rotation; if not, it is derived from
+ * the new CA's key. Call it just before the step at which the new CA begins to sign. */
 void credentials_keep_anchor(struct credentials *credentials, bool keeps);
 
-/* True while the node's certificate is still one of the authority that is about to go. */
+/* Returns true if a CA rotation has switched to the new CA, but this node's certificate is still
+ * signed by the old one. */
 bool credentials_is_superseded(const struct credentials *credentials);
 
-/* True when, by that time, the node should have another certificate and would gain by it. */
+/* Returns true if the node's certificate is due for renewal, or not valid yet, at `now_s`, and the
+ * CA's own validity period allows a better one. */
 bool credentials_is_due(struct credentials *credentials, uint64_t now_s);
 
 #endif

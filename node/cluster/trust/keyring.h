@@ -13,32 +13,34 @@ struct keyring *keyring_create(struct context *context, struct address_book *boo
                                struct discovery *discovery);
 void keyring_destroy(struct keyring *keyring);
 
-/* Reads and validates the file, and uses what it holds; once, with replica and links open. On
- * failure, a sentence. */
+/* Reads and validates the file `credentials`, and puts its contents to use. Call it once, after the
+ * replica and the links are open. On failure, writes the reason to `out_why`. */
 NODISCARD enum status keyring_open(struct keyring *keyring, char *out_why, size_t why_len);
 
-/* NULL until it is open. The keyring's owner closes it. */
+/* Returns the writer of the file `credentials`, or NULL before keyring_open(). The keyring's owner
+ * closes it. */
 struct atomic_file *keyring_file(const struct keyring *keyring);
 
-/* Lends the credentials, for the keyring's life. A caller that changes them saves or spreads them.
- */
+/* Returns the credentials, which are valid as long as the keyring. A caller that changes them must
+ * call keyring_save_now() or keyring_spread(). */
 struct credentials *keyring_credentials(struct keyring *keyring);
 
-/* The id that belongs to this node's key, which is drawn if there is none. */
+/* Returns the node id derived from this node's key. Generates the key if there is none. */
 uint64_t keyring_node_id(struct keyring *keyring);
 
-/* Forgets the key and all else, for an ephemeral node that joins again. */
+/* Discards all credentials including the node's key, for an ephemeral node that joins again. */
 void keyring_reset(struct keyring *keyring);
 
-/* The leader trusts only a CA that has not signed this node's certificate. */
+/* Returns true if this node has missed a CA rotation: the leader no longer trusts the CA that
+ * signed this node's certificate. */
 bool keyring_missed_rotation(const struct keyring *keyring);
 
-/* True for a member that is configured for TLS and has no certificate yet. */
+/* Returns true if this node is a member that is configured for TLS and has no certificate yet. */
 bool keyring_lacks_certificate(const struct keyring *keyring);
 
-/* Makes and saves the credentials of a new cluster, under the given CA or else a new one. The
- * cluster's id, at the start of `random`, is made to begin with the node's. NO_TLS, INVALID or IO,
- * with *out_detail. */
+/* Creates and saves the credentials of a new cluster, with the given CA or, if that is empty, a new
+ * one. `random` begins with the cluster id, whose first 8 bytes are overwritten with the node id.
+ * On failure returns NO_TLS, INVALID or IO, with the reason in *out_detail. */
 NODISCARD enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert,
                                         struct slice ca_key, uint8_t random[40],
                                         const char **out_detail);
@@ -46,43 +48,48 @@ NODISCARD enum status keyring_bootstrap(struct keyring *keyring, struct slice ca
 /* Makes links and gossip use the current credentials. */
 void keyring_use(struct keyring *keyring);
 
-/* Writes the file before returning; false if that failed. Only while the node has no certificate
- * in use, since another write may be under way afterwards. */
+/* Writes the file `credentials` synchronously, and returns false on failure. Call it only while the
+ * node has no certificate in use, since a background write may be in progress after that. */
 bool keyring_save_now(struct keyring *keyring);
 
-/* Repeats a write that has failed. */
+/* Writes the file `credentials` again in the background if the last write failed. */
 void keyring_retry_save(struct keyring *keyring);
 
-/* With each tick of a running replica: watches the wall clock, renews the certificate if this node
- * can sign, and tells discovery which version is on disk. */
+/* Called on each tick while the replica runs. Detects jumps of the wall clock, renews the
+ * certificate if this node has the CA's key, and passes the trust version on disk to discovery. */
 void keyring_tick(struct keyring *keyring, const struct replica_view *view);
 
-/* Sends a TRUST frame, with the CA's key if the peer `keeps_key`. The certificate may be empty. */
+/* Sends a peer a TRUST frame with the CA certificates and gossip keys, and with the CA's key if
+ * `keeps_key` is true. `certificate` is the peer's renewed certificate, or empty. */
 void keyring_send(struct keyring *keyring, uint64_t peer_id, bool keeps_key,
                   struct slice certificate);
 
-/* Takes, saves and uses what is new in a TRUST frame whose sender the caller has checked. True if
- * anything changed. */
+/* Adopts, saves and uses whatever is new in a TRUST frame. The caller must have checked the sender.
+ * Returns true if anything changed. */
 bool keyring_receive(struct keyring *keyring, const struct replica_view *view,
                      const struct frame_trust *frame);
 
-/* On the leader, after it changed the credentials: saves and uses them, and sends them to all. */
+/* Saves and uses the credentials, and sends them to all members. The leader calls it after it has
+ * changed them. */
 void keyring_spread(struct keyring *keyring, const struct replica_view *view);
 
-/* Certificates are dated and checked by the wall clock of most linked peers. That time is
- * unknown without a majority, just after this node's clock has jumped, and while a starting node
- * is alone with a clock by which its certificate is invalid. Always true without TLS. */
+/* Returns true if this node knows the time by which certificates are dated and checked: the wall
+ * clock of a majority of the linked nodes. The time is unknown without such a majority, just after
+ * this node's clock has jumped, and while a starting node is alone with a clock by which its
+ * certificate is invalid. Always true without TLS. */
 bool keyring_knows_time(const struct keyring *keyring);
 
-/* That time, or else this node's own: for new certificates, and for the expiry of invitations. */
+/* Returns the wall clock of the majority of linked nodes in seconds since 1970, or this node's own
+ * if that is unknown. Used to date new certificates and to expire invitations. */
 uint64_t keyring_now_s(const struct keyring *keyring);
 
-/* Until this node's certificate expires; 0 if it has, or there is none. */
+/* Returns the seconds until this node's certificate expires; 0 if it has expired or there is
+ * none. */
 uint64_t keyring_certificate_left_s(const struct keyring *keyring);
 bool keyring_is_renewal_due(struct keyring *keyring);
 
-/* Appends a new certificate for a member; nothing if this node cannot sign, or if the request was
- * not made with that member's key. */
+/* Signs a new certificate for the member `node_id` and appends it to `out`. Appends nothing if this
+ * node cannot sign, or if the request was not made with that member's key. */
 void keyring_sign_renewal(struct keyring *keyring, uint64_t node_id, struct slice request,
                           struct buf *out);
 

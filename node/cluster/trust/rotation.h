@@ -18,34 +18,38 @@ struct rotation *rotation_create(struct context *context, struct address_book *b
                                  struct keyring *keyring);
 void rotation_destroy(struct rotation *rotation);
 
-/* An administrator's request. Calls `cb` once, after the last step, unless the status is not OK:
- * NO_TLS, OVERLOADED or HINDERED (the CA is being replaced already), each with *out_detail;
- * UNINITIALISED; CLOSING. */
+/* Handles an administrator's request to rotate the gossip key or the CA. If it returns OK, it calls
+ * `cb` once, after the last step. Otherwise it returns UNINITIALISED, CLOSING, or, with the reason
+ * in *out_detail, NO_TLS, OVERLOADED or HINDERED (a CA rotation is already in progress). */
 enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
                              const char **out_detail, context_done_cb cb, void *call);
 
-/* On the leader: a member has passed a request on. */
+/* On the leader, records a rotation request that another member has forwarded. */
 void rotation_receive_request(struct rotation *rotation, enum rotation_kind kind);
 
-/* This node has a request whose first step it has not seen yet. */
+/* Returns true if a rotation of this kind was requested on this node, and the node has not seen its
+ * first step yet. */
 bool rotation_is_requested(const struct rotation *rotation, enum rotation_kind kind);
 
-/* This node has no unfinished request of either kind. */
+/* Returns true if this node has no unfinished rotation request of either kind. */
 bool rotation_is_idle(const struct rotation *rotation);
 
-/* The wait for ephemeral members is not over, and nothing but a tick will end it. */
+/* Returns true during the short time after a rotation step in which the leader waits for ephemeral
+ * members. No event ends that wait, so the caller must tick again soon. */
 bool rotation_has_just_stepped(const struct rotation *rotation);
 
-/* A node may just have got a certificate: the CA waits a while for it to become a member. */
+/* Records that a joining node may just have received a certificate. A CA rotation then pauses for a
+ * while, so that the node can become a member first. */
 void rotation_expect_joiner(struct rotation *rotation);
 
-/* On the leader: takes the next step, if the members are ready for it. */
+/* On the leader, takes the next step of a rotation if the members have stored the previous one. */
 void rotation_step(struct rotation *rotation, const struct replica_view *view);
 
-/* After each change of the credentials: completes the requests that are done. */
+/* Completes the requests whose rotation has finished. Call it after each change of the
+ * credentials. */
 void rotation_on_trust_changed(struct rotation *rotation);
 
-/* Completes pending requests with UNKNOWN; before rotation_destroy(). */
+/* Completes pending rotation requests with UNKNOWN. Call it before rotation_destroy(). */
 void rotation_abort(struct rotation *rotation);
 
 #endif
