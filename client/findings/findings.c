@@ -1,7 +1,7 @@
-/* Each rule looks at one value of the status; where a node does not say that value (an older one,
- * or a spare, which has no table) the rule has nothing to say either. The node's own warnings
- * (`warning_NAME` with `advice_NAME`) are findings as they stand. Whatever concerns other members
- * or the quorum is in member_findings.c. */
+/* Each rule tests one field of the status. If the node does not report that field, because it is an
+ * older release or a spare without a table, the rule finds nothing. The node's own warnings
+ * (`warning_NAME` with `advice_NAME`) become findings unchanged. Findings about other members or
+ * the quorum are in member_findings.c. */
 #include "client/findings/findings.h"
 
 #include <stdio.h>
@@ -10,29 +10,31 @@
 #include "client/findings/member_findings.h"
 #include "client/findings/report.h"
 
-#define CERTIFICATE_S_MIN (7 * 24 * 3600ull) /* by then it should have renewed itself long ago */
-#define GRACE_MS_MAX      600000u            /* the longest that tombstones are kept, by default */
+/* A certificate with less time left than this should have been renewed long ago. */
+#define CERTIFICATE_S_MIN (7 * 24 * 3600ull)
+#define GRACE_MS_MAX      600000u /* the longest that tombstones are kept, by default */
 #define WARNING_PREFIX    "warning_"
 #define FIELD_NAME_LEN    128u
 #define WHAT_LEN          1024u
 
+/* The test that a rule applies to its field. */
 enum sign {
     SIGN_NO,
     SIGN_YES,
     SIGN_EMPTY,
     SIGN_FILLED,
     SIGN_NOT_ZERO,
-    SIGN_BELOW,  /* `limit` */
-    SIGN_RECENT, /* below `limit`, and later than the bootstrap of the cluster */
+    SIGN_BELOW,  /* the number is below the rule's `limit` */
+    SIGN_RECENT, /* the age is below `limit`, and is not that of the cluster's bootstrap */
 };
 
 static const struct rule {
     const char *name;
-    bool problem; /* or a note: nothing is wrong */
+    bool problem; /* true for a problem; false for a note */
     const char *field;
     enum sign sign;
     uint64_t limit;
-    const char *shown; /* the value that says more; NULL: that of `field` */
+    const char *shown; /* the status field to show with the finding; NULL means `field` */
     const char *what;
     const char *advice;
 } rules[] = {

@@ -18,19 +18,21 @@
 #define ADVICE_MOVED                                                                               \
     "If the voters run at new addresses, restart this node with --join and one of those. "
 
-/* Without gossip from the member, what answers may also be another node at its address. */
+/* Advice for a refused link to a member that sends no gossip. The process that answers may then be
+ * a different node at the member's address. */
 #define ADVICE_ANSWERS "A process answers and refuses: first fix the cause that it states."
 
 struct paragraph {
     char text[PARAGRAPH_LEN];
 };
 
-/* Why a node cannot write, by its `diagnosis`. The last row stands for any other value. Recovery
- * beside a cluster that still serves makes two holders of one key, so only one row leads there. */
+/* The reasons why a node cannot write, by the `diagnosis` in its status. The last row matches any
+ * other value. Only one row advises a recovery, because recovering beside a cluster that still
+ * serves gives a key two holders. */
 static const struct outage {
     const char *diagnosis;
     const char *name;
-    bool leaderless; /* the voters that this node does not reach are the cause */
+    bool leaderless; /* true if the cause is the voters that this node cannot reach */
     const char *what;
     const char *advice;
 } outages[] = {
@@ -72,13 +74,13 @@ static const struct outage {
 
 #define OUTAGE_COUNT (sizeof outages / sizeof outages[0])
 
-/* What can be wrong with members other than that a voter is down. */
+/* The problems that members can have, other than a voter being down. */
 static const struct cause {
     const char *name;
     const char *names; /* the field that lists the members */
     const char *count; /* the field that counts them, or "" */
     bool takes_voter;  /* a voter with this problem does not count as up */
-    const char *what;  /* the names follow */
+    const char *what;  /* the description, to which the members' names are appended */
     const char *advice;
 } causes[] = {
     {"members_down", "names_others_down", "members_down", false,
@@ -164,7 +166,8 @@ bool member_findings_replace_warning(const struct tenure_reply *status, const ch
            (strcmp(name, "certificate_refused") == 0 && has_text(status, "warning_two_clusters"));
 }
 
-/* NULL while writes work. A release without `diagnosis` says only whether it has a leader. */
+/* Returns the reason why this node cannot write, or NULL if it can. An older release has no
+ * `diagnosis`, and reports only whether it has a leader. */
 static const struct outage *outage_of(const struct tenure_reply *status)
 {
     if (!findings_is_no(status, "write")) {
@@ -278,7 +281,8 @@ static void report_blocked_election(struct findings_report *report)
     findings_add(report, &(struct finding){"log_incomplete", true, what.text, advice.text, NULL});
 }
 
-/* The cluster has a leader here, so members can be added and removed. */
+/* Reports missing redundancy. The cluster has a leader in this case, so the advice may add and
+ * remove members. */
 static void report_degraded(struct findings_report *report)
 {
     const struct tenure_reply *status = report->status;
@@ -313,13 +317,14 @@ static void report_degraded(struct findings_report *report)
                                            findings_field(status, "redundancy_left")});
 }
 
-/* NULL if no member has that problem. */
+/* Returns the names of the members that have this problem, or NULL if none has. */
 static const char *names_of(const struct tenure_reply *status, const struct cause *cause)
 {
     if (has_text(status, cause->names)) {
         return findings_text(status, cause->names);
     }
-    bool lists_names = findings_field(status, "voters_incomplete") != NULL; /* came with them */
+    /* Added with the names. */
+    bool lists_names = findings_field(status, "voters_incomplete") != NULL;
     return !lists_names && findings_number(status, cause->count) != 0 ? NAMES_UNKNOWN : NULL;
 }
 
@@ -398,7 +403,7 @@ static bool has_text(const struct tenure_reply *status, const char *name)
     return findings_text(status, name)[0] != '\0';
 }
 
-/* Appends behind a space, and cuts off what does not fit. */
+/* Appends a formatted sentence after a space, and truncates what does not fit. */
 static void add_sentence(struct paragraph *paragraph, const char *format, ...)
 {
     size_t len = strlen(paragraph->text);

@@ -1,5 +1,6 @@
-/* Threads around lease_set.h. The lock is held for decisions only, never during a call or an event.
- */
+/* The keeper: runs the threads and the locking around the state machine in lease_set.h, and
+ * implements acquiring. The lock is held only for decisions, never during a request or an event
+ * callback. */
 #include "client/keeper/keeper.h"
 
 #include <stdlib.h>
@@ -15,12 +16,15 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define CANCEL_NS    (50 * NS_PER_MS) /* a condition can't wait for a file, too: look that often */
+/* How often a waiting call polls its cancel_fd, since a condition variable cannot also wait for a
+ * descriptor. */
+#define CANCEL_NS    (50 * NS_PER_MS)
 #define RULE_OURS    "must be the client's own"
 #define RULE_DESTROY "must not be set: a teardown marker is no lease to be kept"
 #define RULE_PROCESS "belongs to another process: a child inherits no lease"
 
-#define TELLER_IDX (KEEPER_THREADS - 1u) /* the last, so that he can join all others */
+/* Index of the teller thread; it is last, so it can join the others. */
+#define TELLER_IDX (KEEPER_THREADS - 1u)
 
 static void free_all(struct tenure_keeper *keeper);
 
@@ -32,10 +36,11 @@ void keeper_wake(struct tenure_keeper *keeper)
     sleeper_wake(&keeper->teller_sleeper);
 }
 
-/* The lock is held, but while the event is handled. */
+/* Delivers an event to the application. The caller holds the lock, which is released during the
+ * callback. */
 static void notify(struct tenure_keeper *keeper, const struct lease_set_event *news)
 {
-    struct buf id; /* the entry may go meanwhile */
+    struct buf id; /* a copy, since the entry may be freed during the callback */
     buf_init(&id, news->entry->id.len);
     buf_append(&id, news->entry->id.base, news->entry->id.len);
     const struct tenure_event event = {
@@ -55,7 +60,7 @@ static void notify(struct tenure_keeper *keeper, const struct lease_set_event *n
     keeper_lock_first(keeper);
 }
 
-/* The lock is held. */
+/* Records that the calling thread is ending, and releases the lock, which the caller holds. */
 static void end_thread(struct tenure_keeper *keeper)
 {
     keeper->threads--;
@@ -73,7 +78,7 @@ static void *run_teller(void *ctx)
             if (keeper->options.on_event != NULL) {
                 notify(keeper, &news);
             } else if (news.is_final && news.entry->acquires == 0) {
-                /* Nobody will ever drop it. */
+                /* Without a callback, the application will never drop the entry. */
                 struct lease_set_entry *entry =
                     lease_set_drop(&keeper->lease_set, news.entry->ns, news.entry->key, news.epoch);
                 lease_set_dropped(&keeper->lease_set, entry);
@@ -141,7 +146,7 @@ static bool in_listener(const struct tenure_keeper *keeper)
     return pthread_equal(pthread_self(), keeper->thread[TELLER_IDX]) != 0;
 }
 
-/* So many of its threads are there. */
+/* Stops the keeper and joins its first `count` threads. */
 static void stop_and_join(struct tenure_keeper *keeper, unsigned count)
 {
     stop(keeper);
@@ -151,7 +156,8 @@ static void stop_and_join(struct tenure_keeper *keeper, unsigned count)
     pooled_conn_move(&keeper->renewals, keeper->client);
 }
 
-/* A time of CLOCK_BOOTTIME for a condition, which knows no suspend: it wakes late after one. */
+/* Converts a CLOCK_BOOTTIME instant to the CLOCK_MONOTONIC time that the condition variable takes.
+ * That clock stops during a suspend, so the wait then ends late. */
 static struct timespec condition_time(uint64_t at_ns)
 {
     struct timespec now;
@@ -210,7 +216,7 @@ struct tenure_call keeper_rest(const struct tenure_call *call, const struct keep
     struct tenure_call rest = *call;
     uint64_t left_ms = sub_or_zero_u64(time->end_ns, tenure_now_ns()) / NS_PER_MS;
     rest.deadline_ms = max_u64(left_ms, DEADLINE_MS_MIN);
-    if (call->wait_ms <= time->length_ms) { /* else it is refused */
+    if (call->wait_ms <= time->length_ms) { /* otherwise leave it, so that it is INVALID */
         rest.wait_ms = min_u64(call->wait_ms, rest.deadline_ms);
     }
     return rest;
@@ -276,7 +282,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     return TENURE_ERROR_NONE;
 }
 
-/* In a child the lock may be somebody's who is not there, and the memory is the parent's copy. */
+/* Does nothing in a forked child, where the lock may be held by a thread that does not exist. */
 void tenure_keeper_destroy(struct tenure_keeper *keeper)
 {
     if (keeper == NULL || keeper->process != process_stamp()) {
@@ -325,7 +331,7 @@ enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure
                          : TENURE_ERROR_NONE;
 }
 
-/* One key of a call while it runs. */
+/* The state of one key during an acquire. */
 struct keeper_part {
     struct lease_set_entry *entry;
     uint64_t number;
@@ -355,8 +361,9 @@ static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_ca
     return false;
 }
 
-/* All keys at once: whoever holds some and waits for others could wait for ever. What is reserved
- * has no part. False: there was no time left for that, and nothing has begun. */
+/* Waits until none of the call's keys is busy, then registers the acquire for all of them at once,
+ * since holding some keys while waiting for others could deadlock. A reserved key gets no entry in
+ * `parts`. Returns false, with nothing registered, if the deadline passes first. */
 static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
                   const struct keeper_time *time, struct keeper_part *parts, bool *out_reserved)
 {
@@ -386,7 +393,8 @@ static struct slice optional_bytes(const void *bytes, size_t len)
     return bytes != NULL ? slice_from(bytes, len) : (struct slice){0};
 }
 
-/* `reply` NULL: there was none. */
+/* Records the result of an acquire in the lease set. `reply` is NULL after an error, and `unknown`
+ * is true if the request may have taken effect anyway. */
 static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
                    const struct keeper_part *parts, const struct tenure_reply *reply, bool unknown)
 {
@@ -436,7 +444,7 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
         return error;
     }
     if (call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX || call->item_count > count_max) {
-        return ask(keeper->client, call, out_reply, out_failure); /* which says what is wrong */
+        return ask(keeper->client, call, out_reply, out_failure); /* reports the error */
     }
     struct keeper_part *parts = make_parts(call);
     bool *reserved = make_reserved(call);

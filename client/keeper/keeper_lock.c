@@ -1,12 +1,12 @@
-/* Who gets a keeper's lock next. A mutex is not fair: whoever unlocks and locks it has it again
- * before a waiter is awake. That suits short questions, and starves the others, so two more stand
- * before it:
+/* Fair locking for the keeper. A mutex is not fair: a thread that unlocks and locks again gets it
+ * back before a waiter wakes. That suits short queries but starves the other threads, so two more
+ * mutexes stand in front of the lock:
  *
  *   door ──► gate ──► lock
  *
- * The gate is held by the first who waits, so that a renewer who gives way is behind him. The door
- * is shut by a thread of the keeper while it waits: callers who are inside have the lock once more,
- * and however many ask in a loop, leases are renewed and losses told. */
+ * The first waiter holds the gate, so a renewer that yields the lock queues behind that waiter. A
+ * keeper thread shuts the door while it waits, so that only callers already past the door go before
+ * it. However many callers query in a loop, leases are renewed and losses are reported. */
 #include "client/keeper/keeper.h"
 
 static void queue(struct tenure_keeper *keeper)

@@ -10,15 +10,15 @@
 #include "client/rpc/reply.h"
 #include "fsm/base/alloc.h"
 
-/* One call while it runs; each array has an element for each of its items. */
+/* The state of one tenure_keeper_release() call. Each array has one element for each item. */
 struct release_call {
     struct tenure_keeper *keeper;
-    struct tenure_client *client; /* that sends it */
+    struct tenure_client *client; /* the client or view that sends the request */
     const struct tenure_call *call;
     struct keeper_time time;
     struct release *releases;
-    struct tenure_item *items; /* with their guards */
-    bool *skipped;             /* not to be sent */
+    struct tenure_item *items; /* the items to send, with `if_token` filled in */
+    bool *skipped;             /* true for an item that is not sent to the node */
 };
 
 static bool any_busy(const struct release_call *run)
@@ -31,7 +31,8 @@ static bool any_busy(const struct release_call *run)
     return false;
 }
 
-/* False: something else went on at a key until the deadline, and nothing has begun. */
+/* Waits until none of the keys is busy, then begins their releases in the lease set. Returns false,
+ * with nothing begun, if the deadline passes first. */
 static bool begin_releases(struct release_call *run)
 {
     struct tenure_keeper *keeper = run->keeper;
@@ -77,8 +78,8 @@ static enum tenure_error send_releases(struct release_call *run, struct tenure_r
     return partial_call_ask(&partial, out_reply, out_failure);
 }
 
-/* Releases once more what the reply has named under a token that we had not heard of, and puts the
- * new outcomes into it. */
+/* Repeats the release of each lease that `reply` shows under a token that the keeper had not
+ * learned of, and replaces those outcomes in `reply`. */
 static void resend_retargeted(struct release_call *run, struct tenure_reply *reply)
 {
     bool any = false;
@@ -101,14 +102,15 @@ static void resend_retargeted(struct release_call *run, struct tenure_reply *rep
             outcome->kind = TENURE_OUTCOME_UNKNOWN;
             *outcome = error == TENURE_ERROR_NONE ? second->outcomes[i] : *outcome;
             outcome->key = key;
-            outcome->holder = (struct tenure_holder){0}; /* its texts end with `second` */
+            outcome->holder = (struct tenure_holder){0}; /* its strings are freed with `second` */
         }
     }
     tenure_reply_free(second);
 }
 
-/* A renewal that was gathered before the release is waited for, while there is time: else it could
- * be sent after the release has returned (hazard D12). `reply` counts where there was no error. */
+/* Records the results of the releases. While time remains, it first waits for any renewal of those
+ * keys that was already prepared, which could otherwise be sent after the release has returned.
+ * `reply` is used only if there was no error. */
 static void end_releases(struct release_call *run, enum tenure_error error,
                          struct tenure_reply *reply)
 {
@@ -123,7 +125,7 @@ static void end_releases(struct release_call *run, enum tenure_error error,
             outcome_map_of(&reply->outcomes[i], 0, 0, &outcome, &answer);
         }
         bool stale = outcome.kind == OUTCOME_KIND_STALE;
-        if (stale && !release->named) { /* the caller has asked about no token */
+        if (stale && !release->named) { /* the caller gave no `if_token` */
             reply_outcome(reply, i)->kind = TENURE_OUTCOME_NOT_OWNER;
         }
         while (waits && !stale && release->entry != NULL && release->entry->renewal != 0) {
@@ -154,7 +156,7 @@ enum tenure_error tenure_keeper_release(struct tenure_keeper *keeper,
         return error;
     }
     if (call->item_count > KEYS_MAX) {
-        return tenure_release(keeper->client, call, out_reply, out_failure); /* which refuses it */
+        return tenure_release(keeper->client, call, out_reply, out_failure); /* reports the error */
     }
     run.releases = xcalloc(call->item_count + 1, sizeof *run.releases);
     run.items = xcalloc(call->item_count + 1, sizeof *run.items);

@@ -1,9 +1,9 @@
-/* Renews what is due and lets go of what came too late, in passes. A pass has one call for each
- * namespace and TTL, and all of them are in flight together.
+/* The renewer thread. In each pass it renews the leases that are due, and releases grants that
+ * arrived too late. A pass has one call for each namespace and TTL, and all are in flight together.
  *
- * The table's part in a call of 10,000 leases takes milliseconds, before and after it. It is done
- * in slices, between which others get the lock: neither a loss nor "is it still mine" waits for the
- * whole. To a lease that looks like a call which takes a little longer. */
+ * For a call of 10,000 leases, the work on the lease set before and after takes milliseconds. It is
+ * done in slices, and other threads get the lock in between, so that neither a loss event nor
+ * tenure_keeper_holds() waits for all of it. To a lease this looks like a slightly slower call. */
 #include <stdlib.h>
 
 #include "client/keeper/keeper.h"
@@ -11,20 +11,23 @@
 #include "client/rpc/pipeline.h"
 #include "fsm/base/units.h"
 
-#define CALLS_TTL   3u               /* a renewal ends before the next one is due */
-#define SLICE_COUNT 512u             /* leases: a quarter of a millisecond */
-#define TIMEOUT_NS  (20 * NS_PER_MS) /* four times what all slices take alone */
+#define CALLS_TTL   3u   /* a renewal's timeout is TTL / 3, so it ends before the next is due */
+#define SLICE_COUNT 512u /* leases handled between yields of the lock; about 0.25 ms */
+/* After this long the renewer stops yielding the lock between slices. It is four times what all
+ * slices take without contention. */
+#define TIMEOUT_NS (20 * NS_PER_MS)
 
-/* The keys stay as long as their call is under way; what an acquire may replace meanwhile is
- * copied. The leases are in keeper->due, call after call. */
+/* One pass of the renewer. Its leases are in keeper->due, in the order of their calls. The items
+ * borrow the keys, which stay valid during a call. Metadata and identities are copied, because an
+ * acquire may replace them meanwhile. */
 struct pass {
     struct tenure_keeper *keeper;
     uint64_t called_ns;
-    unsigned count;      /* leases */
-    size_t len;          /* of their keys and metadata */
+    unsigned count;      /* the number of leases in the pass */
+    size_t len;          /* total bytes of the leases' keys and metadata */
     struct buf calls;    /* struct pipeline_call */
     struct buf items;    /* struct tenure_item, one for each lease */
-    struct buf attached; /* metadata and identity of those that are to be established again */
+    struct buf attached; /* metadata and identities of the leases to re-establish */
 };
 
 static struct pipeline_call *calls_of(const struct pass *pass)
@@ -72,7 +75,8 @@ static void add_call(struct pass *pass, enum proto_method method,
     pass->len += batch->len;
 }
 
-/* On a machine that is overloaded each waiter takes long to wake: then renewing comes first. */
+/* Yields the lock between two slices, unless the work has already taken TIMEOUT_NS. On an
+ * overloaded machine each waiter is slow to wake, and renewing must then come first. */
 static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
 {
     if (tenure_now_ns() - began_ns < TIMEOUT_NS) {
@@ -80,7 +84,8 @@ static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
     }
 }
 
-/* Adds one call. The lock is held, but between slices. False: nothing more is due, or fits. */
+/* Adds one call of due renewals to the pass. The caller holds the lock, which is yielded between
+ * slices. Returns false if nothing more is due or the pass is full. */
 static bool gather_renewal(struct pass *pass)
 {
     struct tenure_keeper *keeper = pass->keeper;
@@ -104,7 +109,8 @@ static bool gather_renewal(struct pass *pass)
     return batch.count > 0 && pass->len < LEASE_SET_BATCH_LEN_MAX;
 }
 
-/* Adds one call for what came too late. The lock is held. False: nothing more did, or fits. */
+/* Adds one call that releases grants which arrived too late. The caller holds the lock. Returns
+ * false if there are no more or the pass is full. */
 static bool gather_release(struct pass *pass)
 {
     struct lease_set_batch batch = {.entries = pass->keeper->due + pass->count};
@@ -123,7 +129,8 @@ static bool gather_release(struct pass *pass)
     return true;
 }
 
-/* When all are there, so that nothing moves any more. Returns the number of calls. */
+/* Sets the pointers from calls to items and from items to metadata. It runs after gathering, when
+ * the buffers no longer move. Returns the number of calls. */
 static size_t link_items(struct pass *pass)
 {
     CHECK(!buf_overflown(&pass->calls) && !buf_overflown(&pass->items) &&
@@ -182,14 +189,14 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
     }
 }
 
-/* The lock is held, but meanwhile. False: there was nothing to do. */
+/* Runs one pass. The caller holds the lock, which is released during the requests. Returns false if
+ * there was nothing to do. */
 static bool run_pass(struct tenure_keeper *keeper)
 {
     struct pass pass = {.keeper = keeper, .called_ns = tenure_now_ns()};
     buf_init(&pass.calls, LEASE_SET_BATCH_MAX * sizeof(struct pipeline_call));
     buf_init(&pass.items, LEASE_SET_BATCH_MAX * sizeof(struct tenure_item));
-    buf_init(&pass.attached,
-             2 * LEASE_SET_BATCH_LEN_MAX); /* the last call may have as much again */
+    buf_init(&pass.attached, 2 * LEASE_SET_BATCH_LEN_MAX); /* the last call can double the size */
     while (gather_renewal(&pass)) {
     }
     while (gather_release(&pass)) {

@@ -1,19 +1,19 @@
-/* Hears of a loss when it happens. Without that a lease which somebody has taken is missed when it
- * is renewed the next time, a third of its TTL later.
+/* The watcher thread, which detects a lost lease when the loss happens. Without it, a takeover
+ * would be noticed only at the next renewal, up to a third of the TTL later.
  *
- * Whom a change names as the next holder has the lease: that is told at once, and no renewal is
- * waited for, which may be behind one of thousands of leases. Where a change leaves open whether
- * the lease is ours, as when another process under our name has acquired it, it is renewed at once,
- * and the answer counts like any other. So a node that shows no changes costs time and nothing
- * else. */
+ * If a change names another owner as the new holder, the loss is reported at once, without waiting
+ * for a renewal that may be queued behind thousands of others. If a change leaves it open whether
+ * the lease is still ours, as when another process acquires it under our owner name, the lease is
+ * renewed at once and that reply decides. So a node that serves no watch only delays the
+ * detection. */
 #include <string.h>
 
 #include "client/keeper/keeper.h"
 #include "fsm/base/units.h"
 
-#define PAUSE_NS (10 * NS_PER_S) /* before a node is asked again that shows none */
+#define PAUSE_NS (10 * NS_PER_S) /* pause before the next attempt after the watch has failed */
 
-/* Did the owner lose the lease by it? */
+/* Returns true if this change ends `owner`'s lease. */
 static bool is_loss(const struct tenure_change *change, const char *owner)
 {
     switch (change->kind) {
@@ -35,7 +35,8 @@ static bool is_loss(const struct tenure_change *change, const char *owner)
     return true;
 }
 
-/* The lock is held. */
+/* Applies one change to the lease set, and wakes the threads that must react. The caller holds the
+ * lock. */
 static void take_change(struct tenure_keeper *keeper, const struct tenure_change *change)
 {
     const struct position position = {.index = change->index, .place = change->place};
@@ -63,7 +64,8 @@ static void take_change(struct tenure_keeper *keeper, const struct tenure_change
     }
 }
 
-/* The next change, or none: then a wake is used up, which would end the next call, too. */
+/* Returns the next change, or NULL if none came. In that case it also consumes any pending wakeup,
+ * which would otherwise cancel the next wait too. */
 static const struct tenure_change *wait_for_change(struct tenure_keeper *keeper,
                                                    struct tenure_watch *watch)
 {

@@ -1,4 +1,5 @@
-/* The numbers of the two interfaces are the same (reply.c). */
+/* The public and the internal enums have the same values (reply.c asserts it), so casts convert
+ * them. */
 #include "client/keeper/outcome_map.h"
 
 #include "fsm/base/units.h"

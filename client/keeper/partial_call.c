@@ -1,4 +1,5 @@
-/* The reply is one allocation, as those of reply.c: the struct, the outcomes, their texts. */
+/* Like every reply (reply.c), the merged one is a single allocation: the struct, the outcomes, then
+ * their strings. */
 #include "client/keeper/partial_call.h"
 
 #include <stdlib.h>
@@ -22,7 +23,8 @@ static const char *copy_text(char **at, const char *text)
     return copy;
 }
 
-/* The outcomes of `answered` take their places between the refusals. */
+/* Builds the merged reply: a local refusal for each reserved key, and the outcomes of `answered`,
+ * in order, for the others. */
 static struct tenure_reply *join(const struct partial_call *partial,
                                  const struct tenure_reply *answered)
 {

@@ -1,6 +1,6 @@
-/* A reservation is a mark in the keeper's table (lease_set.h). It outlives the claim that makes a
- * teardown of it, and ends behind the marker's release: there is no moment at which an acquire of
- * our own could come between. */
+/* A reservation is a mark in the keeper's lease set (lease_set.h). When it is promoted to a
+ * teardown, it lasts until after the marker's release, so that no acquire by this process can come
+ * in between. */
 #include <stdlib.h>
 
 #include "client/keeper/keeper.h"
@@ -16,7 +16,8 @@ struct tenure_reservation {
     struct lease_set_entry *entry;
 };
 
-/* After any change to what acquires and releases wait for. The lock is held. */
+/* Wakes the acquires and releases that wait for a key, and releases the lock, which the caller
+ * holds. */
 static void unlock_changed(struct tenure_keeper *keeper)
 {
     (void)pthread_cond_broadcast(&keeper->changed);
@@ -50,7 +51,8 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     return reservation;
 }
 
-/* Both at once: between two questions there would be room for a whole teardown. */
+/* Checks the lease and the reservation under one lock, since a whole teardown could run between two
+ * separate checks. */
 bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const char *key)
 {
     if (keeper->process != process_stamp()) {
@@ -89,8 +91,9 @@ static void on_teardown_ended(void *ctx)
     tenure_reservation_end(ctx);
 }
 
-/* The keeper lets the lease go, or its next renewal would tell of a loss: as for a release, nothing
- * that is asked of the key may be under way. False: all the time something was. */
+/* Makes the keeper give up the reserved key's lease, since its next renewal would otherwise report
+ * a loss. Like a release, it first waits until the key is not busy. Returns false if the deadline
+ * passes first. */
 static bool begin_claim(struct tenure_reservation *reservation, const struct keeper_time *time)
 {
     struct tenure_keeper *keeper = reservation->keeper;
@@ -107,7 +110,7 @@ static bool begin_claim(struct tenure_reservation *reservation, const struct kee
     return !busy;
 }
 
-/* The keeper learns from it what it would from an acquire. */
+/* Records the result of the teardown's claim in the lease set, as for an acquire. */
 static void end_claim(struct tenure_reservation *reservation, uint64_t called_ns, uint64_t ttl_ms,
                       enum tenure_error error, const struct tenure_reply *reply)
 {
@@ -133,7 +136,7 @@ enum tenure_error tenure_reservation_promote(struct tenure_reservation **reserva
 {
     struct tenure_reservation *reserved = *reservation;
     struct tenure_call claim = *call;
-    claim.destroy = false; /* understood, where the keeper's own calls refuse it */
+    claim.destroy = false; /* implied here, and keeper_check() would refuse it */
     *out_teardown = NULL;
     struct keeper_time time = {0};
     enum tenure_error error = keeper_check(reserved->keeper, &claim, out_failure);

@@ -1,6 +1,6 @@
-/* One deadline for everything: each step gets what is left of it. The keeper ends first, so that no
- * renewal of its comes behind a release. A lease that lapses while it waits for its turn is claimed
- * all the same, unless somebody else has it by then. */
+/* tenure_client_shutdown(). All steps share one deadline. The keeper stops first, so that no
+ * renewal can follow a release. A lease that lapses while it waits for its turn is still claimed
+ * for its teardown, unless another owner has it by then. */
 #include <stdlib.h>
 
 #include "client/keeper/keeper.h"
@@ -10,31 +10,31 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define PAUSE_NS (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
+#define PAUSE_NS (50 * NS_PER_MS) /* pause before repeating a request whose reply was lost */
 
 struct ending {
     struct tenure_client *client;
     const struct tenure_shutdown *how;
     uint64_t end_ns;
-    size_t left; /* to their TTL */
+    size_t left; /* the number of leases and markers left to expire */
 };
 
-/* For the next call; 0: there is no time for one. */
+/* Returns the timeout for the next call, or 0 if no time is left for one. */
 static uint64_t left_ms(const struct ending *ending)
 {
     uint64_t ms = sub_or_zero_u64(ending->end_ns, tenure_now_ns()) / NS_PER_MS;
     return ms < DEADLINE_MS_MIN ? 0 : min_u64(ms, DEADLINE_MS_MAX);
 }
 
-/* Is there nothing of ours any more under that key, as far as the node can tell? */
+/* Returns true if this outcome shows that the owner no longer has a lease on the key. */
 static bool is_gone(enum tenure_outcome_kind kind)
 {
     return kind == TENURE_OUTCOME_RELEASED || kind == TENURE_OUTCOME_NOT_OWNER ||
            kind == TENURE_OUTCOME_HELD;
 }
 
-/* An acquire of ours that was not answered may have drawn another token than the one we know. Then
- * the refusal names the lease that we mean. */
+/* Returns true if `outcome` is a STALE refusal that names our own lease under a newer token. That
+ * happens when an acquire whose reply was lost drew a token that the keeper never learned. */
 static bool is_renamed(const struct lease_set_entry *entry, uint64_t token,
                        const struct tenure_outcome *outcome)
 {
@@ -44,8 +44,9 @@ static bool is_renamed(const struct lease_set_entry *entry, uint64_t token,
 
 /* --- with its sandbox ------------------------------------------------------------------------- */
 
-/* The token keeps us from what another process has under our name (hazard D18). Where the lease has
- * lapsed there is none to name. Returns NULL also where a peer has it; *out_gone tells. */
+/* Begins the teardown of a held lease. The claim names the lease's token, so that it cannot hit a
+ * lease that another process holds under our owner name. If the lease has lapsed, it claims without
+ * a token. Returns NULL on failure, and sets *out_gone if another owner has the key. */
 static struct tenure_teardown *claim(const struct ending *ending,
                                      const struct lease_set_entry *entry, bool *out_gone)
 {
@@ -88,19 +89,20 @@ static void tear_down(struct ending *ending, const struct lease_set_entry *entry
     ending->left += gone ? 0 : 1;
 }
 
-/* --- without ---------------------------------------------------------------------------------- */
+/* --- releasing without a teardown ------------------------------------------------------------- */
 
-/* Leases in the order of their namespaces, each with its item. */
+/* The state of releasing all leases, which are sorted by namespace and have one item each. */
 struct releases {
     struct ending *ending;
-    struct lease_set_entry **leases; /* NULL: nothing more is to be asked for it */
+    struct lease_set_entry **leases; /* an element is NULL once its lease needs no more requests */
     struct tenure_item *items;
     size_t count;
     struct pipeline_call *calls;
     bool unanswered;
 };
 
-/* A release whose answer was lost is asked again. That harms nobody, since it names its token. */
+/* Handles the result of one release call. A release whose reply was lost stays in the list and is
+ * repeated, which is safe because it names its token. */
 static void on_released(void *ctx, size_t idx, enum tenure_error error,
                         const struct tenure_reply *reply)
 {
@@ -123,7 +125,8 @@ static void on_released(void *ctx, size_t idx, enum tenure_error error,
     }
 }
 
-/* Drops the leases that are done with, and cuts the rest into calls. Returns how many. */
+/* Removes the finished leases from the list and splits the rest into calls. Returns the number of
+ * calls. */
 static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
 {
     struct tenure_call *call = NULL;
@@ -154,7 +157,8 @@ static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
     return call_count;
 }
 
-/* All namespaces at once. `leases` is written to. */
+/* Releases the leases of all namespaces in one pipeline, retrying until the deadline. Overwrites
+ * `leases`. */
 static void release_all(struct ending *ending, struct lease_set_entry **leases, size_t count)
 {
     const struct io *io = ending->client->io;
@@ -182,7 +186,8 @@ static void release_all(struct ending *ending, struct lease_set_entry **leases, 
 
 /* --- all of it -------------------------------------------------------------------------------- */
 
-/* What is held now, in the order of namespaces. The lock is held. */
+/* Returns a new array of the leases that are held now, sorted by namespace. The caller holds the
+ * lock. */
 static struct lease_set_entry **list_held(const struct lease_set *lease_set, size_t *out_count)
 {
     struct lease_set_entry **leases =
@@ -200,7 +205,8 @@ static struct lease_set_entry **list_held(const struct lease_set *lease_set, siz
     return leases;
 }
 
-/* False: it hangs. */
+/* Stops the keeper, then releases or tears down its leases. Returns false if its threads did not
+ * stop before the deadline. */
 static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
 {
     size_t count = 0;

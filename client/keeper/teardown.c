@@ -1,6 +1,6 @@
-/* One thread for each: there are few at a time, and one whose node hangs must not hold up another.
- * That thread alone writes the marker after the claim, so that no refresh can follow the release.
- */
+/* Held teardowns. Each has its own thread: there are few at a time, and one whose request hangs
+ * must not delay another. After the claim only that thread writes the marker, so no refresh can
+ * follow the release. */
 #include "client/keeper/teardown.h"
 
 #include <stdlib.h>
@@ -18,25 +18,25 @@
 #include "fsm/base/units.h"
 
 #define RULE_ITEMS  "must be one key"
-#define RETRY_PARTS 20u /* of the TTL: as a keeper does, when a refresh was not answered */
-#define PAUSE_NS    (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
+#define RETRY_PARTS 20u /* a failed refresh is retried within TTL / 20, as in a keeper */
+#define PAUSE_NS    (50 * NS_PER_MS) /* pause before repeating a request whose reply was lost */
 
 struct tenure_teardown {
     struct tenure_client view; /* keeps the connection of the claim until the release */
-    uint64_t process;          /* whose thread it is */
+    uint64_t process;          /* process_stamp() of the process that runs the thread */
     char *ns;
     char *key;
     char *owner;
     uint64_t ttl_ms;
-    void (*on_end)(void *ctx); /* NULL: nobody waits for it */
+    void (*on_end)(void *ctx); /* called by tenure_teardown_end(); may be NULL */
     void *on_end_ctx;
     pthread_t thread;
     struct sleeper sleeper;
-    pthread_mutex_t lock; /* of all that follows */
+    pthread_mutex_t lock; /* protects all the fields below */
     struct held_lease lease;
     bool ending;
     uint64_t end_ns;            /* when the release must have ended */
-    enum tenure_error released; /* for whoever joins the thread, as the next */
+    enum tenure_error released; /* the release's result; read with `failure` after the join */
     struct tenure_failure failure;
 };
 
@@ -60,7 +60,8 @@ static void note(struct tenure_teardown *teardown, uint64_t number, uint64_t cal
     held_lease_answered(&teardown->lease, &answer);
 }
 
-/* Returns when to do it again. The lock is held, but for the call. */
+/* Refreshes the marker, and returns the time of the next refresh. The caller holds the lock, which
+ * is released during the request. */
 static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
 {
     const struct tenure_item item = {
@@ -91,8 +92,9 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     return error == TENURE_ERROR_NONE ? next_ns : min_u64(next_ns, now_ns + pause_ns);
 }
 
-/* Where the answer is lost it is asked again: that harms nobody, since the item names its token.
- * Once it may have been done no refusal of the next asking says that it was not. */
+/* Sends a release, and repeats it until `end_ns` while its reply is lost. That is safe because the
+ * item names its token. Once an attempt has ended UNKNOWN, a later error is reported as UNKNOWN
+ * too. */
 static enum tenure_error release_until(struct tenure_client *client,
                                        const struct tenure_call *given, uint64_t end_ns,
                                        struct tenure_reply **out_reply,
@@ -179,7 +181,8 @@ static struct tenure_teardown *create(struct tenure_client *client, const struct
     return teardown;
 }
 
-/* Whether the call breaks a rule that the claims of teardown_claim.h would not show to the node. */
+/* Returns true if the call breaks a rule that the node would not detect, because teardown_claim()
+ * rewrites those arguments. */
 static bool is_invalid(const struct tenure_client *client, const struct tenure_call *call)
 {
     const struct tenure_item *item = &call->items[0];
@@ -189,8 +192,8 @@ static bool is_invalid(const struct tenure_client *client, const struct tenure_c
            (item->identity != NULL && item->identity_len > IDENTITY_LEN_MAX);
 }
 
-/* Starts to refresh the marker that was granted. False: there is no thread for that, and the marker
- * was released. */
+/* Starts the thread that refreshes the granted marker. If the thread cannot be created, releases
+ * the marker and returns false. */
 static bool hold_marker(struct tenure_teardown *teardown, const struct tenure_outcome *granted)
 {
     uint64_t now_ns = tenure_now_ns();
@@ -217,7 +220,7 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
         return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
     }
     if (is_invalid(client, call)) {
-        struct tenure_call refused = *call; /* by whoever says what is wrong */
+        struct tenure_call refused = *call; /* tenure_claim() reports what is invalid */
         refused.destroy = true;
         return tenure_claim(client, &refused, out_reply, out_failure);
     }

@@ -18,23 +18,23 @@
 #include "fsm/base/units.h"
 #include "fsm/types.h"
 
-#define PAUSE_NS (50 * NS_PER_MS) /* before it is asked again, where a node breaks connections */
+#define PAUSE_NS (50 * NS_PER_MS) /* pause before repeating a request whose reply was lost */
 
 struct marker_claim {
     const struct tenure_item *given;
-    struct tenure_item item; /* of the next claim */
+    struct tenure_item item; /* the item that the next claim sends */
     char nonce[IDENTITY_LEN_MAX + 1];
     uint64_t end_ns;
     uint64_t wait_end_ns;
-    bool swaps;   /* the next claim is guarded by the lease's token, and has no nonce */
-    bool waits;   /* the node may wait a refusal of the nonce out */
-    bool unknown; /* a claim since the last answer may have been done */
+    bool swaps;   /* true if the next claim names the lease's token instead of the nonce */
+    bool waits;   /* true if the next claim with the nonce may wait at the node */
+    bool unknown; /* true if a claim since the last reply may have taken effect */
 };
 
 enum claim_step {
     CLAIM_STEP_DONE,
     CLAIM_STEP_AGAIN,
-    CLAIM_STEP_UNKNOWN, /* there is a marker, and nothing tells whose */
+    CLAIM_STEP_UNKNOWN, /* a marker exists, and may or may not be this teardown's */
 };
 
 static uint64_t ms_until(uint64_t at_ns)
@@ -42,7 +42,7 @@ static uint64_t ms_until(uint64_t at_ns)
     return sub_or_zero_u64(at_ns, tenure_now_ns()) / NS_PER_MS;
 }
 
-/* Printable, since `tenure owner` shows it. */
+/* Draws this teardown's random identity. It is printable, since `tenure owner` shows it. */
 static void draw_nonce(struct marker_claim *claim)
 {
     uint64_t bits = 0;
@@ -121,8 +121,8 @@ static enum claim_step step_after(struct marker_claim *claim, struct tenure_repl
     return step;
 }
 
-/* Once a claim may have been done, no error of the next one says that it was not. `out_failure`
- * keeps the error that ended UNKNOWN meanwhile. */
+/* Once a claim has ended UNKNOWN, a later error cannot show that nothing was done. So `out_failure`
+ * keeps the UNKNOWN failure in that case. */
 enum tenure_error teardown_claim(struct tenure_client *client, const struct tenure_call *call,
                                  struct tenure_reply **out_reply,
                                  struct tenure_failure *out_failure)

@@ -1,8 +1,9 @@
-/* What both ends of the local API share: where a message ends, the names of the methods, memory.
+/* What both ends of the local API share: framing, the decoder's memory, and helpers for
+ * MessagePack.
  *
- * A message ends where its MessagePack object ends; a scan finds that without allocating, so that
- * a header that promises four billion elements costs nothing (hazard I1). Objects are then
- * laid out by msgpack-c in a zone that is cleared and used again: no allocation per message. */
+ * A message ends where its MessagePack object ends. A scan finds that end without allocating, so a
+ * header that announces four billion elements costs nothing. msgpack-c then decodes the objects
+ * into a zone that is cleared and reused, so there is no allocation for each message. */
 #include "client/protocol/protocol.h"
 
 #include <stdlib.h>
@@ -13,7 +14,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/mp_scan.h"
 
-#define ZONE_CHUNK_LEN (16u * 1024u) /* holds the objects of any request on a few keys */
+#define ZONE_CHUNK_LEN (16u * 1024u) /* enough for the objects of any request with a few keys */
 
 static enum proto_verdict begin_scan(struct proto_scanner *scanner, struct slice bytes);
 static void fit_zone(struct proto_decoder *decoder, uint64_t items);
@@ -54,8 +55,9 @@ enum proto_verdict proto_scanner_look(struct proto_scanner *scanner, struct slic
     return PROTO_VERDICT_REFUSED;
 }
 
-/* An array of four, or refused at once: whatever else is there would be read to its end only to be
- * refused then. WHOLE once the first two bytes say which limits hold. */
+/* Checks the start of a message and chooses its scan limits. Anything but an array is refused at
+ * once, instead of being read to its end first. Returns WHOLE once the first two bytes have
+ * determined the limits. */
 static enum proto_verdict begin_scan(struct proto_scanner *scanner, struct slice bytes)
 {
     if (bytes.len > 0 && bytes.base[0] != 0x94 && bytes.base[0] != 0xdc && bytes.base[0] != 0xdd) {
@@ -210,8 +212,9 @@ void proto_map_optional_bytes(struct proto_map *map, const char *name, struct sl
     }
 }
 
-/* Empties the zone. That keeps only its first chunk, so this one grows to the largest message:
- * otherwise each large reply would fault megabytes in again. */
+/* Empties the zone and sizes it for `items` objects. Clearing keeps only the first chunk, so that
+ * chunk grows to fit the largest message; otherwise each large reply would fault in megabytes
+ * again. */
 static void fit_zone(struct proto_decoder *decoder, uint64_t items)
 {
     size_t len = decoder->zone->chunk_size;
@@ -227,8 +230,8 @@ static void fit_zone(struct proto_decoder *decoder, uint64_t items)
     CHECK(decoder->zone != NULL);
 }
 
-/* The first two elements of a message, read in place: laying a whole reply out only to learn whose
- * it is would double the cost of the largest. */
+/* Reads a message's type and id in place, and returns false if they are malformed. Decoding the
+ * whole reply only to learn its id would double the cost of the largest ones. */
 static bool header_of(struct slice bytes, uint64_t *out_type, uint64_t *out_id)
 {
     size_t at = 0;

@@ -1,6 +1,6 @@
-/* Does a reply answer what was asked? The decoder knows the method only; here the request says how
- * much there has to be. Whoever calls counts on it: for each key that was named there is one
- * outcome, and a page goes on behind the last one. */
+/* Checks that a decoded reply matches its request, which the decoder cannot do because it knows
+ * only the method. Callers rely on the result: each key has one outcome, and a page continues after
+ * the previous one. */
 #include "client/protocol/protocol.h"
 
 static bool outcomes_fit(const struct proto_request *request, const struct proto_reply *reply)
@@ -13,7 +13,8 @@ static bool outcomes_fit(const struct proto_request *request, const struct proto
     return fits;
 }
 
-/* Nobody's lease has no key. */
+/* Returns true if the reply has one entry for each requested key: that key's lease, or an entry
+ * without a key if there is no lease. */
 static bool owners_fit(const struct proto_request *request, const struct proto_reply *reply)
 {
     bool fits = reply->lease_count == request->op.key_count;
@@ -25,7 +26,8 @@ static bool owners_fit(const struct proto_request *request, const struct proto_r
     return fits;
 }
 
-/* Whoever reads page after page comes to an end. */
+/* Returns true if the page is within its limit and its keys ascend from `after`, which guarantees
+ * that a caller reading page after page terminates. */
 static bool page_fits(const struct proto_request *request, const struct proto_reply *reply)
 {
     struct slice last = request->after;

@@ -1,4 +1,4 @@
-/* Bytes -> replies. */
+/* Decodes replies and change notifications. reply_encode.c is the other direction. */
 #include "client/protocol/protocol.h"
 
 #include <msgpack.h>
@@ -7,8 +7,8 @@
 
 #define SLOTS_MAX 16u
 
-/* Names of the maps that are read, in the order in which they are written: the next name is
- * looked for where the last one ended. */
+/* The names in each kind of map, in the order in which the node writes them. The search for a name
+ * starts after the previous match. */
 static const char *const reply_names[REPLY_SLOT_NAMES] = {
     "index",  "place",       "clock_ms",   "stale",      "waited_ms", "outcomes",
     "count",  "set_version", "list_again", "departures", "leases",    "more",
@@ -107,7 +107,8 @@ static const char *const error_names[ERROR_SLOT_NAMES] = {
 
 _Static_assert(REPLY_SLOT_NAMES <= SLOTS_MAX + 1, "room for the slots of every map");
 
-/* The values of a map by the names that we know; a wrong type or a missing one sets `failed`. */
+/* The values of a map, indexed by the slots of its known names. Reading a value of the wrong type,
+ * or a missing required one, sets `failed`. */
 struct slots {
     const msgpack_object *values[SLOTS_MAX + 1];
     bool failed;
@@ -206,7 +207,8 @@ enum status proto_decode_changes(struct proto_decoder *decoder, struct slice byt
     return STATUS_OK;
 }
 
-/* Unknown names are ignored; a known one that stands twice fails. */
+/* Sorts the pairs of a map into slots by `names`. Unknown names are ignored, and a known name that
+ * appears twice sets `failed`. */
 static struct slots slots_of(const msgpack_object *object, const char *const *names, size_t count)
 {
     struct slots slots = {.failed = object == NULL || object->type != MSGPACK_OBJECT_MAP};
@@ -247,7 +249,7 @@ static uint64_t slot_u64_or(struct slots *slots, size_t slot, uint64_t absent)
     return slots->values[slot] == NULL ? absent : slot_u64(slots, slot);
 }
 
-/* False where it is not there. */
+/* Returns the boolean in `slot`, or false if it is missing. */
 static bool slot_bool(struct slots *slots, size_t slot)
 {
     const msgpack_object *object = slots->values[slot];
@@ -261,7 +263,7 @@ static bool slot_bool(struct slots *slots, size_t slot)
     return object->via.boolean;
 }
 
-/* Absent where it is not there. */
+/* Returns the string or bytes in `slot`, or an absent slice if it is missing. */
 static struct slice slot_slice(struct slots *slots, size_t slot)
 {
     struct slice slice = {0};
@@ -272,7 +274,7 @@ static struct slice slot_slice(struct slots *slots, size_t slot)
     return slice;
 }
 
-/* NULL where it is not there. */
+/* Returns the array in `slot`, or NULL if it is missing. */
 static const msgpack_object_array *slot_array(struct slots *slots, size_t slot)
 {
     const msgpack_object *object = slots->values[slot];
@@ -298,7 +300,7 @@ static enum status error_read(struct proto_decoder *decoder, const msgpack_objec
         return STATUS_MALFORMED;
     }
     reply->status = error_status(code, name);
-    /* A status that this client has no words for is explained by the node's own. */
+    /* For a status that this client does not know, the node's message serves as the detail. */
     bool known = slice_equal(name, slice_text(status_name(reply->status)));
     reply->detail = known || detail.base != NULL ? detail : message;
     if (field.base != NULL) {
@@ -311,7 +313,8 @@ static enum status error_read(struct proto_decoder *decoder, const msgpack_objec
     return STATUS_OK;
 }
 
-/* The status of that name, if it is of that code; else one that has the code. */
+/* Returns the status called `name` if it belongs to the error `code`. Otherwise returns a generic
+ * status of that code. */
 static enum status error_status(struct slice code, struct slice name)
 {
     for (int i = STATUS_OK + 1; i < STATUS_COUNT; i++) {
@@ -328,7 +331,7 @@ static enum status error_status(struct slice code, struct slice name)
             return of_code[i];
         }
     }
-    return STATUS_UNKNOWN; /* of a newer node: the only thing that is safe to say */
+    return STATUS_UNKNOWN; /* a newer node's code: only UNKNOWN is safe to assume */
 }
 
 static void copy_text(char *to, size_t len_max, struct slice text)
@@ -498,7 +501,8 @@ static bool lease_read(const msgpack_object *object, uint64_t clock_ms, struct l
            lease->owner.base != NULL && add_u64(clock_ms, ms_left, &lease->expiry_ms);
 }
 
-/* Rows of equal length, laid out one after the other. */
+/* Decodes an array of maps of equal size into reply->fields, row after row. Returns false if it is
+ * malformed. */
 static bool rows_read(struct proto_decoder *decoder, const msgpack_object_array *array,
                       struct proto_reply *reply)
 {
@@ -525,7 +529,7 @@ static bool rows_read(struct proto_decoder *decoder, const msgpack_object_array 
     return true;
 }
 
-/* One per pair of the map. */
+/* Decodes each pair of a map into one element of `fields`. Returns false if a pair is malformed. */
 static bool fields_read(const msgpack_object *object, struct proto_field *fields)
 {
     for (uint32_t i = 0; i < object->via.map.size; i++) {

@@ -1,8 +1,8 @@
-/* Replies -> bytes; the way back is in reply_decode.c.
+/* Encodes replies and change notifications. reply_decode.c is the other direction.
  *
- * A reply is a map of names, so that a newer node can say more than an older client knows. What one
- * key of many has in common with the whole reply (position, clock) is not repeated. Durations are
- * sent as what is left of them at the clock of the reply, since a reader has no cluster clock. */
+ * A reply is a map of names, so that a newer node can add names that an older client ignores. An
+ * outcome omits its position and clock if they equal the reply's. An expiry is sent as the time
+ * left at the reply's clock, since the client has no cluster clock. */
 #include "client/protocol/protocol.h"
 
 #include <msgpack.h>
@@ -61,8 +61,8 @@ void proto_encode_changes(const struct proto_changes *changes, struct buf *out)
 
 size_t proto_reply_len_max(const struct proto_request *request)
 {
-    /* Names, headers and numbers of one map of each kind, counted from the tables above; an error
-     * with its value is smaller than the base. */
+    /* Upper bounds in bytes for one map of each kind, with its names, headers and numbers. An error
+     * with its value is smaller than `base`. */
     const size_t base = 512;
     const size_t outcome = 256 + OWNER_LEN_MAX;
     const size_t departure = 64 + KEY_LEN_MAX;
@@ -247,7 +247,8 @@ static void pack_holder(struct proto_map *outcome, const struct holder *holder)
     proto_map_end(&map);
 }
 
-/* What the methods on whole sets answer. */
+/* Writes the results of methods that act on sets of leases: the count, `list_again`, the set
+ * version and the departures. */
 static void pack_sets(struct proto_map *map, const struct proto_reply *reply)
 {
     if (proto_method_answers(reply->method, REPLY_SLOT_COUNT)) {

@@ -1,10 +1,11 @@
-/* Requests <-> bytes.
+/* Encodes and decodes requests.
  *
- * Parameters are read off one table: where each goes and what it may be. The row of a method
- * (methods.c) says which it has. Only what cannot be put into the struct is refused here, in the
- * words that the validation of operations has for the same field (hazard T5); what a field may
- * contain is decided there. A known parameter where it means nothing is refused and not ignored: a
- * `stale` on a take is a caller that believes something else happened than did. */
+ * One table gives each parameter's type and its place in struct proto_request. The method's row
+ * (methods.c) says which parameters it takes. This file refuses only what cannot be stored in the
+ * struct, and the validation of operations checks the rest. Both use the same words for a field, so
+ * that a caller gets the same error on every path. A known parameter that the method does not take
+ * is refused, not ignored: a caller that sets `stale` on a take would misunderstand what
+ * happened. */
 #include "client/protocol/protocol.h"
 
 #include <stddef.h>
@@ -35,7 +36,7 @@ enum param_kind {
     PARAM_KIND_SLICE, /* text or bytes */
     PARAM_KIND_U64,
     PARAM_KIND_U32,
-    PARAM_KIND_COUNT, /* as U32, and not 0, which stands for "absent" */
+    PARAM_KIND_COUNT, /* like U32, but 0 is refused, since it means "absent" */
     PARAM_KIND_BOOL,
     PARAM_KIND_STATE,
     PARAM_KIND_KEYS,
@@ -47,12 +48,12 @@ enum param_kind {
 struct param {
     const char *name;
     size_t name_len;
-    const char *field; /* as errors call it */
+    const char *field; /* the parameter's name in error messages */
     const char *rule;
     enum param_kind kind;
-    size_t offset; /* of the value in its struct */
-    size_t flag;   /* of the bool that says it was there, or NO_FLAG */
-    uint64_t max;  /* of a 32-bit number, or of a slice's length; 0: checked elsewhere */
+    size_t offset; /* offset of the value in struct proto_request or struct key_item */
+    size_t flag;   /* offset of the bool that records its presence, or NO_FLAG */
+    uint64_t max;  /* largest 32-bit value or slice length; 0 if checked elsewhere */
 };
 
 #define NAME(name)      (name), sizeof(name) - 1
@@ -131,11 +132,11 @@ static const struct param params[PROTO_PARAM_COUNT] = {
                               ITEM_AT(identity), NO_FLAG, 0},
 };
 
-/* One request while it is read. */
+/* The state of decoding one request. */
 struct reading {
     struct proto_decoder *decoder;
     struct proto_request *request;
-    struct key_item single; /* what stands beside `keys` */
+    struct key_item single; /* the top-level `key`, `if_token`, `meta` and `identity` */
     uint64_t seen;          /* PROTO_PARAM_BIT of each parameter so far */
     struct violation *violation;
 };
@@ -181,7 +182,7 @@ enum status proto_decode_request(struct proto_decoder *decoder, struct slice byt
         elements[0].via.u64 != PROTO_TYPE_REQUEST ||
         elements[1].type != MSGPACK_OBJECT_POSITIVE_INTEGER || elements[1].via.u64 == 0 ||
         elements[1].via.u64 > UINT32_MAX) {
-        return STATUS_MALFORMED; /* an answer to id 0 would speak of the connection */
+        return STATUS_MALFORMED; /* id 0 is reserved for errors about the connection */
     }
     *out_request = (struct proto_request){.id = (uint32_t)elements[1].via.u64};
     struct reading reading = {
@@ -292,7 +293,7 @@ static enum status params_read(struct reading *reading, const msgpack_object *ob
     return STATUS_OK;
 }
 
-/* One pair of the parameters. */
+/* Decodes the pair at index `idx` of the request's parameter map. */
 static enum status param_read(struct reading *reading, const msgpack_object_map *map, uint32_t idx)
 {
     struct slice name;
@@ -340,7 +341,7 @@ static enum status keys_read(struct reading *reading, const msgpack_object *obje
     return STATUS_OK;
 }
 
-/* One of many keys: text, or a map that says more about it. */
+/* Decodes one element of `keys`: a string, or a map with the key and its own arguments. */
 static enum status key_read(struct reading *reading, const msgpack_object *object,
                             struct key_item *item)
 {
@@ -437,7 +438,7 @@ static enum status value_read(const struct param *param, const msgpack_object *o
     return STATUS_OK;
 }
 
-/* What each may be is judged with the operation. */
+/* Decodes the map of settings into `op`. Their ranges are validated later, with the operation. */
 static enum status settings_read(const struct param *param, const msgpack_object *object,
                                  struct op *op, struct violation *violation)
 {
@@ -464,7 +465,8 @@ static enum status settings_read(const struct param *param, const msgpack_object
     return STATUS_OK;
 }
 
-/* A name that this version does not know: ignored, unless the caller says that it must be known. */
+/* Handles a parameter that this version does not know. It is ignored, unless its name begins with
+ * '!' (INCOMPATIBLE) or appears twice (INVALID). */
 static enum status unknown_read(const msgpack_object_map *map, uint32_t idx, struct slice name,
                                 struct violation *violation)
 {
@@ -482,7 +484,8 @@ static enum status unknown_read(const msgpack_object_map *map, uint32_t idx, str
     return STATUS_OK;
 }
 
-/* `key` and what stands beside it becomes the only one of the keys. */
+/* Turns a top-level `key` and its arguments into a list of one key. Refuses `key` together with
+ * `keys`, and a key's arguments without `key`. */
 static enum status keys_join(struct reading *reading)
 {
     bool key = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_KEY)) != 0;
@@ -513,7 +516,7 @@ static enum status deadline_check(const struct reading *reading, uint64_t now_ns
     bool named = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_DEADLINE_NS)) != 0;
     uint64_t last_ns = 0;
     bool far = add_u64(now_ns, ms_to_ns(DEADLINE_MS_MAX), &last_ns) && deadline_ns > last_ns;
-    bool superseded = reading->request->host_deadline_ns != 0; /* its clock may be any */
+    bool superseded = reading->request->host_deadline_ns != 0; /* deadline_ns is unused */
     if (named && (deadline_ns == 0 || (far && !superseded))) {
         violation_set_u64(reading->violation, "deadline_ns", deadline_ns, RULE_DEADLINE);
         return STATUS_INVALID;
@@ -547,7 +550,8 @@ static enum proto_param param_find(enum proto_param first, struct slice name)
     return id;
 }
 
-/* The value in words: a text is quoted, so that "3" is told from 3. */
+/* Sets `violation` for a parameter with a bad value, and returns INVALID. A string value is quoted,
+ * so that "3" can be told from 3. */
 static enum status refuse_object(const struct param *param, const msgpack_object *object,
                                  struct violation *violation)
 {

@@ -1,5 +1,5 @@
-/* Blocking calls, each on a seat of its own (pooled_conn.h). The session decides what happens next,
- * io does it. */
+/* The client and its blocking calls. Each call runs on its own connection from the pool
+ * (pooled_conn.h). The state machine in retry.h decides the next step, and io.h performs it. */
 #include "client/rpc/client.h"
 
 #include <stdio.h>
@@ -16,7 +16,7 @@
 #include "client/tenure_admin.h"
 #include "fsm/base/alloc.h"
 
-#define HOST_LEN_MAX     200u /* of a host's name in an owner */
+#define HOST_LEN_MAX     200u /* the most bytes of the host name in a generated owner name */
 #define UUID_LEN         36u
 #define RULE_DEADLINE_MS "must be a whole number of milliseconds in 10..60000"
 #define RULE_SOCKET      "must be a path of 1..107 bytes"
@@ -24,31 +24,34 @@
 #define RULE_ONCE        "must be named once"
 #define SOCKET_LEN_MAX   107u
 
-/* An owner that the client made for one process; older ones stay, somebody may be using them. */
+/* An owner name that the client generated for one process. After a fork the older names are kept,
+ * since the application may still point to them. */
 struct made_owner {
     struct made_owner *older;
     uint64_t process;
     char text[HOST_LEN_MAX + 1 + UUID_LEN + 1];
 };
 
-/* When a call is over, whether it was answered or not. */
+/* The conditions that end a call without a reply. */
 struct call_end {
-    uint64_t deadline_ms; /* 0: the client's */
-    int cancel_fd;        /* 0: none */
+    uint64_t deadline_ms; /* the timeout; 0 means the client's default */
+    int cancel_fd;        /* ends the call once it is readable; 0 if there is none */
 };
 
-/* One call while it runs. */
+/* The state of one call in progress. */
 struct exchange {
     struct tenure_client *client;
     struct proto_request *request;
     struct pooled_conn *pooled;
     struct retry retry;
-    uint64_t sent_ns; /* before the last sending */
+    uint64_t sent_ns; /* the time just before the request was last sent */
     struct proto_reply reply;
     size_t reply_len;
-    bool replied; /* reply has what the node said last */
+    bool replied; /* true if `reply` holds the node's reply to the last attempt */
     int cancel_fd;
-    bool cancelled; /* in a pause or while it was sent: what was tried last was not done */
+    /* True if the call was cut short during a pause or a send, so the last attempt had no
+     * effect. */
+    bool cancelled;
 };
 
 static enum tenure_error lease_call(struct tenure_client *client, enum proto_method method,
@@ -344,7 +347,8 @@ static enum tenure_error cluster_call(struct tenure_client *client, enum proto_m
     return run(client, &request, end, out_reply, out_failure);
 }
 
-/* All but the keys. What a method does not know is passed on, so that the node says so. */
+/* Builds the request for `call`, except for its keys. Arguments that the method does not take are
+ * passed on, so that the node rejects them. */
 static struct proto_request request_of(struct tenure_client *client, enum proto_method method,
                                        const struct tenure_call *call)
 {
@@ -398,7 +402,8 @@ static struct slice optional_text(const char *text)
     return text == NULL ? (struct slice){0} : slice_text(text);
 }
 
-/* Does the request, whatever it is. */
+/* Sends a request of any method and waits for its reply, retrying until the deadline where that is
+ * safe. */
 static enum tenure_error run(struct tenure_client *client, struct proto_request *request,
                              struct call_end end, struct tenure_reply **out_reply,
                              struct tenure_failure *out_failure)
@@ -473,7 +478,7 @@ static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply
         .sent_ns = exchange->sent_ns,
     };
     struct tenure_reply *reply = reply_create(&source);
-    CHECK(reply != NULL); /* it is done and cannot be undone: there is no status to say that in */
+    CHECK(reply != NULL); /* the request took effect, and no error could say so */
     *out_reply = reply;
     if (out_failure != NULL) {
         *out_failure = (struct tenure_failure){.error = TENURE_ERROR_NONE};
@@ -529,7 +534,7 @@ static enum retry_event perform_send(struct exchange *exchange, enum status *out
     return RETRY_EVENT_SEND_FAILED;
 }
 
-/* Until the reply with our id is there; others are dropped. */
+/* Reads until the reply to this request arrives, and drops replies with other ids. */
 static enum retry_event perform_receive(struct exchange *exchange, enum status *out_status)
 {
     struct pooled_conn *pooled = exchange->pooled;
@@ -561,7 +566,8 @@ static enum retry_event perform_receive(struct exchange *exchange, enum status *
     }
 }
 
-/* A call that is cancelled gives its answer up as one whose deadline has passed. */
+/* Waits for more bytes of the reply. A cancelled call abandons its reply as if its deadline had
+ * passed. */
 static enum status receive_more(struct exchange *exchange)
 {
     const struct io *io = exchange->client->io;
@@ -574,8 +580,8 @@ static enum status receive_more(struct exchange *exchange)
     return io->receive(io->ctx, pooled->conn, &pooled->in, until_ns);
 }
 
-/* True when this message ends the waiting: it is our reply, speaks of the connection, or is none.
- */
+/* Handles one received message. Returns true if it ends the wait: it is this call's reply, an error
+ * about the whole connection, or invalid. Returns false for the reply to another request. */
 static bool read_message(struct exchange *exchange, struct slice message,
                          enum retry_event *out_event, enum status *out_status)
 {
@@ -603,7 +609,7 @@ static bool read_message(struct exchange *exchange, struct slice message,
     return true;
 }
 
-/* The owner that was made for this process; made now if there is none. */
+/* Returns the owner name generated for this process, and generates it on first use. */
 static const char *owner_of_process(struct tenure_client *client)
 {
     uint64_t process = process_stamp();
@@ -624,7 +630,7 @@ static const char *owner_of_process(struct tenure_client *client)
     return owner->text;
 }
 
-/* HOST:UUID, the UUID random (RFC 9562, version 4). */
+/* Generates an owner name HOST:UUID with a random UUID (RFC 9562, version 4). */
 static struct made_owner *owner_make(void)
 {
     struct made_owner *owner = xcalloc(1, sizeof *owner);

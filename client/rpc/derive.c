@@ -1,13 +1,13 @@
-/* Ids that are derived from what they stand for. The digest is SHA-256 (FIPS 180-4), which every
- * language has; a part is preceded by its length, so that no two lists of parts give the same
- * bytes. docs/protocol.md, part 3, says how, tests/golden/derived_ids.hex has examples. */
+/* Derives a key from several strings. The digest is SHA-256 (FIPS 180-4), which every language has.
+ * Each string is preceded by its length, so that no two lists give the same input.
+ * docs/protocol.md, part 3, is the specification, and tests/golden/derived_ids.hex has examples. */
 #include <string.h>
 
 #include <sodium.h>
 
 #include "client/tenure.h"
 
-#define LENGTH_LEN 8u /* of the number before a part */
+#define LENGTH_LEN 8u /* bytes of the big-endian length before each string */
 
 static void write_length(uint8_t *to, uint64_t length)
 {

@@ -1,10 +1,11 @@
-/* Non-blocking sockets and poll: every wait ends by its deadline, whatever the other end does.
+/* The real struct io, on non-blocking sockets and poll(): every wait ends by its deadline, whatever
+ * the node does.
  *
- * A child that was forked closes its copies of all connections at once: a request that waits at the
- * node would wait on when its process has died, and get the key for nobody, for as long as that
- * child lives. One bit for each number of a descriptor says which they are, since such a child may
- * do little more than read memory and close files, and takes no lock. A copy stays where the child
- * was made past fork(), or while the connection was new. */
+ * A forked child closes its copies of all connections at once. Otherwise a request that waits at
+ * the node would outlive its process for as long as the child lives, and could be granted to a dead
+ * owner. A bitmap records the descriptors, because the fork handler must take no lock and may do
+ * little more than read memory and close files. A copy remains if the child was created without
+ * fork(), or before a new connection was recorded. */
 #include "client/rpc/io.h"
 
 #include <errno.h>
@@ -19,11 +20,12 @@
 #include "fsm/base/units.h"
 
 #define RECEIVE_LEN (64u * 1024u)
-#define FD_COUNT    65536u /* larger numbers are not noted; a node has 16,384 connections */
-#define WORD_BITS   64u
+/* Descriptors from this number up are not recorded. A node accepts at most 16,384 connections. */
+#define FD_COUNT  65536u
+#define WORD_BITS 64u
 
 static _Atomic uint64_t noted[FD_COUNT / WORD_BITS];
-static atomic_bool forked; /* this process has no copies that were its parent's */
+static atomic_bool forked; /* true once the fork handler has closed the inherited connections */
 
 static enum status system_connect(void *ctx, const char *path, int *out_conn);
 static enum status system_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
@@ -66,7 +68,7 @@ static enum status system_connect(void *ctx, const char *path, int *out_conn)
     if (conn < 0) {
         return STATUS_NO_MEMORY;
     }
-    /* A full backlog answers EAGAIN at once, and no poll tells when there is room: tried again. */
+    /* A full backlog gives EAGAIN, and poll() cannot wait for room, so the caller retries. */
     int done = -1;
     do {
         done = connect(conn, (const struct sockaddr *)&address, sizeof address);
@@ -127,9 +129,9 @@ static void system_close(void *ctx, int conn, bool ours)
 {
     (void)ctx;
     if (ours) {
-        /* A child may have a copy all the same: without this the node would see no end. */
+        /* A child may still have a copy, and then close() alone would not end the connection. */
         (void)shutdown(conn, SHUT_RDWR);
-        forget(conn); /* the number may be anybody's then */
+        forget(conn); /* before close(), after which the number can be reused */
     }
     if (ours || !atomic_load(&forked)) {
         (void)close(conn);
@@ -159,8 +161,8 @@ static struct pollfd cancelling(int cancel_fd)
     return (struct pollfd){.fd = cancel_fd > 0 ? cancel_fd : -1, .events = POLLIN};
 }
 
-/* False when the deadline passed first. An error or a hang-up counts as ready: what comes next
- * finds it. */
+/* Waits until one of `files` is ready, and returns false if the deadline passes first. An error or
+ * a hang-up counts as ready, so that the next read or write reports it. */
 static bool poll_until(struct pollfd *files, nfds_t count, uint64_t deadline_ns)
 {
     for (;;) {
@@ -176,7 +178,7 @@ static bool poll_until(struct pollfd *files, nfds_t count, uint64_t deadline_ns)
     }
 }
 
-/* Whatever is there now; DEADLINE when that is nothing. */
+/* Appends the available bytes to `in` without blocking. Returns DEADLINE if there are none. */
 static enum status receive_once(int conn, struct buf *in)
 {
     size_t len = min_u64(RECEIVE_LEN, in->len_max - in->len);
@@ -202,7 +204,7 @@ static struct timespec timespec_of(uint64_t ns)
 
 /* --- children --------------------------------------------------------------------------------- */
 
-/* The C library forgets the handler when it unloads this one. */
+/* Installs the fork handler. The C library removes it again if libtenure is unloaded. */
 static void prepare(void)
 {
     CHECK(pthread_atfork(NULL, NULL, close_copies) == 0);
@@ -226,7 +228,8 @@ static void forget(int conn)
     }
 }
 
-/* In the child. Nothing is shut down: the parent's connections go on. */
+/* The fork handler: closes the child's copies of all connections. It does not call shutdown(), so
+ * the parent's connections stay usable. */
 static void close_copies(void)
 {
     atomic_store(&forked, true);

@@ -1,6 +1,7 @@
-/* A round takes the calls whose pause is over through one connection; those that were certainly not
- * done wait for a later round. A window bounds what is in flight: the node stops reading at 1,024
- * requests or 1 MiB of unread replies, and a write that blocked then would never end. */
+/* A pipeline works in rounds. Each round sends the calls that are due over one connection, and a
+ * call that certainly had no effect waits for a later round. A window limits what is in flight: the
+ * node stops reading at 1,024 requests or 1 MiB of unread replies, and a write that blocked then
+ * would never finish. */
 #include "client/rpc/pipeline.h"
 
 #include <stdlib.h>
@@ -11,9 +12,11 @@
 #include "client/rpc/retry.h"
 #include "fsm/base/alloc.h"
 
-#define WINDOW_CALLS   1024u
-#define WINDOW_KEYS    2048u /* an outcome has less than 512 bytes; one call alone may have more */
-#define ROUND_PAUSE_NS (RETRY_PAUSE_NS_MIN / 2) /* the shortest pause of a session */
+#define WINDOW_CALLS 1024u
+/* The most keys in flight, so that their outcomes, of under 512 bytes each, stay below 1 MiB. A
+ * single call may have more. */
+#define WINDOW_KEYS    2048u
+#define ROUND_PAUSE_NS (RETRY_PAUSE_NS_MIN / 2) /* the shortest pause that retry.h can ask for */
 
 struct flight {
     struct proto_request request;
@@ -29,14 +32,14 @@ struct pipeline {
     struct pooled_conn *pooled;
     struct flight *flights; /* their request ids are consecutive */
     size_t count;
-    size_t open; /* calls that have not ended */
+    size_t open; /* the number of calls that have not ended */
 
-    /* Of the round. */
-    size_t oldest; /* no call before it is in flight */
-    size_t next;   /* no call before it is to be sent */
+    /* The state of the current round. */
+    size_t oldest; /* no call with a lower index is in flight */
+    size_t next;   /* index of the next call to consider for sending */
     size_t window_calls;
     size_t window_keys;
-    bool timed_out; /* a reply may still come that nobody waits for */
+    bool timed_out; /* true if a reply may still arrive for a call that has timed out */
     struct proto_scanner scanner;
 };
 
@@ -45,7 +48,8 @@ static uint64_t pipeline_now(const struct pipeline *pipeline)
     return pipeline->client->io->now(pipeline->client->io->ctx);
 }
 
-/* Tells the call's session what happened, and ends the call if that has an error for it. */
+/* Reports an event to the call's retry state machine. If the call ends with an error, runs the
+ * callback. */
 static void flight_step(struct pipeline *pipeline, struct flight *flight, enum retry_event event,
                         enum status status)
 {
@@ -64,7 +68,7 @@ static void flight_step(struct pipeline *pipeline, struct flight *flight, enum r
     }
 }
 
-/* The same happens to every call in flight. */
+/* Closes the connection, and reports `event` to every call in flight. */
 static void drop_connection(struct pipeline *pipeline, enum retry_event event, enum status status)
 {
     pooled_conn_disconnect(pipeline->client->io, pipeline->pooled);
@@ -83,8 +87,8 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
             pipeline->pooled->out.len < POOLED_CONN_LEN_MAX / 2);
 }
 
-/* Writes all that fits the window at once. If that fails, any of it may have arrived, except the
- * last request. */
+/* Sends all the requests that fit the window in one write. If the write fails, any of them except
+ * the last may have reached the node. */
 static void fill_window(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
@@ -121,7 +125,8 @@ static void fill_window(struct pipeline *pipeline)
     }
 }
 
-/* A message with id 0 speaks of the connection: the node has done nothing that was sent on it. */
+/* Handles an invalid message or one with id 0, and closes the connection. An error with id 0 means
+ * that the node executed nothing that was sent on this connection. */
 static void take_refusal(struct pipeline *pipeline, struct slice message)
 {
     struct proto_reply reply;
@@ -189,7 +194,8 @@ static void read_replies(struct pipeline *pipeline)
     }
 }
 
-/* Ends the calls in flight that were not answered by `now_ns`, and returns when the next would. */
+/* Times out the calls in flight whose deadline has passed at `now_ns`. Returns when the next one
+ * times out. */
 static uint64_t expire_flights(struct pipeline *pipeline, uint64_t now_ns)
 {
     uint64_t next_ns = UINT64_MAX;
@@ -234,7 +240,7 @@ static void exchange_calls(struct pipeline *pipeline)
     }
 }
 
-/* Returns when the next round is due. */
+/* Runs one round, and returns the time at which the next is due. */
 static uint64_t run_round(struct pipeline *pipeline)
 {
     enum status st = STATUS_OK;

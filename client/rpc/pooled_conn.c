@@ -1,4 +1,4 @@
-/* Seats lie in atomic pointers, so that there is no lock that a fork could leave locked in the
+/* The pool is an array of atomic pointers, so it has no lock that a fork could leave held in the
  * child. */
 #include "client/rpc/pooled_conn.h"
 #include "client/rpc/process.h"
@@ -21,14 +21,15 @@ enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled
         pooled_conn_adopt_dedicated(client, pooled);
     }
     if (pooled->conn >= 0) {
-        /* Idle and healthy is one that has nothing to say: neither an end nor bytes that nobody
-         * asked for. */
+        /* An idle, healthy connection has nothing to read: neither an end of stream nor unexpected
+         * bytes. */
         buf_clear(&pooled->in);
         if (!fresh && io->receive(io->ctx, pooled->conn, &pooled->in, 0) == STATUS_DEADLINE) {
             return RETRY_EVENT_REUSED;
         }
         pooled_conn_disconnect(io, pooled);
-        pooled->clock_offset_ns = time_namespace_offset_ns("self"); /* we may have been restored */
+        /* A restore may have changed it. */
+        pooled->clock_offset_ns = time_namespace_offset_ns("self");
     }
     enum status st = io->connect(io->ctx, client->socket, &pooled->conn);
     if (st != STATUS_OK) {
@@ -128,7 +129,8 @@ static struct pooled_conn *pooled_conn_create(void)
     return pooled;
 }
 
-/* The view may have gained a connection since the call began, and a new one may not be had. */
+/* Moves the view's dedicated connection, if it has one, into `pooled`. The view may have gained it
+ * since the call began, and opening a new one may be impossible. */
 static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled)
 {
     struct pooled_conn *dedicated = atomic_exchange(&client->dedicated, NULL);
@@ -150,7 +152,8 @@ static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max)
     }
 }
 
-/* True: it is there for the next call. */
+/* Stores `pooled` in the pool slot `place`. Returns false if the slot is taken or `pooled` is not
+ * connected. */
 static bool pooled_conn_leave(_Atomic(struct pooled_conn *) *place, struct pooled_conn *pooled)
 {
     struct pooled_conn *nobody = NULL;

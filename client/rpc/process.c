@@ -12,7 +12,7 @@
 #include "fsm/base/check.h"
 
 static _Atomic uint32_t last_generation;
-static _Atomic uint32_t *generation; /* 0: this process has drawn none yet */
+static _Atomic uint32_t *generation; /* this process's fork generation; 0 until it has drawn one */
 
 static void clear_generation(void)
 {

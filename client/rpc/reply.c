@@ -1,6 +1,6 @@
-/* A reply is one allocation: the struct, its arrays, then its texts with a NUL each. A text takes
- * at least one byte of header in its message, so that the texts of a message with their NULs are
- * never longer than the message. */
+/* A reply is one allocation: the struct, its arrays, then its NUL-terminated strings. In the
+ * message each string has a header of at least one byte, so the strings with their NULs never need
+ * more room than the message. */
 #include "client/rpc/reply.h"
 
 #include <stdarg.h>
@@ -24,7 +24,7 @@ _Static_assert((int)TENURE_ERROR_INVALID == (int)API_ERROR_INVALID &&
                "errors, too");
 _Static_assert(TENURE_PROTOCOL_VERSION == PROTOCOL_VERSION, "one protocol");
 
-/* The part of the block that texts are copied to. */
+/* The unused part of the reply's allocation, to which strings are copied. */
 struct arena {
     char *at;
     char *end;
@@ -173,7 +173,8 @@ enum tenure_error failure_set(struct tenure_failure *out_failure, enum status st
     return error;
 }
 
-/* Every struct has a size that is a multiple of its alignment, which is the same for all. */
+/* Reserves room for an array at *at, and advances *at. No padding is needed, because all the
+ * element types have the same alignment. */
 static void *place_array(char **at, size_t count, size_t size)
 {
     void *array = *at;
@@ -181,7 +182,7 @@ static void *place_array(char **at, size_t count, size_t size)
     return array;
 }
 
-/* An absent text becomes NULL. */
+/* Copies `text` into the arena with a NUL, and returns the copy, or NULL if `text` is absent. */
 static const char *copy_text(struct arena *arena, struct slice text)
 {
     if (text.base == NULL) {
@@ -259,7 +260,7 @@ static void fill_field(struct arena *arena, const struct proto_field *from, stru
     to->text = from->kind == PROTO_VALUE_KIND_TEXT ? copy_text(arena, from->text) : NULL;
 }
 
-/* Cut at the end of `to`. */
+/* Like snprintf(), for output that may be truncated. */
 static void put(char *to, size_t size, const char *format, ...)
 {
     va_list arguments;

@@ -1,4 +1,4 @@
-/* Every decision of a call is in retry_step; what it does not say is not retried. */
+/* retry_step() makes every retry decision of a single call. */
 #include "client/rpc/retry.h"
 
 static enum retry_action finish(struct retry *retry, enum status status);
@@ -37,7 +37,7 @@ enum retry_action retry_step(struct retry *retry, enum retry_event event, enum s
     case RETRY_EVENT_SEND_FAILED:
         retry->connected = false;
         if (retry->pooled && now_ns < retry->deadline_ns) {
-            /* The node was restarted since; its successor may be there already. */
+            /* The node has restarted since the connection was pooled, and may be back already. */
             retry->fresh = true;
             return RETRY_ACTION_CONNECT;
         }
@@ -61,7 +61,7 @@ bool retry_retryable(enum status status)
     if (status_class(status) != STATUS_CLASS_NOT_DONE) {
         return false;
     }
-    /* These last longer than a call: somebody has to do something first. */
+    /* These conditions outlast a call, or need an operator to act first. */
     return status != STATUS_LIMIT && status != STATUS_UNINITIALISED &&
            status != STATUS_QUARANTINED && status != STATUS_DEADLINE && status != STATUS_NO_TLS &&
            status != STATUS_HINDERED && status != STATUS_NODE_ENDED && status != STATUS_NODE_FAILED;
@@ -73,7 +73,8 @@ static enum retry_action finish(struct retry *retry, enum status status)
     return RETRY_ACTION_FINISH;
 }
 
-/* Once more after a pause, if that can help and fits. */
+/* Schedules another attempt after a pause, if `status` is retryable and the deadline leaves time.
+ * Otherwise finishes the call. */
 static enum retry_action again(struct retry *retry, enum status status, uint64_t now_ns)
 {
     retry->status = status;

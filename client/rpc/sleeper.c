@@ -1,4 +1,5 @@
-/* Both files are polled together; an event that nobody waited for stays in its file. */
+/* A sleeper polls a timerfd and an eventfd together. A wakeup that arrives while no thread waits
+ * stays in the eventfd. */
 #include "client/rpc/sleeper.h"
 
 #include <poll.h>

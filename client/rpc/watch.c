@@ -1,6 +1,6 @@
-/* Blocking calls over one stream: watch_stream.h says what has come, a session when to connect, ask
- * and pause. The session knows no deadline, so that a call with a short one goes on where the call
- * before it was. */
+/* The blocking watch calls. watch_stream.h parses what arrives, and retry.h decides when to
+ * connect, send and pause. The retry state has no deadline, so that each tenure_watch_next()
+ * continues where the last one stopped, however short its own deadline. */
 #include <stdlib.h>
 
 #include "client/rpc/client.h"
@@ -13,10 +13,10 @@
 
 #define RULE_PREFIX "must not be given beside a key"
 #define RULE_FROM   "must be what an earlier watch has said as resume"
-#define QUIET_NS    (5 * NS_PER_S) /* of a stream, before the node is asked whether it is there */
-#define TIMEOUT_NS  (5 * NS_PER_S) /* with its answer: a busy machine may stand still for a second \
-                                    */
-#define FULL_NS (2 * NS_PER_S)     /* before a node is asked again that has too many streams */
+#define QUIET_NS    (5 * NS_PER_S) /* how long a stream may be silent before the node is probed */
+/* How long the node has to answer a probe. A busy machine may stall for a second. */
+#define TIMEOUT_NS (5 * NS_PER_S)
+#define FULL_NS    (2 * NS_PER_S) /* pause after a node refused for having too many streams */
 
 _Static_assert((int)TENURE_CHANGE_GRANTED == (int)CHANGE_KIND_GRANTED &&
                    (int)TENURE_CHANGE_TEARDOWN == (int)CHANGE_KIND_TEARDOWN &&
@@ -25,24 +25,24 @@ _Static_assert((int)TENURE_CHANGE_GRANTED == (int)CHANGE_KIND_GRANTED &&
 
 struct tenure_watch {
     struct tenure_client *client;
-    char *ns; /* as the next ones NULL where it was not given */
+    char *ns; /* copy of the filter, or NULL if not given; likewise the next three */
     char *key;
     char *prefix;
     char *owner;
     int cancel_fd;
     struct watch_stream stream;
     struct buf request;
-    int conn;             /* -1: none */
-    uint64_t process;     /* that opened it */
-    uint64_t shown_ns;    /* until when changes were shown, as far as is known; 0: never */
-    uint64_t received_ns; /* when the node said something, in an open stream */
-    uint64_t asked_ns;    /* since when it has not said whether it is there; 0: it was not asked */
+    int conn;             /* the socket, or -1 if not connected */
+    uint64_t process;     /* process_stamp() of the process that opened `conn` */
+    uint64_t shown_ns;    /* when the stream was last known to work; 0 if it never did */
+    uint64_t received_ns; /* when the last bytes arrived from the node */
+    uint64_t asked_ns;    /* when the unanswered probe was sent; 0 if there is none */
     struct retry retry;
-    enum retry_action action;      /* the next one of the session */
-    struct tenure_failure failure; /* why nothing can be seen, while that is so */
+    enum retry_action action;      /* the next action of `retry` */
+    struct tenure_failure failure; /* why the watch is not working, while it is not */
     struct tenure_change change;
-    struct buf names;  /* of the change */
-    struct buf resume; /* as a text */
+    struct buf names;  /* storage for the strings of `change` */
+    struct buf resume; /* storage for the string that tenure_watch_resume() returns */
 };
 
 static struct slice keep_text(char **out_copy, const char *text);
@@ -174,7 +174,8 @@ void tenure_watch_destroy(struct tenure_watch *watch)
     free(watch);
 }
 
-/* Absent where there is no text. */
+/* Stores a copy of `text` in *out_copy and returns it as a slice. Returns an absent slice for
+ * NULL. */
 static struct slice keep_text(char **out_copy, const char *text)
 {
     if (text == NULL) {
@@ -185,7 +186,8 @@ static struct slice keep_text(char **out_copy, const char *text)
     return slice_text(*out_copy);
 }
 
-/* Two hexadecimal digits a byte. */
+/* Decodes a resume string, which has two hexadecimal digits for each byte. Returns false if it is
+ * malformed. */
 static bool read_resume(const char *text, struct buf *out_bytes)
 {
     static const char digits[] = "0123456789abcdef";
@@ -203,7 +205,7 @@ static bool read_resume(const char *text, struct buf *out_bytes)
 
 /* --- what is seen ----------------------------------------------------------------------------- */
 
-/* True: there is another change. */
+/* Advances the stream by one step. Returns true if that put a change into `watch->change`. */
 static bool take(struct tenure_watch *watch)
 {
     struct watch_stream *stream = &watch->stream;
@@ -252,7 +254,8 @@ static void show(struct tenure_watch *watch, const struct change *change)
     };
 }
 
-/* There is room. */
+/* Appends `name` and a NUL to `names`, where the caller has reserved room. Returns the copy, or
+ * NULL if `name` is absent. */
 static const char *copy_name(struct buf *names, struct slice name)
 {
     if (name.base == NULL) {
@@ -272,7 +275,8 @@ static void begin(struct tenure_watch *watch)
     watch->action = retry_start(&watch->retry, UINT64_MAX, true, io->now(io->ctx));
 }
 
-/* False: nothing more is to be done in this call. */
+/* Performs the next retry action. Returns false if the current tenure_watch_next() should
+ * return. */
 static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
 {
     const struct io *io = watch->client->io;
@@ -307,7 +311,8 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
     return false;
 }
 
-/* For something on the connection, or for the end of a pause, when there is none. */
+/* Waits for data from the node, or for the end of a retry pause, and handles it. Returns false if
+ * the deadline has passed or the watch was cancelled. */
 static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
 {
     const struct io *io = watch->client->io;
@@ -336,17 +341,19 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
     return true;
 }
 
-/* When to look after a node that goes on saying nothing. */
+/* Returns when the node's silence must next be acted on, by a probe or by giving up the
+ * connection. */
 static uint64_t silent_ns(const struct tenure_watch *watch)
 {
     if (!watch->stream.open) {
-        return UINT64_MAX; /* nobody takes that for a stream */
+        return UINT64_MAX; /* without a stream, the caller's deadline reports the failure */
     }
     return watch->asked_ns != 0 ? watch->asked_ns + TIMEOUT_NS : watch->received_ns + QUIET_NS;
 }
 
-/* Where nothing happens and where the node is stopped or hangs, the stream looks the same. So it is
- * asked whether it is there, and if it does not say so nothing was shown since it spoke last. */
+/* Handles a silent stream, which looks the same whether nothing changes or the node hangs. The
+ * first time it sends a probe. If that goes unanswered, the stream counts as broken since the
+ * node's last message. */
 static void look_after(struct tenure_watch *watch)
 {
     const struct io *io = watch->client->io;
@@ -368,8 +375,8 @@ static void step(struct tenure_watch *watch, enum retry_event event, enum status
     watch->action = retry_step(&watch->retry, event, status, io->now(io->ctx));
 }
 
-/* The connection is of no use, or there is none. After a stream that was open the pauses are short
- * again. */
+/* Records a failure, closes any connection and schedules the next attempt. If the stream had been
+ * working, the backoff restarts from its shortest pause. */
 static void fail(struct tenure_watch *watch, enum retry_event event, enum status status)
 {
     if (event != RETRY_EVENT_REFUSED) {

@@ -1,8 +1,8 @@
-/* A message stays at the beginning of `in` until all of its changes are given away: they point into
- * it. */
+/* A message stays at the start of `in` until all its changes have been returned, because they point
+ * into it. */
 #include "client/rpc/watch_stream.h"
 
-#define PROBE_ID UINT32_MAX /* streams are counted from 1 */
+#define PROBE_ID UINT32_MAX /* request id of a probe; watch requests count up from 1 */
 
 static void begin_scan(struct watch_stream *stream);
 static void keep_resume(struct watch_stream *stream, struct slice resume);
@@ -94,8 +94,8 @@ enum watch_stream_step watch_stream_next(struct watch_stream *stream, struct cha
     }
 }
 
-/* Notifications are no messages to proto_scan. How many objects there may be is for the decoder to
- * say; here the length bounds them. */
+/* Starts the scan of the next message. proto_scan() cannot be used, because it refuses
+ * notifications. Only the length limits the objects here; the decoder applies the exact limit. */
 static void begin_scan(struct watch_stream *stream)
 {
     const struct mp_scan_limits limits = {
@@ -114,7 +114,8 @@ static bool is_later(struct position a, struct position b)
     return a.index != b.index ? a.index > b.index : a.place > b.place;
 }
 
-/* A stream may begin with what the one before has shown; after that all is new. */
+/* Returns true if the change at `position` was already seen on the previous stream. Only the first
+ * changes of a resumed stream can be repeats. */
 static bool is_repeated(struct watch_stream *stream, struct position position)
 {
     if (stream->repeats > 0 && !is_later(position, stream->seen)) {
@@ -143,7 +144,8 @@ static bool next_of_part(struct watch_stream *stream, struct change *out_change)
     return false;
 }
 
-/* CHANGE: it may have some. */
+/* Decodes one message. STEP_CHANGE means that the caller should go on to the message's changes, of
+ * which there may be none. */
 static enum watch_stream_step read_message(struct watch_stream *stream, struct slice message)
 {
     if (proto_decode_changes(stream->decoder, message, &stream->part) != STATUS_OK) {
